@@ -47,11 +47,11 @@ func ParseJobID(s string) (JobID, error) {
 	var id JobID
 	b, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
 	if err != nil || len(b) != len(id) || len(s) != 36 {
-		return JobID{}, fmt.Errorf("%q is not a job id", s)
+		return JobID{}, fmt.Errorf("%q is not a valid job id", s)
 	}
 	copy(id[:], b)
 	if id.String() != strings.ToLower(s) {
-		return JobID{}, fmt.Errorf("%q is not a job id", s)
+		return JobID{}, fmt.Errorf("%q is not a valid job id", s)
 	}
 	return id, nil
 }

@@ -78,12 +78,12 @@ func (n *Names) Proof(proof [][]byte, i int) [][]byte {
 // root. The error wraps ErrOrder.
 func VerifyName(name string, index, count int, root [sha256.Size]byte, proof [][]byte) error {
 	if len(proof) > 64 {
-		return fmt.Errorf("%w: proof of %d hashes", ErrOrder, len(proof))
+		return fmt.Errorf("%w: the inclusion proof is too long (%d hashes)", ErrOrder, len(proof))
 	}
 	p := make(tlog.RecordProof, len(proof))
 	for i, h := range proof {
 		if len(h) != sha256.Size {
-			return fmt.Errorf("%w: proof hash of %d bytes", ErrOrder, len(h))
+			return fmt.Errorf("%w: a hash in the inclusion proof has the wrong length (%d bytes)", ErrOrder, len(h))
 		}
 		copy(p[i][:], h)
 	}
@@ -91,7 +91,7 @@ func VerifyName(name string, index, count int, root [sha256.Size]byte, proof [][
 		return fmt.Errorf("%w: machine %d of %d", ErrOrder, index, count)
 	}
 	if err := tlog.CheckRecord(p, int64(count), root, int64(index), tlog.RecordHash([]byte(name))); err != nil {
-		return fmt.Errorf("%w: %q is not among its machines", ErrOrder, name)
+		return fmt.Errorf("%w: %q is not one of the order's machines", ErrOrder, name)
 	}
 	return nil
 }

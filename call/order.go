@@ -70,7 +70,7 @@ func (o *Order) Marshal() []byte {
 // every error wraps ErrOrder.
 func ParseOrder(b []byte) (*Order, error) {
 	if len(b) > MaxOrder {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrOrder, len(b), MaxOrder)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrOrder, len(b), MaxOrder)
 	}
 	f := fields{rest: b}
 	job, method, digest := f.bytes(1), f.bytes(2), f.bytes(3)
@@ -155,10 +155,11 @@ func (o *Order) check() error {
 		return fmt.Errorf("%w: %w", ErrOrder, err)
 	}
 	if o.Confirmed != 0 && o.Confirmed != o.Count {
-		return fmt.Errorf("%w: %d machines, and %d confirmed", ErrOrder, o.Count, o.Confirmed)
+		return fmt.Errorf("%w: it is for %d machines, but %d were confirmed", ErrOrder, o.Count, o.Confirmed)
 	}
 	if !o.Expiry.After(o.NotBefore) || o.Expiry.Sub(o.IssuedAt) > MaxLife {
-		return fmt.Errorf("%w: valid from %s until %s", ErrOrder, stamp(o.NotBefore), stamp(o.Expiry))
+		return fmt.Errorf("%w: invalid validity period, from %s until %s",
+			ErrOrder, stamp(o.NotBefore), stamp(o.Expiry))
 	}
 	return nil
 }
@@ -167,7 +168,7 @@ func (o *Order) check() error {
 func CheckMethod(s string) error {
 	module, method, ok := strings.Cut(s, ".")
 	if !ok || len(s) > MaxMethod || !word(module) || !word(method) {
-		return fmt.Errorf("%q is not a method; write it as module.method", s)
+		return fmt.Errorf("%q is not a valid method name; expected MODULE.METHOD", s)
 	}
 	return nil
 }
@@ -185,7 +186,8 @@ func word(s string) bool {
 // an *Error: ClockSkew if now is too early, Expired if it is too late.
 func (o *Order) CheckTime(now time.Time) error {
 	if early := o.NotBefore.Sub(now); early > Tolerance {
-		return Errorf(ClockSkew, "the order is valid from %s and this clock shows %s: it is %s behind the operator's; at most %s is allowed",
+		return Errorf(ClockSkew, "the order is valid from %s, but this clock shows %s: it is %s behind the "+
+			"operator's clock; at most %s is allowed",
 			stamp(o.NotBefore), stamp(now), early.Round(time.Second), Tolerance)
 	}
 	if late := now.Sub(o.Expiry); late > 0 {

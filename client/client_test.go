@@ -187,7 +187,7 @@ func TestArgumentsAreCheckedFirst(t *testing.T) {
 		{"too large", "test.echo", map[string]any{"text": strings.Repeat("a", call.MaxArgs)}, call.Invalid, "more than"},
 		{"no such method", "test.nosuch", nil, call.NotFound, "test.ping"},
 		{"no such module", "nosuch.ping", nil, call.NotFound, "dominion modules"},
-		{"not a method", "ping", nil, call.Invalid, "module.method"},
+		{"not a method", "ping", nil, call.Invalid, "MODULE.METHOD"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := c.Call(t.Context(), tt.method, tt.args)

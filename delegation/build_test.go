@@ -179,7 +179,7 @@ func TestBuild(t *testing.T) {
 				".": "a! b! c! d!", "a": "x_y", "b": "x X", "c": "x=" + strings.Repeat("k", 129), "d": "x=k\x01",
 			}},
 			want: []string{
-				`a!: invalid: its answer is malformed: not a machine name: "x_y" holds "_"`, `b!: invalid: its answer is malformed: it names "x" twice`,
+				`a!: invalid: its answer is malformed: "x_y" is not a valid machine name: it contains "_"`, `b!: invalid: its answer is malformed: it names "x" twice`,
 				`c!: invalid: its answer is malformed: the key fingerprint of "x"`, `d!: invalid: its answer is malformed: the key fingerprint of "x"`,
 			},
 			asked: ". a b c d",

@@ -25,7 +25,7 @@ func (s *spec) addAnyWord(values []any, i int, word string) error {
 		list, _ := values[i].([]any)
 		values[i] = append(list, v)
 	case values[i] != nil:
-		return s.invalid("field %q is given twice", f.Name)
+		return s.invalid("field %q is specified twice", f.Name)
 	default:
 		values[i] = v
 	}

@@ -30,7 +30,8 @@ func ParseArgs(schema Schema, words []string) ([]byte, error) {
 		i, declared := s.index[name]
 		if !found || !declared {
 			if s.misspeltDryRun(name, text) {
-				return nil, s.invalid("no field %s; write dry_run=%s, or name the field that this value is for", quote(name), text)
+				return nil, s.invalid("no field %s; use dry_run=%s, or name the field that this value is for",
+					quote(name), text)
 			}
 			rest = append(rest, w)
 			continue
@@ -86,7 +87,7 @@ func (s *spec) positional(values []any, words []string) error {
 		words = words[take:]
 	}
 	if len(words) > 0 {
-		return s.invalid("no field is left for %s; %s", quote(words[0]), s.known())
+		return s.invalid("too many arguments: no field is left for %s; %s", quote(words[0]), s.known())
 	}
 	return nil
 }
@@ -120,7 +121,7 @@ func (s *spec) addWord(values []any, i int, word string) error {
 		return nil
 	}
 	if values[i] != nil {
-		return s.invalid("field %q is given twice", f.Name)
+		return s.invalid("field %q is specified twice", f.Name)
 	}
 	values[i] = v
 	return nil

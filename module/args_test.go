@@ -34,18 +34,18 @@ func TestParseArgs(t *testing.T) {
 		{"text stays text", []string{"true"}, `{"name":"true"}`, false},
 		{"escapes", []string{"a\"\\\n<é"}, `{"name":"a\"\\\n<é"}`, false},
 		{"binary", []string{"name=x", "data=\xff"}, `{"name":"x","data":{"base64":"/w=="}}`, false},
-		{"missing", nil, `m.all: field "name" is missing; wants a text, at most 8 bytes`, true},
-		{"not a number", []string{"x", "many"}, `m.all: field "count": got "many"; wants a whole number, 1 to 10`, true},
-		{"out of bounds", []string{"x", "11"}, `m.all: field "count": got "11"; wants a whole number, 1 to 10`, true},
+		{"missing", nil, `m.all: field "name" is missing; see: dominion modules m.all`, true},
+		{"not a number", []string{"x", "many"}, `m.all: field "count": got "many"; expected a whole number, 1 to 10`, true},
+		{"out of bounds", []string{"x", "11"}, `m.all: field "count": got "11"; expected a whole number, 1 to 10`, true},
 		{"not a ratio", []string{"x", "ratio=NaN"}, `m.all: field "ratio": got "NaN"`, true},
-		{"not a bool", []string{"x", "force=sure"}, `m.all: field "force": got "sure"; wants true or false`, true},
-		{"twice", []string{"name=x", "name=y"}, `m.all: field "name" is given twice`, true},
-		{"entry twice", []string{"x", "env=A=1", "env=A=2"}, `m.all: field "env": got "A=2"; wants entries KEY=VALUE, each key once`, true},
+		{"not a bool", []string{"x", "force=sure"}, `m.all: field "force": got "sure"; expected true or false`, true},
+		{"twice", []string{"name=x", "name=y"}, `m.all: field "name" is specified twice`, true},
+		{"entry twice", []string{"x", "env=A=1", "env=A=2"}, `m.all: field "env": got "A=2"; expected KEY=VALUE entries with unique keys`, true},
 		{"entry without value", []string{"x", "env=A"}, `m.all: field "env": got "A"`, true},
 		{"entry not UTF-8", []string{"x", "env=A=\xff"}, `m.all: field "env": got`, true},
 		{"not UTF-8", []string{"\xff"}, `m.all: field "name": got`, true},
 		{"list element", []string{"x", "words=d"}, `m.all: field "words"`, true},
-		{"secret", []string{"x", "secret=hunter2"}, `m.all: field "secret": got a secret value; wants a text, at most 3 bytes`, true},
+		{"secret", []string{"x", "secret=hunter2"}, `m.all: field "secret": got a secret value; expected a string, at most 3 bytes`, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got, err := ParseArgs(schema, test.words)
@@ -62,10 +62,10 @@ func TestParseArgs(t *testing.T) {
 		})
 	}
 	few := Schema{Name: "m.few", Fields: []Field{{Name: "a", Type: "int"}, {Name: "env", Type: "map[string]string"}}}
-	if _, err := ParseArgs(few, []string{"1", "2"}); call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), `no field is left for "2"; known: a, env`) {
+	if _, err := ParseArgs(few, []string{"1", "2"}); call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), `no field is left for "2"; known fields: a, env`) {
 		t.Errorf("too many words: %v", err)
 	}
-	if _, err := ParseArgs(Schema{Name: "m.none"}, []string{"1"}); !strings.Contains(fmt.Sprint(err), `no field is left for "1"; it takes none`) {
+	if _, err := ParseArgs(Schema{Name: "m.none"}, []string{"1"}); !strings.Contains(fmt.Sprint(err), `no field is left for "1"; the method has no fields`) {
 		t.Errorf("a word for a method without fields: %v", err)
 	}
 	if _, err := ParseArgs(Schema{Fields: []Field{{Name: "A B"}}}, nil); !errors.Is(err, ErrSchema) {
@@ -75,7 +75,7 @@ func TestParseArgs(t *testing.T) {
 	if got, err := ParseArgs(newer, []string{`"2026-01-01"`}); err != nil || string(got) != `{"when":"2026-01-01"}` {
 		t.Errorf("a type of a newer version: %s, %v", got, err)
 	}
-	if err := newer.Validate([]byte(`{"when":null}`)); call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), "wants time") {
+	if err := newer.Validate([]byte(`{"when":null}`)); call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), "expected time") {
 		t.Errorf("null for a type of a newer version: %v", err)
 	}
 }
@@ -85,9 +85,9 @@ func TestParseSchemasRefuses(t *testing.T) {
 	for _, test := range []struct{ name, in, want string }{
 		{"no JSON", `[`, "not JSON"},
 		{"no list", `{}`, "cannot unmarshal"},
-		{"not UTF-8", "[\"\xff\"]", "not UTF-8"},
-		{"too long", strings.Repeat(" ", MaxSchemas+1), "are more than"},
-		{"too many fields", field(strings.Repeat(`{},`, maxFields) + `{}`), "257 fields are more than 256"},
+		{"not UTF-8", "[\"\xff\"]", "not valid UTF-8"},
+		{"too long", strings.Repeat(" ", MaxSchemas+1), "too large"},
+		{"too many fields", field(strings.Repeat(`{},`, maxFields) + `{}`), "too many fields: 257 (the limit is 256)"},
 		{"no name", field(`{"type":"int"}`), "duplicate or malformed"},
 		{"name twice", field(`{"name":"a","type":"int"},{"name":"a","type":"int"}`), "duplicate or malformed"},
 		{"min", field(`{"name":"a","type":"int","min":"x"}`), `field a: min is "x"`},
@@ -95,12 +95,12 @@ func TestParseSchemasRefuses(t *testing.T) {
 		{"min of a bool", field(`{"name":"a","type":"bool","min":"1"}`), `cannot have a min`},
 		{"enum of an int", field(`{"name":"a","type":"int","enum":["1"]}`), `cannot have an enum`},
 		{"pattern", field(`{"name":"a","type":"string","pattern":"("}`), `pattern: `},
-		{"pattern of an int", field(`{"name":"a","type":"int","pattern":"1"}`), `pattern of 1 bytes, or not for a text`},
-		{"long pattern", field(`{"name":"a","type":"string","pattern":"` + strings.Repeat("x", maxPattern+1) + `"}`), `pattern of 1025 bytes`},
-		{"default", field(`{"name":"a","type":"int","default":"x"}`), `default "x": wants a whole number`},
+		{"pattern of an int", field(`{"name":"a","type":"int","pattern":"1"}`), `the pattern (1 bytes) is too long, or the field is not a string`},
+		{"long pattern", field(`{"name":"a","type":"string","pattern":"` + strings.Repeat("x", maxPattern+1) + `"}`), `the pattern (1025 bytes) is too long`},
+		{"default", field(`{"name":"a","type":"int","default":"x"}`), `default "x": expected a whole number`},
 		{"default out of bounds", field(`{"name":"a","type":"int","default":"5","max":"4"}`), `default "5"`},
 		{"default of a list", field(`{"name":"a","type":"[]string","default":"x"}`), `cannot have a default`},
-		{"default and required", field(`{"name":"a","type":"int","default":"1","required":true}`), `required and has a default`},
+		{"default and required", field(`{"name":"a","type":"int","default":"1","required":true}`), `required field cannot have a default`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got, err := ParseSchemas([]byte(test.in))

@@ -50,7 +50,7 @@ func (m Method) compileDeclared(moduleDoc string) (*compiled, error) {
 // runDeclared runs a declared method with decoded values.
 func (m Method) runDeclared(ctx context.Context, env *Env, c *compiled, values []any) ([]byte, error) {
 	if m.raw == nil {
-		return nil, m.internal(env, "it has nothing to run", nil)
+		return nil, m.internal(env, "the method has no implementation", nil)
 	}
 	for i := range values {
 		if values[i] == nil {
@@ -84,11 +84,11 @@ func (m Method) invokeDeclared(ctx context.Context, env *Env, args []byte) (answ
 func (s Schema) Answer(b []byte) ([]byte, error) {
 	b = bytes.TrimSpace(b)
 	if len(b) > MaxOutput {
-		return nil, fmt.Errorf("the answer has %d bytes, more than %d", len(b), MaxOutput)
+		return nil, fmt.Errorf("the result is too large: %d bytes (the limit is %d)", len(b), MaxOutput)
 	}
 	if len(b) == 0 {
 		if len(s.Output) > 0 {
-			return nil, fmt.Errorf("there is no answer; wants a JSON object")
+			return nil, fmt.Errorf("the output is empty; expected a JSON object")
 		}
 		return []byte("{}"), nil
 	}
@@ -100,7 +100,7 @@ func (s Schema) Answer(b []byte) ([]byte, error) {
 		return nil, fmt.Errorf("the answer: %w", err)
 	}
 	if out.Len() > MaxOutput {
-		return nil, fmt.Errorf("the answer has %d bytes, more than %d", out.Len(), MaxOutput)
+		return nil, fmt.Errorf("the result is too large: %d bytes (the limit is %d)", out.Len(), MaxOutput)
 	}
 	return out.Bytes(), nil
 }
@@ -139,7 +139,7 @@ func answerObject(out *bytes.Buffer, fields []Field, raw json.RawMessage) error 
 }
 
 func answerValue(out *bytes.Buffer, typ string, fields []Field, raw json.RawMessage) error {
-	wrong := func() error { return fmt.Errorf("got %s; wants %s", quote(string(raw)), typ) }
+	wrong := func() error { return fmt.Errorf("got %s; expected %s", quote(string(raw)), typ) }
 	if of, ok := strings.CutPrefix(typ, "[]"); ok {
 		var list []json.RawMessage
 		if kindOf(raw) != '[' || json.Unmarshal(raw, &list) != nil {

@@ -41,7 +41,7 @@ func ParseDescription(b []byte) (Description, error) {
 
 func parseDescription(b []byte) (d Description, err error) {
 	if len(b) > MaxDescription {
-		return d, fmt.Errorf("%d bytes are more than %d", len(b), MaxDescription)
+		return d, fmt.Errorf("too large: %d bytes (the limit is %d)", len(b), MaxDescription)
 	}
 	if err := checkText(b); err != nil {
 		return d, err
@@ -56,13 +56,13 @@ func parseDescription(b []byte) (d Description, err error) {
 	}
 	switch {
 	case !nameShape().MatchString(d.Name):
-		return d, fmt.Errorf("name %s: wants lower-case letters, digits and underscores", quote(d.Name))
+		return d, fmt.Errorf("name %s: expected only lower-case letters, digits and underscores", quote(d.Name))
 	case !docText(d.Doc):
-		return d, fmt.Errorf("doc: wants one line of at most %d bytes", maxDocText)
+		return d, fmt.Errorf("doc: expected one line of at most %d bytes", maxDocText)
 	case len(d.Version) > maxVersion || d.Version != "" && !docText(d.Version):
-		return d, fmt.Errorf("version: wants at most %d bytes on one line", maxVersion)
+		return d, fmt.Errorf("version: expected one line of at most %d bytes", maxVersion)
 	case len(d.Methods) == 0 || len(d.Methods) > maxMethods:
-		return d, fmt.Errorf("%d methods; wants 1 to %d", len(d.Methods), maxMethods)
+		return d, fmt.Errorf("the module has %d methods; expected 1 to %d", len(d.Methods), maxMethods)
 	}
 	for i := range d.Methods {
 		if err := checkDeclared(&d.Methods[i]); err != nil {
@@ -72,7 +72,8 @@ func parseDescription(b []byte) (d Description, err error) {
 			return d, fmt.Errorf("method %s: unknown key \"func_name\"", quote(d.Methods[i].Name))
 		}
 		if d.Methods[i].ModuleDoc != "" {
-			return d, fmt.Errorf("method %s: module_doc is the module's doc", quote(d.Methods[i].Name))
+			return d, fmt.Errorf("method %s: module_doc is not allowed here; use the module's own doc",
+				quote(d.Methods[i].Name))
 		}
 	}
 	// NewTable also checks that names are unique and defaults are valid.
@@ -92,7 +93,7 @@ var keyShape = lazyregexp.New(`^[a-z_]+$`)
 func exactKeys(raw json.RawMessage, depth int) error {
 	raw = bytes.TrimSpace(raw)
 	if depth > 4*maxNesting {
-		return fmt.Errorf("it nests deeper than %d", 4*maxNesting)
+		return fmt.Errorf("the JSON is nested more than %d levels deep", 4*maxNesting)
 	}
 	switch kindOf(raw) {
 	case '{':
@@ -105,7 +106,7 @@ func exactKeys(raw json.RawMessage, depth int) error {
 				return fmt.Errorf("unknown key %s", quote(m.name))
 			}
 			if kindOf(m.value) == 'n' {
-				return fmt.Errorf("%s is null; leave it out", quote(m.name))
+				return fmt.Errorf("%s is null; omit it instead", quote(m.name))
 			}
 			if err := exactKeys(m.value, depth+1); err != nil {
 				return err
@@ -135,25 +136,26 @@ func checkDeclared(s *Schema) error {
 	switch s.Effect {
 	case Read, Change, Destroy:
 	default:
-		return fmt.Errorf("effect is %s; wants read, change or destroy", quote(string(s.Effect)))
+		return fmt.Errorf("effect is %s; expected read, change or destroy", quote(string(s.Effect)))
 	}
 	if !docText(s.Doc) {
-		return fmt.Errorf("doc: wants one line of at most %d bytes", maxDocText)
+		return fmt.Errorf("doc: expected one line of at most %d bytes", maxDocText)
 	}
 	if s.Timeout != "" {
 		if d, err := time.ParseDuration(s.Timeout); err != nil || d < 0 {
-			return fmt.Errorf("timeout is %s; wants a duration such as 30s, or 0s for none", quote(s.Timeout))
+			return fmt.Errorf("timeout is %s; expected a duration such as 30s, or 0s for none", quote(s.Timeout))
 		}
 	}
 	for i := range s.Fields {
 		f := &s.Fields[i]
 		switch {
 		case !slices.Contains(inputTypes, f.Type) && (s.FuncName == "" || f.Type != typeAny && f.Type != typeAnyList):
-			return fmt.Errorf("field %s: type %s; wants one of %s", quote(f.Name), quote(f.Type), strings.Join(inputTypes, ", "))
+			return fmt.Errorf("field %s: unknown type %s; expected one of %s",
+				quote(f.Name), quote(f.Type), strings.Join(inputTypes, ", "))
 		case !docText(f.Doc):
-			return fmt.Errorf("field %s: doc: wants one line of at most %d bytes", quote(f.Name), maxDocText)
+			return fmt.Errorf("field %s: doc: expected one line of at most %d bytes", quote(f.Name), maxDocText)
 		case len(f.Fields) > 0:
-			return fmt.Errorf("field %s: an input field has no fields of its own", quote(f.Name))
+			return fmt.Errorf("field %s: an input field cannot have nested fields", quote(f.Name))
 		}
 	}
 	return checkOutput(s.Output, 0)
@@ -161,7 +163,8 @@ func checkDeclared(s *Schema) error {
 
 func checkOutput(fields []Field, depth int) error {
 	if depth > maxNesting || len(fields) > maxFields {
-		return fmt.Errorf("output: %d fields, %d objects deep; at most %d and %d", len(fields), depth, maxFields, maxNesting)
+		return fmt.Errorf("output: too many fields (%d) or levels of nesting (%d); the limits are %d and %d",
+			len(fields), depth, maxFields, maxNesting)
 	}
 	seen := map[string]bool{}
 	for i := range fields {
@@ -172,13 +175,14 @@ func checkOutput(fields []Field, depth int) error {
 		case !nameShape().MatchString(f.Name) || seen[f.Name]:
 			return fmt.Errorf("output: field name %s is duplicate or malformed", quote(f.Name))
 		case !slices.Contains(outputTypes, base) || nested > maxNesting:
-			return fmt.Errorf("output: field %s: type %s; wants one of %s, or [] or map[string] of one", f.Name, quote(f.Type), strings.Join(outputTypes, ", "))
+			return fmt.Errorf("output: field %s: unknown type %s; expected one of %s, optionally prefixed with [] "+
+				"or map[string]", f.Name, quote(f.Type), strings.Join(outputTypes, ", "))
 		case !docText(f.Doc):
-			return fmt.Errorf("output: field %s: doc: wants one line of at most %d bytes", f.Name, maxDocText)
+			return fmt.Errorf("output: field %s: doc: expected one line of at most %d bytes", f.Name, maxDocText)
 		case base != "object" && len(f.Fields) > 0:
-			return fmt.Errorf("output: field %s: only objects have fields", f.Name)
+			return fmt.Errorf("output: field %s: only objects can have fields", f.Name)
 		case !equalField(*f, plain):
-			return fmt.Errorf("output: field %s: an output field has only name, type, doc and fields", f.Name)
+			return fmt.Errorf("output: field %s: an output field can have only name, type, doc and fields", f.Name)
 		}
 		seen[f.Name] = true
 		if err := checkOutput(f.Fields, depth+1); err != nil {

@@ -10,7 +10,7 @@ import (
 // ErrLater is returned by a method whose call finishes only after the agent restarts, such as a reboot.
 // The method first saves a note with Env.Keep. After the restart, MethodOptions.Resume produces the
 // answer. Until then the call is neither answered nor running.
-var ErrLater = errors.New("the call ends when the agent has restarted")
+var ErrLater = errors.New("the call will finish after the agent has restarted")
 
 // MaxNote limits the note passed to Env.Keep, in bytes.
 const MaxNote = 4 << 10
@@ -22,7 +22,7 @@ func (m Method) Resumes() bool { return m.options.Resume != nil }
 // means that the answer is still pending.
 func (m Method) Resume(ctx context.Context, env *Env, note []byte) (output []byte, err error) {
 	if m.options.Resume == nil {
-		return nil, call.Errorf(call.Internal, "%s does not go on after a restart", m.name)
+		return nil, call.Errorf(call.Internal, "%s cannot be resumed after a restart", m.name)
 	}
 	if env == nil {
 		env = &Env{}

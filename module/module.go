@@ -165,7 +165,7 @@ func (m Method) compile(moduleDoc string) (*compiled, error) {
 		return m.compileDeclared(moduleDoc)
 	}
 	if m.run == nil {
-		return nil, fmt.Errorf("method %q was not made by module.Func", m.name)
+		return nil, fmt.Errorf("method %q was not created with module.Func", m.name)
 	}
 	if c := m.latest.Load(); c != nil && c.schema.Name == m.name && c.schema.ModuleDoc == moduleDoc {
 		return c, nil

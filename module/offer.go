@@ -43,10 +43,10 @@ func (o Offer) Encode() ([]byte, error) {
 	}
 	b, err := encode(o)
 	if err != nil {
-		return nil, fmt.Errorf("encode offer of methods: %w", err)
+		return nil, fmt.Errorf("encode the list of methods: %w", err)
 	}
 	if len(b) > MaxOffer {
-		return nil, fmt.Errorf("encode offer of methods: %d bytes are more than %d", len(b), MaxOffer)
+		return nil, fmt.Errorf("the list of methods is too large: %d bytes (the limit is %d)", len(b), MaxOffer)
 	}
 	return b, nil
 }
@@ -59,7 +59,8 @@ func ParseOffer(b []byte) (Offer, error) {
 		return o, nil
 	}
 	if len(b) > MaxOffer {
-		return o, fmt.Errorf("%w: an offer of %d bytes is larger than %d", ErrSchema, len(b), MaxOffer)
+		return o, fmt.Errorf("%w: the list of methods is too large: %d bytes (the limit is %d)",
+			ErrSchema, len(b), MaxOffer)
 	}
 	if err := checkText(b); err != nil {
 		return o, fmt.Errorf("%w: %v", ErrSchema, err)
@@ -75,7 +76,8 @@ func ParseOffer(b []byte) (Offer, error) {
 
 func (o Offer) check() error {
 	if n := len(o.Methods) + len(o.Below); n > maxOffered || len(o.Disabled) > MaxDisabled {
-		return fmt.Errorf("%d methods and %d disabled modules; at most %d and %d", n, len(o.Disabled), maxOffered, MaxDisabled)
+		return fmt.Errorf("too many methods (%d) or disabled modules (%d); the limits are %d and %d",
+			n, len(o.Disabled), maxOffered, MaxDisabled)
 	}
 	for i := range o.Methods {
 		if err := checkOffered(&o.Methods[i]); err != nil {
@@ -87,12 +89,14 @@ func (o Offer) check() error {
 			return err
 		}
 		if o.Below[i].Machines < 1 {
-			return fmt.Errorf("%s is offered by %d machines", quote(o.Below[i].Schema.Name), o.Below[i].Machines)
+			return fmt.Errorf("method %s has an invalid number of machines: %d",
+				quote(o.Below[i].Schema.Name), o.Below[i].Machines)
 		}
 	}
 	for _, d := range o.Disabled {
 		if d.Name == "" || len(d.Name) > 255 || len(d.Reason) > MaxReason {
-			return fmt.Errorf("the disabled module %s: name of %d, reason of %d bytes", quote(d.Name), len(d.Name), len(d.Reason))
+			return fmt.Errorf("the disabled module %s has a name (%d bytes) or a reason (%d bytes) of invalid length",
+				quote(d.Name), len(d.Name), len(d.Reason))
 		}
 	}
 	return nil

@@ -54,7 +54,8 @@ func describe(sf reflect.StructField) (Field, error) {
 	case !sf.IsExported():
 		return Field{}, fmt.Errorf("field %s is not exported", sf.Name)
 	case !nameShape().MatchString(name):
-		return Field{}, fmt.Errorf("field %s: json name %q: wants lower-case letters, digits and underscores", sf.Name, name)
+		return Field{}, fmt.Errorf("field %s: json name %q: expected only lower-case letters, digits and underscores",
+			sf.Name, name)
 	case options != "" && options != "omitempty" && options != "omitzero":
 		return Field{}, fmt.Errorf("field %s: json option %q is not allowed", name, options)
 	case sf.Tag.Get("doc") == "":
@@ -70,7 +71,7 @@ func describe(sf reflect.StructField) (Field, error) {
 		case "true":
 			*to = true
 		default:
-			return Field{}, fmt.Errorf("field %s: %s is %q; wants true or false", name, key, v)
+			return Field{}, fmt.Errorf("field %s: %s is %q; expected true or false", name, key, v)
 		}
 	}
 	if e := sf.Tag.Get("enum"); e != "" {
@@ -136,7 +137,7 @@ func defaultBound(to *string, v int64) {
 // outputFields describes what encoding/json will write for t.
 func outputFields(t reflect.Type, depth int) ([]Field, error) {
 	if depth > maxNesting {
-		return nil, fmt.Errorf("%s nests deeper than %d", t, maxNesting)
+		return nil, fmt.Errorf("%s is nested more than %d levels deep", t, maxNesting)
 	}
 	var fields []Field
 	for _, sf := range reflect.VisibleFields(t) {
@@ -164,7 +165,7 @@ func outputType(t reflect.Type, depth int) (string, []Field, error) {
 	case rawType:
 		return "any", nil, nil
 	case durationType:
-		return "", nil, fmt.Errorf("type %s would be written as a number: use seconds or a text", t)
+		return "", nil, fmt.Errorf("type %s would be written as a number: use seconds or a string", t)
 	}
 	switch t.Kind() {
 	case reflect.String:

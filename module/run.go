@@ -32,7 +32,7 @@ func (m Method) Run(ctx context.Context, env *Env, args []byte) (output []byte, 
 	}
 	if m.missing != nil {
 		if why := m.missing(); why != "" {
-			return nil, call.Errorf(call.Failed, "%s is not there: %s", m.name, truncate.Marked(why, MaxReason))
+			return nil, call.Errorf(call.Failed, "%s is not available: %s", m.name, truncate.Marked(why, MaxReason))
 		}
 	}
 	if env == nil {
@@ -71,7 +71,7 @@ func (m Method) answer(ctx context.Context, env *Env, in any) (output []byte, er
 	if len(output) > MaxOutput {
 		n := len(output)
 		if err == nil {
-			err = call.Errorf(call.Failed, "the answer has %d bytes, more than %d", n, MaxOutput)
+			err = call.Errorf(call.Failed, "the result is too large: %d bytes (the limit is %d)", n, MaxOutput)
 		}
 		return nil, err
 	}

@@ -53,7 +53,7 @@ var ErrSchema = errors.New("bad method schema")
 // machine checks values of those types. Every error wraps ErrSchema.
 func ParseSchemas(b []byte) ([]Schema, error) {
 	if len(b) > MaxSchemas {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrSchema, len(b), MaxSchemas)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrSchema, len(b), MaxSchemas)
 	}
 	if err := checkText(b); err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrSchema, err)

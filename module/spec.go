@@ -37,7 +37,7 @@ func (b Bytes) MarshalJSON() ([]byte, error) {
 func (b *Bytes) UnmarshalJSON(raw []byte) error {
 	v, ok := bytesValue(raw)
 	if !ok {
-		return fmt.Errorf("wants a text or {\"base64\": …}, got %s", quote(string(raw)))
+		return fmt.Errorf("expected a string or {\"base64\": …}, got %s", quote(string(raw)))
 	}
 	*b = v.(Bytes)
 	return nil
@@ -60,7 +60,7 @@ type fieldSpec struct {
 
 func newSpec(s *Schema) (*spec, error) {
 	if len(s.Fields) > maxFields {
-		return nil, fmt.Errorf("%s: %d fields are more than %d", quote(s.Name), len(s.Fields), maxFields)
+		return nil, fmt.Errorf("%s: too many fields: %d (the limit is %d)", quote(s.Name), len(s.Fields), maxFields)
 	}
 	sp := &spec{method: s.Name, fields: make([]fieldSpec, len(s.Fields)), index: make(map[string]int, len(s.Fields))}
 	for i, f := range s.Fields {
@@ -91,7 +91,7 @@ func newFieldSpec(f Field) (fieldSpec, error) {
 	}
 	if f.Pattern != "" {
 		if !fs.texts() || len(f.Pattern) > maxPattern {
-			return fs, fmt.Errorf("pattern of %d bytes, or not for a text", len(f.Pattern))
+			return fs, fmt.Errorf("the pattern (%d bytes) is too long, or the field is not a string", len(f.Pattern))
 		}
 		if fs.pattern, err = regexp.Compile(`^(?:` + f.Pattern + `)$`); err != nil {
 			return fs, fmt.Errorf("pattern: %v", err)
@@ -99,7 +99,7 @@ func newFieldSpec(f Field) (fieldSpec, error) {
 	}
 	if f.Default != "" {
 		if f.Required {
-			return fs, fmt.Errorf("it is required and has a default")
+			return fs, fmt.Errorf("a required field cannot have a default")
 		}
 		switch f.Type {
 		case "[]string", "map[string]string", "bytes":
@@ -107,7 +107,7 @@ func newFieldSpec(f Field) (fieldSpec, error) {
 		}
 		def, ok := fs.parseText(f.Default)
 		if !ok || !fs.holds(def) {
-			return fs, fmt.Errorf("default %s: wants %s", quote(f.Default), fs.wants())
+			return fs, fmt.Errorf("default %s: expected %s", quote(f.Default), fs.wants())
 		}
 		fs.def = def
 	}
@@ -200,9 +200,9 @@ const maxShownPattern = 60
 // wants describes the values that the field accepts.
 func (f *fieldSpec) wants() string {
 	s := map[string]string{
-		"string": "a text", "bytes": `a text or {"base64": "…"}`, "bool": "true or false", "int": "a whole number",
-		"float": "a number", "duration": "a duration such as 1m30s or 2d", "[]string": "a list of texts",
-		"map[string]string": "entries KEY=VALUE, each key once",
+		"string": "a string", "bytes": `a string or {"base64": "…"}`, "bool": "true or false", "int": "a whole number",
+		"float": "a number", "duration": "a duration such as 1m30s or 2d", "[]string": "a list of strings",
+		"map[string]string": "KEY=VALUE entries with unique keys",
 	}[f.Type]
 	if f.Type == typeAny || f.Type == typeAnyList {
 		s = anyWants[f.Unit]
@@ -226,7 +226,7 @@ func (f *fieldSpec) wants() string {
 	if len(f.Pattern) > maxShownPattern && f.Doc != "" {
 		s += ": " + f.Doc
 	} else if f.Pattern != "" {
-		s += ", of the form " + f.Pattern
+		s += ", matching the pattern " + f.Pattern
 	}
 	return s
 }
@@ -236,11 +236,11 @@ func (s *spec) refuse(f *fieldSpec, given string) error {
 	if f.Secret {
 		given = "a secret value"
 	} else if what := input.Pasted(given); what != "" && f.Type != "bytes" {
-		given = quote(given) + ", which has " + what
+		given = quote(given) + ", which contains " + what
 	} else {
 		given = quote(given)
 	}
-	return s.invalid("field %q: got %s; wants %s", f.Name, given, f.wants())
+	return s.invalid("field %q: got %s; expected %s", f.Name, given, f.wants())
 }
 
 func (s *spec) invalid(format string, args ...any) error {
@@ -258,13 +258,13 @@ func (s *spec) noField(name string) error {
 // known lists the fields, as a hint in an error.
 func (s *spec) known() string {
 	if len(s.fields) == 0 {
-		return "it takes none"
+		return "the method has no fields"
 	}
 	names := make([]string, len(s.fields))
 	for i := range s.fields {
 		names[i] = s.fields[i].Name
 	}
-	return "known: " + strings.Join(names, ", ")
+	return "known fields: " + strings.Join(names, ", ")
 }
 
 // quote quotes at most about 60 bytes of s.

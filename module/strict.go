@@ -19,7 +19,7 @@ import (
 func (s *spec) decode(args []byte) ([]any, error) {
 	values := make([]any, len(s.fields))
 	if len(args) > call.MaxArgs {
-		return nil, s.invalid("arguments of %d bytes are more than %d", len(args), call.MaxArgs)
+		return nil, s.invalid("the arguments are too large: %d bytes (the limit is %d)", len(args), call.MaxArgs)
 	}
 	if len(args) > 0 && string(args) != "{}" {
 		if err := checkText(args); err != nil {
@@ -44,7 +44,7 @@ func (s *spec) decode(args []byte) ([]any, error) {
 	}
 	for i := range s.fields {
 		if f := &s.fields[i]; f.Required && values[i] == nil {
-			return nil, s.invalid("field %q is missing; wants %s", f.Name, f.wants())
+			return nil, s.invalid("field %q is missing; see: dominion modules %s", f.Name, s.method)
 		}
 	}
 	return values, nil
@@ -136,7 +136,7 @@ type member struct {
 func members(raw []byte) (list []member, problem string) {
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
-		return nil, "want a JSON object"
+		return nil, "expected a JSON object"
 	}
 	seen := map[string]bool{}
 	for dec.More() {
@@ -162,13 +162,13 @@ func members(raw []byte) (list []member, problem string) {
 // syntax, lone surrogates.
 func checkText(b []byte) error {
 	if !utf8.Valid(b) {
-		return errors.New("not UTF-8; bytes that are not text go into a field that takes base64")
+		return errors.New("not valid UTF-8; pass binary data in a field that accepts base64")
 	}
 	if !json.Valid(b) {
 		return fmt.Errorf("not JSON: %w", input.CheckJSON(b))
 	}
 	if lone := loneSurrogate(b); lone >= 0 {
-		return fmt.Errorf("byte %d: half of a surrogate pair", lone)
+		return fmt.Errorf("byte %d: unpaired UTF-16 surrogate", lone)
 	}
 	return nil
 }

@@ -28,7 +28,8 @@ func NewTable(modules []Module) (*Table, error) {
 	for _, mod := range modules {
 		switch {
 		case !nameShape().MatchString(mod.Name) || slices.Contains(reserved, mod.Name):
-			return nil, fmt.Errorf("module name %q: wants lower-case letters, digits and underscores, and none of %s",
+			return nil, fmt.Errorf("module name %q: expected only lower-case letters, digits and underscores, and "+
+				"none of the reserved names %s",
 				mod.Name, strings.Join(reserved, ", "))
 		case seen[mod.Name]:
 			return nil, fmt.Errorf("module %s appears twice", mod.Name)
@@ -51,7 +52,8 @@ func NewTable(modules []Module) (*Table, error) {
 
 func (t *Table) add(mod Module, m Method) error {
 	if !nameShape().MatchString(m.name) {
-		return fmt.Errorf("module %s: method name %q: wants lower-case letters, digits and underscores", mod.Name, m.name)
+		return fmt.Errorf("module %s: method name %q: expected only lower-case letters, digits and underscores",
+			mod.Name, m.name)
 	}
 	m.name = mod.Name + "." + m.name
 	if len(m.name) > call.MaxMethod {

@@ -95,7 +95,7 @@ func TestNewTableRefuses(t *testing.T) {
 		{"method name", one(with[empty, empty]("a.b")), `method name "a.b"`},
 		{"method twice", one(ok, ok), "method m.ok appears twice"},
 		{"long name", []Module{{Name: strings.Repeat("m", 63), Doc: "x", Methods: []Method{with[empty, empty](strings.Repeat("x", 63))}}}, ""},
-		{"zero method", one(Method{name: "x"}), `method "m.x" was not made by module.Func`},
+		{"zero method", one(Method{name: "x"}), `method "m.x" was not created with module.Func`},
 		{"no doc", one(Func("x", "", Read, func(context.Context, *Env, empty) (empty, error) { return empty{}, nil }, MethodOptions{})), "method m.x has no documentation"},
 		{"effect", one(Func("x", "X.", "reads", func(context.Context, *Env, empty) (empty, error) { return empty{}, nil }, MethodOptions{})), `unknown effect "reads"`},
 		{"input no struct", one(with[int, empty]("x")), "input int is not a struct"},
@@ -120,7 +120,7 @@ func TestNewTableRefuses(t *testing.T) {
 		{"output bytes", one(with[empty, rawBytes]("x")), "use module.Bytes"},
 		{"output keys", one(with[empty, intKeys]("x")), "cannot be an output"},
 		{"output doc", one(with[empty, noDoc]("x")), "field a has no doc"},
-		{"output recursive", one(with[empty, recursive]("x")), "nests deeper than 8"},
+		{"output recursive", one(with[empty, recursive]("x")), "is nested more than 8 levels deep"},
 		{"fine", one(with[empty, fine]("x"), with[duration, empty]("y")), ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -274,7 +274,8 @@ func TestMissing(t *testing.T) {
 	if got := table.Missing(); len(got) != 1 || got[0] != (Disabled{Name: "bakery", Reason: why}) {
 		t.Errorf("Missing() = %v", got)
 	}
-	if _, err := bake.Run(t.Context(), nil, nil); err == nil || err.Error() != "failed: bakery.bake is not there: there is no mixer" {
+	if _, err := bake.Run(t.Context(), nil, nil); err == nil || err.Error() != "failed: bakery.bake is not "+
+		"available: there is no mixer" {
 		t.Errorf("error %v", err)
 	}
 	why = ""

@@ -39,26 +39,27 @@ func (r *Rules) On() bool { return len(r.Canary) > 0 || !r.Batch.None() || r.Ord
 func (r *Rules) Check() error {
 	bad := func(format string, args ...any) error { return call.Errorf(call.Invalid, format, args...) }
 	if !r.On() {
-		return bad("the stages are not defined: give --batch, --canary or --order-by")
+		return bad("no stages are defined: specify --batch, --canary or --order-by")
 	}
 	if len(r.Canary) > maxCanary {
-		return bad("--canary: %d stages; at most %d, and --batch for more", len(r.Canary), maxCanary)
+		return bad("--canary: too many stages: %d (the limit is %d); use --batch for more", len(r.Canary), maxCanary)
 	}
 	for i, s := range r.Canary {
 		if s.None() {
-			return bad("--canary: a stage of %s has no machine", s)
+			return bad("--canary: a stage of %s would contain no machines", s)
 		}
 		if i > 0 && !grows(r.Canary[i-1], s) {
-			return bad("--canary: %s does not come after %s; each stage ends at a share of all machines, so the shares must grow", s, r.Canary[i-1])
+			return bad("--canary: %s is not greater than %s; the values are cumulative totals, so they must increase",
+				s, r.Canary[i-1])
 		}
 	}
 	switch {
 	case r.Pause < 0 || r.Pause > Life:
-		return bad("--pause %s: give a duration of at most %gh", r.Pause, Life.Hours())
+		return bad("--pause %s: expected a duration of at most %gh", r.Pause, Life.Hours())
 	case r.HealthyFor != 0 && (r.HealthyFor < time.Second || r.HealthyFor > Life):
-		return bad("--healthy-for %s: give a duration from 1s to %gh", r.HealthyFor, Life.Hours())
+		return bad("--healthy-for %s: expected a duration from 1s to %gh", r.HealthyFor, Life.Hours())
 	case len(r.OrderBy) > maxWord || strings.ContainsAny(r.OrderBy, " \t\n"):
-		return bad("--order-by %.40q: give group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
+		return bad("--order-by %.40q: expected group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
 	case r.OrderBy == "" || r.OrderBy == "group":
 		return nil
 	}
@@ -68,7 +69,7 @@ func (r *Rules) Check() error {
 	if kind, path, _ := strings.Cut(r.OrderBy, "."); (kind == "facts" || kind == "labels") && path != "" {
 		return nil
 	}
-	return bad("--order-by %q: give group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
+	return bad("--order-by %q: expected group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
 }
 
 // grows reports whether b may follow a. A count and a percentage cannot be compared without the total.
@@ -121,7 +122,8 @@ func (r *Rules) String() string {
 func Parse(text string) (Rules, error) {
 	var r Rules
 	if len(text) > maxText {
-		return r, call.Errorf(call.Invalid, "rules of %d bytes; at most %d", len(text), maxText)
+		return r, call.Errorf(call.Invalid, "the rollout options are too long: %d bytes (the limit is %d)",
+			len(text), maxText)
 	}
 	words := strings.Split(text, " ")
 	for i := 0; i < len(words); i++ {
@@ -138,7 +140,7 @@ func Parse(text string) (Rules, error) {
 			continue
 		}
 		if i++; i == len(words) {
-			return r, call.Errorf(call.Invalid, "%.40q has no value", name)
+			return r, call.Errorf(call.Invalid, "the rollout option %.40q requires a value", name)
 		}
 		if err := r.set(name, words[i]); err != nil {
 			return r, err
@@ -166,7 +168,7 @@ func (r *Rules) set(name, value string) (err error) {
 			err = call.Errorf(call.Invalid, "--healthy-for %.40q: %v", value, err)
 		}
 	default:
-		err = call.Errorf(call.Invalid, "%.40q is not a rule of a rollout", name)
+		err = call.Errorf(call.Invalid, "%.40q is not a valid rollout option", name)
 	}
 	return err
 }
@@ -178,7 +180,8 @@ func ParseStages(s string) ([]Share, error) {
 	for i, w := range words {
 		var ok bool
 		if out[i], ok = ParseShare(w); !ok || out[i].None() {
-			return nil, call.Errorf(call.Invalid, "--canary %.80q: give where stages end, as numbers or percentages of machines, such as 1,10%%,100%%", s)
+			return nil, call.Errorf(call.Invalid, "--canary %.80q: expected increasing numbers or percentages of "+
+				"machines, such as 1,10%%,100%%", s)
 		}
 	}
 	return out, nil
@@ -188,7 +191,7 @@ func ParseStages(s string) ([]Share, error) {
 func ParseBatch(s string) (Share, error) {
 	b, ok := ParseShare(s)
 	if !ok || b.None() {
-		return b, call.Errorf(call.Invalid, "--batch %.40q: give the size of a stage, such as 5 or 10%%", s)
+		return b, call.Errorf(call.Invalid, "--batch %.40q: expected the size of a stage, such as 5 or 10%%", s)
 	}
 	return b, nil
 }
@@ -197,7 +200,8 @@ func ParseBatch(s string) (Share, error) {
 func ParseFailures(s string) (Share, error) {
 	f, ok := ParseShare(s)
 	if !ok {
-		return f, call.Errorf(call.Invalid, "--max-failures %.40q: give how many machines may fail, such as 2 or 5%%", s)
+		return f, call.Errorf(call.Invalid, "--max-failures %.40q: expected the number of machines that may fail, "+
+			"such as 2 or 5%%", s)
 	}
 	return f, nil
 }

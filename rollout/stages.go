@@ -34,7 +34,8 @@ func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) 
 	}
 	ends := r.ends(len(sorted), borders)
 	if len(ends) > MaxStages {
-		return nil, call.Errorf(call.Invalid, "%s makes %d stages of %d machines; at most %d", r, len(ends), len(sorted), MaxStages)
+		return nil, call.Errorf(call.Invalid, "%s would create %d stages for %d machines; the limit is %d stages",
+			r, len(ends), len(sorted), MaxStages)
 	}
 	if err := r.checkWaits(len(ends)); err != nil {
 		return nil, err
@@ -55,8 +56,8 @@ func (r *Rules) checkWaits(stages int) error {
 		return nil
 	}
 
-	const text = "%d stages would wait for %s in all, but a rollout expires after %gh; " +
-		"give larger stages, or a shorter --healthy-for or --pause"
+	const text = "%d stages would wait for %s in total, but a rollout expires after %gh; use larger stages, or a " +
+		"shorter --healthy-for or --pause"
 	return call.Errorf(call.Invalid, text, stages, waits, Life.Hours())
 }
 

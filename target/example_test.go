@@ -28,5 +28,5 @@ func ExampleParse() {
 	fmt.Println(err)
 	// Output:
 	// [db1 web1 web3] [db2] <nil>
-	// target "web[01-": position 4: the bracket is not closed; write "]" after it
+	// target "web[01-": position 4: the bracket is not closed; add "]" after it
 }

@@ -33,7 +33,8 @@ func Expand(folded string) ([]string, error) {
 func readFolded(folded string, single func(name string)) (ranges []*pattern, names int, err error) {
 	const what = "names"
 	if len(folded) > maxFolded {
-		return nil, 0, problemf(maxFolded, "%d bytes are more than %d; send fewer names at a time", len(folded), maxFolded).in(what, folded)
+		return nil, 0, problemf(maxFolded, "too long: %d bytes (the limit is %d); send fewer names at a time",
+			len(folded), maxFolded).in(what, folded)
 	}
 	if folded == "" {
 		return nil, 0, nil
@@ -61,7 +62,7 @@ func parseNames(folded string, pt part, total *sum, isRange func(inner string) b
 	}
 	// split trims blanks, which Fold never writes.
 	if before, after := pt.at, pt.at+len(pt.text); before > 0 && folded[before-1] != ',' || after < len(folded) && folded[after] != ',' {
-		return nil, problemf(0, "there is a space; %s", only)
+		return nil, problemf(0, "spaces are not allowed; %s", only)
 	}
 	if i := strings.IndexAny(pt.text, "*?@;&!"); i >= 0 {
 		return nil, problemf(i, "%q cannot be expanded; %s", pt.text[i:i+1], only)
@@ -71,13 +72,14 @@ func parseNames(folded string, pt part, total *sum, isRange func(inner string) b
 		return nil, bad
 	}
 	if p.glob {
-		return nil, problemf(strings.IndexByte(pt.text, '['), "the bracket is a class of characters; write [1,2] or [01-20] for a range, %s", only)
+		return nil, problemf(strings.IndexByte(pt.text, '['), "the brackets contain a character class; use [1,2] or "+
+			"[01-20] for a range; %s", only)
 	}
 	if bad := p.checkNames(); bad != nil {
 		return nil, bad
 	}
 	if total.names == call.MaxMachines {
-		return nil, problemf(0, "there are more than %d names", call.MaxMachines)
+		return nil, problemf(0, "too many names (the limit is %d)", call.MaxMachines)
 	}
 	return p, total.add(p)
 }

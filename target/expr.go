@@ -31,7 +31,7 @@ func Parse(expr string) (*Expr, error) {
 		return nil, tooLong(what, expr, maxText)
 	}
 	if strings.Trim(expr, blanks) == "" {
-		return nil, problemf(0, "it is empty; write * for all machines").in(what, expr)
+		return nil, problemf(0, "the target is empty; use * for all machines").in(what, expr)
 	}
 	e := &Expr{text: expr}
 	var total sum
@@ -45,7 +45,8 @@ func Parse(expr string) (*Expr, error) {
 			globs++
 		}
 		if globs > maxGlobs {
-			return nil, problemf(pt.at, "there are more than %d globs, groups and intersections; make a group of the machines", maxGlobs).in(what, expr)
+			return nil, problemf(pt.at, "too many globs, groups and intersections (the limit is %d); create a group "+
+				"for these machines", maxGlobs).in(what, expr)
 		}
 		e.steps = append(e.steps, st)
 	}
@@ -60,9 +61,9 @@ func parseTerm(pt part, total *sum) (step, *problem) {
 	}
 	switch {
 	case pt.text == "" && pt.op == 0:
-		return st, problemf(0, "a target is missing before the operator; write one, * for all machines")
+		return st, problemf(0, "a target is missing before the operator; add one, such as * for all machines")
 	case pt.text == "":
-		return st, problemf(0, "a target is missing after %q; write one, or remove the operator", pt.op)
+		return st, problemf(0, "a target is missing after %q; add one, or remove the operator", pt.op)
 	case pt.text[0] != '@':
 		var bad *problem
 		if st.pat, bad = parsePattern(pt.text, 0); bad != nil {
@@ -84,7 +85,8 @@ func parseTerm(pt part, total *sum) (step, *problem) {
 	}
 	at := len(pt.text) - len(members)
 	if members == "" {
-		return st, problemf(at, "a pattern is missing after %q; write @%s:web1*, or @%s for all members", ":", group, group)
+		return st, problemf(at, "a pattern is missing after %q; use @%s:web1*, or @%s for all members", ":",
+			group, group)
 	}
 	if st.pat, bad = parsePattern(members, 0); bad != nil {
 		return st, bad.shift(at)
@@ -129,27 +131,28 @@ func parseGroupRef(s string) (string, *problem) {
 		return name, bad
 	}
 	if name[0] == '.' {
-		return "", problemf(0, "a source's name does not begin with a dot")
+		return "", problemf(0, "the name of a group source cannot begin with a dot")
 	}
 	at := len(s) - len(tail)
 	if _, bad := parseGroup(tail); bad != nil {
 		return "", bad.shift(at)
 	}
 	if tail[0] == '-' {
-		return "", problemf(at, "a group's name does not begin with a hyphen")
+		return "", problemf(at, "a group name cannot begin with a hyphen")
 	}
 	return name + "/" + tail, nil
 }
 
 func parseGroup(s string) (string, *problem) {
 	if s == "" {
-		return "", problemf(0, "the name of a group is missing; groups: dominion group list")
+		return "", problemf(0, "the group name is missing; list the groups with: dominion group list")
 	}
 	if len(s) > maxGroup {
-		return "", problemf(0, "the group's name is longer than %d bytes; make it shorter", maxGroup)
+		return "", problemf(0, "the group name is longer than %d bytes", maxGroup)
 	}
 	if strings.ContainsAny(s, "*?[]") {
-		return "", problemf(strings.IndexAny(s, "*?[]"), "a group's name cannot be a pattern; name each group, as in @web,@db")
+		return "", problemf(strings.IndexAny(s, "*?[]"), "a group name cannot be a pattern; name each group, as in "+
+			"@web,@db")
 	}
 	if bad := checkText(s, '_'); bad != nil {
 		return "", bad

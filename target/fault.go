@@ -9,7 +9,7 @@ import (
 
 // ErrSyntax is wrapped by every error of Parse, Expand, Glob and GroupName. call.CodeOf returns
 // call.Invalid for them.
-var ErrSyntax = errors.New("not a target")
+var ErrSyntax = errors.New("not a valid target")
 
 // ErrGroup is wrapped by Resolve's errors about an unknown group. call.CodeOf returns call.NotFound for
 // them.

@@ -14,7 +14,8 @@ import (
 // limits are those of Expand. Errors wrap ErrSyntax and name the line.
 func ReadList(text string) ([]string, error) {
 	if len(text) > maxFolded {
-		return nil, problemf(maxFolded, "%d bytes are more than %d; give fewer names at a time", len(text), maxFolded).in("list", text)
+		return nil, problemf(maxFolded, "too long: %d bytes (the limit is %d); specify fewer names at a time",
+			len(text), maxFolded).in("list", text)
 	}
 	var (
 		out   []string
@@ -38,7 +39,7 @@ func ReadList(text string) ([]string, error) {
 		}
 	}
 	if total.names > call.MaxMachines {
-		return nil, problemf(0, "there are more than %d names", call.MaxMachines).in("list", text)
+		return nil, problemf(0, "too many names (the limit is %d)", call.MaxMachines).in("list", text)
 	}
 	slices.Sort(out)
 	return slices.Compact(out), nil

@@ -28,7 +28,7 @@ func TestReadList(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{"web1\nweb*\n", "line 2"},
 		{"a\nb\n@web", "line 3"},
-		{"web[12]", "class of characters"},
+		{"web[12]", "character class"},
 		{"web_1", "is not allowed in a name"},
 		{"web[a-c]", ""},
 		{"web[1-9999999]", "more than"},

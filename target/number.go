@@ -102,7 +102,7 @@ func parseNumbers(s string) (numbers, *problem) {
 			return nil, p.shift(at)
 		}
 		if len(spans) > call.MaxMachines { // bounds the memory; each span is at least one name
-			return nil, problemf(at, "the bracket holds more than %d ranges; write fewer", call.MaxMachines)
+			return nil, problemf(at, "too many ranges in one pair of brackets (the limit is %d)", call.MaxMachines)
 		}
 		at += len(item) + 1
 	}
@@ -125,11 +125,12 @@ func appendItem(spans []span, item string) ([]span, *problem) {
 	}
 	switch {
 	case hi.value() < lo.value():
-		return nil, problemf(0, "range %q ends before it begins; write the smaller number first", item)
+		return nil, problemf(0, "range %q is in reverse order; put the smaller number first", item)
 	case lo.width() == hi.width():
 		return append(spans, span{lo, hi}), nil
 	case lo.padded() || hi.padded():
-		return nil, problemf(0, "the ends of padded range %q differ in width; write them with as many digits, or two ranges as in [08-99,100-120]", item)
+		return nil, problemf(0, "the two numbers of the zero-padded range %q differ in width; use the same number "+
+			"of digits, or two ranges as in [08-99,100-120]", item)
 	}
 	for w := lo.width(); w <= hi.width(); w++ {
 		s := span{makeNumber(w, pow10[w-1]), makeNumber(w, pow10[w]-1)}
@@ -147,11 +148,13 @@ func parseNumber(s string) (number, *problem) {
 	case ok:
 		return n, nil
 	case s == "":
-		return 0, problemf(0, "a number is missing in the range; write it as in [1-20] or [1,2]")
+		return 0, problemf(0, "a number is missing in the range; expected a form such as [1-20] or [1,2]")
 	case len(s) > maxDigits && strings.Trim(s, "0123456789") == "":
-		return 0, problemf(0, "a number of %d digits is too long for a range, at most %d; write the names out", len(s), maxDigits)
+		return 0, problemf(0, "a number of %d digits is too long for a range (the limit is %d); list the names "+
+			"individually", len(s), maxDigits)
 	}
-	return 0, problemf(0, "%s is not a number; a bracket with a comma, or with a dash and a number of two digits, is a range of numbers such as [01-20,30]", excerpt(s, 0))
+	return 0, problemf(0, "%s is not a number; brackets that contain a comma, or a hyphen and a two-digit number, "+
+		"are read as a numeric range such as [01-20,30]", excerpt(s, 0))
 }
 
 // append writes the set so that a pattern reads it back: a single number bare, anything else as a range.

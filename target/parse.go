@@ -102,7 +102,7 @@ func (p *pattern) parse(s string, also byte, isRange func(inner string) bool) *p
 			}
 			i += n
 		case ']':
-			return problemf(i, `a bracket is closed that was not opened; remove "]" or write "[" before it`)
+			return problemf(i, `a closing bracket has no opening bracket; remove "]" or add "[" before it`)
 		default:
 			n := strings.IndexAny(s[i:], "*?[]")
 			if n < 0 {
@@ -115,7 +115,7 @@ func (p *pattern) parse(s string, also byte, isRange func(inner string) bool) *p
 			i += n
 		}
 		if len(p.tokens) > 2*call.MaxName {
-			return problemf(i-1, "the pattern is longer than any name, %d bytes; make it shorter", call.MaxName)
+			return problemf(i-1, "the pattern is too long (a name has at most %d bytes)", call.MaxName)
 		}
 	}
 	p.measure()
@@ -130,7 +130,7 @@ func checkText(s string, also byte) *problem {
 			continue
 		}
 		if strings.IndexByte(blanks, c) >= 0 {
-			return problemf(i, "there is a space inside a name; separate names by commas")
+			return problemf(i, "a name cannot contain a space; separate names with commas")
 		}
 		r, _ := utf8.DecodeRuneInString(s[i:])
 		if what := input.Pasted(string(r)); what != "" {
@@ -145,11 +145,11 @@ func checkText(s string, also byte) *problem {
 func (p *pattern) bracket(s string, isRange func(inner string) bool) (int, *problem) {
 	end := strings.IndexByte(s, ']')
 	if end < 0 {
-		return 0, problemf(0, `the bracket is not closed; write "]" after it`)
+		return 0, problemf(0, `the bracket is not closed; add "]" after it`)
 	}
 	inner := s[1:end]
 	if nested := strings.IndexByte(inner, '['); nested >= 0 {
-		return 0, problemf(nested+1, `a bracket opens inside a bracket; close the first with "]"`)
+		return 0, problemf(nested+1, `brackets cannot be nested; close the first with "]"`)
 	}
 	var bad *problem
 	t := token{kind: count}
@@ -193,10 +193,10 @@ func parseClass(s string) (*[2]uint64, *problem) {
 	rest, not := strings.CutPrefix(s, "!")
 	at := len(s) - len(rest)
 	if rest == "" {
-		return nil, problemf(at, "the bracket is empty; write characters as in [abc] or numbers as in [1,2]")
+		return nil, problemf(at, "the brackets are empty; list characters as in [abc] or numbers as in [1,2]")
 	}
 	if m := signBetweenDigits().FindStringIndex(rest); m != nil {
-		return nil, problemf(at+m[0]+1, "only a hyphen makes a range; write [1-3] or [01-20]")
+		return nil, problemf(at+m[0]+1, "a range requires a hyphen; use [1-3] or [01-20]")
 	}
 	if bad := checkText(rest, '_'); bad != nil {
 		return nil, bad.shift(at)
@@ -207,7 +207,8 @@ func parseClass(s string) (*[2]uint64, *problem) {
 		if i+2 < len(rest) && rest[i+1] == '-' {
 			hi = rest[i+2]
 			if hi < lo {
-				return nil, problemf(at+i, "class %q ends before it begins; write the smaller character first", rest[i:i+3])
+				return nil, problemf(at+i, "character range %q is in reverse order; put the smaller character first",
+					rest[i:i+3])
 			}
 			i += 2
 		}
@@ -258,11 +259,11 @@ func (p *pattern) checkNames() *problem {
 			b = t.nums[len(t.nums)-1].hi.append(b)
 		}
 		if len(b) > call.MaxName {
-			return problemf(0, "the name is longer than %d bytes; make it shorter", call.MaxName)
+			return problemf(0, "the name is longer than %d bytes", call.MaxName)
 		}
 	}
 	if _, err := call.ParseName(string(b)); err != nil {
-		return problemf(0, "%v; write names as in web1.example.org", err)
+		return problemf(0, "%v; expected a name such as web1.example.org", err)
 	}
 	return nil
 }
@@ -286,5 +287,6 @@ func (s *sum) add(p *pattern) *problem {
 }
 
 func tooLong(what, s string, limit int) error {
-	return problemf(limit, "%d bytes are more than %d; use a group, a glob or --hosts-from", len(s), limit).in(what, s)
+	return problemf(limit, "too long: %d bytes (the limit is %d); use a group, a glob or --hosts-from",
+		len(s), limit).in(what, s)
 }

@@ -167,10 +167,12 @@ func Glob(s string) (Pattern, error) {
 	p := Pattern{text: s}
 	for part := range split(s, ",") {
 		if len(p.alts) == maxGlobs {
-			return Pattern{}, problemf(part.at, "there are more than %d alternatives; write wider patterns", maxGlobs).in("pattern", s)
+			return Pattern{}, problemf(part.at, "too many alternatives (the limit is %d); use broader patterns",
+				maxGlobs).in("pattern", s)
 		}
 		if part.text == "" {
-			return Pattern{}, problemf(part.at, "a pattern is missing; remove the comma, or write * to match everything").in("pattern", s)
+			return Pattern{}, problemf(part.at, "a pattern is missing; remove the comma, or use * to match "+
+				"everything").in("pattern", s)
 		}
 		alt, bad := parsePattern(part.text, '_')
 		if bad != nil {

@@ -107,7 +107,8 @@ func (e *Expr) fetch(env Env, groups map[string][]string) error {
 		if !ok {
 			return &fault{
 				kind: ErrGroup, code: call.NotFound,
-				text: fmt.Sprintf("target %s: there is no group %q; groups: dominion group list", excerpt(e.text, 0), st.group),
+				text: fmt.Sprintf("target %s: group %q not found; see: dominion group list",
+					excerpt(e.text, 0), st.group),
 			}
 		}
 		low := make([]string, len(members))

@@ -107,7 +107,7 @@ func (a *App) Main(ctx context.Context, args []string) int {
 	cmd, err := root.ExecuteContextC(ctx)
 	err = cmp.Or(err, a.helpErr)
 	if ferr := a.Stdout.Flush(); ferr != nil && err == nil {
-		err = Ran(fmt.Errorf("write the answer: %w", ferr))
+		err = Ran(fmt.Errorf("cannot write the output: %w", ferr))
 	}
 	if err == nil {
 		return ExitOK

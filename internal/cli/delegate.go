@@ -32,9 +32,9 @@ func (f *DelegateFlags) Set(cmd *cobra.Command, o *client.Options) (order.Way, e
 	given := cmd.Flags().Changed
 	switch {
 	case given("map") && f.File == "":
-		return 0, Usagef("--map: give a map's file; without --map the overlord's own is used")
+		return 0, Usagef("--map requires a file name; omit --map to use the overlord's own map")
 	case given("map") && given("delegate") && !f.on:
-		return 0, Usagef("--map is for orders by the map; leave out --delegate=false")
+		return 0, Usagef("--map cannot be used with --delegate=false")
 	}
 	o.Delegate, o.MapFile = f.on || given("map"), f.File
 	switch {

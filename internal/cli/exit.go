@@ -79,7 +79,7 @@ func Verdict(err error) (int, string) {
 	}
 	switch e.Code {
 	case call.NoMatch:
-		return ExitNoMatch, e.Detail + "; enrolled machines: dominion machines"
+		return ExitNoMatch, e.Detail + "; list the enrolled machines with: dominion machines"
 	case call.Invalid, call.Unconfirmed:
 		return ExitUsage, messageWithoutCode(err, e)
 	default:
@@ -116,8 +116,8 @@ func InterruptedOr(ctx context.Context, err error) error {
 		return err
 	}
 	if e, ok := errors.AsType[*client.JobError](err); ok && e.What == client.Ordering {
-		return ExitWith(ExitInterrupted, fmt.Sprintf("interrupted while job %s was being ordered; if the overlord "+
-			"has received the order, the job runs; check with: dominion job watch %s", e.ID, e.ID))
+		return ExitWith(ExitInterrupted, fmt.Sprintf("interrupted while job %s was being submitted; if the overlord "+
+			"received the order, the job will run; check with: dominion job watch %s", e.ID, e.ID))
 	}
 	return ErrInterrupted
 }

@@ -20,7 +20,7 @@ func TestVerdict(t *testing.T) {
 		{"wrong words", errors.New("unknown flag"), ExitUsage, "unknown flag"},
 		{"usage", ran(Usagef("no")), ExitUsage, "no"},
 		{"any", ran(errors.New("disk")), ExitFailed, "ask: disk"},
-		{"no match", ran(call.Errorf(call.NoMatch, "no machine matches %q", "x")), ExitNoMatch, `no machine matches "x"; enrolled machines: dominion machines`},
+		{"no match", ran(call.Errorf(call.NoMatch, "no machine matches %q", "x")), ExitNoMatch, `no machine matches "x"; list the enrolled machines with: dominion machines`},
 		{"invalid", ran(call.Errorf(call.Invalid, "field")), ExitUsage, "field"},
 		{"denied", ran(call.Errorf(call.Denied, "policy")), ExitFailed, "ask: denied: policy"},
 		{"not found", ran(call.Errorf(call.NotFound, "no token")), ExitFailed, "no token"},

@@ -58,7 +58,7 @@ func fileField(versions []module.Schema, name string) (field module.Field, ok bo
 
 // readField returns the value that @file stands for.
 func readField(stdin io.Reader, field module.Field, file string) (string, error) {
-	const hint = "write @@ for a value that begins with @"
+	const hint = "use @@ for a literal value that begins with @"
 	if strings.HasPrefix(file, "@") {
 		return file, nil
 	}
@@ -67,7 +67,7 @@ func readField(stdin io.Reader, field module.Field, file string) (string, error)
 		if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
 			return "", Usagef("field %q: %v; %s", field.Name, err, hint)
 		} else if err != nil {
-			return "", Usagef("field %q: %s has %v; dominion copy takes files of any size", field.Name, file, err)
+			return "", Usagef("field %q: %s has %v; for larger files, use dominion copy", field.Name, file, err)
 		}
 		return string(b), nil
 	}
@@ -76,7 +76,7 @@ func readField(stdin io.Reader, field module.Field, file string) (string, error)
 		err = e.Err // the name may be a password that begins with @
 	}
 	if err != nil {
-		return "", Usagef("field %q: read the file after @: %v; %s", field.Name, err, hint)
+		return "", Usagef("field %q: cannot read the file named after the @: %v; %s", field.Name, err, hint)
 	}
 	text, ended := strings.CutSuffix(string(b), "\n")
 	if ended {
@@ -84,7 +84,8 @@ func readField(stdin io.Reader, field module.Field, file string) (string, error)
 	}
 	// A private key has several lines in every format, and must not get into the audit log.
 	if !field.Secret && strings.Contains(strings.TrimSpace(text), "\n") {
-		return "", Usagef("field %q: %s has several lines; give a .pub file with one key", field.Name, file)
+		return "", Usagef("field %q: %s contains more than one line; specify a .pub file with a single key",
+			field.Name, file)
 	}
 	return text, nil
 }
@@ -99,15 +100,18 @@ func RefuseFalseDryRun(schema module.Schema, words []string, dash int) error {
 		name, value, hasValue := strings.Cut(word, "=")
 		name = strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(name))
 		if name == "dryrun" && !hasValue && order.HasDryRun(schema) {
-			return Usagef("%s alone makes no dry run; give --dry-run. If it is meant as a value, put -- before it", word)
+			return Usagef("%s does not enable a dry run; use --dry-run, or put -- before it if it is meant as a "+
+				"value", word)
 		}
 		_, hasTestField := schema.Field("test")
 		isForeign := strings.EqualFold(word, "test=true") && !hasTestField || name == "checkmode" && hasValue
 		if isForeign && schema.Effect != module.Read {
-			return Usagef("%s makes no dry run here; give --dry-run. If it is meant as a value, put -- before it", word)
+			return Usagef("%s does not enable a dry run in Dominion; use --dry-run, or put -- before it if it is "+
+				"meant as a value", word)
 		}
 		if yes, err := input.Bool(value); name == "dryrun" && yes && err == nil && !order.HasDryRun(schema) {
-			return Usagef("%s has no dry run; --dry-run lists its machines. If %s is meant as a value, put -- before it", schema.Name, word)
+			return Usagef("%s does not support a dry run; use --dry-run to only list the machines. If %s is meant "+
+				"as a value, put -- before it", schema.Name, word)
 		}
 	}
 	return nil

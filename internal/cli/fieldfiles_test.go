@@ -48,9 +48,9 @@ func TestFieldsFromFiles(t *testing.T) {
 		"password=@-":         `{"password":"piped"}`,
 		"env=A=@- env=B=@@b":  `{"env":{"A":"piped","B":"@b"}}`,
 		"data=@- password=@-": "only one field can read standard input",
-		"data=@nosuch":        "open nosuch: no such file or directory; write @@",
-		"password=@hunter2":   "read the file after @: no such file or directory; write @@",
-		"data=@large":         "dominion copy takes files of any size",
+		"data=@nosuch":        "open nosuch: no such file or directory; use @@",
+		"password=@hunter2":   "cannot read the file named after the @: no such file or directory; use @@",
+		"data=@large":         "for larger files, use dominion copy",
 	} {
 		got, err := ParseWords(strings.NewReader("piped\n"), versions, strings.Fields(words))
 		if err != nil && !strings.Contains(err.Error(), want) || err == nil && string(got) != want {

@@ -48,11 +48,11 @@ func (a *App) CheckQuiet(cmd *cobra.Command) error {
 		return nil
 	}
 	if a.Output != OutText {
-		return Usagef("--quiet is for text; leave out -o %s", a.Output)
+		return Usagef("--quiet cannot be used with -o %s", a.Output)
 	}
 	for _, name := range []string{"raw", "live", "diff", "dry-run", "tty"} {
 		if on(name) {
-			return Usagef("--quiet and --%s exclude each other", name)
+			return Usagef("--quiet cannot be used with --%s", name)
 		}
 	}
 	return nil
@@ -61,7 +61,7 @@ func (a *App) CheckQuiet(cmd *cobra.Command) error {
 // LifeMs validates the value of --ttl and returns it in milliseconds.
 func LifeMs(d time.Duration) (uint64, error) {
 	if d < time.Millisecond {
-		return 0, Usagef("--ttl %s: give a duration such as 1h", d)
+		return 0, Usagef("--ttl %s: expected a duration such as 1h", d)
 	}
 	return uint64(d.Milliseconds()), nil
 }

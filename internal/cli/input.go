@@ -69,7 +69,7 @@ func (a *App) ReadTokenOf(file string, maxBytes int) (string, error) {
 	}
 	token := strings.TrimSpace(string(b))
 	if token == "" {
-		return "", Usagef("--token-file %s: it is empty", file)
+		return "", Usagef("--token-file %s: the file is empty", file)
 	}
 	return token, nil
 }

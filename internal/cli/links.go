@@ -62,7 +62,8 @@ the same top-level directory, such as /usr.`,
 			return err
 		}
 		if len(refused) > 0 {
-			return fmt.Errorf("not replaced: %s; remove them first, if they are not needed", strings.Join(refused, " "))
+			return fmt.Errorf("these files already exist and were not replaced: %s; remove them first if they are "+
+				"not needed", strings.Join(refused, " "))
 		}
 		return nil
 	})
@@ -80,10 +81,10 @@ func (a *App) makeLinks(dir string, dry bool) ([]linkDoc, error) {
 		return nil, err
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
-		return nil, fmt.Errorf("make links: %w", err)
+		return nil, fmt.Errorf("create links: %w", err)
 	}
 	if dir, err = filepath.EvalSymlinks(dir); err != nil { // a relative link is resolved from the real directory
-		return nil, fmt.Errorf("make links: %w", err)
+		return nil, fmt.Errorf("create links: %w", err)
 	}
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, Usagef("%s is not a directory", dir)
@@ -100,7 +101,7 @@ func (a *App) makeLinks(dir string, dry bool) ([]linkDoc, error) {
 		}
 		if (d.Did == linkMade || d.Did == linkWould) && other != "" && !SameFile(other, program) &&
 			filepath.Dir(other) != filepath.Dir(program) {
-			d.Note = "it may hide " + other
+			d.Note = "it may shadow " + other
 		}
 		docs = append(docs, d)
 	}
@@ -119,7 +120,7 @@ func makeLink(dir, name, program string, dry bool) (linkDoc, error) {
 	case err == nil && name == "provisiond" && dir == filepath.Dir(program):
 		d.Did, d.To, d.Note = linkUnchanged, "", "it is installed with this program"
 	case err == nil:
-		d.Did, d.To, d.Note = linkRefused, "", "there is something else"
+		d.Did, d.To, d.Note = linkRefused, "", "another file has this name"
 		if to, lerr := os.Readlink(at); lerr == nil {
 			d.Note = "it is a link to " + to
 		}
@@ -130,7 +131,7 @@ func makeLink(dir, name, program string, dry bool) (linkDoc, error) {
 		err = os.Symlink(d.To, at)
 	}
 	if err != nil {
-		return d, fmt.Errorf("make links: %w", err)
+		return d, fmt.Errorf("create links: %w", err)
 	}
 	return d, nil
 }
@@ -140,7 +141,7 @@ func makeLink(dir, name, program string, dry bool) (linkDoc, error) {
 func OwnPath() (string, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("find this program: %w", err)
+		return "", fmt.Errorf("cannot find the path of this program: %w", err)
 	}
 	called, err := exec.LookPath(os.Args[0])
 	if err == nil {
@@ -151,7 +152,7 @@ func OwnPath() (string, error) {
 	}
 	dir, err := filepath.EvalSymlinks(filepath.Dir(called))
 	if err != nil {
-		return "", fmt.Errorf("find this program: %w", err)
+		return "", fmt.Errorf("cannot find the path of this program: %w", err)
 	}
 	return filepath.Join(dir, filepath.Base(called)), nil
 }

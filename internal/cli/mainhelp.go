@@ -32,7 +32,8 @@ func (p *helpPage) writeOverview(root *cobra.Command) {
 		areas = append(areas, helpRow{area.title, strings.Join(names, " ")})
 	}
 	p.section("Common commands:", common, measureNames(areas))
-	p.section("More commands (most nouns take list, show, add or set, and remove):", areas, measureNames(areas))
+	p.section("More commands (most have the subcommands list, show, add or set, and remove):",
+		areas, measureNames(areas))
 
 	fmt.Fprintf(p, "\nExamples:\n%s\n", root.Example)
 	p.WriteString("\nFor details: dominion COMMAND --help, dominion help targets, dominion help --all\n")

@@ -11,7 +11,7 @@ import (
 	"dominion/internal/work/mistake"
 )
 
-const forceUsage = "go ahead despite a warning of a likely mistake, even if the overlord's setting strict_orders " +
+const forceUsage = "proceed despite a warning about a likely mistake, even if the overlord's setting strict_orders " +
 	"would refuse the command"
 
 // ForceFlag gives --force to a command whose change strict_orders can refuse.
@@ -72,8 +72,8 @@ func (a *App) findEmptyFlags(cmd *cobra.Command) (texts []string) {
 	}
 	for _, name := range []string{"state", "overlord", "context"} {
 		if isEmpty(name) && cmd.InheritedFlags().Lookup(name) != nil {
-			texts = append(texts, "--"+name+" is empty, so this goes to the default overlord, which may be that of "+
-				"another fleet; give a value, or leave the flag out")
+			texts = append(texts, "--"+name+" is empty, so the command goes to the default overlord, which may "+
+				"belong to another fleet; specify a value, or omit the flag")
 		}
 	}
 	return texts

@@ -60,7 +60,7 @@ func (a *App) JSONLine(v any) error {
 // Write writes b to standard output without escaping it.
 func (a *App) Write(b []byte) error {
 	if _, err := a.Stdout.Write(b); err != nil {
-		return fmt.Errorf("write the answer: %w", err)
+		return fmt.Errorf("cannot write the output: %w", err)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (a *App) Write(b []byte) error {
 // Flush flushes standard output.
 func (a *App) Flush() error {
 	if err := a.Stdout.Flush(); err != nil {
-		return fmt.Errorf("write the answer: %w", err)
+		return fmt.Errorf("cannot write the output: %w", err)
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (a *App) ShowPreview(s Setting, p *apipb.Preview, err error) error {
 	switch {
 	case errkind.Is(err, errkind.NoService):
 		return call.Errorf(call.Unavailable,
-			"the overlord's program is too old for a preview, and nothing was changed; upgrade it first")
+			"the overlord is too old to support previews, and nothing was changed; upgrade it first")
 	case err != nil:
 		return err
 	case a.Output != OutText:

@@ -13,7 +13,7 @@ import (
 // AskYes returns nil if the user agrees. instead says what to do without a terminal.
 func (a *App) AskYes(ctx context.Context, question, instead string) error {
 	if !a.InTerm {
-		return Usagef("nothing was done, since there is no terminal to ask on; %s", instead)
+		return Usagef("nothing was done: cannot ask for confirmation without a terminal; %s", instead)
 	}
 	if err := a.Flush(); err != nil {
 		return err

@@ -35,7 +35,7 @@ func (f ProxyFlags) Check() error {
 		return Usagef("--proxy: %v", err)
 	}
 	if login, _ := p.Login(); login != "" { // It reads no file.
-		return Usagef("--proxy: %v; put USER:PASSWORD into a file, and give --proxy-login-file", dial.ErrLoginInURL)
+		return Usagef("--proxy: %v; put USER:PASSWORD into a file, and use --proxy-login-file", dial.ErrLoginInURL)
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func (f ProxyFlags) Read(fallback string) (dial.Proxy, error) {
 	}
 	url := cmp.Or(f.URL, fallback)
 	if url == "" && f.LoginFile != "" {
-		return dial.Proxy{}, Usagef("--proxy-login-file needs the proxy's URL too; give it with --proxy")
+		return dial.Proxy{}, Usagef("--proxy-login-file requires a proxy URL; specify it with --proxy")
 	} else if url == "" {
 		return dial.Proxy{}, nil
 	}

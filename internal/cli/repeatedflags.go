@@ -17,7 +17,7 @@ type singleValue struct {
 
 func (v *singleValue) Set(value string) error {
 	if v.given && value != v.String() {
-		return fmt.Errorf("the option takes one value and is already set to %q", v.String())
+		return fmt.Errorf("the flag accepts only one value, and is already set to %q", v.String())
 	}
 	v.given = true
 	return v.Value.Set(value)
@@ -42,7 +42,7 @@ func (u *targetUnion) Set(value string) error {
 	case *u == "" || value == "":
 		*u += targetUnion(value)
 	case strings.ContainsAny(value, "!&"): // they would apply to the earlier values too
-		return errors.New("a repeated flag cannot contain ! or &; give one target instead, such as 'web*,db*!db1'")
+		return errors.New("a repeated flag cannot contain ! or &; use a single target instead, such as 'web*,db*!db1'")
 	default:
 		*u += "," + targetUnion(value)
 	}
@@ -51,5 +51,5 @@ func (u *targetUnion) Set(value string) error {
 
 // ExcludeFlag adds -x, --exclude. things is "machines" or "nodes".
 func ExcludeFlag(fl *pflag.FlagSet, to *string, things string) {
-	fl.VarP((*targetUnion)(to), "exclude", "x", "leave out the "+things+" of `TARGET`; may be repeated")
+	fl.VarP((*targetUnion)(to), "exclude", "x", "exclude the "+things+" of `TARGET`; may be repeated")
 }

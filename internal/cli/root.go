@@ -59,7 +59,7 @@ The programs of Func and Perceus are subcommands too; see: dominion func --help`
 			if err := cmd.Help(); err != nil {
 				return err
 			}
-			return Usagef("give a command")
+			return Usagef("missing command")
 		},
 	}
 	root.SetIn(a.Stdin)
@@ -120,7 +120,7 @@ func ParentCommand(use, short, long, example string, children ...*cobra.Command)
 			for _, child := range visibleCommands(cmd) {
 				verbs = append(verbs, child.Name())
 			}
-			return Usagef("give a command: %s; see: %s --help", strings.Join(verbs, ", "), cmd.CommandPath())
+			return Usagef("specify a command: %s; see: %s --help", strings.Join(verbs, ", "), cmd.CommandPath())
 		},
 	}
 	c.AddCommand(children...)
@@ -140,7 +140,7 @@ func Args(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, words []string) error {
 		switch {
 		case len(words) < least:
-			return fmt.Errorf("give %s; see: %s --help", what, cmd.CommandPath())
+			return fmt.Errorf("missing argument: specify %s; see: %s --help", what, cmd.CommandPath())
 		case most >= 0 && len(words) > most:
 			return fmt.Errorf("unexpected argument %q (expected: %s); see: %s --help", words[most], what, cmd.CommandPath())
 		}

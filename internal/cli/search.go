@@ -35,7 +35,7 @@ func (f *SearchFlags) Register(a *App, cmd *cobra.Command) {
 // Search returns nil if no flag is set.
 func (f *SearchFlags) Search() (*apipb.Search, error) {
 	if slices.ContainsFunc(f.Machines, func(m string) bool { return strings.TrimSpace(m) == "" }) {
-		return nil, Usagef("the name of the machine is empty")
+		return nil, Usagef("the machine name is empty")
 	}
 	var machines targetUnion
 	for _, m := range f.Machines {

@@ -96,7 +96,7 @@ func (a *App) NoteSiteShare(c SiteCheck, share admin.SiteShare) {
 
 func (a *App) noteSites(c SiteCheck, share admin.SiteShare) {
 	if share.Sites != "" {
-		a.Note("%s: left out what is kept at %s; run there: dominion %s", c.Command.CommandPath(),
+		a.Note("%s: left out the data that is kept at %s; run there: dominion %s", c.Command.CommandPath(),
 			target.Readable(share.Sites), a.SpellAgain(c.Command, c.Words(c.Target), nil))
 	}
 }
@@ -116,7 +116,7 @@ func (a *App) describeSiteShare(c SiteCheck, share admin.SiteShare) []string {
 		sentences = append(sentences, c.Caution)
 	}
 	if share.Undecided != "" {
-		sentences = append(sentences, "a site is silent, so it is unknown whether the target has "+
+		sentences = append(sentences, "a site is not responding, so it is unknown whether the target includes "+
 			target.Readable(share.Undecided))
 	}
 	return sentences

@@ -131,7 +131,7 @@ func KeepNamed[T any](noun string, rows []T, words []string, nameOf func(T) stri
 
 	rows = slices.DeleteFunc(rows, func(row T) bool { return !strings.EqualFold(nameOf(row), words[0]) })
 	if len(rows) == 0 {
-		return nil, fmt.Errorf("there is no %q in this list; see: dominion %s list", words[0], noun)
+		return nil, fmt.Errorf("%q not found; see: dominion %s list", words[0], noun)
 	}
 	return rows, nil
 }

@@ -19,7 +19,7 @@ const TargetHelp = `TARGET is a name, a glob web*, a range web[01-20] or a @grou
 see: dominion help targets`
 
 // IncludeUnknownHelp describes the flag --include-unknown.
-const IncludeUnknownHelp = "rerun also where the job may have run before a restore"
+const IncludeUnknownHelp = "also rerun on machines where the job may have run before a restore"
 
 const MaxHosts = 16 << 20 // bytes of --hosts-from
 
@@ -68,15 +68,15 @@ func (f *TargetFlags) Set(cmd *cobra.Command, o *client.Options) error {
 	o.IncludeUnknown = f.includeUnknown
 	switch {
 	case f.limit < 0 || f.limit == 0 && given("max-machines"):
-		return Usagef("--max-machines %d: give a number of machines", f.limit)
+		return Usagef("--max-machines %d: expected a positive number of machines", f.limit)
 	case given("where") && strings.TrimSpace(f.where) == "":
-		return Usagef(`--where: give a condition, such as 'facts.os == "debian"'`)
+		return Usagef(`--where: expected a condition, such as 'facts.os == "debian"'`)
 	case given("rerun") && f.rerun == "":
-		return Usagef("--rerun: give a job's id; list them with: dominion job list")
+		return Usagef("--rerun: expected a job id; list the jobs with: dominion job list")
 	case f.includeUnknown && f.rerun == "":
-		return Usagef("--include-unknown needs --rerun JOB")
+		return Usagef("--include-unknown requires --rerun JOB")
 	case given("seed") && f.sample == "":
-		return Usagef("--seed %d: it needs --sample", f.seed)
+		return Usagef("--seed %d requires --sample", f.seed)
 	}
 	if given("as-of") {
 		if err := f.setAsOf(o); err != nil {
@@ -111,11 +111,11 @@ func (f *TargetFlags) setAsOf(o *client.Options) (err error) {
 	case err != nil:
 		return err
 	case f.AsOfTime.After(now) || f.AsOfTime.Unix() <= 0:
-		return Usagef("--as-of %s: give a time in the past, after 1970", f.asOf)
+		return Usagef("--as-of %s: expected a time in the past, after 1970", f.asOf)
 	case strings.Contains(f.where, "pkg"), strings.Contains(f.where, "source"):
 		o.Where = where.AsOf(f.where, f.AsOfTime)
 	case !f.ShowsPast:
-		return Usagef(`--as-of needs a condition on a package, such as: --where 'pkg("openssl") < version("3.0.15")'`)
+		return Usagef(`--as-of requires a condition on a package, such as: --where 'pkg("openssl") < version("3.0.15")'`)
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func readHosts(cmd *cobra.Command, file string) ([]string, error) {
 		cmd.PrintErrf("%s: --hosts-from: %s\n", cmd.CommandPath(), row)
 	}
 	if len(names) == 0 {
-		return nil, ExitWith(ExitNoMatch, "--hosts-from "+file+": it names no machine")
+		return nil, ExitWith(ExitNoMatch, "--hosts-from "+file+": the list contains no machines")
 	}
 	return names, nil
 }

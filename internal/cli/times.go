@@ -73,11 +73,11 @@ func ParseMoment(text string, now time.Time, step int) (time.Time, error) {
 			}
 		}
 		if t.Format(time.TimeOnly) != read.Format(time.TimeOnly) {
-			return t, errors.New("clocks skip that time when summer time begins")
+			return t, errors.New("that time does not exist, because daylight saving time skips it")
 		}
 		return t, nil
 	}
-	return time.Time{}, errors.New("write a time such as 23:00, 'tomorrow 04:00' or '2027-01-05 04:00 UTC'")
+	return time.Time{}, errors.New("expected a time such as 23:00, 'tomorrow 04:00' or '2027-01-05 04:00 UTC'")
 }
 
 // countDays returns how far a named day is from today. In the past, a weekday means the last one, which may be today.
@@ -96,10 +96,10 @@ func ParseAt(text string, now time.Time) (t time.Time, err error) {
 	if d, notSpan := input.Duration(text); notSpan == nil && strings.HasPrefix(text, "+") {
 		t = now.Add(d)
 	} else if t, err = ParseMoment(text, now, 1); err != nil {
-		return t, fmt.Errorf("%w; or count from now, as in +2h", err)
+		return t, fmt.Errorf("%w; a relative time such as +2h is also accepted", err)
 	}
 	if !t.After(now) {
-		return t, fmt.Errorf("that time has passed; it is %s", phrase.LocalStamp(now))
+		return t, fmt.Errorf("that time is in the past; it is now %s", phrase.LocalStamp(now))
 	}
 	return t, nil
 }
@@ -116,7 +116,7 @@ func parsePast(flag, text string, now time.Time) (time.Time, error) {
 	}
 	t, err := ParseMoment(text, now, -1)
 	if err != nil {
-		return t, Usagef("%s %s: %v; or a duration such as 2d", flag, text, err)
+		return t, Usagef("%s %s: %v; a duration such as 2d is also accepted", flag, text, err)
 	}
 	return t, nil
 }
@@ -138,7 +138,7 @@ func parseUntil(text string, since, now time.Time) (t time.Time, err error) {
 	}
 	switch {
 	case err != nil:
-		return t, Usagef("--until %s: %v; or a duration such as 2d", text, err)
+		return t, Usagef("--until %s: %v; a duration such as 2d is also accepted", text, err)
 	case !t.After(since):
 		return t, Usagef("--until %s is %s, which is not after --since", text, phrase.LocalStamp(t))
 	}

@@ -18,7 +18,8 @@ func TestParseTimes(t *testing.T) {
 		"2027-03-29": "03-28 22:00", "2027-03-29T04:00": "03-29 02:00", "2027-03-29T04:00:00Z": "03-29 04:00",
 		"tomorrow 04:00": "03-28 02:00", "Today 11 PM": "03-27 22:00", "1:30pm": "03-27 12:30", "23:00 UTC": "03-27 23:00",
 		"2027-03-29 04:00:00 CEST": "03-29 02:00", "9:00 Asia/Kolkata": "03-28 03:30", "23:00 EST": "such as", "UTC": "such as",
-		"02:30": "summer time", "2027-03-27 11:00": "has passed", "2h": "+2h", "25:00": "such as", "+-1h": "such as", "": "such as",
+		"02:30": "daylight saving time", "2027-03-27 11:00": "in the past", "2h": "+2h", "25:00": "such as",
+		"+-1h": "such as", "": "such as",
 	} {
 		at, err := ParseAt(text, now)
 		if got := at.UTC().Format("01-02 15:04"); err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) {
@@ -49,7 +50,7 @@ func TestParseUntil(t *testing.T) {
 		{"now", tuesday, "03-27 12:00"},
 		{"+1h", time.Time{}, "03-27 13:00"},
 		{"2027-03-23", tuesday, "is not after --since"},
-		{"soon", tuesday, "--until soon: write a time"},
+		{"soon", tuesday, "--until soon: expected a time"},
 	} {
 		until, err := parseUntil(tt.text, tt.since, now)
 		got := until.Format("01-02 15:04")

@@ -73,7 +73,7 @@ func explainGuess(cmd *cobra.Command, words []string) string {
 	}
 	switch {
 	case advice != "" && strings.HasPrefix(rest[0], "-"):
-		return "give a command first; " + advice
+		return "missing command; " + advice
 	case advice != "":
 		return fmt.Sprintf("unknown command %q; %s", rest[0], advice)
 	case cmd.HasSubCommands() && !takesArguments(cmd) && !strings.HasPrefix(rest[0], "-"):
@@ -91,7 +91,7 @@ func adviseOnForm(cmd *cobra.Command, message string) string {
 	name, words := getCommandWords(cmd), cmd.Flags().Args()
 	switch {
 	case name == "call" && len(words) > 1 && guess.Method(words, true) != "":
-		return fmt.Sprintf("\n%s is no built-in method; %s", words[1], guess.Method(words, true))
+		return fmt.Sprintf("\n%s is not a built-in method; %s", words[1], guess.Method(words, true))
 	case guess.Form(name) != "":
 		return "\n" + guess.Form(name)
 	case takesArguments(cmd):
@@ -144,7 +144,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 		err = fmt.Errorf("-%s was read as a flag", missing.GetSpecifiedShortnames())
 	}
 	if advice == "" && takesArguments(cmd) {
-		advice = "; if it is a value, write -- before it, after all flags"
+		advice = "; if it is a value, put -- before it, after all flags"
 	}
 	return fmt.Errorf("%w%s; see: %s --help", err, advice, cmd.CommandPath())
 }
@@ -153,7 +153,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 func SuggestFlag(cmd *cobra.Command, err error) string {
 	invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err)
 	if isInvalid && invalid.GetFlag().Name == "max-machines" { // Its released name is --limit, as in Ansible.
-		return "; to take only some machines of a target, write: '@web&web1*'"
+		return "; to select only some machines of a target, use an intersection such as '@web&web1*'"
 	}
 
 	missing, isUnknown := errors.AsType[*pflag.NotExistError](err)

@@ -94,7 +94,7 @@ func (o *Operand) readVerb(a *App, cmd *cobra.Command, words []string, mayBeName
 
 	for _, other := range o.Verbs {
 		if isOwn && other != "" && other != flag && cmd.Flags().Changed(other) {
-			return nil, Usagef("%s and --%s contradict each other; give only one", verb, other)
+			return nil, Usagef("%s and --%s contradict each other; specify only one", verb, other)
 		}
 	}
 
@@ -120,7 +120,7 @@ func (o *Operand) readVerb(a *App, cmd *cobra.Command, words []string, mayBeName
 	case wantsList && o.ListCommand != "":
 		advice = "for a list, run: " + o.ListCommand
 	}
-	return nil, Usagef("unknown command %q (for the %s of that name, write -- before it, after all flags); %s",
+	return nil, Usagef("unknown command %q (for the %s of that name, put -- before it, after all flags); %s",
 		verb, o.Noun, advice)
 }
 

@@ -14,9 +14,10 @@ type row struct {
 }
 
 const (
-	useAnsible = "there are no playbooks or states here; for a list of commands: dominion steps FILE TARGET; " +
+	useAnsible = "there are no playbooks or states in Dominion; to run a list of commands: dominion steps FILE " +
+		"TARGET; " +
 		"for Ansible through Dominion, see docs/daily/shell.md"
-	addMachine = "for the line that enrols a machine: dominion token create --install; " +
+	addMachine = "for a command line that enrols a machine: dominion token create --install; " +
 		"for an installation over ssh: dominion install HOST"
 )
 
@@ -47,11 +48,12 @@ var topCommands = []row{
 	{"user users", "for accounts on machines: dominion call TARGET user.list; " +
 		"for people who give orders: dominion operator list"},
 	{"role roles rbac acl permissions access rights", "policy show"},
-	{"key keys salt-key accept", "for machines that wait: dominion cert pending; to accept one: dominion cert sign NAME"},
+	{"key keys salt-key accept", "for pending certificate requests: dominion cert pending; to accept one: dominion " +
+		"cert sign NAME"},
 	{"add join enrol enroll register bootstrap onboard", addMachine},
 	{"remove rm delete decommission deregister", "machines remove NAME"},
-	{"uninstall", "for the program, see docs/operate/machines.md, and do that first; " +
-		"for the machine's membership: dominion machines remove NAME"},
+	{"uninstall", "for uninstalling the agent, see docs/operate/machines.md; after that, remove the machine from " +
+		"the fleet: dominion machines remove NAME"},
 	{"rename mv", "machines rename OLD NEW"},
 	{"revoke", "cert revoke NAME"},
 	{"history tasks runs", "job list"},
@@ -61,7 +63,7 @@ var topCommands = []row{
 	{"cron crontab timer timers", "schedule set NAME TARGET --cron SPEC -- COMMAND"},
 	{"rollout rolling canary batch", "help rollouts"},
 	{"alerts problems incidents warnings", "for open problems: dominion events --open; " +
-		"for where alerts go: dominion alert list"},
+		"for alert destinations: dominion alert list"},
 	{"notify notification notifications webhook slack", "alert add KIND URL"},
 	{"health doctor", "status"},
 	{"ui web gui dashboard", "console"},
@@ -70,7 +72,8 @@ var topCommands = []row{
 	{"contexts context", "login list"},
 	{"doc docs manual ansible-doc", "for methods: dominion modules; for commands: dominion help --all"},
 	{"playbook play apply state highstate ansible-playbook", useAnsible},
-	{"vault pillar secret secrets", "there is no store for secrets; to keep arguments out of logs, give --private"},
+	{"vault pillar secret secrets", "there is no secret store in Dominion; to keep arguments out of logs, use " +
+		"--private"},
 	{"salt ansible", "call TARGET MODULE.METHOD"},
 }
 
@@ -78,7 +81,8 @@ var topCommands = []row{
 var subcommands = map[string][]row{
 	"alert": {
 		{"silence mute", "maintenance set TARGET --for 2h"},
-		{"ack acknowledge resolve close", "there is no acknowledgement, and an event closes when its cause is gone; " +
+		{"ack acknowledge resolve close", "there is no way to acknowledge an event; it closes when its cause is " +
+			"resolved; " +
 			"to silence a machine: dominion maintenance set TARGET --for 2h"},
 		{"rule rules", "rule list"},
 	},
@@ -118,7 +122,7 @@ var subcommands = map[string][]row{
 	"operator":   {{"revoke disable", "operator remove NAME"}},
 	"policy": {
 		{"test try simulate", "policy check OPERATOR TARGET METHOD"},
-		{"set add edit", "for a change, edit policy.yaml in the overlord's state directory; " +
+		{"set add edit", "for changes to the policy, edit policy.yaml in the overlord's state directory; " +
 			"see docs/security/policy.md"},
 	},
 	"request": {{"list ls", "approve"}, {"show", "approve ID --show"}, {"remove delete cancel", "reject ID"}},

@@ -9,8 +9,8 @@ type FlagAdvice struct {
 }
 
 const (
-	runsAsRoot = "machines run it as root; for another account, give --user NAME"
-	sendsToAll = "the order goes to all machines at once; for stages, give --batch N"
+	runsAsRoot = "commands run as root by default; to run as another user, use --user NAME"
+	sendsToAll = "orders run on all machines at once by default; to run in stages, use --batch N"
 )
 
 // flags has the flags of other tools, with their dashes. The first row that fits a command applies.
@@ -20,35 +20,35 @@ var flags = []struct {
 }{
 	{"-a --archive -p --perms", FlagAdvice{
 		"owner",
-		"directories need no flag; to keep the source's owner and mode, give --owner",
+		"directories are always copied recursively; to keep the source's owner and mode, use --owner",
 	}},
 	{"--exclude-from --exclude-file --include --include-from --ignore", FlagAdvice{
 		"exclude-files",
-		"to leave out files, give --exclude-files PATTERN for each pattern",
+		"to exclude files, use --exclude-files PATTERN for each pattern",
 	}},
 	{"--delete-excluded --delete-after --delete-before --delete-during --del", FlagAdvice{
 		"delete",
-		"there is only --delete, which deletes last and spares excluded files",
+		"only --delete is supported; it deletes after copying, and keeps excluded files",
 	}},
 	{"--delete", FlagAdvice{"exclude-files", "only copy can delete files; fetch never does"}},
 	{"-r -R -a --recursive --archive -p -z --compress -v -P --progress", FlagAdvice{
 		"exclude-files",
-		"leave it out: directories, compression and progress need no flag",
+		"omit it: recursion, compression and progress display are automatic",
 	}},
 	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{
 		"drift",
-		"to see what the command would change, give --diff",
+		"to see what the command would change, use --diff",
 	}},
 	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{Flag: "dry-run"}},
 	{"--tail --last", FlagAdvice{Flag: "lines"}},
 	{"--live --tail --watch", FlagAdvice{Flag: "follow"}},
-	{"--json", FlagAdvice{"output", "for JSON, give -o json"}},
+	{"--json", FlagAdvice{"output", "for JSON, use -o json"}},
 	{"--out --format --outputter", FlagAdvice{Flag: "output"}},
 	{"--become --sudo -K --ask-become-pass", FlagAdvice{"user", runsAsRoot}},
-	{"-b", FlagAdvice{"fold", "machines run it as root; for stages, give --batch N; " +
-		"to show equal outputs once, --fold"}},
-	{"--wait", FlagAdvice{"wait-for", "the command waits for the results by itself, and reboot.now takes wait=true; " +
-		"to wait for offline machines, give --wait-for 1h"}},
+	{"-b", FlagAdvice{"fold", "commands run as root by default; to run in stages, use --batch N; to group identical " +
+		"output, use --fold"}},
+	{"--wait", FlagAdvice{"wait-for", "the command waits for results by default; to wait for a reboot, add " +
+		"wait=true to reboot.now; to wait for offline machines, use --wait-for 1h"}},
 	{"--become-user --runas --as -u -l", FlagAdvice{Flag: "user"}},
 	{"-b --batch-size --serial --rolling", FlagAdvice{Flag: "batch"}},
 	{"--batch-wait --delay", FlagAdvice{Flag: "pause"}},
@@ -56,15 +56,15 @@ var flags = []struct {
 	{"--subset --pick", FlagAdvice{Flag: "sample"}},
 	{"--chdir --cwd --workdir", FlagAdvice{Flag: "dir"}},
 	{"--background --detach -d -B", FlagAdvice{Flag: "async"}},
-	{"--yes -y --assume-yes", FlagAdvice{"yes-count", "to skip the question, give --yes-count N"}},
+	{"--yes -y --assume-yes", FlagAdvice{"yes-count", "to skip the confirmation, use --yes-count N"}},
 	{"--hostfile -i --inventory", FlagAdvice{Flag: "hosts-from"}},
 	{"-G --grain --fact --filter --selector --label --tag", FlagAdvice{
 		"where",
-		`give a condition, such as --where 'labels.env == "prod"' or --where 'facts.os == "debian"'`,
+		`use a condition, such as --where 'labels.env == "prod"' or --where 'facts.os == "debian"'`,
 	}},
 	{"-w -g -L -H --host --hosts --target --targets --group --machine --machines --all -a", FlagAdvice{
 		"where",
-		"name the machines without a flag: web1,web2 or '@web', or '*' for all",
+		"specify the machines as an argument, without a flag: web1,web2 or '@web', or '*' for all",
 	}},
 	{"--down --disconnected --unreachable", FlagAdvice{Flag: "offline"}},
 	{"--reason --message -m", FlagAdvice{Flag: "comment"}},
@@ -72,11 +72,11 @@ var flags = []struct {
 	{"--user --actor --by --who", FlagAdvice{Flag: "operator"}},
 	{"--status --online --connected --up", FlagAdvice{
 		"offline",
-		"the column STATE shows that; to list only machines that are offline, give --offline",
+		"see the STATE column; to list only offline machines, use --offline",
 	}},
 	{"--at --time --daily --schedule --when", FlagAdvice{
 		"cron",
-		"give the times as in a crontab, such as --cron '0 3 * * *'",
+		"specify the times in crontab format, such as --cron '0 3 * * *'",
 	}},
 	{"--last --after --from", FlagAdvice{Flag: "since"}},
 	{"--duration", FlagAdvice{Flag: "for"}},

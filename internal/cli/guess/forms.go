@@ -4,13 +4,13 @@ import "slices"
 
 // forms has the commands whose usage line does not show how to do what users try with them.
 var forms = map[string]string{
-	"alert add": "for where alerts go: dominion alert add KIND URL; " +
-		"for when they are raised: dominion rule set GROUP NAME --when CONDITION",
-	"cert list": "for certificates: dominion cert list; for machines that wait for one: dominion cert pending",
+	"alert add": "for an alert destination: dominion alert add KIND URL; " +
+		"for a rule that raises alerts: dominion rule set GROUP NAME --when CONDITION",
+	"cert list": "for certificates: dominion cert list; for pending requests: dominion cert pending",
 	"group add": "for a list of machines: dominion group add NAME MEMBERS; " +
 		"for a condition: dominion group set NAME TARGET --dynamic --where CONDITION",
 	"operator add": "for the login: dominion operator add NAME; " +
-		"its rights are lines of the policy, see docs/security/policy.md",
+		"its rights are set in the policy, see docs/security/policy.md",
 	"schedule set": "for a command: dominion schedule set NAME TARGET --cron SPEC -- COMMAND; " +
 		"for a local script: dominion schedule set NAME TARGET --cron SPEC --stdin FILE -- sh",
 }

@@ -20,23 +20,23 @@ var (
 func Target(word string) string {
 	if m := labelSelector().FindStringSubmatch(word); m != nil {
 		condition := "labels." + m[1] + " == " + strconv.Quote(m[2])
-		return "to choose machines by a label, write: '*' --where " + shellword.Quote(condition)
+		return "to select machines by label, use: '*' --where " + shellword.Quote(condition)
 	}
 	if saltMatcher().MatchString(word) {
-		return `to choose machines by a fact, write for example: '*' --where 'facts.os == "debian"'`
+		return `to select machines by a fact, use a condition such as: '*' --where 'facts.os == "debian"'`
 	}
 	if m := loginName().FindStringSubmatch(word); m != nil {
-		return "to act as another user, write: " + m[2] + " --user " + m[1]
+		return "to act as another user, use: " + m[2] + " --user " + m[1]
 	}
 	if strings.Contains(word, ",!") || strings.Contains(word, ",&") {
-		return "leave out the comma before ! and &: " +
+		return "remove the comma before ! and &: " +
 			shellword.Quote(strings.NewReplacer(",!", "!", ",&", "&").Replace(word))
 	}
 	if ansiblePattern().MatchString(word) {
 		return "join targets with a comma, ! or &, and write a group as @NAME: '@web,@db!web3'"
 	}
 	if ansibleRange().MatchString(word) {
-		return "write a range with a hyphen: " + shellword.Quote(strings.ReplaceAll(word, ":", "-"))
+		return "use a hyphen for a range: " + shellword.Quote(strings.ReplaceAll(word, ":", "-"))
 	}
 	return ""
 }

@@ -27,8 +27,8 @@ func (v *View) ShowClosing(ctx context.Context, job *client.Job, starts time.Tim
 		return nil
 	}
 	if time.Now().Before(starts) && job.Counts().Unreachable > 0 {
-		const text = "an offline machine that already has the order still starts it, unless the machine reconnects " +
-			"before %s"
+		const text = "an offline machine that has already received the order will still start it, unless it " +
+			"reconnects before %s"
 		v.Tell(text, phrase.LocalStamp(starts))
 	}
 	return v.App.Text("closed; %s\n", v.App.Wording().Counts(job.Counts()))

@@ -28,16 +28,16 @@ const (
 	cancelWait = 10 * time.Second
 )
 
-var errReaderLeft = errors.New("the reader of standard output has left")
+var errReaderLeft = errors.New("standard output was closed")
 
 // checkFollow refuses the flags that contradict --follow.
 func checkFollow(a *cli.App, cmd *cobra.Command) error {
 	if a.Output != cli.OutText {
-		return cli.Usagef("--follow prints lines of text; leave out -o %s", a.Output)
+		return cli.Usagef("--follow cannot be used with -o %s", a.Output)
 	}
 	for _, name := range []string{"async", "fold", "quiet", "diff", "sort", "live"} {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() != "false" {
-			return cli.Usagef("--follow and --%s exclude each other", name)
+			return cli.Usagef("--follow cannot be used with --%s", name)
 		}
 	}
 	return nil
@@ -48,10 +48,11 @@ func (o *Ordering) PrepareFollow(cmd *cobra.Command) error {
 	v, a, opt := o.View, o.View.App, &o.Request.Options
 	isCommand := strings.HasPrefix(o.Request.Method, "command.")
 	if !isCommand && !isLogMethod(o.Request.Method) {
-		return cli.Usagef("--follow is for log.tail, log.journal and commands; for %s, give --live", o.Request.Method)
+		return cli.Usagef("--follow works only with log.tail, log.journal and commands; for %s, use --live",
+			o.Request.Method)
 	}
 	if isCommand && cmd.Name() != "script" && cmd.ArgsLenAtDash() < 0 { // "rm -f x" must not become "rm x".
-		return cli.Usagef("-f or --follow may be meant for the command; write -- before the command")
+		return cli.Usagef("-f or --follow may be meant for the remote command; put -- before the command")
 	}
 
 	v.isFollowing, opt.Stream = true, true
@@ -127,7 +128,7 @@ func (v *View) tellFailure(job *client.Job, g *client.Group) {
 // endFollow cancels a followed job that would go on without a reader. err is what ended the reading.
 func (o *Ordering) endFollow(ctx context.Context, job *client.Job, err error) error {
 	if err == nil && o.isEndless {
-		return errors.New("machines follow a log for at most 24 hours; run the command again")
+		return errors.New("a log can be followed for at most 24 hours; run the command again")
 	}
 	if err != nil && errors.Is(context.Cause(ctx), errReaderLeft) || isClosedPipe(err) {
 		err = cli.QuietExit(cli.ExitClosedPipe)
@@ -141,7 +142,7 @@ func (o *Ordering) endFollow(ctx context.Context, job *client.Job, err error) er
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelWait)
 	defer stop()
 	if _, failure := job.Cancel(last); failure != nil {
-		return fmt.Errorf("%s; the job may go on; stop it with: dominion job cancel %s",
+		return fmt.Errorf("%s; the job may still be running; stop it with: dominion job cancel %s",
 			call.DetailOf(failure), job.ID)
 	}
 	return err

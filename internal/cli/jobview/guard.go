@@ -91,11 +91,12 @@ func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 	given := cmd.Flags().Changed
 	switch {
 	case given("wait-for") && (f.waitFor < time.Second || f.waitFor > call.MaxLife):
-		return cli.Usagef("--wait-for %s: give a duration from 1s to %s", phrase.Duration(f.waitFor), phrase.Duration(call.MaxLife))
+		return cli.Usagef("--wait-for %s: expected a duration from 1s to %s",
+			phrase.Duration(f.waitFor), phrase.Duration(call.MaxLife))
 	case given("yes-count") && f.yesCount <= 0:
-		return cli.Usagef("--yes-count %d: give a number of machines", f.yesCount)
+		return cli.Usagef("--yes-count %d: expected a positive number of machines", f.yesCount)
 	case f.Async && f.DryRun:
-		return cli.Usagef("--async and --dry-run exclude each other")
+		return cli.Usagef("--async cannot be used with --dry-run")
 	}
 	o.Wait, o.Confirmed, o.Comment, o.Private = f.waitFor, f.yesCount, f.comment, f.private
 	o.DuringMaintenance, o.Connected = f.duringMaintenance, f.connected
@@ -124,7 +125,12 @@ func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 func (v *View) Confirm(ctx context.Context, g client.Guarded) (int, error) {
 	n := len(g.Names)
 	if !v.App.InTerm || !v.App.ErrTerm {
-		return 0, cli.Usagef("%s (%s) on %s needs confirmation: add --yes-count %d; nothing was sent", g.Method, g.Effect, phrase.Plural(n, "machine"), n)
+		risk := "can make changes"
+		if g.Effect == "destroy" {
+			risk = "is destructive"
+		}
+		const text = "%s %s and needs confirmation; to run it on %s, add --yes-count %d; nothing was sent"
+		return 0, cli.Usagef(text, g.Method, risk, phrase.Plural(n, "machine"), n)
 	}
 	v.Tell("%s (%s) on %s: %s", g.Method, g.Effect, phrase.Plural(n, "machine"), phrase.ReadableNames(g.Names))
 	fmt.Fprint(v.App.Stderr, "Type the number of machines to continue: ")

@@ -72,7 +72,8 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 				return
 			}
 		}
-		in.tell("interrupted: cancelling the job and stopping what runs; press Ctrl-C again to leave at once")
+		in.tell("interrupted: cancelling the job and stopping its running calls; press Ctrl-C again to exit " +
+			"immediately")
 	})
 	left, err := job.Cancel(ctx)
 	<-speak
@@ -81,7 +82,8 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 	case err != nil:
 		in.tell("%v", err)
 	case len(left.Running) > 0:
-		in.tell("told to stop on %s; waiting for them to finish", phrase.ReadableNames(left.Running))
+		in.tell("sent a stop request to %s; waiting for the running calls to finish",
+			phrase.ReadableNames(left.Running))
 	}
 }
 

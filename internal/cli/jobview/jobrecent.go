@@ -95,5 +95,6 @@ func (v *View) checkRawOutput() error {
 	if v.rawMissing <= 0 {
 		return nil
 	}
-	return fmt.Errorf("the command has ended, but the last %d bytes of its output were lost on the way", v.rawMissing)
+	return fmt.Errorf("the command has finished, but the last %d bytes of its output were lost in transit",
+		v.rawMissing)
 }

@@ -101,7 +101,7 @@ func (v *View) explainBreak(ctx context.Context, job *client.Job, err error) err
 	switch je, ok := errors.AsType[*client.JobError](err); {
 	case ctx.Err() != nil && v.Watching:
 		return cli.ExitWith(cli.ExitInterrupted,
-			"stopped watching; the job goes on; cancel it with: dominion job cancel "+job.ID.String())
+			"stopped watching; the job is still running; cancel it with: dominion job cancel "+job.ID.String())
 	case ctx.Err() != nil && !job.Accepted():
 		return cli.InterruptedOr(ctx, &client.JobError{ID: job.ID, What: client.Ordering, Err: err})
 	case ctx.Err() != nil && v.Resume != "":
@@ -110,9 +110,9 @@ func (v *View) explainBreak(ctx context.Context, job *client.Job, err error) err
 		return fmt.Errorf("%w; %s", err, v.Resume)
 	case ctx.Err() != nil:
 		return cli.ExitWith(cli.ExitInterrupted,
-			"interrupted; the job may go on; see it again with: dominion job watch "+job.ID.String())
+			"interrupted; the job may still be running; follow it with: dominion job watch "+job.ID.String())
 	case ok && je.Lost:
-		return fmt.Errorf("%w; see it again with: dominion job watch %s", err, je.ID)
+		return fmt.Errorf("%w; follow the job with: dominion job watch %s", err, je.ID)
 	}
 	return err
 }
@@ -131,7 +131,7 @@ func (v *View) ShowStep(text string) { v.Bar.ShowText(text) }
 func (v *View) BeginUpload(opt *client.SendOptions) {
 	meter := NewMeter()
 	var done, files int
-	opt.Retrying = func(err error) { v.Tell("the upload is interrupted: %s; trying again", call.DetailOf(err)) }
+	opt.Retrying = func(err error) { v.Tell("the upload was interrupted: %s; trying again", call.DetailOf(err)) }
 	opt.FileProgress = func(n, all int) { done, files = n, all }
 	opt.Progress = func(sent, all int64) {
 		v.Bar.ShowText("sending to the overlord: " + DescribeFiles(done, files, files) + meter.Line(sent, all))
@@ -148,7 +148,7 @@ func (v *View) event(job *client.Job, e client.Event) error {
 	case *client.Recent:
 		return v.takeRecent(e)
 	case *client.NoRecent:
-		v.Tell("no recent output of %s: %s", target.Readable(e.Machines), e.Reason)
+		v.Tell("cannot show the recent output of %s: %s", target.Readable(e.Machines), e.Reason)
 	case *client.Group:
 		if v.Discard != nil {
 			v.held = append(v.held, e)
@@ -168,7 +168,7 @@ func (v *View) event(job *client.Job, e client.Event) error {
 		v.Bar.Show(job.Counts(), "")
 	case *client.Progress:
 		if e.Problem != v.problem && e.Problem != "" {
-			v.Tell("the results are not on the overlord's disk yet: %s", e.Problem)
+			v.Tell("the overlord has not saved the results to disk yet: %s", e.Problem)
 		}
 		v.problem = e.Problem
 		v.tellWaits(e.Notes.GetWaits())
@@ -188,17 +188,19 @@ func (v *View) reconnecting(job *client.Job, e *client.Reconnecting) error {
 	switch {
 	case v.Raw && e.OutputLost:
 		// Raw output must not have a gap.
-		return &client.JobError{ID: job.ID, What: "the connection to the overlord broke and output is lost; it goes on", Lost: true, Err: e.Err}
+		return &client.JobError{ID: job.ID, What: "connection to the overlord lost, and some output is missing; the " +
+			"job continues", Lost: true, Err: e.Err}
 	case !job.Accepted():
-		v.Tell("connection to the overlord lost before it took the order; trying again …")
+		v.Tell("connection to the overlord lost before it accepted the order; trying again …")
 	case e.OutputLost && v.isFollowing && isLogMethod(v.method): // Only a command's output can be resumed.
-		return fmt.Errorf("the connection to the overlord broke (%s); run the command again", call.DetailOf(e.Err))
+		return fmt.Errorf("connection to the overlord lost (%s); run the command again", call.DetailOf(e.Err))
 	case e.OutputLost && v.Live != nil:
-		v.Tell("connection to the overlord lost; the job goes on there, and output may be left out; trying again …")
+		v.Tell("connection to the overlord lost; the job continues, but some output may be missing; trying again …")
 	case e.OutputLost && v.Aside != nil:
-		v.Tell("connection to the overlord lost; the job goes on there, and what machines write from now on is not shown; trying again …")
+		v.Tell("connection to the overlord lost; the job continues, but further live output will not be shown; " +
+			"trying again …")
 	default:
-		v.Tell("connection to the overlord lost; the job goes on there; trying again …")
+		v.Tell("connection to the overlord lost; the job continues; trying again …")
 	}
 	v.Bar.Show(job.Counts(), phrase.ReadableNames(job.Awaited()))
 	return nil
@@ -212,12 +214,12 @@ func (v *View) output(o *client.Output) error {
 	v.rawMissing -= int64(len(o.Data))
 	if v.Raw && o.Dropped > 0 {
 		// Raw output must not have a gap.
-		return fmt.Errorf("%s: %d bytes of its output were lost on the way; the job goes on", o.Machine, o.Dropped)
+		return fmt.Errorf("%s: %d bytes of its output were lost in transit; the job continues", o.Machine, o.Dropped)
 	}
 	switch {
 	case v.Raw && o.Stream == "stderr":
 		if _, err := v.App.Stderr.Write(o.Data); err != nil {
-			return fmt.Errorf("write output of %s: %w", o.Machine, err)
+			return fmt.Errorf("cannot write the output of %s: %w", o.Machine, err)
 		}
 		return nil
 	case v.Raw:
@@ -339,7 +341,8 @@ func (v *View) show(groups []*client.Group) error {
 func (v *View) open(job *client.Job) error {
 	awaited := job.Awaited()
 	for _, n := range awaited {
-		doc := document.Result{Machine: n, Status: "awaited", Reason: "the job is open", Result: document.Raw(nil)}
+		doc := document.Result{Machine: n, Status: "awaited", Reason: "the job is still running",
+			Result: document.Raw(nil)}
 		doc.Recent = v.recent[n]
 		switch v.App.Output {
 		case cli.OutText:

@@ -129,7 +129,7 @@ func (l *LiveWriter) line(k liveKey, text []byte) error {
 		w = l.err
 	}
 	if _, err := w.Write(l.buf); err != nil {
-		return fmt.Errorf("write output of %s: %w", k.machine, err)
+		return fmt.Errorf("cannot write the output of %s: %w", k.machine, err)
 	}
 	return nil
 }

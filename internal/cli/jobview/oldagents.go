@@ -36,7 +36,7 @@ var newerFields = []struct{ name, feature string }{
 func CheckOverlordKnows(s module.Schema, arguments []byte) error {
 	var given map[string]json.RawMessage
 	if err := json.Unmarshal(arguments, &given); err != nil {
-		return fmt.Errorf("read our own arguments: %w", err)
+		return fmt.Errorf("cannot parse the order's arguments: %w", err)
 	}
 	for _, f := range newerFields {
 		if _, known := s.Field(f.name); !known && given[f.name] != nil {
@@ -54,7 +54,8 @@ func ExplainOldAgents(err error) error {
 	}
 	for _, f := range newerFields {
 		if strings.Contains(err.Error(), errtext.NoField+strconv.Quote(f.name)) {
-			return cli.ExitWith(e.Code, fmt.Sprintf("%v\nan agent that does not know %q is too old for %s and has done nothing; upgrade it", err, f.name, f.feature))
+			return cli.ExitWith(e.Code, fmt.Sprintf("%v\nan agent that rejects the field %q is too old for %s and "+
+				"has done nothing; upgrade it", err, f.name, f.feature))
 		}
 	}
 	if strings.Contains(err.Error(), errtext.NewerManifest) {
@@ -66,6 +67,6 @@ func ExplainOldAgents(err error) error {
 // TellTooOld explains the answer of agents that lack the order's method.
 func (o *Ordering) TellTooOld() {
 	if slices.ContainsFunc(o.View.Folder.Groups(), func(g *client.Group) bool { return g.Code == call.NotFound }) {
-		o.View.Tell("an agent without %s is too old; run dominion upgrade, then repeat this", o.Request.Method)
+		o.View.Tell("agents that do not have %s are too old; run dominion upgrade, then try again", o.Request.Method)
 	}
 }

@@ -51,7 +51,8 @@ func (o *Ordering) Connect(ctx context.Context) (err error) {
 	}
 	o.Sender.Conn.OnNotice(func(text string) { o.View.Tell("%s", ui.EscapeLine(text)) })
 	if login := o.Sender.Conn.Login(); login.SignOn && o.Request.Options.Rollout.On() {
-		o.View.App.Note("%s: no stage begins after %s, when your login ends", o.View.Name, phrase.StampOf(&login.Until))
+		o.View.App.Note("%s: no stage can begin after %s, when your login expires",
+			o.View.Name, phrase.StampOf(&login.Until))
 	}
 	return nil
 }
@@ -94,7 +95,7 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 	o.tellUnsentInput()
 	defer o.tellUnsentInput() // A slow writer has had more time by then.
 	if job.UsesGroups && v.App.ErrTerm && v.App.Output == cli.OutText && !v.App.Quiet {
-		v.Tell("%q names %s", o.Request.Target, phrase.Plural(job.Targeted(), "machine"))
+		v.Tell("%q matches %s", o.Request.Target, phrase.Plural(job.Targeted(), "machine"))
 	}
 	if o.Async && !job.ID.IsZero() {
 		return o.detach(ctx, job, out.Undecided)
@@ -155,7 +156,7 @@ func (o *Ordering) readAndFeed(ctx context.Context, job *client.Job, in *Interru
 		if err == nil {
 			stop()
 		} else {
-			o.View.Tell("finishing the upload for another attempt; Ctrl-C skips that")
+			o.View.Tell("finishing the upload, so that a retry can reuse it; press Ctrl-C to skip")
 		}
 	}
 	if failure := <-fed; err != nil {
@@ -174,7 +175,7 @@ func (v *View) explainClosedPipe(job *client.Job) error {
 	if job.Counts().Done() == job.Targeted() {
 		return cli.QuietExit(cli.ExitClosedPipe)
 	}
-	const text = "the output was closed, but the job may go on; stop it with: dominion job cancel %s"
+	const text = "the output was closed, but the job may still be running; stop it with: dominion job cancel %s"
 	return cli.ExitWith(cli.ExitClosedPipe, fmt.Sprintf(text, job.ID))
 }
 
@@ -228,7 +229,8 @@ func (o *Ordering) tellLimits(job *client.Job) {
 	case opt.Timeout != 0, o.Request.Method == client.MethodSteps:
 		v.Tell("each machine stops the job after %s", limit)
 	default:
-		v.Tell("each machine stops the job after %s; longer work needs --timeout 2h, or --timeout 0 for no limit",
+		v.Tell("each machine stops the job after %s; for longer work, use a timeout such as --timeout 2h, or "+
+			"--timeout 0 for no limit",
 			limit)
 	}
 }

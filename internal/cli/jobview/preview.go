@@ -25,7 +25,7 @@ func (v *View) showPreview(d *document.Preview) error {
 	case d.Count == 0:
 		return cli.ExitWith(cli.ExitNoMatch, "no machine would get the order")
 	case d.IsRefused && len(denied) < d.Count:
-		return cli.ExitWith(cli.ExitIncomplete, "no machine would get the order; leave out the denied ones with -x")
+		return cli.ExitWith(cli.ExitIncomplete, "no machine would get the order; exclude the denied machines with -x")
 	case len(denied) > 0, len(d.Cloned) > 0, len(d.Unreachable) > 0:
 		return cli.QuietExit(cli.ExitIncomplete)
 	}
@@ -58,7 +58,7 @@ func (v *View) writePreview(d *document.Preview, denied []string) error {
 		}
 	}
 	if len(d.Cloned) > 0 {
-		const text = "cloned: %s: no order arrives while the machine or its sub-overlord is cloned; " +
+		const text = "cloned: %s: orders are not delivered while the machine or its sub-overlord is cloned; " +
 			"see: dominion events --open\n"
 		if err := v.App.Text(text, v.App.Fold(d.Cloned)); err != nil {
 			return err

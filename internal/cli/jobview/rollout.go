@@ -37,12 +37,12 @@ func (f *RolloutFlags) Register(cmd *cobra.Command) {
 	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "do not count unreachable machines as failures")
 	fl.DurationVar(&f.rules.Pause, "pause", 0, "wait `DURATION` between stages (default: no pause)")
 	fl.DurationVar(&f.rules.HealthyFor, "healthy-for", 0,
-		"fail a machine that is silent, or has a newly failed service, `DURATION` after its stage (default: no check)")
+		"wait `DURATION` after each stage, then fail machines that do not respond or have a newly failed service (default: no check)")
 	fl.BoolVar(&f.rules.Confirm, "confirm", false,
 		"ask before each stage after the first; without a terminal, the job waits until you resume it (dominion job "+
 			"resume)")
 	fl.BoolVar(&f.rules.NoTurn, "no-turn", false, "do not wait for other rollouts; this is audited")
-	fl.StringVar(&f.orderBy, "order-by", "", "take one group at a time, by `KEY`: group, group=rack*, labels.rack or a fact such as facts.os")
+	fl.StringVar(&f.orderBy, "order-by", "", "run on one group at a time, by `KEY`: group, group=rack*, labels.rack or a fact such as facts.os")
 	for flag, words := range map[string][]string{
 		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts.", "labels."},
 		"healthy-for": {"30s", "5m"},
@@ -87,8 +87,7 @@ func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		return cli.Usagef("%s", call.DetailOf(err))
 	}
 	if given("wait-for") {
-		return cli.Usagef("--wait-for and stages exclude each other: the next stage would wait for machines that " +
-			"are offline")
+		return cli.Usagef("--wait-for cannot be used with stages, because offline machines would delay the next stage")
 	}
 	o.Rollout = f.rules
 	return nil
@@ -163,7 +162,7 @@ func StageRows(r *client.Rollout, w phrase.Wording) (rows [][]string) {
 	rows = append(rows, []string{"stages", r.Rules + ": " + admin.DescribeStage(&r.Now)})
 	for i, s := range r.Stages {
 		if i == maxStagesShown {
-			return append(rows, []string{"", fmt.Sprintf("and %d more; -o json has them all", len(r.Stages)-i)})
+			return append(rows, []string{"", fmt.Sprintf("and %d more; see them all with -o json", len(r.Stages)-i)})
 		}
 		text := phrase.CountedNames(s.Names)
 		if s.Key != "" {

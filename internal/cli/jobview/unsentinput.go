@@ -15,7 +15,8 @@ func (o *Ordering) tellUnsentInput() {
 	if o.InputFlag == "" || !strings.HasPrefix(o.Request.Method, "command.") || !hasUnreadData(o.View.App.Stdin) {
 		return
 	}
-	o.View.Tell("standard input has data that is not sent; to send it, give %s; to hide this note, add </dev/null",
+	o.View.Tell("the data on standard input is not sent to the machines; to send it, use %s; to hide this note, add "+
+		"</dev/null",
 		o.InputFlag)
 	o.InputFlag = ""
 }

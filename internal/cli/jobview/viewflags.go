@@ -33,9 +33,9 @@ func (f *ViewFlags) Register(cmd *cobra.Command) {
 func (f *ViewFlags) Check(a *cli.App, cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed; {
 	case f.diff && a.Output != cli.OutText:
-		return cli.Usagef("-o %s is never folded; leave out --diff", a.Output)
+		return cli.Usagef("--diff cannot be used with -o %s", a.Output)
 	case given("sort") && strings.TrimPrefix(f.sort, "-") == "":
-		return cli.Usagef("--sort: give name, size, or a column of a table")
+		return cli.Usagef("--sort: expected name, size, or the name of a table column")
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (v *View) folded(all []*client.Group) error {
 	}
 	groups := v.forPeople(withOutput(all))
 	if len(groups) == 0 && len(withOutput(all)) > 0 {
-		return v.App.Text("no machine that answered has such a file system\n")
+		return v.App.Text("no machine that responded has a matching file system\n")
 	}
 	p := v.App.Painter()
 	column, down := v.Flags.column()

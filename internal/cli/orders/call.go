@@ -95,7 +95,7 @@ func (a *app) callCmd() *cobra.Command {
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false,
 		"print the lines of a log or a command as they come; stop when the output pipe or terminal is closed; a log "+
 			"is followed for at most 24h")
-	cmd.Flags().StringVar(&f.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
+	cmd.Flags().StringVar(&f.raw, "args", "", "pass all arguments as `JSON`, as @FILE, or as - for standard input")
 	a.refuseHelpInCommand(cmd, 2)
 	return cmd
 }
@@ -107,7 +107,7 @@ func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, 
 		return err
 	}
 	if f.raw != "" && len(words) > 2 {
-		return cli.Usagef("--args gives all arguments; leave out %q", words[2])
+		return cli.Usagef("unexpected argument %q: --args cannot be combined with other arguments", words[2])
 	}
 	r := order.Request{Target: words[0], Method: input.Lower(words[1]), Options: opt}
 	o := jobview.NewOrdering(a.App, cmd.CommandPath(), &f.how, r)
@@ -168,7 +168,7 @@ func adviseOnMethod(cmd *cobra.Command, words []string, err error) error {
 	cmd.Flags().Visit(func(f *pflag.Flag) { hasFlags = hasFlags || cmd.Root().PersistentFlags().Lookup(f.Name) == nil })
 	advice := guess.Method(words, hasFlags)
 	status, _ := cli.Verdict(cli.Ran(err))
-	return cli.ExitWith(status, fmt.Sprintf("there is no method %q; %s", words[1], advice))
+	return cli.ExitWith(status, fmt.Sprintf("method %q not found; %s", words[1], advice))
 }
 
 // readArgs reads the value of --args: JSON, @FILE, or - for standard input.

@@ -99,7 +99,7 @@ func (a *app) runPlugin(ctx context.Context, opt client.Options, way order.Way, 
 		words = slices.Delete(words, at, at+1)
 	}
 	if len(words) < 2 {
-		return answer, errors.New("give a machine and a plugin; see: dominion check --help")
+		return answer, errors.New("specify a machine and a plugin; see: dominion check --help")
 	}
 	machine, err := input.Name(words[0])
 	if err != nil {

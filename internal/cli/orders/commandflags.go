@@ -41,17 +41,17 @@ func (a *app) checkCommandFlags(ctx context.Context, cmd *cobra.Command, first i
 			name = "-" + flag.Shorthand + " or " + name
 		}
 		if flag.Name == "force" { // It would also override the refusal.
-			return cli.Usagef("--force may be meant for the command; write -- before the command")
+			return cli.Usagef("--force may be meant for the remote command; put -- before the command")
 		}
 		if !isOneWord && slices.Contains(strings.Fields(commonFlags), flag.Name) {
 			mistake.Report(ctx, fmt.Sprintf("%s is read as a flag of dominion, so the command runs without it; "+
-				"write -- before the command, and dominion's own flags before the --", name))
+				"put -- before the command, and dominion's own flags before the --", name))
 		}
 	}
 	return nil
 }
 
-var errHelpInCommand = errors.New("-h or --help may be meant for the command, so nothing was run")
+var errHelpInCommand = errors.New("-h or --help may be meant for the remote command, so nothing was run")
 
 // helpFlag is the flag --help of a command line that can contain a remote command.
 type helpFlag struct {
@@ -79,7 +79,7 @@ func (a *app) refuseHelpInCommand(cmd *cobra.Command, first int) {
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		switch {
 		case errors.Is(err, errHelpInCommand):
-			return fmt.Errorf("%w; write -- before the command, and dominion's own flags before the --: dominion %s",
+			return fmt.Errorf("%w; put -- before the command, and dominion's own flags before the --: dominion %s",
 				errHelpInCommand, strings.Join(cli.QuoteWords(a.insertDash(flags, first)), " "))
 		case cmd.Name() == "run":
 			return explainRunFlagError(cmd, err)

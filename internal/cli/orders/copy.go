@@ -96,7 +96,7 @@ func (a *app) copyCmd() *cobra.Command {
 			return err
 		}
 		if strings.Index(words[0], ":/") > 0 && !strings.Contains(words[1], ":/") {
-			return cli.Usagef("copy sends files to machines; to get them from there, write fetch in place of copy")
+			return cli.Usagef("copy only sends files to machines; to download files, use fetch instead of copy")
 		}
 		c := &copying{from: words[0], have: make(map[string]copy.Progress)}
 		c.Ordering = jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{Method: callargs.MethodPut, Arguments: c.arguments})
@@ -117,7 +117,7 @@ func (a *app) copyCmd() *cobra.Command {
 		c.Request.Options = opt
 		err = c.Follow(ctx, c.upload)
 		if err == nil && c.unread > 0 {
-			return fmt.Errorf("%s of %s could not be read here", phrase.Plural(c.unread, "file"), c.from)
+			return fmt.Errorf("%s in the local source %s could not be read", phrase.Plural(c.unread, "file"), c.from)
 		}
 		return jobview.ExplainOldAgents(err)
 	})
@@ -132,7 +132,7 @@ func (a *app) copyCmd() *cobra.Command {
 func targetPath(s string) (where, to string, err error) {
 	i := strings.Index(s, ":/")
 	if i <= 0 {
-		return "", "", cli.Usagef("%q: write it as TARGET:PATH, where PATH begins with a slash", s)
+		return "", "", cli.Usagef("%q: expected TARGET:PATH with an absolute PATH, such as web1:/etc/motd", s)
 	}
 	return s[:i], s[i+1:], nil
 }

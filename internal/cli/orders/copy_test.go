@@ -48,7 +48,7 @@ func TestFetchOfNothing(t *testing.T) {
 	}
 	f.Answered([]string{"m2", "m3"})
 	err = judgeFetch(nil, f, nil)
-	if e, ok := errors.AsType[*cli.ExitError](err); !ok || e.Code != cli.ExitIncomplete || !strings.Contains(err.Error(), "2 machines are incomplete: m[2,3]: the end is missing") {
+	if e, ok := errors.AsType[*cli.ExitError](err); !ok || e.Code != cli.ExitIncomplete || !strings.Contains(err.Error(), "2 machines are incomplete: m[2,3]: the transfer did not finish") {
 		t.Errorf("nothing arrived of two: %v", err)
 	}
 }

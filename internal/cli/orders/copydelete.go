@@ -21,10 +21,10 @@ func (c *copying) confirmDeletion(ctx context.Context, machines nameset.Set) err
 		return nil
 	}
 	if c.Request.DryRun {
-		c.View.Tell("--delete would remove from %s what %s lacks", c.to, c.from)
+		c.View.Tell("--delete would remove everything in %s that is not in %s", c.to, c.from)
 		return nil
 	}
-	c.View.Tell("--delete removes from %s what %s lacks", c.to, c.from)
+	c.View.Tell("--delete removes everything in %s that is not in %s", c.to, c.from)
 	if !c.asks {
 		return nil
 	}
@@ -32,7 +32,7 @@ func (c *copying) confirmDeletion(ctx context.Context, machines nameset.Set) err
 	if err := c.previewDeletion(ctx); ctx.Err() != nil {
 		return context.Cause(ctx)
 	} else if err != nil {
-		c.View.Tell("cannot tell how much that is: %s", call.DetailOf(err))
+		c.View.Tell("cannot determine how much would be deleted: %s", call.DetailOf(err))
 	}
 	if err := c.View.App.AskYes(ctx, "Copy and delete?", "add --yes"); err != nil {
 		return err
@@ -40,7 +40,8 @@ func (c *copying) confirmDeletion(ctx context.Context, machines nameset.Set) err
 
 	now, err := c.Sender.ResolveAhead(ctx, &c.Request) // The order is signed for this answer.
 	if more := nameset.Of(now.Names...).Without(machines); more.Len() > 0 {
-		return fmt.Errorf("the target has gained %s meanwhile; nothing was changed", phrase.ReadableNames(more.List()))
+		return fmt.Errorf("the target has changed, and now also includes %s; nothing was changed",
+			phrase.ReadableNames(more.List()))
 	}
 	return err
 }
@@ -61,7 +62,7 @@ func (c *copying) previewDeletion(ctx context.Context) error {
 			return err
 		}
 		var report prune.Report
-		text := fmt.Sprintf("unknown (%s); --dry-run tells more", r.Code)
+		text := fmt.Sprintf("unknown (%s); use --dry-run for details", r.Code)
 		if r.Code == call.OK && json.Unmarshal(r.Output, &report) == nil {
 			text = "would delete " + report.Summarize()
 		}

@@ -30,7 +30,7 @@ func (f *copyFlags) register(cmd *cobra.Command) {
 		"set this `MODE` on all files, such as 0644; the word source copies the modes of the source files")
 	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
 	fl.Lookup("owner").NoOptDefVal = "true"
-	fl.BoolVar(&f.delete, "delete", false, "after a complete copy, delete the files that the source lacks")
+	fl.BoolVar(&f.delete, "delete", false, "after a complete copy, delete files that are not in the source")
 	fl.Uint32Var(&f.maxDelete, "max-delete", 0,
 		"change nothing on a machine where --delete would remove more than `N` paths")
 	fl.BoolVar(&f.yes, "yes", false, "do not ask before --delete")
@@ -52,19 +52,20 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	if cmd.Flags().Changed("mode") && f.mode != copy.ModeOfSource {
 		mode, err := strconv.ParseUint(f.mode, 8, 12)
 		if err != nil || len(f.mode) < 3 {
-			return cli.Usagef("--mode %q: give octal digits, such as 0644, or %s", f.mode, copy.ModeOfSource)
+			return cli.Usagef("--mode %q: expected an octal mode, such as 0644, or %s", f.mode, copy.ModeOfSource)
 		}
 		c.in.Mode = fmt.Sprintf("%04o", mode)
 	}
 	if asHere, err := strconv.ParseBool(f.owner); err == nil || !cmd.Flags().Changed("owner") {
 		if c.owner = asHere; f.owner == "0" || f.owner == "1" {
-			c.View.App.Note("%s: --owner=%s means --owner=%t; for the user with that number write --owner=%[2]s:", c.View.Name, f.owner, asHere)
+			c.View.App.Note("%s: --owner=%s means --owner=%t; for the user with that uid, use --owner=%[2]s:",
+				c.View.Name, f.owner, asHere)
 		}
 		return nil
 	}
 	c.in.Owner, c.in.Group, _ = strings.Cut(f.owner, ":")
 	if c.in.Owner+c.in.Group == "" || strings.Contains(c.in.Group, ":") {
-		return cli.Usagef("--owner=%s: give USER:GROUP, USER or :GROUP", f.owner)
+		return cli.Usagef("--owner=%s: expected USER:GROUP, USER or :GROUP", f.owner)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (c *copying) setDestination(ctx context.Context, word string, isConfirmed b
 	}
 	c.asks = c.View.App.InTerm && (c.View.App.ErrTerm || hasOtherName)
 	if hasOtherName && !c.asks {
-		return cli.Usagef("%v; if you mean that, add --max-delete N or --yes", err)
+		return cli.Usagef("%v; if that is intended, add --max-delete N or --yes", err)
 	}
 	return nil
 }
@@ -54,7 +54,7 @@ func (c *copying) setDestination(ctx context.Context, word string, isConfirmed b
 // probably arrives in another place than was meant.
 func (c *copying) checkPaths(ctx context.Context, to string) error {
 	if c.from == "" {
-		return cli.Usagef("the source is empty; name a file or a directory, or . for this one")
+		return cli.Usagef("the source path is empty; specify a file or a directory, or . for the current directory")
 	}
 	whole, err := filepath.Abs(c.from)
 	if err != nil {
@@ -77,7 +77,8 @@ func (c *copying) checkPaths(ctx context.Context, to string) error {
 // isLikely is false for a form that also has an honest use.
 func findMisplacedDirectory(from, name, to string) (text string, isLikely bool) {
 	if name == "/" {
-		return "the source is /, so all files of this computer are copied; name the directory that you mean", true
+		return "the source is /, so every file on this computer would be copied; specify the directory that you mean",
+			true
 	}
 
 	place, below := shellword.Quote(path.Clean(to)), shellword.Quote(path.Join(to, name))
@@ -91,11 +92,12 @@ func findMisplacedDirectory(from, name, to string) (text string, isLikely bool) 
 	switch {
 	case goesBelow && (hasDot || hasSlash):
 		// A slash alone often comes from the shell's completion.
-		return fmt.Sprintf("the files go into %s; write the destination as %s to put them directly there, "+
-			"or else as %[1]s", below, place), hasDot || isNamedAlike
+		return fmt.Sprintf("the files would go into %s; use the destination %s to put them directly there, or %[1]s "+
+			"to confirm the subdirectory", below, place), hasDot || isNamedAlike
 	case !goesBelow && !hasDot && !hasSlash && !isNamedAlike && isSystemDirectory(to):
-		return fmt.Sprintf("the files go directly into %s, and replace those of the same names; "+
-			"write the destination as %s, or else the source as %s", place, below, shellword.Quote(from+"/.")), true
+		return fmt.Sprintf("the files would go directly into %s, and overwrite files with the same names; use the "+
+			"destination %s for a subdirectory, or the source %s to confirm",
+			place, below, shellword.Quote(from+"/.")), true
 	}
 	return "", false
 }

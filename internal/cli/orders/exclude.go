@@ -20,12 +20,12 @@ import (
 	"dominion/target"
 )
 
-const excludesNoFiles = "--exclude leaves out machines, not files"
+const excludesNoFiles = "--exclude excludes machines, not files"
 
 // registerExcludeFiles adds --exclude-files.
 func registerExcludeFiles(cmd *cobra.Command, to *[]string) {
 	const name = "exclude-files"
-	cmd.Flags().StringArrayVar(to, name, nil, "leave out the files that match `PATTERN`, as in rsync; may be repeated")
+	cmd.Flags().StringArrayVar(to, name, nil, "skip files that match `PATTERN`, as in rsync; may be repeated")
 	examples := cobra.FixedCompletions([]string{".git/", "node_modules/", "*.log"}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc(name, examples); err != nil {
 		panic(err) // The flag exists.
@@ -46,7 +46,7 @@ func findIdleExclusions(ctx context.Context, o *jobview.Ordering) ([]string, err
 		return nil, nil
 	}
 	if _, err := target.Parse(exclude); err != nil {
-		return nil, cli.Usagef("%s: %v; for files, write --exclude-files", excludesNoFiles, err)
+		return nil, cli.Usagef("%s: %v; for files, use --exclude-files", excludesNoFiles, err)
 	}
 	conn := o.Sender.Conn
 	return mistake.CheckTarget(ctx, o.Request.Target, exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
@@ -63,13 +63,13 @@ func (c *copying) refuseExcludedFiles(ctx context.Context) error {
 	}
 	if c.in.Delete { // Only the machines may have such files. --force is no consent, since it also confirms the name.
 		return cli.Usagef("nothing was sent: %s, and no machine of the target matches %s, so files of that name "+
-			"would be deleted. Write --exclude-files %[2]s, or leave it out", excludesNoFiles, shellword.Quote(idle[0]))
+			"would be deleted; use --exclude-files %[2]s, or omit the flag", excludesNoFiles, shellword.Quote(idle[0]))
 	}
 	if mistake.IsForced(ctx) {
 		return nil
 	}
 	if file := findMatchingFile(c.from, idle); file != "" {
-		return cli.Usagef("nothing was sent: %s, so %s would be copied. Write --exclude-files; "+
+		return cli.Usagef("nothing was sent: %s, so %s would be copied; use --exclude-files; "+
 			"to copy everything, add --force", excludesNoFiles, file)
 	}
 	return nil
@@ -99,7 +99,7 @@ func screenExcludedFiles(idle []string) func(file string) error {
 		if !matchesName(idle, file) {
 			return nil
 		}
-		return cli.Usagef("stopped: %s, so /%s would be fetched. Write --exclude-files; "+
+		return cli.Usagef("stopped: %s, so /%s would be fetched; use --exclude-files; "+
 			"to fetch everything, add --force", excludesNoFiles, file)
 	}
 }

@@ -249,7 +249,8 @@ func TestDryRun(t *testing.T) {
 		words string
 		sent  int
 	}{
-		{"a destroy on one machine", []string{"web1", "fake.erase"}, cli.ExitUsage, "fake.erase (destroy) on 1 machine needs confirmation: add --yes-count 1; nothing was sent", 0},
+		{"a destroy on one machine", []string{"web1", "fake.erase"}, cli.ExitUsage, "fake.erase is destructive and " +
+			"needs confirmation; to run it on 1 machine, add --yes-count 1; nothing was sent", 0},
 		{"without a field for it", []string{"web1", "fake.erase", "--dry-run"}, cli.ExitOK, "would call fake.erase (destroy) on 1 machine: web1\nit needs confirmation: --yes-count 1\n", 0},
 		{"confirmed", []string{"web*", "fake.wipe", "/srv", "--yes-count", "2"}, cli.ExitOK, "ok: true", 1},
 	} {
@@ -265,7 +266,7 @@ func TestDryRun(t *testing.T) {
 
 // What a command says and does when the connection breaks.
 func TestBrokenConnection(t *testing.T) {
-	const note = "dominion call: connection to the overlord lost; the job goes on there; trying again …\n"
+	const note = "dominion call: connection to the overlord lost; the job continues; trying again …\n"
 	taken := func(_ *apipb.CallRequest, send func(*apipb.CallEvent) error) error {
 		_ = errors.Join(send(takenOver()), send(answeredBy("web1")))
 		cut()
@@ -300,13 +301,14 @@ func TestBrokenConnection(t *testing.T) {
 			"it gives up", taken, gone,
 			[]string{"call", "web*", "fake.look"},
 			cli.ExitFailed, "web1: ok: true\n",
-			[]string{note, "lost track of it after 1 of 2 machines; it may still be running: gave up after 300ms", "see it again with: dominion job watch "},
+			[]string{note, "lost track of it after 1 of 2 machines; it may still be running: gave up after 300ms",
+				"follow the job with: dominion job watch "},
 		},
 		{
 			"before the order was taken", func(*apipb.CallRequest, func(*apipb.CallEvent) error) error { cut(); return nil }, rest,
 			[]string{"call", "web*", "fake.look"},
 			cli.ExitOK, "web[1,2] (2): ok: true\n",
-			[]string{"lost before it took the order; trying again …\n"},
+			[]string{"lost before it accepted the order; trying again …\n"},
 		},
 		{
 			"only the id is wanted", func(*apipb.CallRequest, func(*apipb.CallEvent) error) error { cut(); return nil }, rest,
@@ -366,8 +368,10 @@ func TestBrokenOutput(t *testing.T) {
 		code int
 		says string
 	}{
-		{"live", []string{"run", "web1", "--fold=false", "--", "x"}, cli.ExitOK, "output may be left out; trying again …"},
-		{"raw", []string{"run", "web1", "--raw", "--", "x"}, cli.ExitFailed, "output is lost; it goes on: "},
+		{"live", []string{"run", "web1", "--fold=false", "--", "x"}, cli.ExitOK, "output may be missing; trying " +
+			"again …"},
+		{"raw", []string{"run", "web1", "--raw", "--", "x"}, cli.ExitFailed, "some output is missing; the job " +
+			"continues: "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake(t, "web1")

@@ -68,7 +68,8 @@ func (a *app) fetchCmd() *cobra.Command {
 			return err
 		}
 		if how.Async || how.DryRun {
-			return cli.Usagef("this command must stay to receive the files; leave out --async and --dry-run")
+			return cli.Usagef("fetch does not support --async or --dry-run, because it must keep running to receive " +
+				"the files")
 		}
 		where, from, err := targetPath(words[0])
 		if err != nil {

@@ -49,7 +49,7 @@ func (f *fetching) run(ctx context.Context) error {
 		if _, err := filepattern.ParseGlob(pattern); err != nil {
 			f.unexpanded = err.Error()
 		} else if endsWithSlash && strings.ContainsAny(path.Base(pattern), "*?[") {
-			f.unexpanded = "they cannot select only directories; leave out the final slash"
+			f.unexpanded = "a pattern cannot match only directories; remove the trailing slash"
 		} else if err := f.fetch(ctx, dir, pattern); f.unexpanded == "" {
 			return err
 		}
@@ -68,7 +68,7 @@ func (f *fetching) fetch(ctx context.Context, from, pattern string) error {
 	o := f.newOrdering()
 	o.Request.Arguments = func(s module.Schema) ([]byte, error) {
 		if _, known := s.Field("match"); !known && pattern != "" {
-			f.unexpanded = "the overlord is too old for them; upgrade it"
+			f.unexpanded = "the overlord is too old to support wildcards; upgrade it"
 		}
 		b, err := w.Arguments()
 		if err != nil {
@@ -107,7 +107,7 @@ func (f *fetching) fetch(ctx context.Context, from, pattern string) error {
 	})
 	w.Close() // The last files may still fail.
 	if pattern != "" && call.CodeOf(err) == call.Denied && !mayBeRejected && !w.HasExpanded() {
-		f.unexpanded = "they need the right to fetch the whole directory " + from
+		f.unexpanded = "wildcards require permission to fetch the whole directory " + from
 	}
 	if pattern != "" && f.unexpanded != "" {
 		return nil
@@ -133,7 +133,7 @@ func (f *fetching) prepare(ctx context.Context, o *jobview.Ordering, w *fetch.Wr
 	}
 	request := o.Request
 	if found, err := o.Sender.Resolve(ctx, &request); err == nil { // Send explains what is wrong with the target.
-		o.View.ShowStep("reading the files that are here already")
+		o.View.ShowStep("checking the existing local files")
 		w.ReadLocalCopies(ctx, found.Names)
 	}
 	return context.Cause(ctx)
@@ -144,7 +144,7 @@ func explainRefusal(results []*client.Group) string {
 	for _, g := range results {
 		switch names := phrase.ReadableNames(g.Names); {
 		case strings.Contains(g.Detail, errtext.NoField+strconv.Quote("match")):
-			return fmt.Sprintf("the agent on %s is too old for them; upgrade it", names)
+			return fmt.Sprintf("the agent on %s is too old to support wildcards; upgrade it", names)
 		case g.Code == call.Denied:
 			return fmt.Sprintf("%s refused them: %s", names, g.Detail)
 		}

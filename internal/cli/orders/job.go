@@ -82,7 +82,7 @@ with them if the log is large.`,
 			return err
 		}
 		if f.Limit < 0 {
-			return cli.Usagef("--limit %d: give a number of jobs, or 0 for all", f.Limit)
+			return cli.Usagef("--limit %d: expected a number of jobs, or 0 for all", f.Limit)
 		}
 		jobs, err := listJobs(ctx, conn, f, hideOKRuns)
 		if err != nil {
@@ -95,7 +95,7 @@ with them if the log is large.`,
 	fl.BoolVar(&f.Open, "open", false, "only jobs that are still running; also --running")
 	cli.OldFlagName(cmd, "running", "open")
 	fl.BoolVar(&hideOKRuns, "hide-ok-runs", false,
-		"leave out scheduled runs that succeeded; if TARGET is one machine, those that succeeded on it")
+		"hide scheduled runs that succeeded; if TARGET is one machine, those that succeeded on it")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
 	fl.IntVar(&f.Limit, "limit", 50, "show at most `N` jobs; 0: all")
 	cli.RefuseRepeats(fl, "operator")
@@ -152,7 +152,7 @@ func (a *app) jobShowCmd() *cobra.Command {
 		Use: "show ID", Short: "Show everything about a job",
 		Example: `  # Show a job, and what to do next
   dominion job show 0c52a1`,
-		Args:              cli.Args(1, 1, "a job's id"),
+		Args:              cli.Args(1, 1, "a job id"),
 		ValidArgsFunction: a.CompleteJob,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			info, err := conn.FindJob(ctx, words[0])
@@ -166,7 +166,8 @@ func (a *app) jobShowCmd() *cobra.Command {
 				return err
 			}
 			if names, _ := order.MayStillRun(ctx, conn, &info); len(names) > 0 { // The job itself has been shown.
-				const text = "dominion job show: it may still run on %s; before a rerun, stop it with: dominion job cancel %s"
+				const text = "dominion job show: the job may still be running on %s; before a rerun, stop it with: " +
+					"dominion job cancel %s"
 				a.Note(text, ui.EscapeLine(phrase.FoldedNames(names)), info.ID)
 			}
 			return nil
@@ -215,7 +216,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	}
 	expires := phrase.StampOf(d.Expires)
 	if d.Waits {
-		expires += ", machines that return before then get it"
+		expires += "; machines that reconnect before then will run it"
 	}
 	add("expires", expires)
 	add("cancelled", phrase.StampOf(d.Cancelled))

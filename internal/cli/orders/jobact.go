@@ -51,7 +51,7 @@ key "recent".`,
 func (a *app) viewCmd(opt client.WatchOptions, cmd *cobra.Command) *cobra.Command {
 	var view jobview.ViewFlags
 	var follow bool
-	cmd.Args, cmd.ValidArgsFunction = cli.Args(1, 1, "a job's id"), a.CompleteJob
+	cmd.Args, cmd.ValidArgsFunction = cli.Args(1, 1, "a job id"), a.CompleteJob
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if err := view.Check(a.App, cmd); err != nil {
 			return err
@@ -107,11 +107,11 @@ func (a *app) jobCancelCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "cancel ID", Short: "Stop a job",
 		Long: `Cancel withdraws the calls that have not started, stops the running calls, and
-waits until the job is closed. A running call may still succeed before it is
+waits until the job has finished. A running call may still succeed before it is
 stopped; check with "dominion job results". If the cancellation could not be
 delivered to some machines, a line that begins with MAY RUN lists them.
 
-You can also cancel a job that is already closed. This stops its command on
+You can also cancel a job that has finished. This stops its command on
 machines that lost their connection while the command was running.
 
 In a job with steps, the cleanup steps (those with "always") still run. To stop
@@ -120,7 +120,7 @@ them too, cancel the job a second time.`,
   dominion job cancel 0c52a1
   # Stop it and return at once
   dominion job cancel 0c52a1 --no-wait`,
-		Args:              cli.Args(1, 1, "a job's id"),
+		Args:              cli.Args(1, 1, "a job id"),
 		ValidArgsFunction: a.CompleteJob,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
@@ -136,7 +136,7 @@ them too, cancel the job a second time.`,
 		}
 		return a.awaitClosing(ctx, conn, cmd, out)
 	})
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until the job is closed")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait until the job has stopped")
 	return cmd
 }
 
@@ -181,7 +181,7 @@ copies that the remaining stages may overwrite.`,
   dominion job resume 0c52a1 --stage 2`,
 	}, func(actor admin.Actor, ctx context.Context, word string) (admin.Outcome, error) {
 		if stage < 0 {
-			return admin.Outcome{}, cli.Usagef("--stage %d: give the number of a stage", stage)
+			return admin.Outcome{}, cli.Usagef("--stage %d: expected a stage number", stage)
 		}
 		return actor.ResumeJob(ctx, word, stage)
 	})
@@ -193,7 +193,7 @@ copies that the remaining stages may overwrite.`,
 func (a *app) steerCmd(
 	cmd *cobra.Command, steer func(admin.Actor, context.Context, string) (admin.Outcome, error),
 ) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cli.Args(1, 1, "a job's id"), a.CompleteJob
+	cmd.Args, cmd.ValidArgsFunction = cli.Args(1, 1, "a job id"), a.CompleteJob
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		out, err := steer(a.NewActor(conn), ctx, words[0])
 		return a.ShowOutcome(cmd, out, err)

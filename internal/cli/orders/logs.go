@@ -43,7 +43,7 @@ so you need the right to call that method.
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if own.unit != "" && len(words) > 1 {
-			return cli.Usagef("give either --unit or %q, not both", words[1])
+			return cli.Usagef("specify either --unit or %q, not both", words[1])
 		}
 		method, err := own.buildCall(cmd, append(words, own.unit)[1], time.Now())
 		if err != nil {
@@ -71,13 +71,14 @@ func (f *logFlags) buildCall(cmd *cobra.Command, source string, now time.Time) (
 	if strings.HasPrefix(source, "/") {
 		for _, name := range []string{"unit", "since", "grep", "priority", "boot"} {
 			if cmd.Flags().Changed(name) {
-				return nil, cli.Usagef("--%s is only for the journal; leave it out, or name a unit in place of the file", name)
+				return nil, cli.Usagef("--%s applies only to the journal; omit it, or specify a unit instead of "+
+					"a file", name)
 			}
 		}
 		return []string{"log.tail", "path=" + source, lines}, nil
 	}
 	if strings.Contains(source, "/") || strings.HasSuffix(source, ".log") {
-		return nil, cli.Usagef("%q looks like a file; give its absolute path", source)
+		return nil, cli.Usagef("%q looks like a file; specify its absolute path", source)
 	}
 
 	words := []string{"log.journal", lines}

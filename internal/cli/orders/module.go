@@ -130,7 +130,8 @@ func (a *app) moduleOrder(cmd *cobra.Command, method string, arguments func(word
 			return err
 		}
 		if len(raw) > call.MaxArgs {
-			return cli.Usagef("%s: an order of %d bytes is larger than %d", words[len(words)-1], len(raw), call.MaxArgs)
+			return cli.Usagef("%s: the order is too large: %d bytes (the limit is %d)",
+				words[len(words)-1], len(raw), call.MaxArgs)
 		}
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{
 			Target: words[0], Method: method, Options: opt,

@@ -77,7 +77,7 @@ type modulesDoc struct {
 
 func (a *app) showModules(cat client.Catalogue, name string) error {
 	if len(cat.Schemas)+len(cat.Disabled) == 0 && name != "" {
-		return call.Errorf(call.NotFound, "there is no module or method %q; list them with: dominion modules", name)
+		return call.Errorf(call.NotFound, "module or method %q not found; list them with: dominion modules", name)
 	}
 	switch {
 	case a.Output == cli.OutJSON:
@@ -96,7 +96,7 @@ func (a *app) showModules(cat client.Catalogue, name string) error {
 			return []string{s.Name, string(s.Effect), s.Doc}
 		})
 		if err == nil && old > 0 {
-			err = a.Text("\nand %d with Func's names: dominion modules func\n", old)
+			err = a.Text("\nand %d methods for compatibility with Func; list them with: dominion modules func\n", old)
 		}
 		if err != nil || a.Output != cli.OutText || len(cat.Disabled) == 0 {
 			return err

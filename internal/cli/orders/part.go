@@ -18,7 +18,7 @@ type app struct{ *cli.App }
 func Part() cli.Part {
 	process := streams.ListEmptyProcessFlags()
 	args := []cli.EmptyFlag{
-		{Name: "args", Effect: "the method runs with its defaults; give JSON, or leave the flag out"},
+		{Name: "args", Effect: "the method runs with its defaults; specify JSON, or omit the flag"},
 	}
 	return cli.Part{
 		Commands: buildCommands,

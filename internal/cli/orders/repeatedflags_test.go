@@ -24,7 +24,7 @@ func TestRepeatedFiltersAreRefused(t *testing.T) {
 	for line, want := range map[string]string{
 		"call web1 fake.look --where true --where false": `is already set to "true"`,
 		"call web1 fake.look --sample 1 --sample 2":      `is already set to "1"`,
-		"call web1 fake.look -x a -x b!c":                "give one target",
+		"call web1 fake.look -x a -x b!c":                "use a single target",
 		"job list --operator a --operator b":             `is already set to "a"`,
 		"job list --method a --method b":                 `is already set to "a"`,
 		"audit list --operator a --operator b":           `is already set to "a"`,

@@ -66,7 +66,7 @@ it would skip, and asks for confirmation.`,
   dominion job rerun 0c52a1 --user postgres -- vacuumdb --all
   # Repeat steps, from the one that failed
   dominion job rerun 0c52a1 --steps patch.yaml --from-failed`,
-		Args:              cli.Args(1, -1, "a job's id"),
+		Args:              cli.Args(1, -1, "a job id"),
 		ValidArgsFunction: a.CompleteRerun,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
@@ -75,10 +75,10 @@ it would skip, and asks for confirmation.`,
 			return err
 		}
 		if cmd.ArgsLenAtDash() == 0 {
-			return cli.Usagef("give a job's id before --")
+			return cli.Usagef("specify a job id before --")
 		}
 		if r.raw != "" && len(words) > 1 {
-			return cli.Usagef("--args gives all arguments; leave out %q", words[1])
+			return cli.Usagef("unexpected argument %q: --args cannot be combined with other arguments", words[1])
 		}
 		if timeout == 0 && cmd.Flags().Changed("timeout") {
 			opt.Timeout = -1
@@ -86,7 +86,7 @@ it would skip, and asks for confirmation.`,
 		r.cmd, r.terms.Check, r.terms.IsScript = cmd, r.check, !a.InTerm
 		r.terms.ForReal = !how.DryRun && cmd.Flags().Changed("dry-run")
 		if r.terms.NoStages && opt.Rollout.On() {
-			return cli.Usagef("--no-stages and the flags for stages exclude each other")
+			return cli.Usagef("--no-stages cannot be used with rollout flags such as --batch")
 		}
 		dash := cmd.ArgsLenAtDash()
 		r.words, r.command, r.mixed = words[1:], dash == 1, dash > 1
@@ -100,7 +100,7 @@ it would skip, and asks for confirmation.`,
 	cmd.Flags().BoolVar(&r.fromFailed, "from-failed", false, "with --steps: each machine begins at the step that failed")
 	cmd.Flags().BoolVar(&r.yes, "yes", false,
 		"with --from-failed, if the fleet has a roster: do not ask for confirmation")
-	r.run.shell.register(cmd.Flags(), " (default: as the job did; with a roster, only if you give this flag)")
+	r.run.shell.register(cmd.Flags(), " (default: as in the original job; with a roster, only with this flag)")
 	cmd.Flags().StringVar(&r.run.process.User, "user", "", "run COMMAND as `USER`, a name or uid")
 	cmd.Flags().StringVar(&r.run.process.Dir, "dir", "", "run COMMAND in the working directory `DIR`")
 	cmd.Flags().BoolVar(&r.run.login, "login", false, "apply the user's limits and /etc/environment to COMMAND")
@@ -109,14 +109,14 @@ it would skip, and asks for confirmation.`,
 	cmd.Flags().StringVar(&r.run.stdin, "stdin", "",
 		"send `FILE` as standard input of COMMAND; - sends your own standard input")
 	cmd.Flags().BoolVar(&r.terms.AsGiven, "as-given", false,
-		"send the arguments as given, even if the job had further ones")
+		"send the arguments as given, even if the original job had more")
 	cmd.Flags().BoolVar(&r.terms.NoStages, "no-stages", false,
 		"run on all machines at once, even if the job had stages")
 	cmd.Flags().BoolVar(&r.includeUnknown, "include-unknown", false, cli.IncludeUnknownHelp)
-	cmd.Flags().StringVar(&r.raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
+	cmd.Flags().StringVar(&r.raw, "args", "", "pass all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
-	cmd.Flags().Lookup("dry-run").Usage += " (default: as the job did)"
+	cmd.Flags().Lookup("dry-run").Usage += " (default: as in the original job)"
 	return cmd
 }
 
@@ -184,34 +184,35 @@ func (r *rerun) check(info *client.JobInfo) error {
 	}
 	switch {
 	case schedules.IsRun(info.ID) && r.steps == "":
-		return cli.Usagef("job %s is a run of a schedule; give --steps FILE, or order it with dominion run or call", info.ID)
+		return cli.Usagef("job %s is a scheduled run; specify its steps with --steps FILE, or repeat it with "+
+			"dominion run or call", info.ID)
 	case info.Method == client.MethodSteps && (r.steps == "" || hasWords):
-		return cli.Usagef("the steps of a job are not kept; give only their file: %s", hint)
+		return cli.Usagef("the steps of a job are not stored; specify the steps file, and no other arguments: %s", hint)
 	case info.Method == callargs.MethodScript && (r.isPersonal || r.command || !hasWords):
-		return cli.Usagef("the script of a job must be named again: %s", hint)
+		return cli.Usagef("the script of a job is not stored; specify it again: %s", hint)
 	case r.run.shell.isOn && !isRun || given("shell") && isRun && hasWords && !r.command:
-		return cli.Usagef("--shell is only for a job of dominion run, and needs the command after --")
+		return cli.Usagef("--shell applies only to jobs started by dominion run, and requires the command after --")
 	case slices.ContainsFunc(runFields, given) && (!isRun || hasWords && !r.command):
-		return cli.Usagef("--user, --dir, --env, --login and --stdin are only for a job of dominion run, with the " +
-			"command after --")
+		return cli.Usagef("--user, --dir, --env, --login and --stdin apply only to jobs started by dominion run, " +
+			"and require the command after --")
 	case info.Method == client.MethodSteps:
 	case r.steps != "" || r.fromFailed:
-		return cli.Usagef("job %s has no steps; leave out --steps and --from-failed", info.ID)
+		return cli.Usagef("job %s has no steps; omit --steps and --from-failed", info.ID)
 	case transferCommands[info.Method] != "" && (r.isPersonal || !hasWords):
-		return cli.Usagef("the files of a job must be named again: %s", hint)
+		return cli.Usagef("the files must be specified again: %s", hint)
 	case r.isPersonal && (!isRun || !r.command && hasWords):
-		return cli.Usagef("with a roster the overlord must not choose the method; name it: %s", hint.asCall())
+		return cli.Usagef("the fleet has a roster, so you must specify the method yourself: %s", hint.asCall())
 	case r.isPersonal && info.Method == "command.shell" && !given("shell"):
 		return cli.Usagef("the overlord says that the job used a shell, but with a roster you must ask for a shell "+
 			"yourself; if that is right, run: %s", hint)
 	case !hasWords && isRun:
-		return cli.Usagef("the command of a job is not kept; give it again: %s", hint)
+		return cli.Usagef("the command of a job is not stored; specify it again: %s", hint)
 	case !hasWords && len(hint.terms.Arguments) > 0 && !r.terms.AsGiven:
-		return cli.Usagef("the arguments of a job are not kept; give them again: %s", hint)
+		return cli.Usagef("the arguments of a job are not stored; specify them again: %s", hint)
 	case r.mixed:
 		return cli.Usagef("unexpected argument %q before --", r.words[0])
 	case r.command && !strings.HasPrefix(info.Method, "command."):
-		return cli.Usagef("%s is not a command; leave out --", info.Method)
+		return cli.Usagef("the method %s does not run a command; remove the --", info.Method)
 	}
 	return r.refusePlaceholders()
 }
@@ -223,11 +224,13 @@ func (r *rerun) refusePlaceholders() error {
 		named = append([]string{"--user=" + r.run.process.User, "--dir=" + r.run.process.Dir}, r.run.process.Env...)
 	}
 	if r.command && slices.Equal(r.words, []string{commandPlaceholder}) {
-		return cli.Usagef("write the command in place of %s; dominion job show %s has it as text", r.words[0], r.job.ID)
+		return cli.Usagef("replace %s with the actual command; dominion job show %s prints the original",
+			r.words[0], r.job.ID)
 	}
 	for _, word := range named {
 		if name, found := strings.CutSuffix(word, "="+valuePlaceholder); found && !r.terms.AsGiven {
-			const text = "write the value of %s in place of %s; if that is the value, add --as-given"
+			const text = "specify the actual value of %s instead of the placeholder %s; if that really is the " +
+				"value, add --as-given"
 			return cli.Usagef(text, name, valuePlaceholder)
 		}
 	}
@@ -237,12 +240,12 @@ func (r *rerun) refusePlaceholders() error {
 // explainMissing returns the error for arguments that lack, or may lack, some of the job's.
 func (r *rerun) explainMissing(e *order.MissingError) error {
 	if len(e.Missing) == 0 {
-		return cli.Usagef("%v; nothing was sent; if you have given all arguments of the job, add --as-given", e)
+		return cli.Usagef("%v; nothing was sent; if you have specified all of the job's arguments, add --as-given", e)
 	}
 	hint := newRerunHint(r.cmd, r.job)
 	hint.method, hint.terms.DryRun = e.Method, hint.terms.DryRun || e.Given.DryRun
 	hint.terms.Arguments, hint.showsCommand = slices.Concat(e.Given.Arguments, e.Missing), true
-	const text = "%v; nothing was sent; to leave that out add --as-given, and to keep it run: %s"
+	const text = "%v; nothing was sent; add --as-given to run without that, or keep it with: %s"
 	if r.isPersonal && !hint.fitsRun() {
 		return cli.Usagef(text, e, hint.asCall())
 	}
@@ -277,7 +280,7 @@ func (r *rerun) confirmStarts(ctx context.Context, v *jobview.View, args []byte)
 		for i, before := range start.Before {
 			outcome := string(before.Status)
 			if len(before.Result) > len("{}") {
-				outcome += fmt.Sprintf(", and conditions will read %s", before.Result)
+				outcome += fmt.Sprintf(", and conditions will see the result %s", before.Result)
 			}
 			v.Tell("  step %d, %s: %s", i+1, list.Steps[i].Call, outcome)
 		}
@@ -285,5 +288,5 @@ func (r *rerun) confirmStarts(ctx context.Context, v *jobview.View, args []byte)
 	if r.yes {
 		return nil
 	}
-	return r.app.AskYes(ctx, "Sign the order without them?", "add --yes, or leave out --from-failed")
+	return r.app.AskYes(ctx, "Sign the order without these steps?", "add --yes, or omit --from-failed")
 }

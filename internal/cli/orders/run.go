@@ -103,11 +103,11 @@ func (a *app) runCmd() *cobra.Command {
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if n := cmd.ArgsLenAtDash(); n > 1 {
 			if _, err := time.ParseDuration(words[1]); err == nil {
-				return cli.Usagef("unexpected argument %q before --; for a time limit, give --timeout %[1]s", words[1])
+				return cli.Usagef("unexpected argument %q before --; for a time limit, use --timeout %[1]s", words[1])
 			}
-			return cli.Usagef("unexpected argument %q before --; join targets with a comma", words[1])
+			return cli.Usagef("unexpected argument %q before --; separate multiple targets with commas", words[1])
 		} else if n == 0 {
-			return cli.Usagef("give a target before --")
+			return cli.Usagef("specify a target before --")
 		}
 		if err := a.checkCommandFlags(ctx, cmd, 1); err != nil {
 			return err
@@ -116,8 +116,9 @@ func (a *app) runCmd() *cobra.Command {
 			return a.runOnTerminal(ctx, cmd, &flags, &how, &f, tty, words)
 		}
 		if a.InTerm && len(words) == 2 && f.stdin == "" && slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "fish"}, path.Base(words[1])) {
-			return cli.Usagef("this gives no terminal, so %s would exit at once; for a terminal, use dominion shell "+
-				"or -t; for shell commands, give --shell -- 'a; b'; for a file, use dominion script", words[1])
+			return cli.Usagef("%s would exit immediately, because it has no terminal; for a terminal, use dominion "+
+				"shell or -t; for shell commands, use --shell -- 'a; b'; for a script file, use dominion script",
+				words[1])
 		}
 		return a.run(ctx, cmd, &flags, &how, &f, words)
 	})
@@ -131,7 +132,7 @@ func (a *app) runCmd() *cobra.Command {
 // explainRunFlagError asks for -- only if the bad flag stands behind the beginning of the command.
 func explainRunFlagError(cmd *cobra.Command, err error) error {
 	if cmd.Flags().NArg() > 1 {
-		return fmt.Errorf("%w; write -- before the command", err)
+		return fmt.Errorf("%w; put -- before the command", err)
 	}
 	return fmt.Errorf("%w%s; see: %s --help", err, cli.SuggestFlag(cmd, err), cmd.CommandPath())
 }
@@ -170,19 +171,19 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 	fold := f.fold || a.Quiet || !cmd.Flags().Changed("fold") && (!a.OutTerm || f.view != jobview.ViewFlags{})
 	switch {
 	case a.Output != cli.OutText && (f.raw || cmd.Flags().Changed("fold")):
-		return cli.Usagef("-o %s is neither folded nor raw; leave out --fold and --raw", a.Output)
+		return cli.Usagef("--fold and --raw cannot be used with -o %s", a.Output)
 	case !fold && f.view != jobview.ViewFlags{}:
-		return cli.Usagef("--diff and --sort are for folded output; leave out --fold=false")
+		return cli.Usagef("--diff and --sort cannot be used with --fold=false")
 	case f.raw && f.view != jobview.ViewFlags{}:
-		return cli.Usagef("--raw shows bytes as they come; leave out --diff and --sort")
+		return cli.Usagef("--raw cannot be used with --diff or --sort")
 	case f.raw && f.fold:
-		return cli.Usagef("--raw and --fold exclude each other")
+		return cli.Usagef("--raw cannot be used with --fold")
 	case f.raw && how.Async:
-		return cli.Usagef("--raw must wait for the output; leave out --async")
+		return cli.Usagef("--raw cannot be used with --async")
 	case f.raw && opt.Limit == 0:
 		opt.Limit = 1 // the bytes of several machines would mix
 	case f.raw && opt.Limit > 1:
-		return cli.Usagef("--raw takes a single machine, not a limit of %d", opt.Limit)
+		return cli.Usagef("--raw requires a single machine, so it cannot be used with --max-machines %d", opt.Limit)
 	}
 	o := jobview.NewOrdering(a.App, cmd.CommandPath(), how, order.Request{Target: words[0]})
 	v := o.View
@@ -282,12 +283,12 @@ const ttyCompatible = "tty record login shell dir user env timeout comment priva
 // runOnTerminal is dominion run -t.
 func (a *app) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFlags, how *jobview.OrderFlags, f *runFlags, tty ttyFlags, words []string) error {
 	if !tty.on {
-		return cli.Usagef("--record is for a terminal; add -t")
+		return cli.Usagef("--record requires a terminal; add -t")
 	}
 	var err error
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if !slices.Contains(strings.Fields(ttyCompatible), flag.Name) {
-			err = cli.Usagef("-t opens a terminal on one machine, now; leave out --%s", flag.Name)
+			err = cli.Usagef("-t opens an interactive terminal on one machine, and cannot be used with --%s", flag.Name)
 		}
 	})
 	if err != nil {

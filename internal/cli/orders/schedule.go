@@ -124,7 +124,7 @@ func (a *app) scheduleShowCmd() *cobra.Command {
 		Use: "show NAME", Short: "Show a schedule's steps, machines and last runs",
 		Example: `  # Find the job of last night's run
   dominion schedule show trim`,
-		Args: cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
+		Args: cli.Args(1, 1, "a schedule name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			s, err := conn.Schedule(ctx, words[0])
 			if err != nil {
@@ -148,7 +148,7 @@ need the right overlord.schedules.`,
 		Example: `  # Remove a schedule
   dominion schedule remove trim`,
 		SuggestFor: []string{"cancel"},
-		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
+		Args:       cli.Args(1, 1, "a schedule name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			if isPreview {
 				p, err := a.NewActor(conn).PreviewScheduleRemoval(ctx, words[0])
@@ -193,7 +193,8 @@ func (a *app) showSchedule(s client.Schedule) error {
 	for _, text := range d.DescribeDifferences() {
 		add(true, "outdated", a.AddressHints(text))
 	}
-	add(d.Undecided != "", "unknown", d.Undecided+": facts or a sub-overlord's answer are missing for the typed target")
+	add(d.Undecided != "", "unknown", d.Undecided+": cannot tell whether the original target matches, because facts "+
+		"or a sub-overlord's response are missing")
 	add(s.PausedOn != "", "machines", phrase.CountedNames(s.PausedOn)+", when it is resumed")
 	add(d.State == "active", "machines", cmp.Or(phrase.CountedNames(d.Machines), "none at present"))
 	for _, u := range d.Unable {
@@ -202,7 +203,7 @@ func (a *app) showSchedule(s client.Schedule) error {
 	for _, u := range d.Unprotected {
 		add(true, "caution", u.Machines+": "+u.Reason)
 	}
-	add(d.MayRun != "", "MAY RUN", "as it was before on "+d.MayRun+", not reached")
+	add(d.MayRun != "", "MAY RUN", "with its previous settings on "+d.MayRun+", which could not be notified")
 	add(true, "when", d.When)
 	add(s.Spread > 0, "spread", phrase.Duration(s.Spread))
 	add(s.Within > 0, "within", phrase.Duration(s.Within))
@@ -211,7 +212,8 @@ func (a *app) showSchedule(s client.Schedule) error {
 		add(true, "then", phrase.LocalStamp(*slot)+", "+slot.Local().Weekday().String())
 	}
 	add(true, "until", phrase.LocalStamp(s.Until))
-	add(d.DryRun, "dry run", "drift only: a machine has an event while a step would change something")
+	add(d.DryRun, "dry run", "drift only: changes nothing, and raises an event for each machine where a step would "+
+		"change something")
 	for i, line := range d.DescribeSteps() {
 		add(true, fmt.Sprint("step ", i+1), line)
 	}
@@ -244,7 +246,7 @@ signed, and no machines are added. --yes lifts these two conditions, but a
 version that this computer has replaced or removed is still refused.`,
 		Example: `  # Keep a schedule for another year
   dominion schedule sign trim --until 1y`,
-		Args: cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
+		Args: cli.Args(1, 1, "a schedule name"), ValidArgsFunction: a.completeSchedule,
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		if _, err := f.prepareSigning(a, cmd); err != nil {
@@ -275,7 +277,8 @@ func (a *app) showSigned(ctx context.Context, conn *client.Conn, cmd *cobra.Comm
 
 	isRefused, err := isRefusedEverywhere(ctx, conn, s)
 	if isRefused {
-		return fmt.Errorf("%s is stored, but runs nowhere: the roster or a policy refuses it on all its machines", s.Name)
+		return fmt.Errorf("%s was saved, but will not run anywhere: the roster or a policy refuses it on all its "+
+			"machines", s.Name)
 	}
 	return err
 }

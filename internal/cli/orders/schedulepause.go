@@ -12,7 +12,7 @@ import (
 func (a *app) schedulePauseCmd() (cmd *cobra.Command) {
 	var reason string
 	cmd = &cobra.Command{
-		Use: "pause NAME", Short: "Start no runs of a schedule until it is resumed",
+		Use: "pause NAME", Short: "Pause a schedule until it is resumed",
 		Long: `Pause stops machines from starting runs of a schedule, but keeps the schedule
 and its steps. A run that has already begun finishes. Runs that fall into the
 pause are not made up later, and do not count as missed. "dominion status" lists
@@ -24,13 +24,13 @@ need the right overlord.schedules.`,
 		Example: `  # Pause a schedule during a migration
   dominion schedule pause trim --reason 'new storage'`,
 		SuggestFor: []string{"disable", "suspend", "hold"},
-		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
+		Args:       cli.Args(1, 1, "a schedule name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			out, err := a.NewActor(conn).PauseSchedule(ctx, words[0], reason)
 			return a.ShowOutcome(cmd, out, err)
 		}),
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "record `TEXT`, which dominion status shows")
+	cmd.Flags().StringVar(&reason, "reason", "", "record `TEXT` as the reason, which dominion status shows")
 	return cmd
 }
 
@@ -44,7 +44,7 @@ machines.`,
 		Example: `  # Resume a schedule
   dominion schedule resume trim`,
 		SuggestFor: []string{"enable", "unpause", "continue"},
-		Args:       cli.Args(1, 1, "a schedule's name"), ValidArgsFunction: a.completeSchedule,
+		Args:       cli.Args(1, 1, "a schedule name"), ValidArgsFunction: a.completeSchedule,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			s, err := a.NewActor(conn).ResumeSchedule(ctx, words[0])
 			if err != nil {

@@ -41,7 +41,7 @@ func (a *app) scheduleRunCmd() *cobra.Command {
   # Run it on all its machines, one after the other
   dominion schedule run trim --batch 1`,
 		SuggestFor: []string{"start", "trigger", "now", "exec"},
-		Args:       cli.Args(1, 2, "a schedule's name, and at most one target"),
+		Args:       cli.Args(1, 2, "a schedule name, and at most one target"),
 		ValidArgsFunction: func(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 			if len(words) == 0 {
 				return a.completeSchedule(cmd, words, word)
@@ -59,7 +59,7 @@ func (a *app) scheduleRunCmd() *cobra.Command {
 		r := order.Request{Method: client.MethodSteps, Options: opt}
 		if len(words) == 2 {
 			if r.Target = words[1]; r.Target == "" {
-				return cli.Usagef("the target is empty; leave it out for all machines of the schedule")
+				return cli.Usagef("the target is empty; omit it to run on all of the schedule's machines")
 			}
 		}
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
@@ -71,7 +71,7 @@ func (a *app) scheduleRunCmd() *cobra.Command {
 	})
 
 	flags.Register(cmd,
-		"stop after `DURATION` for all steps of a machine together (default: only each step's own timeout)")
+		"limit the total time of all steps on a machine to `DURATION` (default: only each step's own timeout)")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
 	view.Register(cmd)

@@ -92,14 +92,15 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl := cmd.Flags()
 	fl.StringVar(&f.times.Cron, "cron", "", "run at the `TIMES` of a crontab, such as '0 3 * * sun' or @daily")
 	fl.StringVar(&f.times.Zone, "zone", "",
-		"time `ZONE` of --cron, such as Europe/Berlin (default: that of this computer)")
-	fl.DurationVar(&f.times.Every, "every", 0, "in place of --cron: run every `DURATION`, at least 10s (default: none)")
+		"time `ZONE` of --cron, such as Europe/Berlin (default: the local zone)")
+	fl.DurationVar(&f.times.Every, "every", 0, "run every `DURATION`, at least 10s; an alternative to --cron (default: none)")
 	fl.DurationVar(&f.times.Spread, "spread", 0,
 		"spread the load: delay each machine by its own fixed time of less than `DURATION` (default: none)")
 	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: run it)")
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
 	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run, with an event if it would change something")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "older name for --drift; this is not a preview, and sets the schedule")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "older name for --drift; it does set the schedule, so use --diff for a "+
+		"preview")
 	fl.BoolVar(&f.isPreview, "diff", false, "show what would change in the schedule, and change nothing")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
 		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
@@ -137,7 +138,7 @@ func (f *scheduleFlags) prepareSigning(a *app, cmd *cobra.Command) (v *jobview.V
 		f.times.Until = time.Now().Add(d)
 	default:
 		if f.times.Until, err = cli.ParseMoment(f.until, time.Now(), 1); err != nil {
-			return v, cli.Usagef("--until %s: %v; or a duration such as 90d or 1y", f.until, err)
+			return v, cli.Usagef("--until %s: %v; a duration such as 90d or 1y is also accepted", f.until, err)
 		}
 	}
 	return v, nil
@@ -151,14 +152,14 @@ func (a *app) setSchedule(
 		return err
 	}
 	if f.drift && f.dryRun {
-		return cli.Usagef("--dry-run is an older name of --drift; give only --drift, and for a preview add --diff")
+		return cli.Usagef("--dry-run is an older name for --drift; use only --drift, and for a preview add --diff")
 	}
 	if f.isPreview && a.InTerm && a.ErrTerm { // The real command would ask, and not refuse.
 		f.options.Confirm = func(_ context.Context, g client.Guarded) (int, error) { return len(g.Names), nil }
 	}
 	if f.times.Cron != "" && f.times.Zone == "" {
 		if f.times.Zone = findOwnZone(); f.times.Zone == "" {
-			return cli.Usagef("the name of your time zone is not known; give --zone, such as Europe/Berlin")
+			return cli.Usagef("cannot determine your time zone; specify --zone, such as Europe/Berlin")
 		}
 	}
 	list, err := f.readWork(ctx, a, conn, cmd, words[2:])
@@ -191,15 +192,16 @@ func (a *app) setSchedule(
 	}
 	isInUse := err == nil && old.State != "stopped" && old.State != "ended"
 	if isInUse && cli.WantsNew(cmd) {
-		return fmt.Errorf("the schedule %s exists; to replace it, write set in place of %s", old.Name, cmd.CalledAs())
+		return fmt.Errorf("the schedule %s already exists; to replace it, use set instead of %s",
+			old.Name, cmd.CalledAs())
 	}
 	if isInUse && old.DryRun && !list.DryRun && !cmd.Flags().Changed("drift") {
-		mistake.Report(ctx, "the schedule "+old.Name+" only reports drift, and would now change the machines; "+
-			"give --drift again, or else --drift=false")
+		mistake.Report(ctx, "the schedule "+old.Name+" only reports drift, but would now change the machines; add "+
+			"--drift to keep it that way, or --drift=false to confirm")
 	}
 	if isInUse && f.dryRun && !old.DryRun {
-		mistake.Report(ctx, "--dry-run is no preview here: it replaces the working schedule "+old.Name+
-			" with one that changes nothing; to report drift beside it, give another name and --drift")
+		mistake.Report(ctx, "--dry-run is not a preview here: it replaces the working schedule "+old.Name+
+			" with one that changes nothing; to report drift as well, use a different name and --drift")
 	}
 
 	if cmd.ArgsLenAtDash() == 2 && words[len(words)-1] == "--diff" && !f.isPreview {
@@ -225,7 +227,7 @@ func (a *app) setSchedule(
 		a.NoteUnchanged(setting)
 	}
 	if named.UsesGroups && !s.Unchanged {
-		v.Tell("the schedule is limited to the %s matching now; %s", phrase.Plural(len(named.Names), "machine"),
+		v.Tell("the schedule is limited to the %s currently matching; %s", phrase.Plural(len(named.Names), "machine"),
 			describeUpkeep(ctx, conn, s))
 	}
 	wasLive := old.State == "active" || old.State == schedules.Paused || old.State == schedules.Blocked
@@ -241,13 +243,13 @@ func (a *app) setSchedule(
 // describeUpkeep says what to do when the machines of a schedule's groups or condition change.
 func describeUpkeep(ctx context.Context, conn *client.Conn, s client.Schedule) string {
 	if s.TypedTarget == "" {
-		return "set it again when they change"
+		return "set it again when the matching machines change"
 	}
 	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
 	if err == nil && status.Msg.GetLevel() < 4 {
-		return "sign it again when they change, which the overlord is too old to notice"
+		return "sign it again when the matching machines change (the overlord is too old to report that)"
 	}
-	return "dominion status says when they change"
+	return "dominion status reports when the matching machines change"
 }
 
 // readWork returns the steps for the words after the target.
@@ -264,12 +266,13 @@ func (f *scheduleFlags) readWork(
 
 	switch {
 	case (f.file == "") == (len(words) == 0), dash >= 0 && dash != 2:
-		return nil, cli.Usagef("after the name and one target, give either -- COMMAND, a method, or --steps FILE; %s",
+		return nil, cli.Usagef("after the name and one target, specify either -- COMMAND, a method, or --steps "+
+			"FILE; %s",
 			guess.Form("schedule set"))
 	case dash < 0 && hasCommandFlag:
-		return nil, cli.Usagef("--shell, --user, --dir, --env, --login and --stdin go with a command after --")
+		return nil, cli.Usagef("--shell, --user, --dir, --env, --login and --stdin require a command after --")
 	case cmd.Flags().Changed("timeout") && (f.file != "" || f.timeout <= 0):
-		return nil, cli.Usagef("--timeout: give a duration of at most 24h; with --steps, set the key timeout of " +
+		return nil, cli.Usagef("--timeout: expected a duration of at most 24h; with --steps, set the key timeout of " +
 			"each step in the file instead")
 	case f.file != "":
 		return a.readSteps(ctx, conn, f.file)
@@ -283,7 +286,7 @@ func (f *scheduleFlags) readWork(
 	method := input.Lower(words[0])
 	versions, err := conn.Versions(ctx, method)
 	if err != nil {
-		return nil, cli.Usagef("%s; a command comes after --", call.DetailOf(err))
+		return nil, cli.Usagef("%s; to run a command, put -- before it", call.DetailOf(err))
 	}
 	args, err := cli.ParseWords(a.Stdin, versions, words[1:])
 	if err != nil {

@@ -42,7 +42,7 @@ arguments and digest.`,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if n := cmd.ArgsLenAtDash(); n != 2 && (n >= 0 || len(words) > 2) {
-			return cli.Usagef("give a file and one target, then -- and the script's arguments")
+			return cli.Usagef("specify a file and one target, then -- and the script's arguments")
 		}
 		content, err := cli.ReadVerbatim(a.Stdin, words[0], callargs.MaxScript)
 		if err != nil {

@@ -25,7 +25,7 @@ func (s *shellFlag) String() string { return cmp.Or(s.program, strconv.FormatBoo
 
 func (s *shellFlag) Set(text string) error {
 	if text == "" {
-		return errors.New("wants true, false or a shell")
+		return errors.New("expected true, false or the name of a shell")
 	}
 
 	isOn, err := strconv.ParseBool(text)

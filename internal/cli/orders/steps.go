@@ -78,7 +78,7 @@ func (a *app) stepsCmd() *cobra.Command {
 		})
 	})
 	flags.Register(cmd,
-		"stop after `DURATION` for all steps of a machine together (default: only each step's own timeout)")
+		"limit the total time of all steps on a machine to `DURATION` (default: only each step's own timeout)")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
 	view.Register(cmd)

@@ -59,7 +59,7 @@ func TestTerminal(t *testing.T) {
 		{"without colours", []string{"run", "m*", "--fold", "--", "echo", "x"}, "NO_COLOR", []string{"m[01-02] (2): x"}, []string{"\x1b[1m"}},
 		{"live without colours", []string{"run", "m*", "--", "echo", "x"}, "NO_COLOR", []string{"m01: x"}, []string{"\x1b[36m"}},
 		{"progress", []string{"call", "m*", "test.sleep", "0.5"}, "NO_COLOR", []string{"\r\x1b[K0/2: 0 ok, 2 pending", "\r\x1b[Km[01-02] (2): ok: true"}, nil},
-		{"count", []string{"call", "m*", "test.ping", "--where", `name != "m02"`}, "", []string{"names 1 machine"}, nil},
+		{"count", []string{"call", "m*", "test.ping", "--where", `name != "m02"`}, "", []string{"matches 1 machine"}, nil},
 		{"json", []string{"call", "m*", "test.ping", "-o", "jsonl"}, "", []string{`{"machine":"m01"`}, []string{"\x1b["}},
 		{"document", []string{"call", "m*", "test.ping", "-o", "json"}, "", []string{`"machine": "m01"`}, []string{"\x1b["}},
 	} {

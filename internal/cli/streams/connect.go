@@ -45,7 +45,7 @@ func (v *addressValue) Set(text string) error {
 	}
 	ip := net.ParseIP(text)
 	if ip == nil {
-		return errors.New("write an IP address without a port, such as 10.0.0.5 or fd00::1")
+		return errors.New("expected an IP address without a port, such as 10.0.0.5 or fd00::1")
 	}
 	*v = addressValue(ip.String())
 	return nil
@@ -70,7 +70,7 @@ func (f *tunnelFlags) arguments(port int) map[string]any {
 func (a *app) connectCmd() *cobra.Command {
 	var flags tunnelFlags
 	cmd := &cobra.Command{
-		Use: "connect MACHINE[:PORT]", Short: "Join standard input and output to a TCP port of a machine",
+		Use: "connect MACHINE[:PORT]", Short: "Connect standard input and output to a TCP port on a machine",
 		Long: `Connect joins standard input and output to a TCP port of MACHINE, like netcat.
 The default port is 22. The tunnel goes through the overlord, so the port need
 not be reachable from the network. The overlord cannot read the data.

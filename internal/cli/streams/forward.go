@@ -81,7 +81,7 @@ func parseForwarding(word string) (*forwarding, error) {
 	parts := strings.Split(word, ":")
 	n := len(parts)
 	if n < 3 {
-		return nil, cli.Usagef("%q: write LOCAL:MACHINE:PORT, such as 8080:web1:80", word)
+		return nil, cli.Usagef("%q: expected LOCAL:MACHINE:PORT, such as 8080:web1:80", word)
 	}
 	local, err := parsePort(parts[n-3], 0)
 	if err != nil {
@@ -147,7 +147,7 @@ func (f *forwarding) listen(ctx context.Context, conn *client.Conn, o Order, not
 		return err
 	}
 	if len(r.Names) == 0 {
-		return call.Errorf(call.NoMatch, "no machine is called %q", f.Machine)
+		return call.Errorf(call.NoMatch, "no machine is named %q", f.Machine)
 	}
 
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", f.Listen)
@@ -170,7 +170,8 @@ func (f *forwarding) listenOnIPv6(ctx context.Context, port int, note func(strin
 	case err == nil:
 		f.listeners = append(f.listeners, ln)
 	case errors.Is(err, syscall.EADDRINUSE):
-		note(fmt.Sprintf("another program listens on %s, so localhost may lead there; use %s", address, f.Listen))
+		note(fmt.Sprintf("another program is listening on %s, so connections to localhost may reach that program; "+
+			"use %s", address, f.Listen))
 	}
 }
 

@@ -57,18 +57,18 @@ while the machine is offline.`,
   dominion job replay 0c52a1 --speed 2
   # Save it for asciinema
   dominion job replay 0c52a1 --to web1.cast`,
-		Args:              cli.Args(1, 1, "a job's id"),
+		Args:              cli.Args(1, 1, "a job id"),
 		ValidArgsFunction: a.CompleteJob,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		switch {
 		case !(f.speed >= 0.01): // NaN too
-			return cli.Usagef("--speed %v: give a factor of at least 0.01, such as 2 or 0.5", f.speed)
+			return cli.Usagef("--speed %v: expected a factor of at least 0.01, such as 2 or 0.5", f.speed)
 		case cmd.Flags().Changed("to") && f.to == "":
-			return cli.Usagef("--to: give a file, or - for standard output")
+			return cli.Usagef("--to: expected a file, or - for standard output")
 		}
 		if f.to == "-" && a.OutTerm {
-			return cli.Usagef("--to - would write unfiltered bytes to your terminal; redirect the output, or leave out --to")
+			return cli.Usagef("--to - would write unfiltered bytes to your terminal; redirect the output, or omit --to")
 		}
 		if err := textOnly(a, cmd); err != nil {
 			return err
@@ -88,7 +88,7 @@ func replay(ctx context.Context, a *cli.App, cmd *cobra.Command, word string, f 
 	fetch := func(to *os.File) error { return fetchRecording(ctx, a, cmd, word, f.unverified, to) }
 	if f.to != "" && f.to != "-" {
 		if info, err := os.Stat(f.to); err == nil && !info.Mode().IsRegular() {
-			return cli.Usagef("--to %s: give a regular file, or - for standard output", f.to)
+			return cli.Usagef("--to %s: expected a regular file, or - for standard output", f.to)
 		}
 		return fileop.File{Name: f.to, Mode: 0o600}.Stream(fetch)
 	}
@@ -152,9 +152,10 @@ func fetchRecording(ctx context.Context, a *cli.App, cmd *cobra.Command, word st
 	case err != nil:
 		return err
 	case want != nil && hex.EncodeToString(digest.Sum(nil)) != want.SHA256:
-		return fmt.Errorf("the recording on %s was changed: it does not have the SHA-256 in the job's result, %s", machine, want.SHA256)
+		return fmt.Errorf("the recording on %s was changed: it does not match the SHA-256 in the job's result, %s",
+			machine, want.SHA256)
 	case n > most:
-		return fmt.Errorf("the recording on %s has more than %s", machine, phrase.BytesText(most))
+		return fmt.Errorf("the recording on %s is larger than the limit of %s", machine, phrase.BytesText(most))
 	case want == nil:
 		a.Note("%s: this recording is not verified: %s", cmd.CommandPath(), whyNoDigest(info))
 	}
@@ -193,7 +194,7 @@ func recordingOf(ctx context.Context, conn *client.Conn, info client.JobInfo) (m
 		return "", nil, err
 	}
 	if len(job.Names) != 1 {
-		return "", nil, errors.New("the job opened no terminal")
+		return "", nil, errors.New("the job did not open a terminal")
 	}
 	for _, g := range append(groups, late...) {
 		var out struct{ Recording *stream.Recording }

@@ -55,7 +55,8 @@ starts in /. A limit that the kernel refuses causes only a warning.`,
   dominion shell web7 --delegate`,
 		Args: func(cmd *cobra.Command, words []string) error {
 			if len(words) > 1 {
-				return errors.New("give only a machine; for a program use: dominion run -t MACHINE -- COMMAND")
+				return errors.New("too many arguments: specify only a machine; to run a program, use: dominion run " +
+					"-t MACHINE -- COMMAND")
 			}
 			return cli.Args(1, 1, "a machine")(cmd, words)
 		},
@@ -130,7 +131,7 @@ func OpenTerminal(ctx context.Context, a *cli.App, cmd *cobra.Command, o Order, 
 	code, text := cli.Verdict(cli.Ran(err))
 	switch {
 	case call.CodeOf(err) == call.TooMany:
-		return cli.Usagef("a terminal needs a single machine: %s", text)
+		return cli.Usagef("a terminal requires a single machine: %s", text)
 	case code == cli.ExitUsage:
 		return err
 	}
@@ -160,7 +161,7 @@ func (f *ProcessFlags) AddArguments(m map[string]any) error {
 				v, ok = os.LookupEnv(k)
 			}
 			if !ok || k == "" || strings.ContainsFunc(k, unicode.IsSpace) {
-				return cli.Usagef("--env %q: write it as KEY=VALUE, or export a variable of that name", kv)
+				return cli.Usagef("--env %q: expected KEY=VALUE, or the name of an exported variable", kv)
 			}
 			env[k] = v
 		}
@@ -172,8 +173,8 @@ func (f *ProcessFlags) AddArguments(m map[string]any) error {
 // ListEmptyProcessFlags returns the [cli.Traits.EmptyFlags] of a command that runs a program on machines.
 func ListEmptyProcessFlags() []cli.EmptyFlag {
 	return []cli.EmptyFlag{
-		{Name: "user", Effect: "this runs as the agent's user, usually root; name the user"},
-		{Name: "dir", Effect: "this runs in the default directory; name the directory"},
-		{Name: "stdin", Effect: "the command gets no input; name a file, or /dev/null"},
+		{Name: "user", Effect: "the command runs as the agent's user, usually root; specify a user"},
+		{Name: "dir", Effect: "the command runs in the default directory; specify a directory"},
+		{Name: "stdin", Effect: "the command gets no input; specify a file, or /dev/null"},
 	}
 }

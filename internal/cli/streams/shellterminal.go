@@ -64,7 +64,8 @@ func runTerminal(ctx context.Context, a *cli.App, cmd *cobra.Command, o Order, a
 	}
 	defer s.Close()
 	if s.Recorded {
-		a.Note("%s: %s records this terminal; to see it: dominion job replay %s", cmd.CommandPath(), s.Machine, s.Job)
+		a.Note("%s: %s records this terminal; to replay it: dominion job replay %s",
+			cmd.CommandPath(), s.Machine, s.Job)
 	}
 	if a.InTerm {
 		before, err := term.MakeRaw(int(a.Stdin.Fd()))

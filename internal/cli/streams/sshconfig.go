@@ -94,7 +94,7 @@ func (a *app) sshConfig(ctx context.Context, expr string, way order.Way, opt cli
 		a.Note("dominion ssh-config: %s", hint)
 	}
 	if missing := order.ListMissing(r); len(missing) > 0 {
-		return call.Errorf(call.NoMatch, "no machine is called %s", phrase.FoldedNames(missing))
+		return call.Errorf(call.NoMatch, "no machine is named %s", phrase.FoldedNames(missing))
 	}
 	var incomplete error
 	if undecided := order.ListUndecided(r); len(undecided) > 0 {
@@ -161,13 +161,13 @@ func (a *app) proxyCommand(conn *client.Conn, way order.Way, opt client.Options)
 func sshConfigText(names sshNames, proxy []string) (string, error) {
 	for _, name := range names.routed {
 		if _, err := call.ParseName(name); err != nil {
-			return "", fmt.Errorf("the overlord's list of machines: %w", err)
+			return "", fmt.Errorf("the overlord sent an invalid list of machines: %w", err)
 		}
 	}
 	command := ""
 	for _, word := range proxy {
 		if strings.ContainsFunc(word, unicode.IsControl) {
-			return "", fmt.Errorf("%q has a control character, which ssh's configuration cannot hold", word)
+			return "", fmt.Errorf("%q contains a control character, which is not allowed in an ssh configuration", word)
 		}
 		if strings.ContainsFunc(word, func(r rune) bool {
 			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-=:,", r)

@@ -72,12 +72,13 @@ func (a *app) chooseSSHNames(ctx context.Context, conn *client.Conn, expr string
 
 	s := sortSSHNames(names, expr, v != nil || digest == roster.Hidden)
 	if len(s.own) > 0 {
-		a.Note("dominion ssh-config: left out, because to ssh the name means this computer: %s; to include such a "+
+		a.Note("dominion ssh-config: left out, because ssh would take the name for the local computer: %s; to "+
+			"include such a "+
 			"machine, name it in the target", phrase.FoldedNames(s.own))
 	}
 	if len(s.doubted) > 0 {
-		a.Note("dominion ssh-config: ssh checks new host keys itself for %s, because only the overlord says that they "+
-			"are your machines; to have them accepted, add their names or their domain to the target, "+
+		a.Note("dominion ssh-config: new host keys are not accepted automatically for %s, because only the overlord "+
+			"vouches that they are your machines; to accept them, add their names or their domain to the target, "+
 			"as in '*,*.fleet.example.org'", phrase.FoldedNames(slices.Sorted(maps.Keys(s.doubted))))
 	}
 	return s, nil

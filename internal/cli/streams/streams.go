@@ -97,7 +97,7 @@ func openStream(
 // textOnly refuses -o for a command whose output is not a document.
 func textOnly(a *cli.App, cmd *cobra.Command) error {
 	if a.Output != cli.OutText {
-		return cli.Usagef("%s has only one format of output; leave out -o", cmd.CommandPath())
+		return cli.Usagef("%s has only one output format; omit -o", cmd.CommandPath())
 	}
 	return nil
 }
@@ -109,15 +109,16 @@ func parseMachine(word string) (string, error) {
 	case err == nil:
 		return name, nil
 	case strings.Contains(word, "@") && !strings.HasPrefix(word, "@"):
-		return "", cli.Usagef("%q: give only the machine's name; dominion shell takes the user with --user", word)
+		return "", cli.Usagef("%q: specify only the machine name; with dominion shell, use --user to choose the user",
+			word)
 	}
-	return "", cli.Usagef("give the name of one machine: %v", err)
+	return "", cli.Usagef("specify a single machine by name: %v", err)
 }
 
 func parsePort(word string, least int64) (int, error) {
 	n, err := input.Whole(word)
 	if err != nil || n < least || n > 65535 {
-		return 0, cli.Usagef("port %q: give a number from %d to 65535", word, least)
+		return 0, cli.Usagef("port %q: expected a number from %d to 65535", word, least)
 	}
 	return int(n), nil
 }

@@ -281,7 +281,7 @@ func playAudit(s story) {
 	s.await("main", "ticket 4711", "These hashes link")
 	root := s.text("main .form dd:last-child")
 	out := s.run("audit", "show", strings.TrimPrefix(s.text("h1"), "Record "), "--proof")
-	if len(root) != 64 || !strings.Contains(out, "signature and proof hold") {
+	if len(root) != 64 || !strings.Contains(out, "the signature and the proof are valid") {
 		s.t.Errorf("the page has the root %q, and the command prints\n%s", root, out)
 	}
 }

@@ -104,7 +104,7 @@ func RecordOf(r *apipb.AuditRecord) Record {
 	case redacted:
 		doc.Redacted = by
 	case !bytes.Equal(note.Digest(), rec.GetDigest()):
-		doc.Problem = "its readable line was changed"
+		doc.Problem = "its recorded command line was altered"
 	default:
 		doc.Note = note
 		doc.Line, doc.Comment = note.Text()
@@ -194,7 +194,7 @@ func (d Verification) Verdict() string {
 	case d.Problem != "":
 		return "the audit log does not verify: " + d.Problem
 	case d.Head != "":
-		return "the overlord's checkpoint is refused: " + d.Head
+		return "the overlord's checkpoint was rejected: " + d.Head
 	}
 	seen, pruned := "seen for the first time", ""
 	if d.Before > 0 {

@@ -109,10 +109,10 @@ func (g InventoryGaps) Describe() (lines []string) {
 	}
 	slices.Sort(lines)
 	if len(g.Silent) > 0 {
-		lines = append(lines, "no answer from "+phrase.FoldedNames(g.Silent)+": machines may be missing")
+		lines = append(lines, "no response from "+phrase.FoldedNames(g.Silent)+": machines may be missing")
 	}
 	if machines, times := splitTimes(g.Stale); len(times) > 0 {
-		lines = append(lines, fmt.Sprintf("offline or not responding: %s; the oldest answer is from %s",
+		lines = append(lines, fmt.Sprintf("offline or not responding: %s; the oldest data is from %s",
 			phrase.FoldedNames(machines), phrase.StampOf(&times[0])))
 	}
 	if machines, times := splitTimes(g.Recent); len(times) > 0 {

@@ -55,7 +55,7 @@ func (d *Inventory) AskLists(
 	return d.describeLists(time.Now())
 }
 
-const unknownAge = "the age of the package lists is not known"
+const unknownAge = "the age of the package lists is unknown"
 
 func (d *Inventory) addLists(r *apipb.InventoryResponse) {
 	d.Lists = &PackageLists{Dates: map[string]string{}, Frozen: []string{}, Undated: []string{}}
@@ -95,16 +95,17 @@ func (d *Inventory) describeLists(at time.Time) (lines []string) {
 
 	if len(old) > 0 {
 		lines = append(lines, fmt.Sprintf("updates may be missing: the package lists of %s are over a week old, the "+
-			"oldest from %s; package.pending refresh=true fetches any new ones", phrase.FoldedNames(old), oldest))
+			"oldest from %s; to refresh them, call package.pending refresh=true", phrase.FoldedNames(old), oldest))
 	} else if len(d.Items) == 0 && oldest != "" {
-		lines = append(lines, "no updates, by package lists from "+oldest)
+		lines = append(lines, "no updates, according to package lists from "+oldest)
 	}
 	if len(d.Lists.Frozen) > 0 {
-		lines = append(lines, fmt.Sprintf("updates may be missing: Amazon Linux keeps %s at one release; "+
-			"package.pending releasever=latest looks at the newest", phrase.FoldedNames(d.Lists.Frozen)))
+		lines = append(lines, fmt.Sprintf("updates may be missing: Amazon Linux locks %s to one release; to check "+
+			"the newest release, call package.pending releasever=latest", phrase.FoldedNames(d.Lists.Frozen)))
 	}
 	if len(d.Lists.Undated) > 0 {
-		lines = append(lines, fmt.Sprintf("the age of the package lists of %s is not known; the section lists says why",
+		lines = append(lines, fmt.Sprintf("the age of the package lists of %s is unknown; for the reason, see the "+
+			"inventory section \"lists\"",
 			phrase.FoldedNames(d.Lists.Undated)))
 	} else if len(d.Items)+len(lines) == 0 && !d.IsIncomplete() {
 		lines = append(lines, unknownAge)

@@ -20,13 +20,14 @@ func TestUpdatesSayHowOldTheirListsAre(t *testing.T) {
 		updates, lists *apipb.InventoryResponse
 		want           string
 	}{
-		"updates from new lists":    {some, item("date", "2027-03-03", "web1"), ""},
-		"no updates from new lists": {none, item("date", "2027-03-09", "web1"), "no updates, by package lists from 2027-03-09"},
-		"old lists":                 {some, item("date", "2026-01-05", "web2"), "web2 are over a week old, the oldest from 2026-01-05"},
-		"frozen":                    {some, item("frozen", "yes", "web2"), "Amazon Linux keeps web2 at one release"},
-		"released agent":            {some, unknown, "the age of the package lists of web2 is not known"},
-		"machine that is unknown":   {unknown, unknown, ""},
-		"date that is none":         {none, item("date", "soon", "web1"), unknownAge},
+		"updates from new lists": {some, item("date", "2027-03-03", "web1"), ""},
+		"no updates from new lists": {none, item("date", "2027-03-09", "web1"), "no updates, according to package " +
+			"lists from 2027-03-09"},
+		"old lists":               {some, item("date", "2026-01-05", "web2"), "web2 are over a week old, the oldest from 2026-01-05"},
+		"frozen":                  {some, item("frozen", "yes", "web2"), "Amazon Linux locks web2 to one release"},
+		"released agent":          {some, unknown, "the age of the package lists of web2 is unknown"},
+		"machine that is unknown": {unknown, unknown, ""},
+		"date that is none":       {none, item("date", "soon", "web1"), unknownAge},
 	} {
 		doc := InventoryOf("updates", test.updates)
 		doc.addLists(test.lists)

@@ -34,17 +34,17 @@ func RightsOf(m *apipb.ShowPolicyResponse) Rights {
 func (r Rights) Summarize() string {
 	switch method, limited := policy.Limit(r.Operator); {
 	case limited:
-		return "at most " + method + ", and reads its own jobs"
+		return "at most " + method + ", and may read its own jobs"
 	case r.Unlimited && r.Roster != nil:
-		return "no policy limits them, but the roster does"
+		return "limited by the roster, but not by a policy"
 	case r.Unlimited:
-		return "all; no policy limits them"
+		return "all; not limited by a policy"
 	case r.ReadsAll && len(r.Lines) == 0:
-		return "reads everything, and has no line in the policy"
+		return "may read everything; no policy line applies"
 	case r.ReadsAll:
-		return "reads everything, and has these lines"
+		return "may read everything; these policy lines apply"
 	case len(r.Lines) == 0:
-		return "none but to read own jobs"
+		return "may only read their own jobs"
 	}
-	return "reads own jobs, and has these lines"
+	return "may read their own jobs; these policy lines apply"
 }

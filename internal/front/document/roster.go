@@ -72,15 +72,15 @@ func ProtectionOf(newest *client.Roster, states []client.RosterState, known []st
 			isTold[name] = true
 		}
 		if p.State, p.Detail = judgeProtection(newest, s.State); s.IsUnpinned {
-			p.Detail += "; no configuration keeps an older program from starting"
+			p.Detail += "; nothing in its configuration prevents an older agent from starting"
 		}
 		if s.IsAway {
-			p.Detail += "; away"
+			p.Detail += "; offline"
 		}
 		out = append(out, p)
 	}
 	if rest := slices.DeleteFunc(slices.Clone(known), func(name string) bool { return isTold[name] }); len(rest) > 0 {
-		out = append(out, Protection{State: "unknown", Detail: "no sub-overlord has told", Names: rest})
+		out = append(out, Protection{State: "unknown", Detail: "not reported by any sub-overlord", Names: rest})
 	}
 	slices.SortFunc(out, func(a, b Protection) int { return cmp.Compare(a.State+a.Detail, b.State+b.Detail) })
 	return out
@@ -95,7 +95,7 @@ func judgeProtection(newest *client.Roster, s roster.State) (state, detail strin
 	case s.IsTooOld:
 		return "unprotected", "the agent or its sub-overlord is too old"
 	case s.IsUnknown:
-		return "unknown", "no word of a roster"
+		return "unknown", "no roster status reported"
 	case s.Problem != "":
 		return "faulty", s.Problem
 	case s.Serial == 0:

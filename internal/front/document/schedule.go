@@ -149,7 +149,8 @@ func listLaterTimes(s client.Schedule) []*time.Time {
 // DescribeApprovals returns a text such as "by bob; 1 approval no longer counts", or "" without approvals.
 func (d Schedule) DescribeApprovals() string {
 	if d.Approvals > 0 && d.Approvers == nil {
-		return phrase.Plural(d.Approvals, "approval") + "; the names need the roster, see: dominion roster status"
+		return phrase.Plural(d.Approvals, "approval") + "; the approvers cannot be named without the roster, see: " +
+			"dominion roster status"
 	}
 	var parts []string
 	if len(d.Approvers) > 0 {
@@ -168,13 +169,14 @@ func (d Schedule) DescribeApprovals() string {
 func (d Schedule) DescribeDifferences() (texts []string) {
 	sign := ": dominion schedule sign " + d.Name
 	if d.TargetProblem != "" {
-		texts = append(texts, "keeps its machines until you set or stop it, or its target is valid: "+d.TargetProblem)
+		texts = append(texts, "keeps its current machines until you set it again or remove it, or its target is "+
+			"valid again: "+d.TargetProblem)
 	} else if text := schedules.DescribeDifference(d.Gains, d.Loses); text != "" {
-		texts = append(texts, text+"; to sign it for today's machines"+sign)
+		texts = append(texts, text+"; to sign it for the machines that match now"+sign)
 	}
 	if d.RenamedOut != "" {
-		texts = append(texts, "has lost "+d.RenamedOut+
-			" by a rename; set it again with a wider target, or to accept that"+sign)
+		texts = append(texts, "no longer includes "+d.RenamedOut+
+			" after a rename; set it again with a wider target, or accept that with"+sign)
 	}
 	return texts
 }

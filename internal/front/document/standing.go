@@ -58,9 +58,10 @@ func (s *Standing) AddRights(operator string, rights []*roster.Evidence) {
 func (s *Standing) Summarize(operator string) string {
 	switch {
 	case operator == "root":
-		return "machines with the roster deny all orders of root; use your own login"
+		return "machines that have the roster deny all orders from root; use your own login"
 	case !s.IsMember:
-		return operator + " is not in it, so its machines deny all orders; a keeper has to add the public ssh key"
+		return operator + " is not in the roster, so machines that have it deny all orders; ask a keeper to add the " +
+			"public ssh key"
 	}
 
 	text := fmt.Sprintf("version %d has %s", s.Serial, operator)
@@ -71,7 +72,7 @@ func (s *Standing) Summarize(operator string) string {
 		text += ", in " + strings.Join(s.Teams, ", ")
 	}
 	if len(s.Lines) == 0 {
-		return text + "; no line gives a right, so all orders are denied"
+		return text + "; no roster line grants any rights, so all orders are denied"
 	}
-	return text + "; an order also needs one of its lines"
+	return text + "; an order must also be allowed by a roster line"
 }

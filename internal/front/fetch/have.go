@@ -152,7 +152,7 @@ func (r *receiver) checkUnchanged() error {
 	}
 	for folder, names := range byFolder {
 		if name := r.findChanged(folder, names); name != "" {
-			return fmt.Errorf("%s has changed here during the fetch", r.name(name))
+			return fmt.Errorf("%s was changed locally during the fetch", r.name(name))
 		}
 	}
 	return nil

@@ -121,7 +121,7 @@ func TestFetchNoticesALocalEditAfterItsOrder(t *testing.T) {
 	l := newLogFetch(t, map[string]string{"log": busyLog})
 	l.must(l.run(nil))
 	_, err := l.again("", nil, func(*copy.GetIn) { l.must(overwriteWith("edited")(l.local("log"))) })
-	if err == nil || !strings.Contains(err.Error(), "log has changed here during the fetch") {
+	if err == nil || !strings.Contains(err.Error(), "log was changed locally during the fetch") {
 		t.Errorf("the error is %v", err)
 	}
 }
@@ -170,7 +170,7 @@ func TestFetchTakesOnlyTheSelectedFiles(t *testing.T) {
 		l.arrived(want)
 
 		_, err = l.again(tt.match, strings.Fields(tt.exclude), func(in *copy.GetIn) { in.Match, in.Exclude = "", nil })
-		if err == nil || !strings.Contains(err.Error(), "was not asked for") {
+		if err == nil || !strings.Contains(err.Error(), "was not requested") {
 			t.Errorf("%+v: a machine that sends everything gives %v", tt, err)
 		}
 		l.arrived(want)

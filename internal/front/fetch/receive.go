@@ -80,7 +80,7 @@ func (r *receiver) Problem() string {
 	case r.unwritten > 1:
 		return fmt.Sprintf("%v, and %d more could not be written", r.firstUnwritten, r.unwritten-1)
 	case !r.done:
-		return "the end is missing"
+		return "the transfer did not finish"
 	}
 	return ""
 }
@@ -128,7 +128,7 @@ func (r *receiver) close() {
 func (r *receiver) take(b []byte) {
 	for len(b) > 0 && r.err == nil {
 		if r.done {
-			r.err = errors.New("it sent something after the end")
+			r.err = errors.New("the machine sent data after the end of the transfer")
 			return
 		}
 		n, err := r.consumeSome(b)
@@ -182,7 +182,7 @@ func (r *receiver) header(b []byte) (int, error) {
 	return end - before, r.begin(f)
 }
 
-var errFrame = errors.New("it sent something that cannot be read")
+var errFrame = errors.New("the machine sent malformed data")
 
 // begin starts the file or directory that f describes, or ends the transfer.
 func (r *receiver) begin(f *copy.Frame) (err error) {
@@ -268,7 +268,7 @@ func (r *receiver) open(name string) (err error) {
 	}
 	r.file = f
 	if n, err := io.Copy(r.sum, io.LimitReader(f, r.at)); err != nil || n != r.at {
-		return fmt.Errorf("the transfer resumes at byte %d of %s, but only %d bytes are here: %v",
+		return fmt.Errorf("the transfer resumes at byte %d of %s, but the local file has only %d bytes: %v",
 			r.at, r.frame.Path, n, err)
 	}
 	if err := f.Truncate(r.at); err != nil {
@@ -301,7 +301,7 @@ func (r *receiver) finish(d blob.Digest) error {
 	}
 	if blob.Digest(r.sum.Sum(nil)) != d {
 		r.discard()
-		return fmt.Errorf("%s arrived with different content than was announced", r.frame.Path)
+		return fmt.Errorf("the received content of %s does not match its checksum", r.frame.Path)
 	}
 	r.skip(r.frame.Path, r.addReady())
 	return nil

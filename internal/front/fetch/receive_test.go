@@ -90,7 +90,7 @@ func TestReceive(t *testing.T) {
 	// It breaks off, and goes on.
 	dir = t.TempDir()
 	r := in(t, dir, "/srv/www", whole[:1_000_000])
-	if r.Problem() != "the end is missing" {
+	if r.Problem() != "the transfer did not finish" {
 		t.Errorf("cut: %q", r.Problem())
 	}
 	r.close()

@@ -9,7 +9,7 @@ import (
 
 // Two fetches of one file share the name of its part. So a part is written, renamed and removed only under its lock.
 
-var errPartInUse = errors.New("another fetch is writing it")
+var errPartInUse = errors.New("another fetch is writing this file")
 
 // lockPart opens a part. The lock lasts until the file is closed. A file system without locks gives no protection.
 func lockPart(dir *os.Root, name string, flag int) (*os.File, error) {

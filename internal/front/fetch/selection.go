@@ -38,7 +38,7 @@ func (f *Writer) HasExpanded() bool {
 // admit checks the path of a frame.
 func (r *receiver) admit(frame *copy.Frame) error {
 	if !r.selection.Admits(frame.Path, frame.Type == blob.Dir) {
-		return fmt.Errorf("it sent %.200q, which was not asked for", frame.Path)
+		return fmt.Errorf("the machine sent %.200q, which was not requested", frame.Path)
 	}
 	if r.screen != nil {
 		if r.refusal = r.screen(r.name(frame.Path)); r.refusal != nil {

@@ -96,7 +96,7 @@ func (f *Writer) Take(o *client.Output) error {
 	f.bytes += int64(len(o.Data))
 	r := f.receiverOf(o.Machine)
 	if o.Dropped > 0 {
-		r.fail(fmt.Errorf("%d bytes were lost on the way", o.Dropped))
+		r.fail(fmt.Errorf("%d bytes were lost in transit", o.Dropped))
 	}
 	files, waiting := r.files, r.countWaiting()
 	r.take(o.Data)
@@ -164,5 +164,5 @@ func (f *Writer) Err() error {
 	if n == 0 {
 		return nil
 	}
-	return fmt.Errorf("the files of %s are incomplete: %s", phrase.Plural(n, "machine"), strings.Join(lines, "; "))
+	return fmt.Errorf("the files from %s are incomplete: %s", phrase.Plural(n, "machine"), strings.Join(lines, "; "))
 }

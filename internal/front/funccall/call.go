@@ -211,7 +211,7 @@ func (j *Job) value(r call.Result) (any, bool) {
 	case r.Code != call.OK:
 		return funcd.ErrorOf(&call.Error{Code: r.Code, Detail: r.Detail}, trace), true
 	case r.Cut > 0:
-		return funcd.ErrorOf(funcd.Raise("its answer was %d bytes over the limit", r.Cut), trace), true
+		return funcd.ErrorOf(funcd.Raise("the response was %d bytes over the limit", r.Cut), trace), true
 	case len(r.Output) == 0:
 		return nil, true
 	}

@@ -59,9 +59,11 @@ func Parse(word string) (Gauge, error) {
 	known, ok := parts[f.Kind]
 	if !ok || strings.Contains(f.Asked, ":") && (f.key == "" || f.Kind != "disk" && f.Kind != "network") {
 		if base, _, cut := strings.Cut(word, "."); cut && len(parts[base]) > 0 {
-			return f, fmt.Errorf("%s has no part %q; it has %s", base, word[len(base)+1:], strings.Join(parts[base], ", "))
+			return f, fmt.Errorf("the metric %s has no field %q; available: %s",
+				base, word[len(base)+1:], strings.Join(parts[base], ", "))
 		}
-		return f, fmt.Errorf("%q is not a metric; there are %s, disk:/MOUNT and network:INTERFACE", word, strings.Join(metric.Names(), ", "))
+		return f, fmt.Errorf("%q is not a metric; available: %s, disk:/MOUNT and network:INTERFACE",
+			word, strings.Join(metric.Names(), ", "))
 	}
 	if f.part == "" && len(known) > 0 {
 		if f.part = usualPart(f.Kind); f.part == "" {

@@ -30,7 +30,7 @@ func TestGaugePicksAndFormatsItsNumber(t *testing.T) {
 
 func TestUnknownGaugeIsExplained(t *testing.T) {
 	for word, want := range map[string]string{
-		"heat": "not a metric", "disk:": "not a metric", "load:/": "not a metric", "load.m2": `no part "m2"`,
+		"heat": "not a metric", "disk:": "not a metric", "load:/": "not a metric", "load.m2": `no field "m2"`,
 	} {
 		if _, err := Parse(word); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Parse(%q) = %v; want %q", word, err, want)

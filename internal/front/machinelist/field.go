@@ -80,10 +80,11 @@ func FieldOf(name string) (Field, error) {
 	}
 	path, ok := strings.CutPrefix(name, "facts.")
 	if !ok {
-		return Field{}, fmt.Errorf("there is no field %q; there are %s, labels.KEY and facts.NAME", name, strings.Join(FieldNames(), ", "))
+		return Field{}, fmt.Errorf("unknown field %q; available: %s, labels.KEY and facts.NAME",
+			name, strings.Join(FieldNames(), ", "))
 	}
 	if !slices.Contains(FactPaths(), name) && !strings.HasPrefix(path, "site.") {
-		return Field{}, fmt.Errorf("there is no fact %q; there are %s", name, strings.Join(FactPaths(), ", "))
+		return Field{}, fmt.Errorf("unknown fact %q; available: %s", name, strings.Join(FactPaths(), ", "))
 	}
 	keys := strings.Split(path, ".")
 	return Field{name, func(d *Machine) any { return factOf(d.Facts, keys) }}, nil

@@ -32,7 +32,7 @@ func (s *Sender) NarrowAdoption(ctx context.Context, r *Request, v *client.Roste
 	work := describeCall(ctx, s.Conn, &apipb.CheckPolicyRequest{Method: r.Method, Args: []byte("{}")}, found.Names)
 	done, barred := roster.SortOutAdoption(v.Roster, operator, work, states)
 	if barred != nil {
-		barredText = fmt.Sprintf("%s did not get the roster, because none of its lines lets %s call %s there; "+
+		barredText = fmt.Sprintf("%s did not get the roster, because no roster line lets %s call %s there; "+
 			"add a line with: dominion roster edit", phrase.FoldedNames(barred), operator, r.Method)
 	}
 
@@ -41,11 +41,11 @@ func (s *Sender) NarrowAdoption(ctx context.Context, r *Request, v *client.Roste
 	case len(skipped) == 0:
 		return "", nil
 	case isEmpty && barred != nil:
-		return barredText, NoMachineError("no machine is left")
+		return barredText, NoMachineError("no machines remain")
 	case isEmpty:
-		return "", NoMachineError("no machine is left, because the roster is already on " + phrase.FoldedNames(done))
+		return "", NoMachineError("no machines remain, because the roster is already on " + phrase.FoldedNames(done))
 	case done != nil:
-		s.Face.Tell("left out, because the roster is already there: %s", phrase.FoldedNames(done))
+		s.Face.Tell("left out, because they already have the roster: %s", phrase.FoldedNames(done))
 	}
 	slices.Sort(skipped)
 	r.Options.Exclude = strings.TrimPrefix(r.Options.Exclude+","+target.Fold(skipped), ",")

@@ -67,8 +67,8 @@ func Cancel(ctx context.Context, conn *client.Conn, info *client.JobInfo) (*Canc
 		c.Running = slices.DeleteFunc(c.Running, isUnreached)
 	}
 	if len(c.Running) == 0 {
-		const text = "job %s was closed at %s; it may still run on %s, not reached; " +
-			"a machine that connects within an hour is told to stop it"
+		const text = "job %s was closed at %s; it may still be running on %s, which could not be reached; a machine " +
+			"that reconnects within an hour will be told to stop it"
 		closed := phrase.Stamp(info.Closed.UnixMilli())
 		return nil, call.Errorf(call.NotFound, text, info.ID, closed, resp.Msg.GetRunning())
 	}
@@ -85,8 +85,8 @@ func explainClosed(ctx context.Context, conn *client.Conn, info *client.JobInfo)
 		case err != nil:
 			return call.Errorf(call.NotFound, "%s; its results cannot be read: %v", closed, err)
 		case len(names) > 0:
-			const text = "%s, but not every machine reported that it finished; it may still run on %s, " +
-				"and can be stopped only there"
+			const text = "%s, but not every machine reported that it finished; it may still be running on %s, and " +
+				"can be stopped only there"
 			return call.Errorf(call.NotFound, text, closed, phrase.FoldedNames(names))
 		}
 	}

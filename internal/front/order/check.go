@@ -37,7 +37,7 @@ func CheckCallInDraft(
 	question := &apipb.PreviewPolicyRequest{Check: req, Draft: draft}
 	resp, err := conn.Previews.PreviewPolicy(ctx, connect.NewRequest(question))
 	if errkind.Is(err, errkind.NoService) {
-		err = call.Errorf(call.Unavailable, "the overlord's program is too old to try a draft; upgrade it first")
+		err = call.Errorf(call.Unavailable, "the overlord is too old to test a draft policy; upgrade it first")
 	}
 	if err != nil {
 		return document.Check{}, err

@@ -55,6 +55,6 @@ func (f *Follower) Follow(ctx context.Context, read func(context.Context) error)
 func (f *Follower) TellBack() {
 	if f.away != call.OK {
 		f.away = call.OK
-		f.Tell("the overlord is back")
+		f.Tell("the overlord is back online")
 	}
 }

@@ -214,7 +214,7 @@ func rerunReachesRefusedStage(b bench) {
 		b.Fatal(err)
 	}
 	checkStatuses(b.T, followToEnd(b.T, out, nil), "m02 answered")
-	if want := "ordering test.ping again on 1 machine: m02"; !slices.Contains(b.face.told, want) {
+	if want := "running test.ping again on 1 machine: m02"; !slices.Contains(b.face.told, want) {
 		b.Errorf("told %q; want %q", b.face.told, want)
 	}
 }

@@ -38,11 +38,11 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		return Outcome{}, err
 	}
 	if info.Open() {
-		return Outcome{}, fmt.Errorf("job %s is still running; wait for its end with: "+
-			"dominion job watch %[1]s, or end it with: dominion job cancel %[1]s", info.ID)
+		return Outcome{}, fmt.Errorf("job %s is still running; wait for it with: "+
+			"dominion job watch %[1]s, or stop it with: dominion job cancel %[1]s", info.ID)
 	}
 	if info.Counts.Answered == info.Counts.Targeted {
-		s.Face.Tell("every machine answered job %s; nothing is ordered", info.ID)
+		s.Face.Tell("job %s succeeded on every machine; nothing to rerun", info.ID)
 		return Outcome{}, nil
 	}
 	if err := opt.Check(&info); err != nil {
@@ -57,9 +57,10 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 	}
 	switch {
 	case len(names) == 0 && len(leftOut) > 0:
-		return Outcome{}, NoMachineError("no machine is left; nothing is ordered")
+		return Outcome{}, NoMachineError("no machines remain; nothing to rerun")
 	case len(names) == 0:
-		s.Face.Tell("the other machines answered job %s late; nothing is ordered", info.ID)
+		s.Face.Tell("the remaining machines reported success for job %s after it had finished; nothing to rerun",
+			info.ID)
 		return Outcome{}, nil
 	}
 
@@ -90,7 +91,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 
 	mistake.Report(ctx, findEarlyStart(&info, r)...)
 	if !r.DryRun {
-		s.Face.Tell("ordering %s again on %s: %s", r.Method, phrase.Plural(len(names), "machine"), r.Target)
+		s.Face.Tell("running %s again on %s: %s", r.Method, phrase.Plural(len(names), "machine"), r.Target)
 	}
 	if err := s.tellBelieved(ctx, r, takesTimeout); err != nil {
 		return Outcome{}, err
@@ -170,17 +171,17 @@ func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 		}
 		return nil
 	case err != nil:
-		const text = "the stages of job %s cannot be read; give them again, or add --no-stages"
+		const text = "the stages of job %s cannot be read; specify them again, or add --no-stages"
 		return call.Errorf(call.Invalid, text, p.job.ID)
 	case o.Wait > 0:
 		return call.Errorf(call.Invalid, "job %s had stages, which cannot be combined with --wait-for; "+
-			"leave out --wait-for, or add --no-stages to order all machines at once", p.job.ID)
+			"omit --wait-for, or add --no-stages to run on all machines at once", p.job.ID)
 	}
 
 	o.Rollout = rules
 	isPersonal, err := p.Conn.SignsPersonally(ctx)
 	if isPersonal {
-		const text = "signing an order that is valid for %s, with the stages of the overlord's record: %s"
+		const text = "signing an order that is valid for %s, with the stages that the overlord recorded: %s"
 		p.Face.Tell(text, phrase.Duration(rollout.Life), rules.String())
 	} else {
 		p.Face.Tell("keeping the job's stages: %s", rules.String())
@@ -192,7 +193,7 @@ func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 func (p *repetition) keepDryRun(r *Request) {
 	if p.earlier.DryRun && !r.DryRun && !p.opt.ForReal {
 		r.DryRun = true
-		p.Face.Tell("the job was a dry run, and so is this; --dry-run=false carries it out")
+		p.Face.Tell("the job was a dry run, so this is one too; to really run it, add --dry-run=false")
 	}
 }
 
@@ -203,9 +204,10 @@ func (s *Sender) tellBelieved(ctx context.Context, r Request, takesTimeout bool)
 	}
 	switch {
 	case takesTimeout && r.Options.Timeout < 0:
-		s.Face.Tell("signing without a timeout, as in the overlord's record; --timeout sets one")
+		s.Face.Tell("signing without a timeout, as the overlord recorded for the job; use --timeout to set one")
 	case takesTimeout:
-		s.Face.Tell("signing with the timeout %s of the overlord's record", phrase.Duration(r.Options.Timeout))
+		s.Face.Tell("signing with a timeout of %s, as the overlord recorded for the job",
+			phrase.Duration(r.Options.Timeout))
 	case r.DryRun && r.Method == client.MethodSteps:
 		s.Face.Tell("signing for %s", r.Target)
 	}

@@ -26,7 +26,7 @@ type MissingError struct {
 
 func (e *MissingError) Error() string {
 	if len(e.Missing) == 0 {
-		const text = "job %s does not tell all its arguments, and may have had %s"
+		const text = "not all arguments of job %s are recorded, and it may have had %s"
 		return fmt.Sprintf(text, e.Job, strings.Join(e.Unknown, ", "))
 	}
 	names := make([]string, len(e.Missing))
@@ -52,7 +52,7 @@ func (p *repetition) compareArguments(ctx context.Context, r *Request) error {
 	if !p.opt.AsGiven {
 		err := CheckRepeats(p.job, schema, args, r.DryRun || p.opt.ForReal)
 		if e, ok := errors.AsType[*MissingError](err); ok && len(e.Missing) == 0 && p.opt.IsScript {
-			p.Face.Tell("warning: %v; if you have given all that it had, add --as-given", e)
+			p.Face.Tell("warning: %v; if you have specified all of the job's arguments, add --as-given", e)
 		} else if err != nil {
 			return err
 		}
@@ -131,9 +131,9 @@ func (p *repetition) compareSteps(ctx context.Context, r *Request) error {
 			p.earlier.DryRun = steps.ParseResult(groups[at].Output).DryRun
 		case p.opt.AsGiven:
 		case p.opt.IsScript:
-			p.Face.Tell("warning: job %s does not tell whether it was a dry run; add --dry-run or --dry-run=false", p.job.ID)
+			p.Face.Tell("warning: cannot tell whether job %s was a dry run; add --dry-run or --dry-run=false", p.job.ID)
 		default:
-			return call.Errorf(call.Invalid, "job %s does not tell whether it was a dry run; nothing was sent; "+
+			return call.Errorf(call.Invalid, "cannot tell whether job %s was a dry run; nothing was sent; "+
 				"add --dry-run or --dry-run=false", p.job.ID)
 		}
 	}

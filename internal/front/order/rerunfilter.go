@@ -49,12 +49,12 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 		return nil
 	}
 	if job.Rollout != nil && !r.Options.Rollout.On() && job.Counts.Targeted-job.Counts.Answered > 1 {
-		tell(ctx, fmt.Sprintf("job %s had stages, and this order goes to all its remaining machines at once; "+
-			"give the stages again, or else --batch 100%%", job.ID))
+		tell(ctx, fmt.Sprintf("job %s had stages, but this order goes to all its remaining machines at once; "+
+			"specify the stages again, or confirm with --batch 100%%", job.ID))
 	}
 	tell(ctx, findEarlyStart(&job, r)...)
 	if earlier.DryRun {
-		mistake.Note(ctx, fmt.Sprintf("job %s was a dry run, and this order is not", job.ID))
+		mistake.Note(ctx, fmt.Sprintf("job %s was a dry run, but this order is not", job.ID))
 	}
 	return nil
 }
@@ -75,13 +75,13 @@ func checkSpared(earlier Terms, method string, args []byte) error {
 	isLacking := func(pattern string) bool { return !slices.Contains(given.Spare, pattern) }
 	switch {
 	case given.MaxDelete == "" && earlier.Find("max_delete").Values != nil:
-		return errors.New("had --max-delete; give a limit again, or name the machines without --rerun")
+		return errors.New("had --max-delete; specify a limit again, or name the machines without --rerun")
 	case patterns == nil && (hadSome || !earlier.IsComplete):
 		return errors.New("does not show all its arguments, so its --exclude-files cannot be compared with yours; " +
 			"name the machines without --rerun")
 	case slices.ContainsFunc(patterns, isLacking):
 		return errors.New("had --exclude-files, so this copy would delete files that the earlier copy excluded; " +
-			"give all its patterns again, or name the machines without --rerun")
+			"specify all its patterns again, or name the machines without --rerun")
 	}
 	return nil
 }
@@ -104,6 +104,6 @@ func findEarlyStart(job *client.JobInfo, r Request) []string {
 	if r.DryRun || !r.Options.At.IsZero() || !job.Starts.After(time.Now()) {
 		return nil
 	}
-	const text = "the job was to start at %s, and this runs now; give --at again"
+	const text = "the job was scheduled for %s, but this order would run now; specify --at again"
 	return []string{fmt.Sprintf(text, phrase.LocalStamp(job.Starts))}
 }

@@ -24,10 +24,11 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 	switch decided := WithoutUndecided(r); {
 	case len(decided.Unjudged) == 0:
 	case len(decided.Silent) > 0: // An overlord up to 0.5.0 does not tell the two reasons apart.
-		tell("left out, because --where got no answer from %s, or they lack its %s: %s",
+		tell("left out, because --where got no response from %s, or they do not have the %s that it needs: %s",
 			phrase.FoldedNames(r.Silent), lacked, phrase.FoldedNames(r.Unjudged))
 	default:
-		tell("left out, because they lack %s that --where needs: %s", lacked, phrase.FoldedNames(decided.Unjudged))
+		tell("left out, because they do not have the %s that --where needs: %s",
+			lacked, phrase.FoldedNames(decided.Unjudged))
 	}
 	for _, m := range r.Maintenance {
 		tell("left out %s", m)

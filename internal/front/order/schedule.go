@@ -82,7 +82,8 @@ func (s *Sender) findRunning(ctx context.Context, schedule client.Schedule) (str
 func (s *Sender) chooseScheduled(ctx context.Context, schedule client.Schedule, r *Request) ([]string, error) {
 	own := unfoldSorted(cmp.Or(schedule.Machines, schedule.PausedOn))
 	if len(own) == 0 {
-		return nil, NoMachineError("no machine runs " + schedule.Name + "; see: dominion schedule show " + schedule.Name)
+		return nil, NoMachineError("no machine runs the schedule " + schedule.Name + "; see: dominion schedule show " +
+			schedule.Name)
 	}
 
 	for _, text := range document.ScheduleOf(schedule).DescribeDifferences() {
@@ -151,13 +152,13 @@ func checkManualRun(schedule client.Schedule, r Request, names []string, mayOver
 	}
 	if schedule.Spread > 0 && len(names) > 1 && !r.Options.Rollout.On() {
 		return call.Errorf(call.Invalid, "%s spreads its runs over %s, but this would start on %s at once; "+
-			"add stages such as --batch 1, or else --batch 100%%",
+			"add stages such as --batch 1, or confirm with --batch 100%%",
 			schedule.Name, phrase.Duration(schedule.Spread), phrase.Plural(len(names), "machine"))
 	}
 
 	busy := nameset.Subtract(names, nameset.Subtract(names, unfoldSorted(schedule.Running)))
 	if len(busy) > 0 && !mayOverlap && !r.Options.At.After(time.Now()) {
-		return call.Errorf(call.Conflict, "a run of %s has not ended on %s; wait for it, or add --overlap",
+		return call.Errorf(call.Conflict, "a run of %s has not finished on %s; wait for it, or add --overlap",
 			schedule.Name, phrase.ReadableNames(busy))
 	}
 	return nil

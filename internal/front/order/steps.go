@@ -71,7 +71,7 @@ func (s *Sender) findProgress(
 		switch {
 		case len(g.Output) == 0 && (mayHaveRun || hasRun):
 			return nil, call.Errorf(call.Invalid,
-				"the job does not record which step %s reached; leave out --from-failed",
+				"the job does not record which step %s reached; omit --from-failed",
 				phrase.ReadableNames(g.Names))
 		case len(g.Output) == 0 && continued != "":
 			for _, name := range g.Names {
@@ -86,7 +86,7 @@ func (s *Sender) findProgress(
 	}
 	earlier, err := s.Conn.FindJob(ctx, continued)
 	if err != nil || earlier.Record >= info.Record {
-		return nil, cmp.Or(err, fmt.Errorf("job %s continues no earlier job", info.ID))
+		return nil, cmp.Or(err, fmt.Errorf("job %s claims to continue a job that is not older than itself", info.ID))
 	}
 	groups, err = s.findProgress(ctx, &earlier, unreached)
 	return append(found, groups...), err

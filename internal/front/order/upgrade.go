@@ -88,7 +88,7 @@ func (u *Upgrade) Send(ctx context.Context) (Outcome, error) {
 		return Outcome{}, err
 	}
 	if len(u.names)+len(unknown) == 0 {
-		return Outcome{}, NoMachineError("the target names only sub-overlords")
+		return Outcome{}, NoMachineError("the target matches only sub-overlords")
 	}
 	r := u.Request
 	r.Method, r.Arguments = method, func(module.Schema) ([]byte, error) { return document.Marshal(arguments) }
@@ -126,7 +126,7 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 	}
 	switch {
 	case opt.Confirmed != 0 && opt.Confirmed != len(r.Names):
-		const text = "%d machines were confirmed and the target names %d now; nothing was sent"
+		const text = "%d machines were confirmed, but the target now matches %d; nothing was sent"
 		return nil, call.Errorf(call.Unconfirmed, text, opt.Confirmed, len(r.Names))
 	case opt.Confirmed == 0 && r.Guards(module.Change):
 		g := client.Guarded{Method: upgrade.MethodUpgrade, Effect: module.Change, Names: r.Names}
@@ -207,7 +207,8 @@ func (u *Upgrade) askAgents(ctx context.Context) (released bool, err error) {
 }
 
 func (u *Upgrade) leaveOut(overlords []string) {
-	u.Sender.Face.Tell("left out, because a sub-overlord is upgraded on its host: %s", phrase.FoldedNames(overlords))
+	u.Sender.Face.Tell("left out, because a sub-overlord must be upgraded on its own host: %s",
+		phrase.FoldedNames(overlords))
 	u.filtered = true
 	u.names = slices.DeleteFunc(slices.Clone(u.names), func(n string) bool { return slices.Contains(overlords, n) })
 }

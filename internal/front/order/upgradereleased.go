@@ -41,7 +41,7 @@ func (u *Upgrade) copyToReleased(ctx context.Context) (any, error) {
 	own, _ := OwnPrograms(u.Version)
 	for _, arch := range slices.Sorted(maps.Keys(machines)) {
 		if u.Programs[arch] == "" {
-			u.Sender.Face.Tell("no program for the architecture %s of %s; name one with --program",
+			u.Sender.Face.Tell("no program for the architecture %s of %s; specify one with --program",
 				arch, phrase.FoldedNames(machines[arch]))
 			continue
 		}
@@ -68,7 +68,7 @@ func (u *Upgrade) byArchitecture(ctx context.Context) (map[string][]string, erro
 	args := map[string]any{"argv": []string{"sh", "-c", describeScript}}
 	groups, err := u.ask(ctx, u.names, time.Minute, upgrade.MethodRun, args)
 	if err != nil {
-		return nil, fmt.Errorf("agents of version 0.1.0 are upgraded by command.run: %w", err)
+		return nil, fmt.Errorf("agents of version 0.1.0 must be upgraded with command.run: %w", err)
 	}
 	machines := make(map[string][]string)
 	for _, g := range groups {
@@ -100,7 +100,7 @@ func (u *Upgrade) copyDir(ctx context.Context, dir string, names []string) error
 	}
 	groups, err := u.ask(ctx, names, u.Request.Options.Timeout, callargs.MethodPut, in)
 	if err != nil {
-		return fmt.Errorf("agents of version 0.1.0 get the program by copy.put: %w", err)
+		return fmt.Errorf("agents of version 0.1.0 must receive the program with copy.put: %w", err)
 	}
 	for _, g := range groups {
 		if g.Code != call.OK {

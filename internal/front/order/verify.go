@@ -64,7 +64,7 @@ func verifyRecords(
 	if err := stream.Err(); err != nil {
 		return fmt.Errorf("verify the audit log: %w", err)
 	}
-	return call.Errorf(call.Internal, "the overlord ended its verification without a verdict")
+	return call.Errorf(call.Internal, "the overlord finished the verification without a result")
 }
 
 // ProveRecords checks that the newest signed checkpoint covers the records, and gives each its proof. A record whose
@@ -75,7 +75,7 @@ func ProveRecords(ctx context.Context, conn *client.Conn, dir string, records []
 		return err
 	}
 	if status.Msg.GetLevel() < client.TreeLevel { // The same release has brought both.
-		return call.Errorf(call.Unavailable, "the overlord's program is too old for proofs; upgrade it first")
+		return call.Errorf(call.Unavailable, "the overlord is too old to provide proofs; upgrade it first")
 	}
 	head, _, err := fetchHead(ctx, conn, dir)
 	if err != nil {
@@ -88,7 +88,7 @@ func ProveRecords(ctx context.Context, conn *client.Conn, dir string, records []
 		ask := &apipb.ProveRecordRequest{Index: r.Index, Size: uint64(head.Size)}
 		resp, err := conn.Proofs.ProveRecord(ctx, connect.NewRequest(ask))
 		if err != nil {
-			return fmt.Errorf("ask for the proof of record %d: %w", r.Index, err)
+			return fmt.Errorf("request the proof of record %d: %w", r.Index, err)
 		}
 		if err := audit.CheckInclusion(resp.Msg.GetProof(), int64(r.Index), r.Leaf, head); err != nil {
 			return call.Errorf(call.AuditRefused, "%v; see: dominion audit verify", err)

@@ -131,7 +131,7 @@ func (d *drawing) placeBranch(b *branch, at string, x, y int) int {
 	y = top
 	for _, s := range b.subs {
 		if len(d.Cards) == maxCards {
-			d.More = "There are more overlords. The counts include them."
+			d.More = "Some overlords are not shown, but the counts include them."
 			break
 		}
 		if d.Narrow || len(s.subs) > 0 {

@@ -85,7 +85,7 @@ func RecordTable(d document.Record) Table {
 			add("proof", hash)
 		}
 		add("root", p.Root)
-		add("checkpoint", fmt.Sprintf("%d records of log %s; signature and proof hold", p.Size, p.LogID))
+		add("checkpoint", fmt.Sprintf("%d records of log %s; the signature and the proof are valid", p.Size, p.LogID))
 	}
 	return t
 }
@@ -114,7 +114,7 @@ func Commented(text, comment string) string {
 // RecordLine returns a record as one line of a list.
 func RecordLine(d document.Record) string {
 	if d.Removed > 0 {
-		return fmt.Sprintf("%6d  to %d: content removed, as a later record says", d.Index, d.Index+d.Removed-1)
+		return fmt.Sprintf("%6d  to %d: content removed, as documented by a later record", d.Index, d.Index+d.Removed-1)
 	}
 	words := []string{fmt.Sprintf("%6d", d.Index), phrase.StampOf(d.Time), d.Actor, d.Action, d.Subject}
 	words = append(words, RecordWords(d)...)

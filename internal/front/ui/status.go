@@ -93,7 +93,7 @@ func problemRows(d *document.Tree) (t Table) {
 		}
 		what := phrase.Plural(int(o.Minions), "machine") + " via " + o.Path
 		if o.Minions == 0 {
-			what = "any machines via " + o.Path + ", of which the map has none"
+			what = "any machines via " + o.Path + " (the map lists none)"
 		}
 		t = append(t, []string{"UNREACHABLE", what + ": " + o.Problem})
 	}

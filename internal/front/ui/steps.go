@@ -13,7 +13,7 @@ var measurements = lazyregexp.New(`,"(at|boot_id|booted_at|seconds|millis)":("[^
 // StepLines shows the output of a step, or why it has none. It leaves out the reason of a failure.
 func StepLines(o steps.Outcome) []string {
 	if o.CleanupMissing {
-		return append(listOutputLines(o), "NO CLEANUP: this step has always, and has not succeeded")
+		return append(listOutputLines(o), "NO CLEANUP: this cleanup step (always: true) has not succeeded")
 	}
 	return listOutputLines(o)
 }
@@ -21,7 +21,7 @@ func StepLines(o steps.Outcome) []string {
 func listOutputLines(o steps.Outcome) (lines []string) {
 	switch {
 	case o.Earlier:
-		return []string{"left out: the earlier job came past it"}
+		return []string{"left out: the earlier job had already passed this step"}
 	case o.Status == steps.Skipped, o.Status == steps.NotRun, o.Status == steps.NoDryRun:
 		return []string{EscapeLine(strings.TrimSuffix(string(o.Status)+": "+o.Reason, ": "))}
 	case o.Method == "reboot.now", o.Method == "network.check":
@@ -31,7 +31,7 @@ func listOutputLines(o steps.Outcome) (lines []string) {
 		lines = LinesOf(o.Method)(o.Result)
 	}
 	if len(o.Cut) > 0 {
-		lines = append(lines, "(too long to keep whole: "+EscapeLine(strings.Join(o.Cut, ", "))+")")
+		lines = append(lines, "(truncated: "+EscapeLine(strings.Join(o.Cut, ", "))+")")
 	}
 	return lines
 }
@@ -40,7 +40,7 @@ func listOutputLines(o steps.Outcome) (lines []string) {
 func listLines(output []byte) (lines []string) {
 	result := steps.ParseResult(output)
 	if result.Same {
-		return []string{"the same output as in its run before"}
+		return []string{"the same output as in the previous run"}
 	} else if len(result.Steps) == 0 {
 		return ResultLines(output)
 	}

@@ -53,7 +53,7 @@ func parseValue(b []byte) (value, error) {
 
 func readValue(dec *json.Decoder, depth int) (value, error) {
 	if depth > maxDepth {
-		return value{}, fmt.Errorf("nested deeper than %d", maxDepth)
+		return value{}, fmt.Errorf("the value is nested more than %d levels deep", maxDepth)
 	}
 	t, err := dec.Token()
 	if err != nil {

@@ -45,7 +45,7 @@ const (
 )
 
 // ErrLevel is wrapped by errors about an invalid level.
-var ErrLevel = errors.New("no level")
+var ErrLevel = errors.New("not a valid level")
 
 // Levels returns the names of the levels, lowest first.
 func Levels() []string { return []string{"ok", "warning", "unknown", "critical"} }
@@ -57,7 +57,7 @@ func ParseLevel(s string) (Level, error) {
 			return Level(i), nil
 		}
 	}
-	return 0, fmt.Errorf("%w: %.40q; there are %s", ErrLevel, s, strings.Join(Levels(), ", "))
+	return 0, fmt.Errorf("%w: %.40q; available: %s", ErrLevel, s, strings.Join(Levels(), ", "))
 }
 
 // String returns the name.
@@ -102,7 +102,8 @@ var nameShape = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 // CheckName validates a rule's name: at most 63 letters, digits, dots, underscores and hyphens.
 func CheckName(name string) error {
 	if !nameShape().MatchString(name) {
-		return fmt.Errorf("%.80q is not a rule name: use at most 63 letters, digits, dots, underscores and hyphens", name)
+		return fmt.Errorf("%.80q is not a valid rule name: use at most 63 letters, digits, dots, underscores and "+
+			"hyphens", name)
 	}
 	return nil
 }
@@ -118,15 +119,16 @@ func (e *Event) Check() error {
 	case e.Level > Critical:
 		return fmt.Errorf("%w: %d", ErrLevel, uint8(e.Level))
 	case len(e.Text) > MaxText || truncate.Line(e.Text, MaxText) != e.Text:
-		return fmt.Errorf("a text of %d bytes is too long, or not one line", len(e.Text))
+		return fmt.Errorf("the event's text (%d bytes) is too long, or is not a single line", len(e.Text))
 	case len(e.Value) > MaxValue || truncate.Line(e.Value, MaxValue) != e.Value:
-		return fmt.Errorf("a value of %d bytes is too long, or not one line", len(e.Value))
+		return fmt.Errorf("the event's value (%d bytes) is too long, or is not a single line", len(e.Value))
 	case !sane(e.Time) || !sane(e.Since):
-		return fmt.Errorf("times %v and %v", e.Time, e.Since)
+		return fmt.Errorf("the event's time %v or start time %v is out of range", e.Time, e.Since)
 	case len(e.Machines) > MaxMachines || truncate.Line(e.Machines, MaxMachines) != e.Machines || e.Machine == "" && e.Machines != "":
-		return fmt.Errorf("a list of machines of %d bytes is too long, not one line, or lacks the first machine", len(e.Machines))
+		return fmt.Errorf("the event's list of machines (%d bytes) is too long, is not a single line, or is set "+
+			"without a first machine", len(e.Machines))
 	case (e.Machine == "") && e.Way != "":
-		return errors.New("a way without a machine")
+		return errors.New("the event has a route but no machine")
 	}
 	if e.Machine == "" {
 		return nil
@@ -136,11 +138,11 @@ func (e *Event) Check() error {
 		names = append(names, strings.Split(e.Way, "/")...)
 	}
 	if len(names) > call.MaxHops+1 {
-		return fmt.Errorf("a way of %d overlords", len(names)-1)
+		return fmt.Errorf("the event's route is too long (%d overlords)", len(names)-1)
 	}
 	for _, n := range names {
 		if p, err := call.ParseName(n); err != nil || p != n {
-			return fmt.Errorf("%.80q is not a machine's name", n)
+			return fmt.Errorf("%.80q is not a valid machine name", n)
 		}
 	}
 	return nil

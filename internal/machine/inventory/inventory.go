@@ -62,14 +62,14 @@ func HasVersions(section string) bool {
 func CheckSections(names ...string) error {
 	for _, name := range names {
 		if !slices.Contains(Sections(), name) {
-			return fmt.Errorf("there is no section %.40q; there are %s", name, strings.Join(Sections(), ", "))
+			return fmt.Errorf("%.40q is not an inventory section; available: %s", name, strings.Join(Sections(), ", "))
 		}
 	}
 	return nil
 }
 
 // ErrUnsettled is the error of a source that an order is still changing. The agent looks again later.
-var ErrUnsettled = errors.New("an order is still changing it")
+var ErrUnsettled = errors.New("a running job is still changing this section")
 
 // LastingError is the error of a source that would fail again until its stamp changes. The agent does not retry it.
 type LastingError string

@@ -20,7 +20,7 @@ const (
 )
 
 // ErrMalformed is wrapped by every error about a machine's report.
-var ErrMalformed = errors.New("not an inventory")
+var ErrMalformed = errors.New("malformed inventory report")
 
 // Items is the content of a section: lines of a name, a tab and a value, sorted by name. A patch has the same form,
 // and its empty values remove names. In JSON it is base64.
@@ -37,7 +37,7 @@ func NewItems(values map[string]string) (Items, error) {
 		writeItem(&b, name, clean[name])
 	}
 	if b.Len() > MaxItems {
-		return "", fmt.Errorf("its %d entries take more than %d KiB", len(clean), MaxItems>>10)
+		return "", fmt.Errorf("the section's %d entries exceed the limit of %d KiB", len(clean), MaxItems>>10)
 	}
 	return Items(b.String()), nil
 }
@@ -170,17 +170,17 @@ func (s Items) MarshalText() ([]byte, error) {
 func (s *Items) UnmarshalText(text []byte) error {
 	b, err := base64.StdEncoding.AppendDecode(nil, text)
 	if err != nil || len(b) > MaxItems {
-		return fmt.Errorf("%w: items must be base64, of at most %d bytes", ErrMalformed, MaxItems)
+		return fmt.Errorf("%w: the items must be base64-encoded and at most %d bytes long", ErrMalformed, MaxItems)
 	}
 	items, last, size := Items(b), "", 0
 	for name, value := range items.All() {
 		if name <= last || !isLine(name) || !isLine(value) {
-			return fmt.Errorf("%w: the item %.80q is out of order, or no plain text", ErrMalformed, name)
+			return fmt.Errorf("%w: the item %.80q is out of order, or is not plain text", ErrMalformed, name)
 		}
 		last, size = name, size+len(name)+len(value)+2
 	}
 	if size != len(items) {
-		return fmt.Errorf("%w: an item lacks its tab or its line end", ErrMalformed)
+		return fmt.Errorf("%w: an item is missing its tab or newline", ErrMalformed)
 	}
 	*s = items
 	return nil

@@ -75,14 +75,15 @@ func ParseReport(b []byte) (*Report, error) {
 		return nil, fmt.Errorf("%w: %v", ErrMalformed, err)
 	}
 	if r.Feed == "" || len(r.Feed) > maxFeed || !isLine(r.Feed) || r.Oldest < 0 || r.From < r.Oldest || r.From > 1<<53 {
-		return nil, fmt.Errorf("%w: its feed or position is invalid", ErrMalformed)
+		return nil, fmt.Errorf("%w: its feed id or position is invalid", ErrMalformed)
 	}
 	if len(r.States) > maxSections || r.Scheme != "" && r.Scheme != Deb && r.Scheme != RPM {
-		return nil, fmt.Errorf("%w: it has too many sections, or an unknown scheme", ErrMalformed)
+		return nil, fmt.Errorf("%w: it has too many sections, or an unknown package version scheme", ErrMalformed)
 	}
 	for section, s := range r.States {
 		if len(s.Problem) > MaxProblem || !isLine(s.Problem) {
-			return nil, fmt.Errorf("%w: the problem of %.40q is not a short line", ErrMalformed, section)
+			return nil, fmt.Errorf("%w: the error message of section %.40q is too long, or is not a single line",
+				ErrMalformed, section)
 		}
 	}
 	for i, d := range r.Differences {
@@ -90,7 +91,7 @@ func ParseReport(b []byte) (*Report, error) {
 			break
 		}
 		if d.Index != r.From+int64(i) || len(d.Jobs) > MaxJobs || slices.ContainsFunc(d.Jobs, Job.isMalformed) {
-			return nil, fmt.Errorf("%w: difference %d is out of order, or has invalid jobs", ErrMalformed, d.Index)
+			return nil, fmt.Errorf("%w: change %d is out of order, or has invalid jobs", ErrMalformed, d.Index)
 		}
 		r.Report.Differences = append(r.Report.Differences, *d)
 	}

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-const dashMistake = `a cell with only a dash sets its label to that dash; ` +
-	`add --remove-empty to remove such labels, or write '- for the dash itself`
+const dashMistake = `a cell that contains only a dash sets the label to "-"; ` +
+	`add --remove-empty to remove such labels, or use '- for a literal dash`
 
 // readCells returns the valid labels of a row, and reports the others.
 func (r *tableReader) readCells(row row) Set {
@@ -44,13 +44,14 @@ func (r *tableReader) checkWidth(row row) error {
 	width := len(r.header.cells)
 	for at, cell := range row.cells {
 		if cell != "" && r.header.cellAt(at) == "" && (at >= width || len(r.options.Columns) == 0) {
-			return fmt.Errorf("the column of %.40q has no heading", cell)
+			return fmt.Errorf("the column that contains %.40q has no heading", cell)
 		}
 	}
 
 	isMissing := func(c column) bool { return c.at >= len(row.cells) }
 	if r.options.RemoveEmpty && slices.ContainsFunc(r.columns, isMissing) {
-		return fmt.Errorf("the row has %d of %d cells; --remove-empty needs the empty ones too", len(row.cells), width)
+		return fmt.Errorf("the row has only %d of %d cells; --remove-empty requires the empty cells too",
+			len(row.cells), width)
 	}
 	return nil
 }

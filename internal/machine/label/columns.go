@@ -97,7 +97,7 @@ func (s *sheet) chooseColumns(choice string) ([]column, error) {
 	}
 
 	if chosen == nil && !hasHeading {
-		return nil, fmt.Errorf("there is no column %.60q; %s", heading, input.Hint(heading, keys))
+		return nil, fmt.Errorf("column %.60q not found; %s", heading, input.Hint(heading, keys))
 	}
 	return chosen, nil
 }
@@ -129,7 +129,7 @@ func (r *tableReader) findColumns() {
 		}
 	}
 	if leftOut != nil {
-		r.addNote("Dominion's own columns are left out, unless --columns names them: %s",
+		r.addNote("Dominion's own columns are skipped, unless you list them in --columns: %s",
 			strings.Join(slices.Compact(leftOut), ", "))
 	}
 }
@@ -146,10 +146,11 @@ func (r *tableReader) checkColumns() {
 		case !utf8.ValidString(c.heading):
 			r.addError(r.header.line, fmt.Errorf("the heading %.60q is not UTF-8; save the file as UTF-8", c.heading))
 		case isTaken && first != c.at:
-			r.addError(r.header.line, fmt.Errorf("two columns have the key %s, number %d and %d; "+
-				"--columns takes KEY=NUMBER", c.key, first+1, c.at+1))
+			r.addError(r.header.line, fmt.Errorf("two columns have the key %s (columns %d and %d); choose one with "+
+				"--columns KEY=NUMBER", c.key, first+1, c.at+1))
 		case len(r.options.Columns) == 0 && c.key == "column_"+strconv.Itoa(c.at+1) && c.key != plainKey(c.heading):
-			r.addNote("the column %.60q gets the key %s; --columns takes KEY=HEADING", c.heading, c.key)
+			r.addNote("the column %.60q gets the key %s; to choose another key, use --columns KEY=HEADING",
+				c.heading, c.key)
 		}
 		firstOf[c.key] = c.at
 	}

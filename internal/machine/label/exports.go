@@ -40,9 +40,9 @@ func (s *sheet) isInventory() bool {
 func (s *sheet) checkAnswer(r row) error {
 	switch {
 	case s.isInventory() && r.cellAt(4) != "":
-		return fmt.Errorf("%w of %.80q: %.80q", errNoAnswer, r.cellAt(0), r.cellAt(4))
+		return fmt.Errorf("%w for %.80q: %.80q", errNoAnswer, r.cellAt(0), r.cellAt(4))
 	case s.isResultList() && r.cellAt(1) != "answered":
-		return fmt.Errorf("%w of %.80q, whose status is %.20q", errNoAnswer, r.cellAt(0), r.cellAt(1))
+		return fmt.Errorf("%w for %.80q, whose status is %.20q", errNoAnswer, r.cellAt(0), r.cellAt(1))
 	}
 	return nil
 }

@@ -33,17 +33,17 @@ var keyShape = lazyregexp.New(`^[a-z][a-z0-9_]*$`)
 func CheckKey(key string) error {
 	switch {
 	case len(key) > MaxKey:
-		return fmt.Errorf("the key %.20q… has %d bytes; at most %d are allowed", key, len(key), MaxKey)
+		return fmt.Errorf("the key %.20q… is too long: %d bytes (the limit is %d)", key, len(key), MaxKey)
 	case slices.Contains([]string{"in", "true", "false", "null"}, key):
 		return fmt.Errorf("%q is a reserved word in conditions, so it cannot be a key", key)
 	case keyShape().MatchString(key):
 		return nil
 	}
-	advice := "use small letters, digits and underscores, and begin with a letter"
+	advice := "use lower-case letters, digits and underscores, and begin with a letter"
 	if plain := plainKey(key); keyShape().MatchString(plain) {
-		advice = "write " + plain
+		advice = "use " + plain
 	}
-	return fmt.Errorf("%q cannot be a key; %s", key, advice)
+	return fmt.Errorf("%q is not a valid label key; %s", key, advice)
 }
 
 // plainKey turns a heading such as "Cost centre" into a key.
@@ -59,11 +59,12 @@ func Check(key, value string) error {
 	case value == "":
 		return fmt.Errorf("the label %s has no value; to remove it: dominion label remove TARGET %[1]s", key)
 	case len(value) > MaxValue:
-		return fmt.Errorf("the value of %s has %d bytes; at most %d are allowed", key, len(value), MaxValue)
+		return fmt.Errorf("the value of %s is too long: %d bytes (the limit is %d)", key, len(value), MaxValue)
 	case !utf8.ValidString(value):
 		return fmt.Errorf("the value of %s is not UTF-8", key)
 	case strings.TrimSpace(value) != value, strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return fmt.Errorf("the value %q of %s has an invisible character, or a blank at one end", value, key)
+		return fmt.Errorf("the value %q of %s contains an invisible character, or begins or ends with a space",
+			value, key)
 	}
 	return nil
 }
@@ -71,7 +72,7 @@ func Check(key, value string) error {
 // Check validates all labels, and their number.
 func (s Set) Check() error {
 	if len(s) > PerMachine {
-		return fmt.Errorf("%d labels are more than the %d that a machine can have", len(s), PerMachine)
+		return fmt.Errorf("too many labels: %d (the limit is %d per machine)", len(s), PerMachine)
 	}
 	for _, key := range s.Keys() {
 		if err := Check(key, s[key]); err != nil {
@@ -87,7 +88,7 @@ func Parse(words []string) (Set, error) {
 	for _, word := range words {
 		key, value, ok := strings.Cut(word, "=")
 		if !ok {
-			return nil, fmt.Errorf("%.80q is no label; write KEY=VALUE, such as rack=a3", word)
+			return nil, fmt.Errorf("%.80q is not a valid label; use KEY=VALUE, such as rack=a3", word)
 		}
 		if old, repeated := s[key]; repeated && old != value {
 			return nil, errors.New("the label " + strconv.Quote(key) + " has two values")

@@ -15,8 +15,10 @@ func TestBadLabelsAreRefusedWithTheirReason(t *testing.T) {
 	}
 	longest := strings.Repeat("k", label.MaxKey) + "=" + strings.Repeat("v", label.MaxValue)
 	for words, want := range map[string]string{
-		"rack": "write KEY=VALUE", "=a": "cannot be a key", "1st=a": "begin with a letter", "in=a": "reserved word in conditions",
-		"a=1|a=2": "two values", "a= b": "a blank", "a=b\nc": "invisible", "a=\u202eb": "invisible", "a=\xff": "UTF-8",
+		"rack": "use KEY=VALUE", "=a": "is not a valid label key", "1st=a": "begin with a letter",
+		"in=a":    "reserved word in conditions",
+		"a=1|a=2": "two values", "a= b": "with a space", "a=b\nc": "invisible", "a=\u202eb": "invisible",
+		"a=\xff":      "UTF-8",
 		"k" + longest: "64 bytes", longest + "v": "256 bytes", strings.Join(many, "|"): "65 labels",
 	} {
 		if _, err := label.Parse(strings.Split(words, "|")); err == nil || !strings.Contains(err.Error(), want) {

@@ -17,9 +17,9 @@ type SkippedRow struct {
 }
 
 // String returns a note for the user.
-func (s SkippedRow) String() string { return fmt.Sprintf("line %d is left out: %s", s.Line, s.Reason) }
+func (s SkippedRow) String() string { return fmt.Sprintf("line %d is skipped: %s", s.Line, s.Reason) }
 
-var errNoAnswer = errors.New("there is no good result")
+var errNoAnswer = errors.New("no successful result")
 
 // isAboutNoMachine reports whether an error only leaves its row out. An inventory also lists things such as panels.
 func isAboutNoMachine(err error) bool {

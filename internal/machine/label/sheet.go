@@ -19,8 +19,8 @@ const (
 )
 
 var (
-	errComment = errors.New("it begins with #; if it is no comment, put its first cell in double quotes")
-	errQuote   = errors.New(`a double quote is missing or stray; quote the whole cell, and write "" inside it`)
+	errComment = errors.New("the line begins with #; if it is not a comment, put its first cell in double quotes")
+	errQuote   = errors.New(`a double quote is missing or misplaced; quote the whole cell, and use "" for a quote inside it`)
 	errLongRow = fmt.Errorf("the row has more than %d MiB or %d separators, or a double quote is not closed",
 		maxRowBytes>>20, maxSeparators)
 )

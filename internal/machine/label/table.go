@@ -20,8 +20,9 @@ const (
 )
 
 var (
-	errManyMachines = fmt.Errorf("it has more than %d machines; split the file", MaxMachines)
-	errManyChanges  = fmt.Errorf("it sets or removes more than %d labels; choose --columns, or split the file", MaxChanges)
+	errManyMachines = fmt.Errorf("the table has more than %d machines; split the file", MaxMachines)
+	errManyChanges  = fmt.Errorf("the table sets or removes more than %d labels; select fewer with --columns, or "+
+		"split the file", MaxChanges)
 )
 
 // TableOptions are the flags of dominion label import.
@@ -67,7 +68,7 @@ type tableReader struct {
 func ReadTable(file []byte, options TableOptions) (Table, error) {
 	var table Table
 	if len(file) > MaxTable {
-		return table, fmt.Errorf("it has more than %d MiB", MaxTable>>20)
+		return table, fmt.Errorf("the file is larger than %d MiB", MaxTable>>20)
 	}
 	text, err := input.Text(file)
 	if err != nil {
@@ -112,15 +113,16 @@ func (r *tableReader) readHeader(text string) error {
 	r.sheet = openSheet(text, headings, 2)
 	if r.sheet == nil {
 		return fmt.Errorf("the first line must name the columns: %.60q and at least one key; "+
-			"give another heading of the machines with --name-column", headings[0])
+			"if the machine names are in a different column, use --name-column", headings[0])
 	}
 
 	if r.hasTitle {
-		r.addNote("the header is in line %d; the text above it is left out", r.header.line)
+		r.addNote("the header is in line %d; the text above it is ignored", r.header.line)
 	}
 	if r.isLabelList() || r.isInventory() {
 		if len(r.options.Columns) > 0 {
-			return errors.New("it has a row for each label; leave out --columns, and delete the rows that you do not want")
+			return errors.New("--columns cannot be used with a table that has one row per label; instead, delete " +
+				"the rows that you do not want")
 		}
 		return nil
 	}
@@ -176,7 +178,7 @@ func (r *tableReader) measureCells(row row) (size int) {
 		switch {
 		case cell == "":
 		case isUnfit && len(r.options.Columns) == 0 && isReported(c.heading):
-			r.addNote("the column %.60q is left out: line %d has more than a label can hold", c.heading, row.line)
+			r.addNote("the column %.60q is skipped: the value in line %d does not fit in a label", c.heading, row.line)
 			r.columns = slices.Delete(r.columns, i, i+1)
 		case c.heading == wordsHeading:
 			size += max(1, strings.Count(cell, "="))
@@ -215,7 +217,7 @@ func (r *tableReader) readLabels() (map[string]Set, error) {
 		switch {
 		case len(r.table.Skipped) > MaxMachines:
 			r.table.Skipped = nil
-			return nil, fmt.Errorf("more than %d rows name no machine; check --name-column", MaxMachines)
+			return nil, fmt.Errorf("more than %d rows have no valid machine name; check --name-column", MaxMachines)
 		case isAboutNoMachine(err):
 			r.table.Skipped = append(r.table.Skipped, SkippedRow{row.line, err.Error()})
 		case err != nil:
@@ -233,7 +235,7 @@ func (r *tableReader) readLabels() (map[string]Set, error) {
 	}
 	maps.DeleteFunc(labels, func(_ string, set Set) bool { return len(set) == 0 })
 	if len(labels) == 0 {
-		return nil, errors.New("it does not set a label on any machine")
+		return nil, errors.New("the table does not set a label on any machine")
 	}
 	return labels, nil
 }
@@ -253,7 +255,7 @@ func (r *tableReader) mergeRow(line int, name string, earlier, set Set) Set {
 		earlier[key] = set[key]
 	}
 	if hadRoom && len(earlier) > PerMachine {
-		r.addError(line, fmt.Errorf("%s gets more than the %d labels that a machine can have", name, PerMachine))
+		r.addError(line, fmt.Errorf("%s would have too many labels (the limit is %d per machine)", name, PerMachine))
 	}
 	return earlier
 }
@@ -264,7 +266,7 @@ func (r *tableReader) addRemovals(labels map[string]Set) error {
 	case !r.options.RemoveEmpty:
 		return nil
 	case len(r.keys) > PerMachine:
-		return fmt.Errorf("it has %d keys, and --remove-empty takes at most %d", len(r.keys), PerMachine)
+		return fmt.Errorf("the table has %d keys, but --remove-empty supports at most %d", len(r.keys), PerMachine)
 	case len(r.keys)*len(labels) > MaxChanges:
 		return errManyChanges
 	}

@@ -29,19 +29,19 @@ var tables = map[string]string{
 	"name,rack,Rack\nweb1,,b":                        "map[web1:rack=b]",
 	"name,a,b\nweb1,\"x\n y\",x\u00a0y\u3000z\u200b": `map[web1:a="x y" b="x y z"]`,
 	"name,a\nweb1,x  y":                              `map[web1:a="x  y"]`,
-	"name,a\nweb1,-":                                 "map[web1:a=-] [] [] [a cell with only a dash",
+	"name,a\nweb1,-":                                 "map[web1:a=-] [] [] [a cell that contains only a dash",
 
-	"name,a\nweb1,\"x\ny\"\nzoë,1":   `] [line 4 is left out: not a machine name: "zoë" holds "ë"]`,
-	"a,name\n1,web1\n# old\n#2,web2": "map[web1:a=1] [line 4 is left out: it begins with #",
-	"name,rack\n,a":                  "line 2 is left out",
+	"name,a\nweb1,\"x\ny\"\nzoë,1":   `] [line 4 is skipped: "zoë" is not a valid machine name: it contains "ë"]`,
+	"a,name\n1,web1\n# old\n#2,web2": "map[web1:a=1] [line 4 is skipped: the line begins with #",
+	"name,rack\n,a":                  "line 2 is skipped",
 
 	"key,value,count,machines\na,'=1,2,\"w[1,2]\"\nb,2,1,w2": "map[w1:a==1 w2:a==1 b=2]",
 	"name,state,labels.state,owner\nw1,connected,new,ann":    "map[w1:owner=ann state=new] [] [Dominion's own",
 	"name,state,labels\nw1,new,gpu":                          "map[w1:labels=gpu state=new]",
 	"name,facts.os,facts.disks\nw1,debian,[{}]":              `map[w1:facts_os=debian] [] [the column "facts.disks"`,
 
-	"machine,status,reason,result.os\nw1,answered,,x\nw2,failed,,y": "map[w1:result_os=x] [line 3 is left out",
-	"machine,name,value,stale,unknown\nw1,xz-utils,5,,\nw2,,,,old":  "map[w1:xz_utils=5] [line 3 is left out",
+	"machine,status,reason,result.os\nw1,answered,,x\nw2,failed,,y": "map[w1:result_os=x] [line 3 is skipped",
+	"machine,name,value,stale,unknown\nw1,xz-utils,5,,\nw2,,,,old":  "map[w1:xz_utils=5] [line 3 is skipped",
 	"machine,name,version\nw1,bash,5":                               "choose one with --name-column",
 
 	"web1,a3":                      "the first line must name the columns",
@@ -49,11 +49,11 @@ var tables = map[string]string{
 	"name,rack\n":                  "does not set a label on any machine",
 	"name,rack,Rack\nweb1,a,b":     "two columns have the key rack",
 	"name,gr\xf6\xdfe\nweb1,a":     "save the file as UTF-8",
-	"sep=,\nname,rack\n\nweb1,a,b": `line 4: the column of "b" has no heading`,
+	"sep=,\nname,rack\n\nweb1,a,b": `line 4: the column that contains "b" has no heading`,
 	"name,rack\nweb1,\"a":          "line 2: a double quote",
 	"name,a\nw1,19\"\nw2,\u202e":   "inside it\nline 3: the value",
 
-	"name,rack\nweb1," + strings.Repeat("a", 256): "line 2: the value of rack has 256 bytes",
+	"name,rack\nweb1," + strings.Repeat("a", 256): "line 2: the value of rack is too long: 256 bytes",
 }
 
 func TestTablesAreReadAsPeopleSaveThem(t *testing.T) {
@@ -74,12 +74,12 @@ func TestOptionsChooseColumnsAndRemoveLabels(t *testing.T) {
 	}{
 		{"name,A (1),B (2),C,D\nw1,1,2,3,\xff", choose("name", "a (1)", "b_2", "x=4"), "map[w1:a_1=1 b_2=2 x=3]"},
 		{"name,rack\nw1,1", choose("rakc"), "did you mean rack?"},
-		{"name,rack\nw1,1", choose("A=rack"), "cannot be a key"},
+		{"name,rack\nw1,1", choose("A=rack"), "is not a valid label key"},
 		{"name,Server\nann,w1", label.TableOptions{NameColumn: "server"}, "map[w1:name=ann]"},
 		{"name,a,b,c\nw1,,-,'-", remove, "map[w1:a= b= c=-] [] [] []"},
 		{"name,a,b\nw1,1,\nw1,,2", remove, "map[w1:a=1 b=2]"},
 		{"name,labels\nw1,a=1\nw2,", remove, "map[w1:a=1 w2:a=]"},
-		{"name,a,b\nw1,1", remove, "line 2: the row has 2 of 3 cells"},
+		{"name,a,b\nw1,1", remove, "line 2: the row has only 2 of 3 cells"},
 		{"machine,status,reason,result.a\nw1,answered,,1\nw2,unreachable,,", remove, "map[w1:result_a=1]"},
 	} {
 		if got := describeTable(tt.text, tt.options); !strings.Contains(got, tt.want) {
@@ -120,7 +120,7 @@ func TestOnlyOneColumnOfATableNamesMachines(t *testing.T) {
 		"name,labels.backup\nw1,w2":                  "[w1] []",
 		"machine,name\nw1,bash":                      "[w1] []",
 		"key,value,count,machines\na,b,2,\"w[1,2]\"": "[w1 w2] []",
-		"Name;Rack\nw1;a\nPanel w2;a":                "[w1] [line 3 is left out",
+		"Name;Rack\nw1;a\nPanel w2;a":                "[w1] [line 3 is skipped",
 	} {
 		if got := fmt.Sprint(label.ReadMachines(text)); !strings.HasPrefix(got, want) {
 			t.Errorf("ReadMachines(%q) = %s; want %s", text, got, want)

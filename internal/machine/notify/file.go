@@ -20,7 +20,7 @@ const settingsLine = "\n# settings: "
 var ErrOwnProgram = errors.New("a program of your own")
 
 // ErrDamaged is wrapped by the error about a file of dominion alert add that can send nothing.
-var ErrDamaged = errors.New("its settings are damaged")
+var ErrDamaged = errors.New("its settings are corrupt")
 
 // Nothing runs after exec, so whatever follows the settings makes no difference.
 var plainScript = lazyregexp.New(`^#!/bin/sh\nexec ('[^'\n]*'|[^\s']+) hook send "\$0"\n# settings: `)
@@ -33,7 +33,7 @@ func (h Hook) Script(program string) []byte {
 // ReadFile returns the destination in a hook's file. plain reports that the script does nothing else, so that the
 // overlord can deliver in its place. A script that somebody has added lines to must be run.
 func ReadFile(path string) (h Hook, plain bool, err error) {
-	own := fmt.Errorf("%s is %w, which this command leaves alone", path, ErrOwnProgram)
+	own := fmt.Errorf("%s is %w, which this command does not manage", path, ErrOwnProgram)
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // Opening a pipe would block.
 		return h, false, own
 	}
@@ -50,7 +50,7 @@ func ReadFile(path string) (h Hook, plain bool, err error) {
 	case errors.Is(err, ErrOwnProgram):
 		return Hook{}, false, own
 	case err != nil:
-		return Hook{}, false, fmt.Errorf("%s sends nothing: %w; replace it with dominion alert add", path, err)
+		return Hook{}, false, fmt.Errorf("%s cannot send alerts: %w; replace it with dominion alert add", path, err)
 	}
 	return h, plain, nil
 }
@@ -72,7 +72,8 @@ func parseScript(text []byte) (h Hook, plain bool, err error) {
 	settings, _, _ = bytes.Cut(settings, []byte("\n"))
 	if err := json.Unmarshal(settings, &h); err != nil {
 		if bytes.Contains(text, []byte(` hook send "$0"`)) {
-			return h, false, fmt.Errorf("%w: they are not one line of JSON", ErrDamaged) // The error may quote a secret.
+			return h, false, fmt.Errorf("%w: expected a single line of JSON",
+				ErrDamaged) // The error may quote a secret.
 		}
 		return h, false, ErrOwnProgram
 	}

@@ -152,15 +152,18 @@ func (h Hook) explainGreeting(ctx context.Context, err error) error {
 	}
 	switch {
 	case ctx.Err() != nil && h.TLS == "":
-		f.Text += "; a slow server needs --timeout, and one with TLS from the first byte needs --tls implicit"
+		f.Text += "; for a slow server, increase --timeout; for a server that expects TLS from the start, use --tls " +
+			"implicit"
 	case errors.Is(err, smtp.ErrUnencrypted):
 		f.Lasting, f.Text = true, "the password is not sent without TLS; see --smtp and --tls"
 	case errors.Is(err, mail.ErrNoSupportedAuthDiscovered):
-		f.Lasting, f.Text = true, "the server offers none of the logins PLAIN, LOGIN, SCRAM, CRAM-MD5 and NTLM"
+		f.Lasting, f.Text = true, "the server offers none of the authentication methods PLAIN, LOGIN, SCRAM, "+
+			"CRAM-MD5 and NTLM"
 	case strings.Contains(f.Text, "does not support SMTP AUTH"):
-		f.Lasting, f.Text = true, "the server offers no login; many do only with TLS, so try --tls starttls or port 587"
+		f.Lasting, f.Text = true, "the server offers no authentication; many servers offer it only with TLS, so try "+
+			"--tls starttls or port 587"
 	case strings.Contains(f.Text, "HELO"):
-		f.Text += "; --ehlo sets the name"
+		f.Text += "; use --ehlo to set the host name"
 	}
 	return f
 }
@@ -184,5 +187,5 @@ func mailText(alerts []Alert) string {
 		}
 		fmt.Fprintf(&b, "Since: %s\n\n", a.Since.UTC().Format(time.RFC3339))
 	}
-	return b.String() + "All that is open: dominion events --open\n"
+	return b.String() + "To list all open problems: dominion events --open\n"
 }

@@ -38,9 +38,10 @@ func TestMailServers(t *testing.T) {
 		fails   string // Empty means that the mail arrives.
 		lasting bool
 	}{
-		"only LOGIN":          {&inbox.Mail{Cert: cert, Auth: "LOGIN"}, login, "", false},
-		"only PLAIN":          {&inbox.Mail{Cert: cert, Auth: "PLAIN"}, login, "", false},
-		"no known login":      {&inbox.Mail{Cert: cert, Auth: "GSSAPI"}, login, "offers none of the logins", true},
+		"only LOGIN": {&inbox.Mail{Cert: cert, Auth: "LOGIN"}, login, "", false},
+		"only PLAIN": {&inbox.Mail{Cert: cert, Auth: "PLAIN"}, login, "", false},
+		"no known login": {&inbox.Mail{Cert: cert, Auth: "GSSAPI"}, login, "offers none of the authentication " +
+			"methods", true},
 		"wrong password":      {&inbox.Mail{Auth: "LOGIN"}, Hook{User: "ops", Password: "herring"}, "535", true},
 		"own certificate":     {&inbox.Mail{Cert: cert}, Hook{CA: ca}, "", false},
 		"unknown certificate": {&inbox.Mail{Cert: cert}, Hook{TLS: StartTLS}, "--ca-file", true},
@@ -60,7 +61,7 @@ func TestMailServers(t *testing.T) {
 			"", false,
 		},
 		"no implicit TLS": {&inbox.Mail{}, Hook{TLS: ImplicitTLS}, "--tls starttls", true},
-		"no greeting":     {&inbox.Mail{Silent: true}, Hook{Timeout: time.Second}, "within 1s; a slow", false},
+		"no greeting":     {&inbox.Mail{Silent: true}, Hook{Timeout: time.Second}, "within 1s; for a slow", false},
 		"name refused":    {&inbox.Mail{Refuse: onlyName}, Hook{}, "--ehlo", true},
 		"name given":      {&inbox.Mail{Refuse: onlyName}, Hook{EHLO: "dc1.example.org"}, "", false},
 		"later":           {&inbox.Mail{Refuse: refusing("MAIL", "451 4.3.0 later")}, Hook{}, "451 4.3.0 later", false},
@@ -91,7 +92,8 @@ func TestRefusedRecipientStopsNoOther(t *testing.T) {
 	server := (&inbox.Mail{Refuse: refusing("RCPT TO:<left@", "550 5.1.1 no such user")}).Start(t)
 	h := Hook{To: []string{"ann@example.org", "left@example.org", "zoe@example.org"}, SMTP: server.Address}
 	err := h.Test(t.Context(), Site{})
-	if err == nil || !strings.Contains(err.Error(), "2 of 3 recipients got it; mail to left@example.org through") {
+	if err == nil || !strings.Contains(err.Error(), "delivered to 2 of 3 recipients; mail to left@example.org "+
+		"through") {
 		t.Errorf("Test = %v; want it to name the one recipient", err)
 	}
 	if len(server.For(h.To[0])) != 1 || len(server.For(h.To[2])) != 1 {

@@ -101,23 +101,26 @@ func (h Hook) Recipients() []string {
 func (h Hook) Check() error {
 	switch {
 	case !slices.Contains(Kinds(), h.Kind()):
-		return fmt.Errorf("%.40q is no kind of destination; there are %s", h.Service, strings.Join(Kinds(), ", "))
+		return fmt.Errorf("%.40q is not a valid kind of destination; available: %s",
+			h.Service, strings.Join(Kinds(), ", "))
 	case len(h.To) == 0 && h.URL == "" && h.SMTP != "":
-		return errors.New("mail needs at least one recipient")
+		return errors.New("mail requires at least one recipient")
 	case h.Level > event.Critical:
 		return fmt.Errorf("%w: %d", event.ErrLevel, h.Level)
 	case h.Timeout < 0 || h.Timeout > maxTimeout:
 		return fmt.Errorf("the timeout must be between 0 and %s", maxTimeout)
 	case h.MergeOffline > 0 && !h.Pages():
-		return errors.New("only pagerduty and alertmanager take --merge-offline; the other kinds get one message anyway")
+		return errors.New("--merge-offline applies only to pagerduty and alertmanager; other destinations already " +
+			"get a single message")
 	case len(h.encode()) > MaxSettings:
-		return fmt.Errorf("the settings have more than %d bytes; give only the CA that is needed", MaxSettings)
+		return fmt.Errorf("the settings are larger than %d bytes; include only the CA certificate that is needed",
+			MaxSettings)
 	case h.CA != "" && len(h.certificates()) == 0:
-		return errors.New("the CA has no certificate in PEM format")
+		return errors.New("the CA file contains no certificate in PEM format")
 	}
 	for _, group := range h.Groups {
 		if ref, err := target.GroupRef(group); err != nil || ref != group {
-			return fmt.Errorf("%.80q is not the name of a group", group)
+			return fmt.Errorf("%.80q is not a valid group name", group)
 		}
 	}
 	if h.Kind() == Mail {
@@ -141,15 +144,15 @@ func (h Hook) checkMail() error {
 	case err != nil || host == "" || truncate.Line(h.SMTP, 300) != h.SMTP:
 		return fmt.Errorf("the mail server %.80q is not HOST:PORT", h.SMTP)
 	case !isPort(port):
-		return fmt.Errorf("the mail server %.80q has no port from 1 to 65535", h.SMTP)
+		return fmt.Errorf("the mail server %.80q must have a port from 1 to 65535", h.SMTP)
 	case len(h.To) > maxRecipients:
-		return fmt.Errorf("there are more than %d recipients; use a mailing list", maxRecipients)
+		return fmt.Errorf("too many recipients (the limit is %d); use a mailing list", maxRecipients)
 	case !slices.Contains([]string{"", StartTLS, ImplicitTLS, None}, h.TLS):
-		return fmt.Errorf("%.40q is no kind of TLS; there are starttls, implicit and none", h.TLS)
+		return fmt.Errorf("%.40q is not a valid TLS mode; use starttls, implicit or none", h.TLS)
 	case h.EHLO != "" && !ehloShape().MatchString(h.EHLO):
-		return fmt.Errorf("%.80q is not a host name for EHLO", h.EHLO)
+		return fmt.Errorf("%.80q is not a valid host name for EHLO", h.EHLO)
 	case h.Service+h.URL+h.Key+h.Proxy != "" || len(h.Headers) > 0:
-		return errors.New("mail takes no URL, key, header or proxy")
+		return errors.New("a mail destination cannot have a URL, key, header or proxy")
 	}
 	return nil
 }
@@ -179,9 +182,9 @@ func (h Hook) checkWebhook() error {
 	}
 	switch {
 	case h.Service == Mail || h.Service == Webhook || h.TLS+h.EHLO != "":
-		return errors.New("only mail takes a kind of TLS and a name for EHLO, and it needs recipients")
+		return errors.New("a TLS mode and an EHLO name apply only to mail, and mail requires recipients")
 	case (h.Key != "") != (h.Kind() == PagerDuty):
-		return errors.New("pagerduty needs an integration key, and no other kind takes one")
+		return errors.New("an integration key is required for pagerduty, and not allowed for other destinations")
 	case h.Proxy != "" && h.Proxy != None:
 		_, err := ParseProxy(h.Proxy)
 		return err
@@ -211,7 +214,7 @@ func (f *Failure) Error() string { return f.Text }
 // The error is a *Failure.
 func (h Hook) Send(ctx context.Context, site Site, recipient string, alerts []Alert) error {
 	limit := cmp.Or(h.Timeout, site.Timeout, DefaultTimeout)
-	ctx, stop := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer within %s", limit))
+	ctx, stop := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no response within %s", limit))
 	defer stop()
 	var err error
 	if h.Kind() == Mail {
@@ -244,7 +247,7 @@ func (h Hook) SendAll(ctx context.Context, site Site, alerts ...Alert) error {
 	case n:
 		return errors.New(strings.Join(failed, "; "))
 	default:
-		return fmt.Errorf("%d of %d recipients got it; %s", n-len(failed), n, strings.Join(failed, "; "))
+		return fmt.Errorf("delivered to %d of %d recipients; %s", n-len(failed), n, strings.Join(failed, "; "))
 	}
 }
 

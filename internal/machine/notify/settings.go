@@ -81,7 +81,7 @@ func (h Hook) Change(with Hook, fields []string) (out Hook, dropped []string, er
 	out = h
 	for _, name := range fields {
 		if !out.copyField(with, name) {
-			return h, nil, fmt.Errorf("%.40q is no setting that can be changed", name)
+			return h, nil, fmt.Errorf("%.40q is not a setting that can be changed", name)
 		}
 	}
 	address := func(h Hook) [6]string { return [6]string{h.URL, h.SMTP, h.User, h.TLS, h.CA, h.Proxy} }
@@ -104,7 +104,7 @@ func (h Hook) Change(with Hook, fields []string) (out Hook, dropped []string, er
 		}
 	}
 	if err = out.Check(); err != nil && len(dropped) > 0 {
-		err = fmt.Errorf("the stored secrets are not sent to a changed address, proxy or CA; give them again: %s",
+		err = fmt.Errorf("the stored secrets are not sent to a changed address, proxy or CA; specify them again: %s",
 			strings.Join(dropped, ", "))
 	}
 	return out, dropped, err

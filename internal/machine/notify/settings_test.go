@@ -32,10 +32,10 @@ func TestSecretsGoWithTheirAddress(t *testing.T) {
 		{mail, "ca", "dropped password"},
 		{mail, "user", "dropped password"},
 		{web, "url", "dropped headers"},
-		{web, "proxy", "give them again: url, headers"},
-		{web, "ca", "give them again: url, headers"},
-		{pager, "url", "give them again: key"},
-		{web, "service", "no setting"},
+		{web, "proxy", "specify them again: url, headers"},
+		{web, "ca", "specify them again: url, headers"},
+		{pager, "url", "specify them again: key"},
+		{web, "service", "not a setting"},
 	} {
 		out, dropped, err := tt.old.Change(with, strings.Fields(tt.fields))
 		got := "dropped " + strings.Join(dropped, " ")
@@ -59,12 +59,12 @@ func TestBadSettingsAreRefused(t *testing.T) {
 		"no certificate":   {URL: url, CA: "/etc/ssl/swordfish.pem"},
 		"the proxy must":   {URL: url, Proxy: "ftp://ann:swordfish@proxy"},
 		"integration key":  {URL: url, Service: PagerDuty},
-		"no kind of dest":  {URL: url, Service: "pigeon"},
-		"name of a group":  {URL: url, Groups: []string{"a b"}},
+		"not a valid kind": {URL: url, Service: "pigeon"},
+		"valid group name": {URL: url, Groups: []string{"a b"}},
 		"not a mail addr":  {To: []string{"a@example.org>\r\nDATA"}, SMTP: "mail:25"},
 		"name for EHLO":    {To: []string{"a@example.org"}, SMTP: "mail:25", EHLO: "a\r\nb"},
 		"port from 1":      {URL: "https://chat:99999/swordfish"},
-		"has no port":      {To: []string{"a@example.org"}, SMTP: "mail:99999"},
+		"have a port":      {To: []string{"a@example.org"}, SMTP: "mail:99999"},
 		"is not HOST:PORT": {To: []string{"a@example.org"}, SMTP: "/run/socket"},
 	} {
 		err := h.Check()

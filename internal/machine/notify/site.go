@@ -55,7 +55,7 @@ func (s Site) checkHost(host string) error {
 	}
 	if last := host[strings.LastIndex(host, ".")+1:]; s.Guarded && last != "" && last[0] >= '0' && last[0] <= '9' &&
 		(strings.Trim(last, "0123456789") == "" || strings.HasPrefix(last, "0x")) {
-		return fmt.Errorf("%.80q may be %w; write an address in its usual form", host, ErrLocal) // as in 127.1
+		return fmt.Errorf("%.80q may be %w; use the standard notation for IP addresses", host, ErrLocal) // as in 127.1
 	}
 	return nil
 }
@@ -156,9 +156,9 @@ func (h Hook) explain(err error) *Failure {
 	}
 	f := &Failure{Text: h.quote(err.Error()), Lasting: errors.Is(err, ErrLocal)}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		f.Lasting, f.Text = true, f.Text+"; give the server's CA with --ca-file"
+		f.Lasting, f.Text = true, f.Text+"; specify the server's CA with --ca-file"
 		if h.Kind() == Mail {
-			f.Text += ", or choose --tls none"
+			f.Text += ", or use --tls none"
 		}
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok && h.Kind() == Mail {

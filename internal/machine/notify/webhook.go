@@ -103,7 +103,7 @@ func (h Hook) exchange(req *http.Request, site Site, dialer *net.Dialer, proxy *
 				if resp.StatusCode == http.StatusOK {
 					return nil
 				}
-				text := fmt.Sprintf("the proxy %s answers %s", proxy.Host, h.quote(resp.Status))
+				text := fmt.Sprintf("the proxy %s responded with %s", proxy.Host, h.quote(resp.Status))
 				return &Failure{Text: text, Lasting: resp.StatusCode/100 == 4}
 			},
 		},
@@ -137,7 +137,7 @@ func (h Hook) judge(resp *http.Response, body string, now time.Time) error {
 		RetryAfter: parseRetryAfter(resp.Header.Get("Retry-After"), now),
 	}
 	if code/100 == 3 {
-		f.Text = h.quote(resp.Status) + "; redirects are not followed, so give the final URL"
+		f.Text = h.quote(resp.Status) + "; redirects are not followed, so specify the final URL"
 	}
 	return f
 }

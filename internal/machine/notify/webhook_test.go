@@ -32,7 +32,7 @@ func TestRefusalsAreExplainedWithoutSecrets(t *testing.T) {
 		{"", "1.5", "", 429, Failure{Text: "429 Too Many Requests", RetryAfter: 1500 * time.Millisecond}},
 		{"", "Fri, 01 Jan 2100 00:00:00 GMT", "", 503, Failure{Text: "503 Service Unavailable", RetryAfter: time.Hour}},
 		{"", "", "", 307, Failure{
-			Text: "307 Temporary Redirect; redirects are not followed, so give the final URL", Lasting: true,
+			Text: "307 Temporary Redirect; redirects are not followed, so specify the final URL", Lasting: true,
 		}},
 		{Teams, "", "Teams endpoint returned HTTP error 429", 200, Failure{
 			Text: "200 OK: Teams endpoint returned HTTP error 429",
@@ -110,7 +110,7 @@ func TestWebhookWithOwnCAAndProxy(t *testing.T) {
 		}
 		return true
 	}).URL
-	if err := h.Test(t.Context(), Site{}); err == nil || !strings.Contains(err.Error(), "answers 407") {
+	if err := h.Test(t.Context(), Site{}); err == nil || !strings.Contains(err.Error(), "responded with 407") {
 		t.Errorf("through a proxy, without its login: %v", err)
 	}
 	h.Proxy = strings.Replace(h.Proxy, "//", "//ann:pw@", 1)

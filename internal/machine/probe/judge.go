@@ -29,13 +29,13 @@ func (v Verdict) IsFinal() bool { return len(v.Restarted) == 0 && !v.HasBooted }
 func Judge(before, after Report, wait time.Duration) Verdict {
 	switch {
 	case after.Outcome == Silent:
-		return Verdict{Failure: "then it did not answer: " + after.Why}
+		return Verdict{Failure: "then the machine did not respond: " + after.Why}
 	case after.Outcome == Unprobed:
 		return Verdict{Failure: "its health cannot be checked: " + after.Why}
 	case after.Outcome == Unreadable && before.Outcome != Unreadable && before.Outcome != Pinged:
 		return Verdict{Failure: "then its services could not be read: " + after.Why}
 	case after.Outcome != Checked:
-		return Verdict{Warning: "only pinged, its services are not checked: " + after.Why}
+		return Verdict{Warning: "the machine was only pinged; its services were not checked: " + after.Why}
 	}
 
 	var failed, restarted []string
@@ -58,7 +58,8 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	case len(failed) == 0:
 		return Verdict{Restarted: restarted, HasBooted: hasBooted}
 	case before.Outcome != Checked:
-		return Verdict{Failure: listNames(failed) + " failed, and the earlier state is not known", Blamed: failed}
+		return Verdict{Failure: listNames(failed) + " failed, and the state before the change is unknown",
+			Blamed: failed}
 	}
 	return Verdict{Failure: "then " + listNames(failed) + " failed", Blamed: failed}
 }

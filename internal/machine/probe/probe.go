@@ -73,7 +73,7 @@ var serviceName = lazyregexp.New(`^[A-Za-z0-9:_.\\@-]{1,247}\.service$`)
 
 // Parse reads a machine's answer. One that is malformed or too large has the outcome Unreadable.
 func Parse(answer []byte) Report {
-	malformed := NewReport(Unreadable, "its answer is malformed")
+	malformed := NewReport(Unreadable, "its response is malformed")
 	var r Report
 	if len(answer) > maxAnswer || json.Unmarshal(answer, &r) != nil {
 		return malformed

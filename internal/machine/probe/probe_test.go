@@ -44,7 +44,7 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		healthy    probe.Verdict
 		aFailed    = probe.Verdict{Failure: "then a.service failed", Blamed: []string{"a.service"}}
 		suspect    = probe.Verdict{Restarted: []string{"a.service"}}
-		onlyPinged = probe.Verdict{Warning: "only pinged, its services are not checked: why"}
+		onlyPinged = probe.Verdict{Warning: "the machine was only pinged; its services were not checked: why"}
 	)
 	for name, tt := range map[string]struct {
 		before, after probe.Report
@@ -78,8 +78,8 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		"booted during the wait": {checked(), upFor(59), probe.Verdict{HasBooted: true}},
 		"booted before the wait": {checked(), upFor(60), healthy},
 
-		"silent":          {checked(), silent, probe.Verdict{Failure: "then it did not answer: why"}},
-		"always silent":   {silent, silent, probe.Verdict{Failure: "then it did not answer: why"}},
+		"silent":          {checked(), silent, probe.Verdict{Failure: "then the machine did not respond: why"}},
+		"always silent":   {silent, silent, probe.Verdict{Failure: "then the machine did not respond: why"}},
 		"cannot be asked": {unprobed, unprobed, probe.Verdict{Failure: "its health cannot be checked: why"}},
 		"no systemd":      {pinged, pinged, onlyPinged},
 		"systemd broke":   {checked(), unreadable, probe.Verdict{Failure: "then its services could not be read: why"}},
@@ -91,7 +91,8 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		},
 		"silent before a failure": {
 			silent, checked(failed("a", 1)),
-			probe.Verdict{Failure: "a.service failed, and the earlier state is not known", Blamed: []string{"a.service"}},
+			probe.Verdict{Failure: "a.service failed, and the state before the change is unknown",
+				Blamed: []string{"a.service"}},
 		},
 	} {
 		if got := probe.Judge(tt.before, tt.after, wait); !reflect.DeepEqual(got, tt.want) {

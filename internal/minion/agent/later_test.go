@@ -184,7 +184,7 @@ func TestNotKept(t *testing.T) {
 	if got := do("phoenix.look", "x"); got != "failed: it cannot be kept" {
 		t.Errorf("a method that reads: %s", got)
 	}
-	if got := do("phoenix.never", "x"); !strings.HasPrefix(got, "failed: the call ends when") {
+	if got := do("phoenix.never", "x"); !strings.HasPrefix(got, "failed: the call will finish after") {
 		t.Errorf("a method without Resume: %s", got)
 	}
 	if got := do("phoenix.burn", strings.Repeat("x", module.MaxNote+1)); !strings.HasPrefix(got, "internal: a note of 4097 bytes") {

@@ -343,7 +343,7 @@ func TestHostileMap(t *testing.T) {
 		{"a foreign name", machines("m01=other"), "m01 mid mid/m01 conflict: m01", ""},
 		{"silence keeps the conflict", "[", "m01 mid conflict: m01", "malformed"},
 		{"the name is given up", machines(), "m01 mid", ""},
-		{"no names", machines("a", "b/c"), "m01 mid", `its answer is malformed: not a machine name: "b/c" holds "/"`},
+		{"no names", machines("a", "b/c"), "m01 mid", `its answer is malformed: "b/c" is not a valid machine name: it contains "/"`},
 		{"no JSON", "[", "m01 mid", "the answer of mid is malformed: "},
 		{"an endless page", session.MapResult{More: true}, "m01 mid", "the answer of mid is malformed: a page of 0 machines"},
 		{"an answer that is too long", session.MapResult{Machines: []session.MapMachine{{Name: "a", Problem: strings.Repeat("x", 5<<20)}}}, "m01 mid", "larger than"},

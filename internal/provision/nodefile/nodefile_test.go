@@ -134,7 +134,7 @@ func TestRefusals(t *testing.T) {
 		"host n1 { hardware ethernet " + a + ";":                    "ends inside a declaration",
 		"host n1 { hardware ethernet " + a + " }":                   "a semicolon",
 		"nodes:\n  n1:\n    profiles: {a: b}":                       `a:2: "n1" has a repeated key, or a value of the wrong kind, in line 3`,
-		`{"name": "n1", "interfaces": {"eth0": {}},`:                "it ends too early",
+		`{"name": "n1", "interfaces": {"eth0": {}},`:                "unexpected end of input",
 		"PK\x03\x04\x00":                                            "save it as CSV",
 		strings.Repeat("x y\n", 25):                                 "and 15 more",
 	} {

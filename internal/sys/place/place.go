@@ -191,14 +191,14 @@ func (w *walk) all() (base string, err error) {
 		case last && (err != nil || info.Mode()&fs.ModeSymlink == 0):
 			return name, nil // the caller gets any error when it opens the name
 		case err != nil:
-			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: fileop.Cause(err)}
+			return "", &fs.PathError{Op: "cannot access", Path: w.where(name), Err: fileop.Cause(err)}
 		case info.Mode()&fs.ModeSymlink != 0:
 			err = w.link(name, info)
 		default:
 			err = w.enter(name, info)
 		}
 		if err != nil {
-			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: fileop.Cause(err)}
+			return "", &fs.PathError{Op: "cannot access", Path: w.where(name), Err: fileop.Cause(err)}
 		}
 	}
 }

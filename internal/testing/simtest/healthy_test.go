@@ -77,12 +77,13 @@ func TestBadChangeHarmsOnlyTheCanary(t *testing.T) {
 				try("", "m01: ran, but then nginx.service failed", func() { canary.failService("nginx.service") })
 
 				var heal func()
-				try("", "m01: ran, but then it did not answer", func() { heal = canary.Host.Cut(memnet.Silence) })
+				try("", "m01: ran, but then the machine did not respond",
+					func() { heal = canary.Host.Cut(memnet.Silence) })
 				heal()
 				s.bubble.Pass(time.Minute)
 				s.Await(20)
 
-				try(" --ignore-unreachable", "m01: ran, but then it did not answer", canary.Kill)
+				try(" --ignore-unreachable", "m01: ran, but then the machine did not respond", canary.Kill)
 			})
 		})
 	}

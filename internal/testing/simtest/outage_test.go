@@ -48,7 +48,7 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 		}
 		s.root.sees("job show "+open, "2 unreachable")
 		low.root.try("job watch", lost).tells("session lost")
-		s.root.try("job cancel", away).exits(1).tells("may still run on low-1,m02")
+		s.root.try("job cancel", away).exits(1).tells("may still be running on low-1,m02")
 		for _, heal := range heals {
 			heal()
 		}
@@ -56,7 +56,7 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 		low.Await(3)
 
 		low.root.sees("job results -o jsonl "+queued, "has given up on the order; it never started")
-		s.root.do("job show "+direct).tells("may still run on m02", "dominion job cancel "+direct)
+		s.root.do("job show "+direct).tells("may still be running on m02", "dominion job cancel "+direct)
 		s.root.do("job cancel " + direct).prints("told to end on 1 machine: m02")
 		s.root.do("job cancel " + below).prints("told to end on 1 machine: low-1")
 		s.root.do("job cancel " + lost).prints("told to end on 1 machine: low-3")
@@ -130,7 +130,7 @@ func TestUnreachableMachinesAreNamed(t *testing.T) {
 		}
 
 		s.root.try("call nosuch* test.ping").exits(4).silent().
-			tells(`dominion call: no machine matches "nosuch*"; enrolled machines: dominion machines`)
+			tells(`dominion call: no machine matches "nosuch*"; list the enrolled machines with: dominion machines`)
 		s.root.try("call nosuch* test.ping -o jsonl").exits(4).silent()
 		s.root.try("ping nosuch*").exits(4).silent().tells(`"nosuch*"`)
 		s.root.try("call nosuch test.ping").exits(3).tells("1 of 1 machine unreachable: nosuch: unknown name")

@@ -33,7 +33,7 @@ func TestUndecidedMachineIsNamedAndGetsNothing(t *testing.T) {
 		for _, target := range []string{"web*!@prod", "web* --where facts.memory_bytes>0"} {
 			try := func(command, rest string) *command {
 				return top.root.try(command+" "+target+" "+rest).exits(3).
-					neverTells("no machine is", "not in the map", "they lack")
+					neverTells("no machine is", "not in the map", "they do not have")
 			}
 			try("call", "test.ping -o json").tells(undecidedNote).account("web1", "web2")
 			try("run", "-o json --dry-run -- true").tells(undecidedNote).prints(`"unreachable"`, `"unknown": null`)

@@ -79,7 +79,7 @@ func TestFleetOperatorSetsDestinations(t *testing.T) {
 	alice.ends(2, "hook add mail ann@example.org --smtp 127.0.0.2").tells("loopback", "hooks.allow_networks")
 	alice.do(add).prints("added teams at 127.0.0.1", "(all of @some)")
 	alice.do("hook set chat --level critical").prints("(critical of @some)")
-	alice.ends(2, "hook set chat --proxy "+web.URL).tells("give them again: url, headers")
+	alice.ends(2, "hook set chat --proxy "+web.URL).tells("specify them again: url, headers")
 	alice.do("hook test chat").prints("sent a test")
 	bob.do("hook list -o json").prints(`"set_by": "operator/alice"`).lacks("swordfish")
 	s.root.ends(1, "hook add slack --name chat "+web.URL).tells("--stored")

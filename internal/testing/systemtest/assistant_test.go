@@ -56,7 +56,7 @@ func TestFleetAssistantGetsErrorsWithANextStepAndItsServerKeepsRunning(t *testin
 		{"read", `{"target": "*", "method": "package.pending", "args": {"refresh": true}}`, "args.refresh"},
 		{"propose", `{"target": "*", "method": "reboot.now", "reason": "x"}`, "can only read"},
 		{"machines", `{"target": "*", "where": "facts.os ="}`, "Correct the arguments"},
-		{"machines", `{"target": "*", "fields": ["colour"]}`, "there is no field"},
+		{"machines", `{"target": "*", "fields": ["colour"]}`, "unknown field"},
 		{"machines", `{"target": "*", "offset": 7}`, "there are 1 rows"},
 		{"history", `{"target": "*", "section": "pakages"}`, "packages"},
 		{"job", `{"id": "0123456789abcdef"}`, "list your proposals"},

@@ -206,7 +206,7 @@ func TestFleetCopyDeleteShowsTheDamageOnATerminal(t *testing.T) {
 	s.root.do("group set web m01")
 	asking := s.root.onTerminal("copy", "site", "@web:"+to, "--delete").shows("[y/N]")
 	s.root.do("group add web m02")
-	asking.types("y\n").shows("has gained m02").exits(1)
+	asking.types("y\n").shows("now also includes m02").exits(1)
 	s.shell("test -e srv/site/extra")
 
 	for _, flag := range []string{"--yes", "--force"} {
@@ -254,7 +254,7 @@ func TestFleetCopyDeleteWaitsForTheApprovalOfARemoval(t *testing.T) {
 	s.alice.do("copy site web1:" + to)
 
 	// The question troubles no approver.
-	s.alice.onTerminal("copy", "site", "web1:"+to, "--delete").shows("cannot tell how much").shows("[y/N]").
+	s.alice.onTerminal("copy", "site", "web1:"+to, "--delete").shows("cannot determine how much").shows("[y/N]").
 		types("n\n").exits(1)
 
 	c := s.alice.start("copy", "site", "web1:"+to, "--delete")

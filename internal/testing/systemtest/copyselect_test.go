@@ -71,7 +71,7 @@ func TestFleetPatternNeedsTheRightToItsDirectory(t *testing.T) {
 	alice := s.login("alice")
 	alice.do("fetch m01:" + s.dir + "/logs/*.log got").prints("files: 1")
 	alice.do("fetch m01:" + s.dir + "/etc/[s] got").prints("files: 1")
-	alice.ends(3, "fetch m01:"+s.dir+"/etc/* got").tells("need the right to fetch the whole directory")
+	alice.ends(3, "fetch m01:"+s.dir+"/etc/* got").tells("require permission to fetch the whole directory")
 	alice.ends(1, "fetch m01:"+s.dir+"/logs/*/../../etc/sec* got")
 	s.shell(`test "$(ls got/m01` + s.dir + `/etc)" = '[s]'`)
 }

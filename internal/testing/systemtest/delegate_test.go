@@ -82,7 +82,7 @@ func testDelegateResolve(t *testing.T, binary string) {
 		t.Errorf("the plan is %+v, %v; want 3 machines by 3 ways, the last by mid/low", doc, err)
 	}
 	call("--delegate", "@deep", "test.ping", "--dry-run").exits(4) // it is a group, of nobody that low may speak for
-	call("--delegate", "@nobody", "test.ping", "--dry-run").exits(2).tells(`no group "nobody"`)
+	call("--delegate", "@nobody", "test.ping", "--dry-run").exits(2).tells(`group "nobody" not found`)
 
 	// Who is away is named; and who hangs costs no more than its time.
 	low.overlord.signal(syscall.SIGSTOP)

@@ -60,8 +60,8 @@ func TestFleetRolloutWatchesRealMachines(t *testing.T) {
 	const stopped = "1 failed and 1 skipped"
 	f.says(failing(), "m2: ran, but then web.service failed", stopped, "exit status 3")
 	f.says(looping(), "m3: ran, but then idle.service, web.service kept being restarted", stopped, "exit status 3")
-	f.says(dying(), "m1: ran, but then it did not answer", stopped, "exit status 3")
-	f.says(watch(dropping), "m4: ran, but then it did not answer", stopped, "exit status 3")
+	f.says(dying(), "m1: ran, but then the machine did not respond", stopped, "exit status 3")
+	f.says(watch(dropping), "m4: ran, but then the machine did not respond", stopped, "exit status 3")
 	f.says(watch(rebooting), "back: true", "m5 came back from the restart, but then did not answer", "exit status 3")
 	f.says(f.startCommand("job", "show", rebooting)(), "1 failed, 0 tolerated", "unreachable: m5")
 	if hasChanged(5) {

@@ -98,7 +98,7 @@ func TestFleetAlertmanagerGetsOneAlertWithItsStartForAnOutage(t *testing.T) {
 	if test, err := am.listFiring(); len(test) != 1 || test[0].StartsAt.After(time.Now()) {
 		t.Fatalf("the test is %v, %v; want one alert that has begun", test, err)
 	}
-	s.root.ends(2, "hook add slack --stored --merge-offline 2 "+am.url).tells("only pagerduty and alertmanager")
+	s.root.ends(2, "hook add slack --stored --merge-offline 2 "+am.url).tells("only to pagerduty and alertmanager")
 	s.root.do("hook set alertmanager --merge-offline 2").prints("one incident for more than 2 offline")
 
 	s.loseMachines("m1", "m2", "m3")

@@ -38,7 +38,7 @@ func TestFleetBadConfiguration(t *testing.T) {
 		{"autosign:\n  - names: 'a'\n    networks: [nowhere]\n", "nowhere"},
 		{"autosign:\n  - name: 'a'\n", `:2: `},
 		{"listen: [\n", "overlord.yaml:"},
-		{"--- \n---\nname: x\n", "second document"},
+		{"--- \n---\nname: x\n", "second YAML document"},
 	} {
 		f := s.write("overlord.yaml", x.text)
 		u.run("config", "check", f).exits(2).tells(x.says)

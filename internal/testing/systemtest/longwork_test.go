@@ -109,10 +109,10 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	stopped.signal(syscall.SIGCONT)
 	old.signal(syscall.SIGCONT)
 	screen.Type("\x11")
-	frozen.exits(0).tells("output may be left out")
-	cut.exits(0).tells("output may be left out").prints("bytes left out]\n", "m01: the last line\n")
-	stopped.exits(1).tells("output is lost")
-	old.exits(0).tells("is not shown")
+	frozen.exits(0).tells("output may be missing")
+	cut.exits(0).tells("output may be missing").prints("bytes left out]\n", "m01: the last line\n")
+	stopped.exits(1).tells("output is missing")
+	old.exits(0).tells("will not be shown")
 
 	// The pager has now paused for longer than the others were silent.
 	if hasEnded("paged") {
@@ -138,7 +138,7 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 	s.until("job results shows each machine", func() bool {
 		shown = results(s.root).exits(3)
 		return strings.Count(shown.out.String(), `stderr: a \x1b[2J warning`) == 3 &&
-			strings.Contains(shown.err.String(), "no recent output of m02: the agent is too old")
+			strings.Contains(shown.err.String(), "cannot show the recent output of m02: the agent is too old")
 	})
 	shown.prints("m01: awaited: its output so far\n    (", "    100000\n    first m01\n", "first low\n", "first low-1\n")
 	var doc struct {
@@ -171,7 +171,7 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 			t.Errorf("the first line of %s was shown %d times; want once", name, n)
 		}
 	}
-	watch.awaitTells("no recent output of m02: the agent")
+	watch.awaitTells("cannot show the recent output of m02: the agent")
 	s.root.do("audit redact " + job)
 	watch.awaitTells("m[01-02]: the job is redacted") // An earlier problem of m02 does not hide this one.
 	watch.signal(syscall.SIGINT)

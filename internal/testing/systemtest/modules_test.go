@@ -137,7 +137,7 @@ func brokenModules(s *site, nap string) {
 	for name, reason := range map[string]string{
 		"garbage": "garbage.do: the answer", "never": "not done within 10s", "deaf": "not done within 10s", "forks": "not done within 10s", "daemons": "not done within 10s",
 		"gigabyte": "printed more than 1048576 bytes", "vanishes": "killed by SIGKILL", "says_why": "exit 5: no disk here",
-		"unlisted": `field "texts" is not in the schema's output`, "not_valid": "wants string",
+		"unlisted": `field "texts" is not in the schema's output`, "not_valid": "expected string",
 	} {
 		c := s.root.start("call", "m01", name+".do", "--timeout", "10s")
 		running = append(running, c)

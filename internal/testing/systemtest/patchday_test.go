@@ -249,7 +249,8 @@ func (f *debianFleet) inventoryFollowsRefresh() {
 	wait.Until(f.t, "the inventory has the update", func() bool {
 		return strings.Contains(f.startCommand("inventory", "m1", "updates", "slow-a", "-o", "csv")(), "slow-a,99")
 	})
-	f.says(f.startCommand("inventory", "m1", "updates", "slow-b")(), "no updates, by package lists from 20", "exit status 0")
+	f.says(f.startCommand("inventory", "m1", "updates", "slow-b")(), "no updates, according to package lists from 20",
+		"exit status 0")
 }
 
 func TestFleetScheduleFromTheHelpInstallsANewSecurityUpdate(t *testing.T) {

@@ -34,7 +34,7 @@ func TestFleetPostgresStopped(t *testing.T) {
 	l.release()
 	stopped := time.Now()
 	away := "the database postgres://127.0.0.1:" + server.Port + "/d1 is unreachable"
-	running.awaitTells("the results are not on the overlord's disk yet: ")
+	running.awaitTells("the overlord has not saved the results to disk yet: ")
 	running.tells(away)
 	s.root.run("call", "*", "test.ping").exits(1).silent().tells(away, "start it")
 	s.root.run("status").exits(3).prints(away, "5 connected")

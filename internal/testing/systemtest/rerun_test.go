@@ -30,12 +30,12 @@ func TestFleetRerunWithARosterShowsWhatItKeeps(t *testing.T) {
 	job := s.alice.try("run * -o json --batch 1 --dir /usr -- false").exits(3).readKey("job")
 	s.alice.try("job rerun " + job + " -- pwd").exits(2).tells("job rerun " + job + " --dir /usr -- pwd")
 	s.alice.do("job rerun "+job+" --dir /usr -- pwd").prints("/usr").
-		tells("with the stages of the overlord's record: --batch 1", "stage 2 of 2")
+		tells("with the stages that the overlord recorded: --batch 1", "stage 2 of 2")
 
 	s.root.do("audit redact " + job)
-	s.alice.onTerminal("job", "rerun", job, "--", "pwd").shows("does not tell all its arguments").exits(2)
+	s.alice.onTerminal("job", "rerun", job, "--", "pwd").shows("not all arguments of job").exits(2)
 
 	job = s.alice.try("call * file.write -o json --batch 1 --dry-run content=x path=" + s.dir + "/no/f").
 		exits(3).readKey("job")
-	s.alice.try("job rerun "+job).exits(2).tells("must not choose the method", " --dry-run ", " --batch 1")
+	s.alice.try("job rerun "+job).exits(2).tells("must specify the method yourself", " --dry-run ", " --batch 1")
 }

@@ -173,7 +173,7 @@ func TestFleetRosterCoversEveryKindOfWork(t *testing.T) {
 		return len(ran.lines()) > 0 && strings.Contains(s.root.do("events").out.String(), " always ")
 	})
 	job := s.alice.run("call", "db1", "test.fail", "-o", "json").exits(3).readKey("job")
-	s.alice.run("job", "rerun", job).exits(2).tells("must not choose the method")
+	s.alice.run("job", "rerun", job).exits(2).tells("must specify the method yourself")
 	s.alice.do("minions rename web1 web2")
 	s.awaitProtection(map[string]string{"protected": "db1,web2"})
 	next := s.write("next", strings.Replace(string(s.version.Text), rt.KeyOf("alice"), rt.KeyOf("new"), 1))
@@ -286,7 +286,7 @@ func TestFleetKeepersMoveMachinesToANewRoot(t *testing.T) {
 	next.awaitProtection(map[string]string{"protected": "db1,web1"})
 	s.bob.do("audit verify --fleet")
 	next.root.run("audit", "verify", "--fleet").exits(1).tells("2 machines refused the order")
-	next.root.do("roster status").lacks("no configuration")
+	next.root.do("roster status").lacks("nothing in its configuration")
 	next.root.do("cert revoke operator/alice")
 	s.agents["db1"].awaitSaid(`"revocation list accepted"`)
 

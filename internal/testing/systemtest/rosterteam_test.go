@@ -67,7 +67,7 @@ func TestFleetQuestionsGetTheMachinesAnswer(t *testing.T) {
 		prints("denied", "db1: the roster does not let ci call command.run").lacks("may still deny")
 	ci.run("run", "db1", "--dry-run", "--", "true").exits(3).prints("does not let ci").lacks("would call")
 	ci.run("run", "db1", "--", "true").exits(1).tells("does not let ci")
-	ci.do("whoami").prints("no line gives a right").lacks("all; no policy")
+	ci.do("whoami").prints("no roster line grants any rights").lacks("all; not limited")
 
 	s.alice.do("policy check alice web1 command.run").prints("allowed", "the roster allows it")
 	s.alice.run("policy", "check", "alice", "db1", "command.run").exits(3).prints("approval", "1 approval from ops")
@@ -83,7 +83,7 @@ func TestFleetQuestionsGetTheMachinesAnswer(t *testing.T) {
 		lacks("ssh key")
 	s.root.do("policy check safe db1 command.run").prints("emergency")
 
-	newcomer.do("whoami").prints("dora is not in it")
+	newcomer.do("whoami").prints("dora is not in the roster")
 	newcomer.run("run", "db1,open1", "--dry-run", "--", "true").exits(3).
 		prints("on 1 machine: open1", "db1: ", "dora is not in it")
 	newcomer.run("run", "db1,open1", "--", "true").exits(3).tells("dora is not in it; send a keeper your public ssh key")
@@ -91,7 +91,7 @@ func TestFleetQuestionsGetTheMachinesAnswer(t *testing.T) {
 
 	// A roster that is hidden from her does not have her.
 	s.setPolicy("- {operators: '*', methods: '*', read: '*', targets: 'db*,open*'}")
-	newcomer.do("whoami").prints("dora is not in it")
+	newcomer.do("whoami").prints("dora is not in the roster")
 	newcomer.run("policy", "check", "dora", "db1", "test.ping").exits(3).prints("dora is not in it")
 	s.shell("rm home-bob/.ssh/id_bob")
 	s.bob.do("whoami").prints("ssh key", "run ssh-add")
@@ -111,7 +111,8 @@ func TestFleetOneUncoveredMachineDoesNotHoldUpAnAdoption(t *testing.T) {
 	s.await(4)
 	s.alice.run("roster", "status", "--strict").exits(3).prints("cache1 cannot get the roster")
 
-	s.alice.run("roster", "adopt", "*").exits(3).tells("already there: db1\n", ": cache1 did not get the roster")
+	s.alice.run("roster", "adopt", "*").exits(3).tells("already have the roster: db1\n", ": cache1 did not get the "+
+		"roster")
 	s.awaitProtection(map[string]string{"protected": "db1,web[1,2]", "unprotected": "cache1"})
 	s.alice.run("roster", "adopt", "cache1").exits(3).tells("dominion roster edit")
 	s.alice.run("roster", "adopt", "db1").exits(4).tells("already on db1")

@@ -19,7 +19,7 @@ func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
 	s.root.do("schedule set old @g --every 10s --shell --", ran.held())
 
 	s.install(program.Today(t))
-	s.root.do("schedule set typed @g --every 300d test.ping").tells("too old to notice").lacks("unable")
+	s.root.do("schedule set typed @g --every 300d test.ping").tells("too old to report that").lacks("unable")
 	s.root.ends(1, "schedule pause old").tells("too old")
 	s.root.try("minions rename m01 m02 --dry-run").tells("does not say which schedules")
 	s.overlord.stop()
@@ -34,7 +34,7 @@ func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
 	if s.keepsSchedule("m01") {
 		t.Error("the released agent keeps a paused schedule")
 	}
-	s.root.try("schedule run old").exits(1).tells("has not ended on m01", "--overlap")
+	s.root.try("schedule run old").exits(1).tells("has not finished on m01", "--overlap")
 	ran.release()
 	s.root.sees("schedule show old", "1 ok; job")
 	s.root.do("schedule run old --overlap")
@@ -93,6 +93,6 @@ func TestFleetRunByHandIsNotOverlooked(t *testing.T) {
 	s.root.do("group set g m01,m02")
 
 	job := s.root.do("schedule run x --async").tells("lacks m02", "schedule sign x").word()
-	s.root.ends(1, "schedule run x").tells("has not ended on m01", "--overlap")
+	s.root.ends(1, "schedule run x").tells("has not finished on m01", "--overlap")
 	s.root.do("schedule stop x").tells("dominion job cancel " + job)
 }

@@ -211,7 +211,7 @@ func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {
 	u := c.user("ann")
 	c.signOn(u, "--token-file", c.signToken("ann", nil), "--for", "2d").exits(1).tells("may log in for 12h")
 	c.signOn(u, "--token-file", c.signToken("ann", nil)).exits(0)
-	u.do("run * --batch 2 -- true").tells("when your login ends")
+	u.do("run * --batch 2 -- true").tells("when your login expires")
 	u.run("run", "m01", "--wait-for", "24h", "--", "true").exits(2).tells("dominion login --sso --for")
 
 	conn, err := client.Dial(t.Context(), client.Endpoint{Contexts: u.home + "/.config/dominion", Context: "sso.ann"})

@@ -82,7 +82,7 @@ func TestFleetOldCommandCannotSignOnByUserInfo(t *testing.T) {
 	c.wantNoAccessTokenKept(released, 1)
 }
 
-// wantNoAccessTokenKept wants a number of issued tokens, and none of them in the files of the overlord or the user.
+// wantNoAccessTokenKept expected a number of issued tokens, and none of them in the files of the overlord or the user.
 func (c *company) wantNoAccessTokenKept(u *user, count int) {
 	c.t.Helper()
 	issued := regexp.MustCompile(`access token (\S+)`).FindAllStringSubmatch(c.provider.said(), -1)

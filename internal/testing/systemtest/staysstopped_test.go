@@ -135,6 +135,6 @@ func TestFleetCancelNamesOrphanedCommand(t *testing.T) {
 	agent.kill()
 	s.minion("m01")
 	s.root.run("job", "watch", job).exits(3)
-	s.root.run("job", "cancel", job).exits(1).tells("may still run on m01")
+	s.root.run("job", "cancel", job).exits(1).tells("may still be running on m01")
 	l.release()
 }

@@ -151,7 +151,7 @@ func testRunOnTerminal(t *testing.T, binary string) {
 	s.root.run("run", "-t", "m01", "--", "nosuch").exits(255).tells("not found")
 	s.root.run("shell", "m01", "--user", "nosuch").exits(255).tells(`no user "nosuch"`)
 	s.root.run("run", "-t", "m*", "--", "true").exits(2).tells("a single machine")
-	s.root.run("run", "-t", "m01", "--async", "--", "true").exits(2).tells("leave out --async")
+	s.root.run("run", "-t", "m01", "--async", "--", "true").exits(2).tells("cannot be used with --async")
 	s.root.run("shell", "bob@m01").exits(2).tells("--user")
 	if os.Getuid() == 0 {
 		s.root.run("run", "-t", "m01", "--user", "nobody", "--shell", "--", "echo $(id -un) $(stat -c %U $(tty)) >/dev/tty").exits(0).prints("nobody nobody")

@@ -173,7 +173,7 @@ func TestFleetSSHChecksHostsThatOnlyTheOverlordNames(t *testing.T) {
 	}
 	s.await(5)
 	config := s.write("ssh_config", s.alice.do("ssh-config *,*.dc1.example.org").
-		tells("this computer: localhost", "itself for git.example.org").out.String())
+		tells("the local computer: localhost", "not accepted automatically for git.example.org").out.String())
 	for host, want := range map[string][2]bool{
 		"web1": {true, true}, "db2.dc1.example.org": {true, true}, "git.example.org": {true, false}, "localhost": {},
 	} {

@@ -43,7 +43,7 @@ func TestFleetTimedOrders(t *testing.T) {
 	m01.kill()
 	s.await(1)
 	if night.On() { // the job closes before the machine is back
-		s.root.do("job cancel " + missed).tells("still starts it")
+		s.root.do("job cancel " + missed).tells("will still start it")
 	} else {
 		s.root.do("job cancel --no-wait " + missed)
 	}
@@ -126,7 +126,7 @@ func TestFleetLateResultsAndStatuses(t *testing.T) {
 	s.root.sees("job results "+job, "low-1,m01 (2): done").exits(3).prints("late")
 	s.root.run("job", "results", job, "-o", "jsonl").prints(`"late":{"machine":"m01","status":"answered"`)
 	s.root.do("job list").prints("0 answered, 2 unreachable, 2 late")
-	s.root.do("job rerun " + job + " -- true").tells("nothing is ordered")
+	s.root.do("job rerun " + job + " -- true").tells("nothing to rerun")
 	s.root.do("audit list --machine m01").prints("results.late")
 	s.root.do("audit verify --fleet")
 }

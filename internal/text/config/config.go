@@ -61,7 +61,7 @@ func Load[T any](path string) (T, error) {
 func Parse[T any](path string, b []byte) (T, error) {
 	var v, none T
 	if len(b) > MaxSize {
-		return none, &Error{Path: path, Err: fmt.Errorf("it has more than %d bytes", MaxSize)}
+		return none, &Error{Path: path, Err: fmt.Errorf("the file is larger than %d bytes", MaxSize)}
 	}
 	n, err := Document(b)
 	if n != nil {
@@ -74,7 +74,7 @@ func Parse[T any](path string, b []byte) (T, error) {
 	}
 	e, ok := errors.AsType[*Error](err)
 	if !ok {
-		e = &Error{Err: errors.New("a value has a tag such as !!int that does not fit it; leave the tag out")}
+		e = &Error{Err: errors.New("a value does not match its YAML tag, such as !!int; remove the tag")}
 	}
 	e.Path = path
 	return none, e

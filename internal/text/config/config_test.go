@@ -65,11 +65,11 @@ func TestParseRefuses(t *testing.T) {
 		{"unknown key merged", "below: {<<: {glub: x}}\n", `d.yaml:1: key "glub": unknown`},
 		{"merged into itself", "below: &a {<<: *a}\n", "too many values"},
 		{"aliases of aliases", "below: &a {<<: [" + strings.Repeat("*a,", 1000) + "]}\n", "too many values"},
-		{"wrong type", "count: many\n", `d.yaml:1: key "count": got "many"; wants a whole number`},
-		{"list for a value", "name: [a, b]\n", `key "name": wants one value`},
-		{"value for keys", "below: off\n", "has keys of its own; write below: {glob: off}"},
-		{"wrong tag", "name: !!int a\n", "leave the tag out"},
-		{"key twice", "name: a\nname: b\n", `d.yaml:2: key "name": given twice; it is in line 1`},
+		{"wrong type", "count: many\n", `d.yaml:1: key "count": got "many"; expected a whole number`},
+		{"list for a value", "name: [a, b]\n", `key "name": expected a single value`},
+		{"value for keys", "below: off\n", "expected a mapping, such as below: {glob: off}"},
+		{"wrong tag", "name: !!int a\n", "remove the tag"},
+		{"key twice", "name: a\nname: b\n", `d.yaml:2: key "name": duplicate key; it is also in line 1`},
 		{"open bracket", "name: [\n", "a bracket or a comma is missing"},
 		{"open quote", "name: 'a\n", "a quote is not closed"},
 		{"glob", "name: *\n", "in quotes"},
@@ -80,8 +80,8 @@ func TestParseRefuses(t *testing.T) {
 		{"no-break space as indentation", "below:\n\u00a0\u00a0glob: x\n", "a no-break space"},
 		{"no space after a colon", "name:a\n", "a space after the colon"},
 		{"Latin-1", "name: \xe9t\xe9\n", "save it as UTF-8"},
-		{"two documents", "name: a\n---\nname: b\n", "a second document"},
-		{"too long", strings.Repeat("#", config.MaxSize+1), "more than"},
+		{"two documents", "name: a\n---\nname: b\n", "a second YAML document"},
+		{"too long", strings.Repeat("#", config.MaxSize+1), "larger than"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := config.Parse[daemon]("d.yaml", []byte(tt.text))

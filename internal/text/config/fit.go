@@ -31,11 +31,11 @@ func (f *fitter) fit(n *yaml.Node, t reflect.Type, key, unit string) (*yaml.Node
 	own, hasOwn := reflect.New(t).Interface().(yaml.Unmarshaler)
 	switch f.visited++; {
 	case f.visited > MaxSize:
-		err = errors.New("its aliases expand to too many values")
+		err = errors.New("YAML aliases expand to too many values")
 	case n.ShortTag() == "!!null":
 	case hasOwn && (t.Kind() != reflect.Slice || n.Kind == yaml.ScalarNode):
 		if err = own.UnmarshalYAML(n); errors.As(err, new(*yaml.TypeError)) {
-			err = errors.New("wants a text or a list of texts")
+			err = errors.New("expected a string or a list of strings")
 		}
 	case t.Kind() == reflect.Struct:
 		err = f.fitKeys(&out, t, key, 0)
@@ -52,7 +52,8 @@ func (f *fitter) fit(n *yaml.Node, t reflect.Type, key, unit string) (*yaml.Node
 	return &out, err
 }
 
-var errOneValue = errors.New("wants one value, not a list or keys; put a text with brackets or \": \" in quotes")
+var errOneValue = errors.New("expected a single value, not a list or a mapping; quote a string that contains " +
+	"brackets or \": \"")
 
 func fitScalar(n *yaml.Node, kind reflect.Kind, unit string) error {
 	var plain any
@@ -126,7 +127,8 @@ func (f *fitter) fitKeys(n *yaml.Node, t reflect.Type, key string, merges int) e
 		var err error
 		switch {
 		case seen[k.Value] > 0:
-			err = &Error{Line: k.Line, Key: k.Value, Err: errors.New("given twice; it is in line " + strconv.Itoa(seen[k.Value]) + " too")}
+			err = &Error{Line: k.Line, Key: k.Value, Err: errors.New("duplicate key; it is also in line " +
+				strconv.Itoa(seen[k.Value]))}
 		case k.ShortTag() == "!!merge":
 			n.Content[i+1], err = f.fitMerged(n.Content[i+1], t, key, merges+1)
 		case !ok:
@@ -152,7 +154,7 @@ func (f *fitter) fitMerged(n *yaml.Node, t reflect.Type, key string, merges int)
 	}
 	out := *n
 	if f.visited++; merges > maxMerges || f.visited > MaxSize {
-		return nil, errors.New("its aliases expand to too many values")
+		return nil, errors.New("YAML aliases expand to too many values")
 	}
 	if n.Kind != yaml.SequenceNode {
 		return &out, f.fitKeys(&out, t, key, merges)
@@ -169,15 +171,15 @@ func wantsKeys(n *yaml.Node, key string, known []string, fields map[string]refle
 	all := "the keys are " + strings.Join(known, ", ")
 	switch {
 	case input.Pasted(n.Value) != "":
-		return fmt.Errorf("has %s; write KEY: VALUE with a plain space", input.Pasted(n.Value))
+		return fmt.Errorf("contains %s; use KEY: VALUE with a plain space", input.Pasted(n.Value))
 	case key == "" || n.Kind != yaml.ScalarNode:
-		return errors.New("wants lines of KEY: VALUE, with a space after the colon; " + all)
+		return errors.New("expected lines of KEY: VALUE, with a space after the colon; " + all)
 	}
 	meant := known[0]
 	if _, notBool := input.Bool(n.Value); notBool == nil && fields["enabled"].Name != "" {
 		meant = "enabled"
 	}
-	return fmt.Errorf("has keys of its own; write %s: {%s: %.60s}; %s", key, meant, n.Value, all)
+	return fmt.Errorf("expected a mapping, such as %s: {%s: %.60s}; %s", key, meant, n.Value, all)
 }
 
 // Wrong returns the error for the value n, which a reader of package input has refused with err.

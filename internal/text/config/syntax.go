@@ -28,7 +28,8 @@ func Document(b []byte) (*yaml.Node, error) {
 		return nil, syntaxError(string(b), err)
 	}
 	if err := dec.Decode(&rest); !errors.Is(err, io.EOF) {
-		return nil, &Error{Line: rest.Line, Err: errors.New("a second document; a file may have only one")}
+		return nil, &Error{Line: rest.Line, Err: errors.New("found a second YAML document; the file may contain " +
+			"only one")}
 	}
 	return doc.Content[0], nil
 }
@@ -66,17 +67,17 @@ func syntaxError(text string, err error) *Error {
 	case has("cannot start any"), has("alphabetic or numeric"), has("anchor"):
 		reason = "put a value that begins with *, &, @, % or ` in quotes"
 	case has("mapping values"):
-		reason = `a line is indented too far, or lacks the space after its colon; put a value with ": " in quotes`
+		reason = `a line is indented too far, or the space after a colon is missing; quote any value that contains ": "`
 	case has("end of stream"), has("quoted scalar"):
 		reason = "a quote is not closed"
 	case has("',' or"), has("node content"):
 		reason = "a bracket or a comma is missing"
 	case has("escape"):
-		reason = "a backslash needs single quotes around it"
+		reason = "a value that contains a backslash must be in single quotes"
 	case has("UTF-8"), has("control char"), has("Unicode"):
-		out.Line, reason = 0, "it has bytes that are not text; save it as UTF-8"
+		out.Line, reason = 0, "the file contains bytes that are not text; save it as UTF-8"
 	default:
-		reason = "this is not YAML; check the indentation, the colons and the quotes from this line on"
+		reason = "this is not valid YAML; check the indentation, the colons and the quotes from this line on"
 	}
 	out.Err = errors.New(reason)
 	return out

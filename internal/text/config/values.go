@@ -44,7 +44,7 @@ type LogFormat string
 func (f *LogFormat) UnmarshalYAML(n *yaml.Node) error {
 	format := input.Lower(n.Value)
 	if format != "text" && format != "json" {
-		return Wrong(n, errors.New("wants text or json"))
+		return Wrong(n, errors.New("expected text or json"))
 	}
 	*f = LogFormat(format)
 	return nil

@@ -25,7 +25,7 @@ type exclude struct {
 // ParseExcludes compiles patterns. The error wraps ErrPattern.
 func ParseExcludes(patterns []string) (Excludes, error) {
 	if len(patterns) > MaxExcludes {
-		return nil, fmt.Errorf("%w: there are more than %d", ErrPattern, MaxExcludes)
+		return nil, fmt.Errorf("%w: too many patterns (the limit is %d)", ErrPattern, MaxExcludes)
 	}
 	var list Excludes
 	for _, pattern := range patterns {
@@ -40,7 +40,7 @@ func ParseExcludes(patterns []string) (Excludes, error) {
 
 func parseExclude(pattern string) (e exclude, err error) {
 	if pattern == "!" || strings.HasPrefix(pattern, "+ ") || strings.HasPrefix(pattern, "- ") {
-		return e, errors.New("rsync's filter rules are not supported; give only the pattern")
+		return e, errors.New("rsync's filter rules are not supported; specify only the pattern")
 	}
 	pattern, e.onlyDirs = strings.CutSuffix(pattern, "/")
 	e.onlyName = !strings.Contains(pattern, "/") && !strings.Contains(pattern, "**")

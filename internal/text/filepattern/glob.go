@@ -38,9 +38,9 @@ func ParseGlob(pattern string) (*Glob, error) {
 	case err != nil:
 		return nil, wrap(pattern, err)
 	case !hasWildcards(names[0]):
-		return nil, wrap(pattern, errors.New("its first name has no wildcard"))
+		return nil, wrap(pattern, errors.New("its first path component has no wildcard"))
 	case len(names) > maxGlobNames:
-		return nil, wrap(pattern, fmt.Errorf("it has more than %d names", maxGlobNames))
+		return nil, wrap(pattern, fmt.Errorf("it has more than %d path components", maxGlobNames))
 	}
 
 	g := new(Glob)

@@ -17,12 +17,14 @@ func CheckSpared(patterns []string, source, to string) error {
 	for _, pattern := range patterns {
 		for _, separator := range []string{",", ";", "|"} {
 			if strings.Contains(strings.ReplaceAll(pattern, "["+separator+"]", ""), separator) {
-				return fmt.Errorf("%s is one pattern, not a list; give each by itself, or write [%s] for that character",
+				return fmt.Errorf("%s is one pattern, not a list; specify each pattern separately, or use [%s] to "+
+					"match that character",
 					shellword.Quote(pattern), separator)
 			}
 		}
 		if strings.ContainsFunc(strings.ReplaceAll(pattern, "[ ]", ""), unicode.IsSpace) {
-			return fmt.Errorf("%q has white space; give each pattern by itself, or write [ ] for a space", pattern)
+			return fmt.Errorf("%q contains white space; specify each pattern separately, or use [ ] to match a space",
+				pattern)
 		}
 
 		name := filepath.Base(source)
@@ -45,7 +47,7 @@ func CheckStart(pattern, dir string) error {
 	if !found || rest == "" {
 		return nil
 	}
-	return fmt.Errorf("%s would match nothing, since patterns begin inside the directory; write %s, or %s if the "+
-		"directory has that path in it", shellword.Quote(pattern), shellword.Quote("/"+rest),
+	return fmt.Errorf("%s would match nothing, because patterns are relative to the directory; use %s, or %s if the "+
+		"directory really contains that path", shellword.Quote(pattern), shellword.Quote("/"+rest),
 		shellword.Quote("**/"+strings.TrimPrefix(pattern, "/")))
 }

@@ -29,14 +29,15 @@ func wrap(pattern string, err error) error {
 // checkNames refuses a relative pattern that no path can match.
 func checkNames(pattern string) error {
 	if len(pattern) > MaxLength || !utf8.ValidString(pattern) || strings.ContainsRune(pattern, 0) {
-		return fmt.Errorf("it must be UTF-8 text of at most %d bytes; write ? for another byte", MaxLength)
+		return fmt.Errorf("it must be UTF-8 text of at most %d bytes; use ? to match a byte that is not UTF-8",
+			MaxLength)
 	}
 	if pattern == "" {
-		return errors.New("it names no file")
+		return errors.New("it contains no file name")
 	}
 	for name := range strings.SplitSeq(pattern, "/") {
 		if name == "" || name == "." || name == ".." {
-			return errors.New("no path has ./, ../ or // in it; begin with / to name a path from the top")
+			return errors.New("a pattern cannot contain ./, ../ or //; begin it with / to match from the top directory")
 		}
 	}
 	return nil
@@ -117,13 +118,13 @@ func translateClass(text string) (class, rest string, err error) {
 // cutRanges reads one member of a class, and returns the first and last character of each of its ranges.
 func cutRanges(text string) (ranges []rune, rest string, err error) {
 	if text == "" {
-		return nil, "", errors.New(`a [ has no ]; write \[ for the character`)
+		return nil, "", errors.New(`a [ is not closed by ]; use \[ for a literal bracket`)
 	}
 	inner, rest, isClosed := strings.Cut(text, "]")
 	if isClosed && len(inner) > 2 && strings.HasPrefix(inner, "[:") && strings.HasSuffix(inner, ":") {
 		pairs, known := namedClasses[inner[2:len(inner)-1]]
 		if !known {
-			return nil, "", fmt.Errorf("there is no class %.20s]", inner)
+			return nil, "", fmt.Errorf("unknown character class %.20s]", inner)
 		}
 		return []rune(pairs), rest, nil
 	}
@@ -137,9 +138,9 @@ func cutRanges(text string) (ranges []rune, rest string, err error) {
 	case err != nil:
 		return nil, "", err
 	case first == '/' || last == '/':
-		return nil, "", errors.New("a class cannot match a slash")
+		return nil, "", errors.New("a character class cannot match a slash")
 	case first > last:
-		return nil, "", errors.New("a range runs backwards")
+		return nil, "", errors.New("a character range is in reverse order")
 	}
 	return []rune{first, last}, rest, nil
 }

@@ -66,7 +66,8 @@ func TestNumbers(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	forms(t, input.Name, map[string][]string{"w1.example.org": {"W1.Example.org", " w1.example.org.\n"}},
-		map[string][]string{"not a machine name": {"", ".", "w1..", "w 1"}, "U+2011": {"web\u20111"}, "invisible": {"\ufeffw1"}})
+		map[string][]string{"not a valid machine name": {"", ".", "w1..",
+			"w 1"}, "U+2011": {"web\u20111"}, "invisible": {"\ufeffw1"}})
 	if got := input.List(" a,b , c\td,\n"); !slices.Equal(got, []string{"a", "b", "c", "d"}) {
 		t.Errorf("List = %q", got)
 	}
@@ -74,10 +75,10 @@ func TestNames(t *testing.T) {
 
 func TestAddresses(t *testing.T) {
 	refused := map[string][]string{
-		"from 1 to 65535": {":999999", "999999", "dc1:", "dc1:-1", "dc1:port"},
-		"neither":         {"10.0.0.256", "10.0.0:1", "51234:80", "a b:1", "a:1:2", "root@dc1:1"},
-		"://":             {"https://dc1:51235"},
-		"empty":           {""},
+		"from 1 to 65535":       {":999999", "999999", "dc1:", "dc1:-1", "dc1:port"},
+		"not a valid host name": {"10.0.0.256", "10.0.0:1", "51234:80", "a b:1", "a:1:2", "root@dc1:1"},
+		"://":                   {"https://dc1:51235"},
+		"empty":                 {""},
 	}
 	forms(t, func(s string) (string, error) { return input.Listen(s, "7") }, map[string][]string{
 		":51234": {"51234", ":51234", "*:51234", " :051234"}, "[::1]:7": {"::1", "[::1]"}, "dc1:0": {"dc1:0"}, "localhost:7": {"localhost"},
@@ -120,19 +121,19 @@ func TestTextFiles(t *testing.T) {
 		}
 		return input.TokenFile(path)
 	}, map[string][]string{"t": {"t", "\ufefft\r\n", "\xff\xfet\x00\r\x00\n\x00"}},
-		map[string][]string{"one token": {"", "a b", "a\rb"}, "more than": {strings.Repeat("t", 5000)}})
+		map[string][]string{"one token": {"", "a b", "a\rb"}, "larger than": {strings.Repeat("t", 5000)}})
 }
 
 func TestCheckJSON(t *testing.T) {
 	forms(t, func(s string) (bool, error) { return true, input.CheckJSON([]byte(s)) }, map[bool][]string{true: {`{"a": 1}`}}, map[string][]string{
 		"line 1, character 9: remove the comma": {`{"a": 1,}`},
-		"line 2, character 1: JSON has only":    {"{\n'a': 1}"},
+		"line 2, character 1: JSON requires":    {"{\n'a': 1}"},
 		"a curly quote (U+201C)":                {"{“a”: 1}"},
 		"remove the lines with ```":             {"```json\n{}\n```", "{}\n```"},
-		"JSON has no comments":                  {"// a\n{}", "{} # a"},
+		"JSON does not allow comments":          {"// a\n{}", "{} # a"},
 		"need double quotes":                    {"{a: 1}", `{"a": True}`},
 		"for a backslash":                       {`{"a": "\d"}`},
-		"ends too early":                        {"", `{"a": 1`},
+		"unexpected end":                        {"", `{"a": 1`},
 	})
 }
 
@@ -166,8 +167,8 @@ func FuzzInput(f *testing.F) {
 func TestHint(t *testing.T) {
 	known := []string{"listen", "pin"}
 	for key, want := range map[string]string{
-		"lisetn": "did you mean listen? Otherwise the keys are listen, pin", "colour": "the keys are listen, pin",
-		"\u00a0pin": "it has a no-break space (U+00A0); did you mean pin? Otherwise the keys are listen, pin",
+		"lisetn": "did you mean listen? If not, the keys are listen, pin", "colour": "the keys are listen, pin",
+		"\u00a0pin": "it contains a no-break space (U+00A0); did you mean pin? If not, the keys are listen, pin",
 	} {
 		if got := input.Hint(key, known); got != want {
 			t.Errorf("Hint(%q) = %q; want %q", key, got, want)

@@ -15,7 +15,7 @@ import (
 // and the final dot that dig and host print. Errors wrap call.ErrName.
 func Name(s string) (string, error) {
 	if what := Pasted(s); what != "" {
-		return "", fmt.Errorf("%w: %.80q has %s", call.ErrName, s, what)
+		return "", fmt.Errorf("%.80q is %w: it contains %s", s, call.ErrName, what)
 	}
 	return call.ParseName(strings.TrimSuffix(trim(s), "."))
 }
@@ -52,7 +52,7 @@ func Listen(s, port string) (string, error) {
 	return joinAddress(s, host, port, err)
 }
 
-var errPort = errors.New("a port is a number from 1 to 65535")
+var errPort = errors.New("the port must be a number from 1 to 65535")
 
 func joinAddress(s, host, port string, err error) (string, error) {
 	if err != nil {
@@ -63,11 +63,11 @@ func joinAddress(s, host, port string, err error) (string, error) {
 
 func splitAddress(s, defaultPort string) (host, port string, err error) {
 	if what := Pasted(s); what != "" {
-		return "", "", errors.New("it has " + what)
+		return "", "", errors.New("it contains " + what)
 	}
 	s = trim(s)
 	if strings.Contains(s, "://") {
-		return "", "", errors.New("leave out the part up to ://")
+		return "", "", errors.New("remove the scheme (everything up to ://)")
 	}
 	host, port, err = net.SplitHostPort(s)
 	switch {
@@ -86,7 +86,7 @@ func splitAddress(s, defaultPort string) (host, port string, err error) {
 		return "", "", errPort
 	}
 	if _, err := netip.ParseAddr(host); err != nil && host != "" && !hostName(host) {
-		return "", "", errors.New("the host is neither a name nor an IP address")
+		return "", "", errors.New("the host is not a valid host name or IP address")
 	}
 	return host, strconv.Itoa(n), nil
 }

@@ -78,10 +78,10 @@ func distance(a, b string) int {
 func Hint(key string, known []string) string {
 	hint := "the keys are " + strings.Join(known, ", ")
 	if near := Nearest(key, known); len(near) > 0 {
-		hint = "did you mean " + near[0] + "? Otherwise " + hint
+		hint = "did you mean " + near[0] + "? If not, " + hint
 	}
 	if what := Pasted(key); what != "" {
-		hint = "it has " + what + "; " + hint
+		hint = "it contains " + what + "; " + hint
 	}
 	return hint
 }

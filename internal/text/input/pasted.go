@@ -16,9 +16,9 @@ func trim(s string) string { return strings.Trim(s, blanks) }
 // refuse returns the error for a value s that is none of the wanted forms.
 func refuse(s, wants string) error {
 	if what := Pasted(s); what != "" {
-		return fmt.Errorf("has %s; wants %s", what, wants)
+		return fmt.Errorf("contains %s; expected %s", what, wants)
 	}
-	return errors.New("wants " + wants)
+	return errors.New("expected " + wants)
 }
 
 // Pasted names the first character in s that word processors, chats and web pages put in place of a plain

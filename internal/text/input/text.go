@@ -25,7 +25,7 @@ func Decode(b []byte) ([]byte, error) {
 		return bytes.TrimPrefix(b, []byte("\xef\xbb\xbf")), nil
 	}
 	if len(b)%2 != 0 {
-		return nil, errors.New("it begins as UTF-16 but is not valid UTF-16; save it as UTF-8")
+		return nil, errors.New("the file has a UTF-16 byte-order mark, but is not valid UTF-16; save it as UTF-8")
 	}
 	units := make([]uint16, len(b)/2-1)
 	for i := range units {
@@ -41,7 +41,7 @@ func Text(b []byte) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case bytes.IndexByte(b, 0) >= 0:
-		return nil, errors.New("it has NUL bytes, so it is not text; save it as UTF-8")
+		return nil, errors.New("the file contains NUL bytes, so it is not text; save it as UTF-8")
 	case bytes.IndexByte(b, '\r') < 0:
 		return b, nil
 	}
@@ -63,13 +63,13 @@ func TokenFile(path string) (string, error) {
 		return "", fmt.Errorf("read token: %w", err)
 	}
 	if len(b) > maxTokenFile {
-		return "", fmt.Errorf("read token: %s has more than %d bytes", path, maxTokenFile)
+		return "", fmt.Errorf("read token: %s is larger than %d bytes", path, maxTokenFile)
 	}
 	b, err = Text(b)
 	if words := strings.Fields(string(b)); err == nil && len(words) == 1 {
 		return words[0], nil
 	}
-	return "", fmt.Errorf("read token: %s does not hold one token on one line", path)
+	return "", fmt.Errorf("read token: %s must contain exactly one token on one line", path)
 }
 
 // CheckJSON returns nil for valid JSON, or else the place of the first mistake and its reason.
@@ -80,7 +80,7 @@ func CheckJSON(b []byte) error {
 		return nil
 	}
 	if strings.HasPrefix(syntax.Error(), "unexpected end") {
-		return errors.New("it ends too early; a quote, } or ] is missing")
+		return errors.New("unexpected end of input; a quote, } or ] is missing")
 	}
 	at := min(max(int(syntax.Offset)-1, 0), len(b))
 	for at > 0 && at < len(b) && !utf8.RuneStart(b[at]) { // Go 1.27 counts all bytes of the wrong character.
@@ -90,21 +90,21 @@ func CheckJSON(b []byte) error {
 	why := "a comma, colon or value is wrong here"
 	switch {
 	case Pasted(string(r)) != "":
-		why = "there is " + Pasted(string(r))
+		why = "found " + Pasted(string(r))
 	case bytes.HasPrefix(b[at:], []byte("```")):
 		why = "remove the lines with ```"
 	case r == '#' || r == '/':
-		why = "JSON has no comments"
+		why = "JSON does not allow comments"
 	case r == '\'':
-		why = "JSON has only double quotes"
+		why = "JSON requires double quotes"
 	case (r == '}' || r == ']') && bytes.HasSuffix(bytes.TrimRight(b[:at], blanks), []byte(",")):
 		why = "remove the comma before " + string(r)
 	case r == '\n' || r == '\t':
-		why = `inside quotes write \n and \t`
+		why = `inside a string, use \n for a newline and \t for a tab`
 	case strings.Contains(syntax.Error(), "escape"):
-		why = `inside quotes write \\ for a backslash`
+		why = `inside a string, use \\ for a backslash`
 	case r >= 'A' && r <= 'Z' || r >= 'a' && r <= 'z':
-		why = "keys and texts need double quotes; true and false are in lower case"
+		why = "keys and strings need double quotes; true and false must be lower case"
 	}
 	start := bytes.LastIndexByte(b[:at], '\n') + 1
 	return fmt.Errorf("line %d, character %d: %s", bytes.Count(b[:at], []byte("\n"))+1, utf8.RuneCount(b[start:at])+1, why)

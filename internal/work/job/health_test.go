@@ -90,7 +90,7 @@ func TestSuccessIsFinalOnlyAfterTheCheckAlsoInTheLastStage(t *testing.T) {
 
 		got := s.play(t, "0s probe a, 0s send a, 1m1s probe a, 1m1s send b, 1m1s send c, 2m10s probe b,c, 2m56s end")
 		wantCode(t, got, call.OK, "", "a", "b")
-		wantCode(t, got, call.Failed, "ran, but then it did not answer: off; a warning", "c")
+		wantCode(t, got, call.Failed, "ran, but then the machine did not respond: off; a warning", "c")
 		if string(got["c"].Output) != "1" {
 			t.Errorf("the output of c is %q; want 1", got["c"].Output)
 		}

@@ -401,7 +401,7 @@ func TestDamagedFileShowsInStatus(t *testing.T) {
 	script := notify.Hook{URL: "https://chat/swordfish"}.Script("/nowhere")
 	s.must(os.WriteFile(s.hooksDir()+"/chat", script[:len(script)-3], 0o700))
 	s.rescan()
-	s.awaitNotice(apipb.NoticeWarning, "chat sends nothing: its settings are damaged")
+	s.awaitNotice(apipb.NoticeWarning, "chat cannot send alerts: its settings are corrupt")
 }
 
 func TestEventsThatTheOldHooksLeftAreSent(t *testing.T) {

@@ -88,7 +88,7 @@ func TestBadDestinationIsNotStored(t *testing.T) {
 	for want, err := range map[string]error{
 		"is no name":           s.trySet(true, "a b", neverSent),
 		"there is no group db": s.trySet(true, "web", notify.Hook{URL: neverSent.URL, Groups: []string{"db"}}),
-		"is no kind":           s.trySet(true, "web", notify.Hook{URL: neverSent.URL, Service: "pigeon"}),
+		"not a valid kind":     s.trySet(true, "web", notify.Hook{URL: neverSent.URL, Service: "pigeon"}),
 	} {
 		if call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("the error is %v; want that it is invalid: %s", err, want)

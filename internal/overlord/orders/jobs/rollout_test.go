@@ -26,7 +26,7 @@ func TestRolloutNeedsAnOrderAndRulesThatFit(t *testing.T) {
 		_, errGlob := target.Glob("[")
 		for text, req := range map[string]*apipb.RollOutRequest{
 			"there is no order":  {Rules: "--batch 1"},
-			"is not a rule":      {Call: req, Rules: "--colour red"},
+			"rollout option":     {Call: req, Rules: "--colour red"},
 			"this fact or group": {Call: req, Rules: "--order-by facts.rack"},
 			"names: ":            {Call: bad, Rules: "--batch 1"},
 			errGlob.Error():      {Call: req, Rules: "--order-by group=["},

@@ -217,7 +217,7 @@ func TestTreeRefusesABadSelection(t *testing.T) {
 	for _, tt := range []struct{ target, where, want string }{
 		{"web[", "", "web["},
 		{"*", `"no such" in groups`, "a space"},
-		{"@none", "", `no group "none"`},
+		{"@none", "", `group "none" not found`},
 		{"*", `"none" in groups`, `there is no group "none"`},
 	} {
 		coretest.WriteFile(t, s.Core, fileMap, "{a1}")
