@@ -44,7 +44,7 @@ func ParseCheckpoint(text string) (Checkpoint, error) {
 	var c Checkpoint
 	lines := strings.Split(text, "\n")
 	if len(text) > MaxNote || len(lines) != 5 {
-		return c, fmt.Errorf("%w: it does not have four lines", ErrCheckpoint)
+		return c, fmt.Errorf("%w: expected exactly four lines", ErrCheckpoint)
 	}
 	if err := CheckLogID(lines[0]); err != nil {
 		return c, err
@@ -76,7 +76,7 @@ func CheckLogID(id string) error {
 		}
 	}
 	if id == "" || len(id) > 64 {
-		return fmt.Errorf("%w: log id of %d bytes", ErrCheckpoint, len(id))
+		return fmt.Errorf("%w: the log ID has an invalid length (%d bytes)", ErrCheckpoint, len(id))
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func (k LogKey) verifier() (note.Verifier, error) {
 		return nil, fmt.Errorf("%w: %w", ErrCheckpoint, err)
 	}
 	if len(k.Public) != ed25519.PublicKeySize {
-		return nil, fmt.Errorf("%w: log key of %d bytes", ErrCheckpoint, len(k.Public))
+		return nil, fmt.Errorf("%w: the log key has an invalid length (%d bytes)", ErrCheckpoint, len(k.Public))
 	}
 	text, err := note.NewEd25519VerifierKey(k.LogID+"/"+k.Overlord, k.Public)
 	if err != nil {
@@ -119,12 +119,12 @@ type Signer struct {
 // NewSigner returns a Signer that puts the overlord's name into each note.
 func NewSigner(logID, overlord string, private ed25519.PrivateKey) (*Signer, error) {
 	if len(private) != ed25519.PrivateKeySize {
-		return nil, fmt.Errorf("%w: log key of %d bytes", ErrCheckpoint, len(private))
+		return nil, fmt.Errorf("%w: the log key has an invalid length (%d bytes)", ErrCheckpoint, len(private))
 	}
 	s := &Signer{key: LogKey{LogID: logID, Overlord: overlord, Public: private.Public().(ed25519.PublicKey)}, private: private}
 	v, err := s.key.verifier()
 	if err != nil {
-		return nil, fmt.Errorf("use log key of %q: %w", overlord, err)
+		return nil, fmt.Errorf("load the audit log key of %q: %w", overlord, err)
 	}
 	s.verifier = v
 	return s, nil
@@ -136,7 +136,7 @@ func (s *Signer) Key() LogKey { return s.key }
 // Sign returns the note of c, whose LogID must be the signer's.
 func (s *Signer) Sign(c Checkpoint) ([]byte, error) {
 	if c.LogID != s.key.LogID {
-		return nil, fmt.Errorf("%w: log %q is signed with the key of %q", ErrCheckpoint, c.LogID, s.key.LogID)
+		return nil, fmt.Errorf("%w: cannot sign log %q with the key of log %q", ErrCheckpoint, c.LogID, s.key.LogID)
 	}
 	text := c.Text()
 	sig := binary.BigEndian.AppendUint32(nil, s.verifier.KeyHash())
@@ -159,7 +159,7 @@ func OpenCheckpoint(msg []byte, key LogKey) (Checkpoint, error) {
 		return Checkpoint{}, err
 	}
 	if sig.Name != v.Name() || sig.Hash != v.KeyHash() {
-		return Checkpoint{}, fmt.Errorf("%w: it is signed by another key, %s", ErrCheckpoint, sig.Name)
+		return Checkpoint{}, fmt.Errorf("%w: it is signed with a different key (%s)", ErrCheckpoint, sig.Name)
 	}
 	if _, err := note.Open(msg, note.VerifierList(v)); err != nil {
 		return Checkpoint{}, fmt.Errorf("%w: %v", ErrCheckpoint, err)
@@ -176,21 +176,24 @@ func PeekCheckpoint(msg []byte) (Checkpoint, error) {
 func splitNote(msg []byte) (Checkpoint, note.Signature, error) {
 	var none note.Signature
 	if len(msg) > MaxNote {
-		return Checkpoint{}, none, fmt.Errorf("%w: %d bytes are more than %d", ErrCheckpoint, len(msg), MaxNote)
+		return Checkpoint{}, none, fmt.Errorf("%w: too large: %d bytes (the limit is %d)",
+			ErrCheckpoint, len(msg), MaxNote)
 	}
 	_, err := note.Open(msg, nil)
 	unverified, ok := errors.AsType[*note.UnverifiedNoteError](err)
 	if !ok {
-		return Checkpoint{}, none, fmt.Errorf("%w: not a signed note", ErrCheckpoint)
+		return Checkpoint{}, none, fmt.Errorf("%w: it is not in the signed note format", ErrCheckpoint)
 	}
 	n := unverified.Note
 	if len(n.UnverifiedSigs) != 1 {
-		return Checkpoint{}, none, fmt.Errorf("%w: %d signatures; want one", ErrCheckpoint, len(n.UnverifiedSigs))
+		return Checkpoint{}, none, fmt.Errorf("%w: found %d signatures, expected one",
+			ErrCheckpoint, len(n.UnverifiedSigs))
 	}
 	sig := n.UnverifiedSigs[0]
 	raw, err := base64.StdEncoding.Strict().DecodeString(sig.Base64)
 	if err != nil || len(raw) != 4+ed25519.SignatureSize {
-		return Checkpoint{}, none, fmt.Errorf("%w: signature of %d bytes", ErrCheckpoint, len(raw))
+		return Checkpoint{}, none, fmt.Errorf("%w: the signature has an invalid length (%d bytes)",
+			ErrCheckpoint, len(raw))
 	}
 	c, err := ParseCheckpoint(n.Text)
 	if err != nil {

@@ -204,7 +204,7 @@ func (l *FileLog) extendTail(b *batch) error {
 
 func (l *FileLog) markBroken(cause error) error {
 	err := call.Errorf(call.Unavailable, "the disk with this machine's audit log lost data (%v); repair the disk, then restart the agent", cause)
-	l.opt.Log.Error("audit log stopped", "error", cause)
+	l.opt.Log.Error("the audit log stopped accepting records", "error", cause)
 	l.mu.Lock()
 	l.broken = err
 	l.mu.Unlock()

@@ -67,9 +67,12 @@ func TestFileLogDamage(t *testing.T) {
 		index  int64
 		words  string
 	}{
-		{"a byte in the middle of the newest file", func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+25) }, true, 5, "a good frame follows"},
-		{"a length in the middle of the newest file", func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+4) }, true, 5, "a good frame follows"},
-		{"the header of the newest file", func(t *testing.T, dir string, _ []int64) { flip(t, dir, 4, 20) }, true, 4, "a good frame follows"},
+		{"a byte in the middle of the newest file",
+			func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+25) }, true, 5, "valid data follows"},
+		{"a length in the middle of the newest file",
+			func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+4) }, true, 5, "valid data follows"},
+		{"the header of the newest file",
+			func(t *testing.T, dir string, _ []int64) { flip(t, dir, 4, 20) }, true, 4, "valid data follows"},
 		{"a byte of an older file", func(t *testing.T, dir string, _ []int64) { flip(t, dir, 2, 130) }, false, 2, "malformed"},
 		{"the header of an older file", func(t *testing.T, dir string, _ []int64) { flip(t, dir, 2, 20) }, false, 2, "header"},
 		{"an older file missing", func(t *testing.T, dir string, _ []int64) {
@@ -86,7 +89,7 @@ func TestFileLogDamage(t *testing.T) {
 			if err := os.Rename(filepath.Join(dir, fileName(4)), filepath.Join(dir, fileName(99))); err != nil {
 				t.Fatal(err)
 			}
-		}, true, 99, "do not agree"},
+		}, true, 99, "does not match its name"},
 		{"a name that is too large", func(t *testing.T, dir string, _ []int64) {
 			if err := os.WriteFile(filepath.Join(dir, "99999999999999999999.log"), nil, 0o600); err != nil {
 				t.Fatal(err)

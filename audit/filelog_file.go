@@ -53,16 +53,16 @@ func parseFrame(b []byte) (first int64, leaves [][]byte, n int, err error) {
 	}
 	size, index := binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:])
 	if size == 0 || size > maxPayload+MaxMinionRecord || int(size) > len(b)-frameHeader || index > maxSize {
-		return 0, nil, 0, fmt.Errorf("%w: frame of %d bytes", ErrFile, size)
+		return 0, nil, 0, fmt.Errorf("%w: invalid frame size (%d bytes)", ErrFile, size)
 	}
 	n = frameHeader + int(size)
 	payload := b[frameHeader:n]
 	if binary.BigEndian.Uint32(b[16:]) != frameCRC(b[4:16], payload) {
-		return 0, nil, 0, fmt.Errorf("%w: checksum of a frame", ErrFile)
+		return 0, nil, 0, fmt.Errorf("%w: a frame has a wrong checksum", ErrFile)
 	}
 	for len(payload) > 0 {
 		if len(payload) < 4 || int64(binary.BigEndian.Uint32(payload)) > int64(len(payload)-4) {
-			return 0, nil, 0, fmt.Errorf("%w: leaf in a frame", ErrFile)
+			return 0, nil, 0, fmt.Errorf("%w: a frame contains a truncated record", ErrFile)
 		}
 		end := 4 + int(binary.BigEndian.Uint32(payload))
 		leaves = append(leaves, payload[4:end])
@@ -89,11 +89,11 @@ func parseHeader(b []byte) (id string, t *Tree, n int, err error) {
 	}
 	size := binary.BigEndian.Uint32(b[8:])
 	if size > maxHeader || int(size) > len(b)-16 || size < 1 {
-		return "", nil, 0, fmt.Errorf("%w: header of %d bytes", ErrFile, size)
+		return "", nil, 0, fmt.Errorf("%w: invalid header size (%d bytes)", ErrFile, size)
 	}
 	body := b[16 : 16+size]
 	if binary.BigEndian.Uint32(b[12:]) != crc32.Checksum(body, castagnoli()) || int(body[0]) > len(body)-1 {
-		return "", nil, 0, fmt.Errorf("%w: checksum of the header", ErrFile)
+		return "", nil, 0, fmt.Errorf("%w: the header has a wrong checksum", ErrFile)
 	}
 	id = string(body[1 : 1+body[0]])
 	if err := CheckLogID(id); err != nil {
@@ -114,7 +114,7 @@ type DamageError struct {
 }
 
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("%s is damaged at byte %d, from record %d on: %s", e.File, e.Offset, e.Index, e.What)
+	return fmt.Sprintf("%s is damaged at byte %d, starting at record %d: %s", e.File, e.Offset, e.Index, e.What)
 }
 
 type scanned struct {
@@ -144,7 +144,7 @@ func scan(f io.ReaderAt, size int64, visit func(t *Tree, leaves [][]byte) error)
 		}
 		first, leaves, n, err := parseFrame(buf)
 		if err == nil && first != s.tree.Size() {
-			err = fmt.Errorf("%w: frame of record %d where record %d belongs", ErrFile, first, s.tree.Size())
+			err = fmt.Errorf("%w: found record %d where record %d was expected", ErrFile, first, s.tree.Size())
 		}
 		if err != nil {
 			s.bad = err

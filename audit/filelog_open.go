@@ -56,7 +56,7 @@ func (l *FileLog) list() error {
 		}
 		first, err := strconv.ParseInt(e.Name()[:20], 10, 64)
 		if err != nil {
-			return &DamageError{File: e.Name(), What: "its name is not a record number"}
+			return &DamageError{File: e.Name(), What: "the file name is not a record number"}
 		}
 		info, err := e.Info()
 		if err != nil {
@@ -81,7 +81,7 @@ func (l *FileLog) loadLast(last segment) (bool, error) {
 		return false, errors.Join(err, f.Close())
 	}
 	if err == nil && s.tree.Size() < last.first {
-		err = &DamageError{File: name, Index: last.first, What: "its header and its name do not agree"}
+		err = &DamageError{File: name, Index: last.first, What: "the file's header does not match its name"}
 	}
 	if err == nil && s.bad != nil {
 		err = l.cutTail(f, last, s)
@@ -104,7 +104,8 @@ func (l *FileLog) checkHeaderless(f *os.File, last segment, bad error) error {
 		return err
 	}
 	if found {
-		return &DamageError{File: fileName(last.first), Index: last.first, What: fmt.Sprintf("%v, and a good frame follows at byte %d", bad, at)}
+		return &DamageError{File: fileName(last.first), Index: last.first, What: fmt.Sprintf("%v, although valid "+
+			"data follows at byte %d", bad, at)}
 	}
 	return nil
 }
@@ -119,7 +120,7 @@ func (l *FileLog) cutTail(f *os.File, last segment, s scanned) error {
 	if found {
 		return &DamageError{
 			File: fileName(last.first), Offset: s.end, Index: s.tree.Size(),
-			What: fmt.Sprintf("%v, and a good frame follows at byte %d", s.bad, at),
+			What: fmt.Sprintf("%v, although valid data follows at byte %d", s.bad, at),
 		}
 	}
 	l.note("the end of the audit log was torn and is cut off", fileName(last.first), s.end, last.size-s.end)
@@ -132,7 +133,7 @@ func (l *FileLog) note(what, file string, offset, bytes int64) {
 }
 
 // errNoRoom is returned before any header is written, so that the old file is the last one even after a crash.
-var errNoRoom = errors.New("no room for a new file")
+var errNoRoom = errors.New("not enough disk space for a new file")
 
 // begin starts a new file after the leaves of t. The caller holds turn, unless l is not shared yet.
 func (l *FileLog) begin(t *Tree) error {
@@ -183,7 +184,7 @@ func (l *FileLog) rotate(t *Tree) error {
 	if err := l.begin(t); errors.Is(err, errNoRoom) {
 		return nil
 	} else if err != nil {
-		return call.Errorf(call.Unavailable, "begin a new file of the audit log of this machine: %v", err)
+		return call.Errorf(call.Unavailable, "create a new audit log file on this machine: %v", err)
 	}
 	err := old.Close()
 	l.mu.Lock()
@@ -201,7 +202,7 @@ func (l *FileLog) rotate(t *Tree) error {
 		err = errors.Join(err, l.dir.Remove(fileName(s.first)))
 	}
 	if err != nil {
-		l.opt.Log.Warn("old audit file not removed", "error", err)
+		l.opt.Log.Warn("cannot remove an old audit log file", "error", err)
 	}
 	return nil
 }
@@ -217,7 +218,7 @@ func (l *FileLog) setAside(damage *DamageError) error {
 			return err
 		}
 	}
-	l.opt.Log.Error("audit log damaged and set aside", "error", damage, "folder", folder)
+	l.opt.Log.Error("the audit log is damaged and was moved aside", "error", damage, "folder", folder)
 	l.notes = append(l.notes, fmt.Sprintf("%v; the log is kept in %s, and a new one was started", damage, folder))
 	l.files, l.id, l.tree = nil, newLogID(), new(Tree)
 	return l.begin(l.tree)

@@ -28,7 +28,7 @@ func SignMinionHead(c Checkpoint, key crypto.Signer) (MinionHead, error) {
 	sum := h.sum()
 	sig, err := key.Sign(rand.Reader, sum[:], crypto.SHA256)
 	if err != nil {
-		return MinionHead{}, fmt.Errorf("sign head of audit log: %w", err)
+		return MinionHead{}, fmt.Errorf("sign the audit log's checkpoint: %w", err)
 	}
 	h.Signature = sig
 	return h, nil
@@ -37,7 +37,8 @@ func SignMinionHead(c Checkpoint, key crypto.Signer) (MinionHead, error) {
 // Open checks the signature; errors wrap ErrCheckpoint.
 func (h MinionHead) Open(pub *ecdsa.PublicKey) (Checkpoint, error) {
 	if len(h.Text) > MaxNote {
-		return Checkpoint{}, fmt.Errorf("%w: %d bytes are more than %d", ErrCheckpoint, len(h.Text), MaxNote)
+		return Checkpoint{}, fmt.Errorf("%w: too large: %d bytes (the limit is %d)",
+			ErrCheckpoint, len(h.Text), MaxNote)
 	}
 	sum := h.sum()
 	if !ecdsa.VerifyASN1(pub, sum[:], h.Signature) {
@@ -66,7 +67,8 @@ func (p Page) Check(t *Tree) error {
 		return err
 	}
 	if before.Size() != p.From || t.Size() > 0 && !t.Equal(before) {
-		return fmt.Errorf("%w: the page from record %d on does not follow record %d", ErrTree, p.From, t.Size())
+		return fmt.Errorf("%w: the page starts at record %d, and does not continue the %d records read so far",
+			ErrTree, p.From, t.Size())
 	}
 	*t = *before
 	var buf []Hash
@@ -134,7 +136,7 @@ func (l *FileLog) emptyPage(index int64) (Page, error) {
 	t := l.tree.Clone()
 	l.mu.Unlock()
 	if t.Size() != index { // a concurrent Append
-		return Page{}, call.Errorf(call.Busy, "the audit log grew while it was read; ask again")
+		return Page{}, call.Errorf(call.Busy, "the audit log grew while it was being read; try again")
 	}
 	p := Page{From: index}
 	p.begin(t)
@@ -164,7 +166,7 @@ func (l *FileLog) visit(s segment, visit func(*Tree, [][]byte) error) error {
 	case got.bad != nil:
 		return &DamageError{File: fileName(s.first), Offset: got.end, Index: got.tree.Size(), What: got.bad.Error()}
 	case info.Size() < s.size:
-		return &DamageError{File: fileName(s.first), Offset: info.Size(), Index: got.tree.Size(), What: "its end is missing"}
+		return &DamageError{File: fileName(s.first), Offset: info.Size(), Index: got.tree.Size(), What: "the file is truncated"}
 	}
 	return nil
 }
@@ -184,7 +186,8 @@ func (l *FileLog) Verify() error {
 			if first == nil {
 				first = at.Clone()
 				if t != nil && !t.Equal(first) || first.Size() != s.first {
-					return &DamageError{File: name, Index: s.first, What: "it does not continue the file before it"}
+					return &DamageError{File: name, Index: s.first, What: "the file does not continue the previous " +
+						"log file"}
 				}
 			}
 			t = at.Clone()
@@ -201,7 +204,9 @@ func (l *FileLog) Verify() error {
 		}
 	}
 	if t != nil && !t.Equal(want) {
-		return fmt.Errorf("verify audit log: %w", &DamageError{File: fileName(files[len(files)-1].first), Index: t.Size(), What: "it is not what this program wrote"})
+		return fmt.Errorf("verify audit log: %w",
+			&DamageError{File: fileName(files[len(files)-1].first), Index: t.Size(), What: "the file differs from " +
+				"what this program wrote"})
 	}
 	return nil
 }

@@ -37,15 +37,16 @@ const (
 // is a *call.Error with code AuditRefused and the reason.
 func (m Memory) Accept(head *fleetpb.LogHead, t Trust) (Memory, error) {
 	if head == nil {
-		return Memory{}, call.Errorf(call.AuditRefused, "the overlord shows no audit checkpoint")
+		return Memory{}, call.Errorf(call.AuditRefused, "the overlord sent no audit checkpoint")
 	}
 	id, overlord, pub, err := t.LogKey(head.GetLogKey())
 	if err != nil {
-		return Memory{}, call.Errorf(call.AuditRefused, "the overlord's log key is not certified by the root: %v", err)
+		return Memory{}, call.Errorf(call.AuditRefused, "the overlord's audit log key is not certified by the root "+
+			"key: %v", err)
 	}
 	c, err := OpenCheckpoint(head.GetCheckpoint(), LogKey{LogID: id, Overlord: overlord, Public: pub})
 	if err != nil {
-		return Memory{}, call.Errorf(call.AuditRefused, "the overlord's audit checkpoint is refused: %v", err)
+		return Memory{}, call.Errorf(call.AuditRefused, "the overlord's audit checkpoint was rejected: %v", err)
 	}
 	if m.Note != nil {
 		if err := m.check(c, head, t); err != nil {
@@ -59,18 +60,23 @@ func (m Memory) check(c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 	old := m.Checkpoint
 	switch {
 	case c.LogID != old.LogID:
-		return call.Errorf(call.AuditRefused, "the overlord shows audit log %q; this machine remembers %q", c.LogID, old.LogID)
+		return call.Errorf(call.AuditRefused, "the overlord presented audit log %q, but this machine expects %q",
+			c.LogID, old.LogID)
 	case c.Epoch < old.Epoch:
-		return call.Errorf(call.AuditRefused, "the overlord's audit log is an older copy: it shows epoch %d and this machine remembers epoch %d", c.Epoch, old.Epoch)
+		return call.Errorf(call.AuditRefused, "the overlord's audit log is an older copy: it is at epoch %d, but "+
+			"this machine has already seen epoch %d", c.Epoch, old.Epoch)
 	case c.Epoch > old.Epoch:
 		return checkRecovered(old, c, head, t)
 	case c.Size == old.Size && c.Root == old.Root:
 		return nil // two sessions delivered it at once, so the proof is stale
 	case c.Size < old.Size:
-		return call.Errorf(call.AuditRefused, "the overlord's audit log was cut or is an older copy: it shows %d records and this machine remembers %d; after a restore from a backup: dominion recover", c.Size, old.Size)
+		return call.Errorf(call.AuditRefused, "the overlord's audit log was truncated or is an older copy: it has "+
+			"%d records, but this machine has already seen %d; after a restore from a backup, run: dominion recover",
+			c.Size, old.Size)
 	}
 	if err := CheckConsistency(head.GetProof(), old.Size, old.Root, c.Size, c.Root); err != nil {
-		return call.Errorf(call.AuditRefused, "the overlord's audit log was rewritten: its %d records do not continue the %d that this machine remembers", c.Size, old.Size)
+		return call.Errorf(call.AuditRefused, "the overlord's audit log was rewritten: its %d records do not start "+
+			"with the %d that this machine has already seen", c.Size, old.Size)
 	}
 	return nil
 }
@@ -79,7 +85,8 @@ func (m Memory) check(c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 func checkRecovered(old, c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 	statements := append(slices.Clone(head.GetRecoveriesBefore()), head.GetRecovery())
 	if len(statements) > maxRecoveries {
-		return call.Errorf(call.AuditRefused, "%d recovery statements are more than %d", len(statements), maxRecoveries)
+		return call.Errorf(call.AuditRefused, "the overlord sent %d recovery statements (the limit is %d)",
+			len(statements), maxRecoveries)
 	}
 	at := old
 	for _, s := range statements {
@@ -88,7 +95,7 @@ func checkRecovered(old, c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 		}
 		r, err := t.Recovery(s)
 		if err != nil {
-			return call.Errorf(call.AuditRefused, "the recovery statement is not signed by the root: %v", err)
+			return call.Errorf(call.AuditRefused, "the recovery statement is not signed with the root key: %v", err)
 		}
 		if r.GetLogId() != old.LogID || r.GetEpoch() <= at.Epoch {
 			continue
@@ -100,10 +107,12 @@ func checkRecovered(old, c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 		at = next
 	}
 	if at.Epoch != c.Epoch {
-		return call.Errorf(call.AuditRefused, "the overlord's audit log shows epoch %d, and no statement of the root explains the change from epoch %d", c.Epoch, at.Epoch)
+		return call.Errorf(call.AuditRefused, "the overlord's audit log is at epoch %d, but no signed recovery "+
+			"statement explains the change from epoch %d", c.Epoch, at.Epoch)
 	}
 	if err := CheckConsistency(head.GetProof(), at.Size, at.Root, c.Size, c.Root); err != nil {
-		return call.Errorf(call.AuditRefused, "the overlord's audit log of %d records does not continue the %d that the root's recovery statement names", c.Size, at.Size)
+		return call.Errorf(call.AuditRefused, "the overlord's audit log of %d records does not start with the %d "+
+			"records listed in the signed recovery statement", c.Size, at.Size)
 	}
 	return nil
 }
@@ -116,10 +125,14 @@ func recovered(old Checkpoint, r *fleetpb.Recovery) (Checkpoint, error) {
 		return Checkpoint{}, call.Errorf(call.AuditRefused, "the recovery statement is malformed")
 	}
 	if r.GetEpoch() != old.Epoch+1 {
-		return Checkpoint{}, call.Errorf(call.AuditRefused, "the recovery statement begins epoch %d and this machine remembers epoch %d; the statements between are missing; on the overlord's host: dominion recover", r.GetEpoch(), old.Epoch)
+		return Checkpoint{}, call.Errorf(call.AuditRefused, "the recovery statement starts epoch %d, but this "+
+			"machine last saw epoch %d, so the statements between are missing; on the overlord's host, run: "+
+			"dominion recover", r.GetEpoch(), old.Epoch)
 	}
 	if int64(abandoned) < old.Size || int64(abandoned) == old.Size && !bytes.Equal(r.GetAbandonedRoot(), old.Root[:]) {
-		return Checkpoint{}, call.Errorf(call.AuditRefused, "the recovery statement abandons a log of %d records, root %x…, and this machine remembers %s: something else was lost; if the restore explains it, on the overlord's host: dominion recover", abandoned, r.GetAbandonedRoot()[:4], old)
+		return Checkpoint{}, call.Errorf(call.AuditRefused, "the recovery statement replaces a log of %d records, "+
+			"root %x…, but this machine has seen %s, so something else was lost; if the restore explains that, run "+
+			"on the overlord's host: dominion recover", abandoned, r.GetAbandonedRoot()[:4], old)
 	}
 	return Checkpoint{LogID: old.LogID, Epoch: r.GetEpoch(), Size: int64(restored), Root: Hash(r.GetRestoredRoot())}, nil
 }
@@ -132,11 +145,12 @@ type Memories map[string]Memory
 func (ms Memories) Accept(head *fleetpb.LogHead, t Trust) (Memory, error) {
 	c, err := PeekCheckpoint(head.GetCheckpoint())
 	if err != nil {
-		return Memory{}, call.Errorf(call.AuditRefused, "the overlord's audit checkpoint is refused: %v", err)
+		return Memory{}, call.Errorf(call.AuditRefused, "the overlord's audit checkpoint was rejected: %v", err)
 	}
 	m, known := ms[c.LogID]
 	if !known && len(ms) >= maxMemories {
-		return Memory{}, call.Errorf(call.AuditRefused, "this machine remembers %d audit logs already", len(ms))
+		return Memory{}, call.Errorf(call.AuditRefused, "this machine already tracks %d audit logs, which is the "+
+			"limit", len(ms))
 	}
 	return m.Accept(head, t)
 }
@@ -157,7 +171,7 @@ func (ms Memories) Marshal() []byte { return bytes.Join(ms.Notes(), nil) }
 // the machine's own. Errors wrap ErrCheckpoint.
 func ParseMemories(b []byte) (Memories, error) {
 	if len(b) > maxMemories*MaxNote {
-		return nil, fmt.Errorf("%w: %d bytes of checkpoints", ErrCheckpoint, len(b))
+		return nil, fmt.Errorf("%w: the saved checkpoints are too large (%d bytes)", ErrCheckpoint, len(b))
 	}
 	ms, rest := Memories{}, b
 	for len(rest) > 0 {
@@ -173,7 +187,7 @@ func ParseMemories(b []byte) (Memories, error) {
 		rest = rest[n:]
 	}
 	if len(ms) > maxMemories || !bytes.Equal(ms.Marshal(), b) {
-		return nil, fmt.Errorf("%w: the remembered checkpoints are not in order", ErrCheckpoint)
+		return nil, fmt.Errorf("%w: the saved checkpoints are out of order", ErrCheckpoint)
 	}
 	return ms, nil
 }
@@ -182,11 +196,11 @@ func ParseMemories(b []byte) (Memories, error) {
 func noteLen(b []byte) (int, error) {
 	i := bytes.Index(b, []byte("\n\n"))
 	if i < 0 {
-		return 0, fmt.Errorf("%w: a remembered checkpoint is cut", ErrCheckpoint)
+		return 0, fmt.Errorf("%w: a saved checkpoint is truncated", ErrCheckpoint)
 	}
 	j := bytes.IndexByte(b[i+2:], '\n')
 	if j < 0 {
-		return 0, fmt.Errorf("%w: a remembered checkpoint is cut", ErrCheckpoint)
+		return 0, fmt.Errorf("%w: a saved checkpoint is truncated", ErrCheckpoint)
 	}
 	return i + 2 + j + 1, nil
 }

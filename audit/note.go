@@ -77,7 +77,7 @@ func (v *verifier) note(row Row, r *Record) error {
 			}
 		}
 	}
-	return bad(row.Index, "record %d: the readable line of its order was changed or removed", row.Index)
+	return bad(row.Index, "record %d: the stored description of its order was changed or removed", row.Index)
 }
 
 // linePrefix begins the detail of a MinionRecord that has a readable line.

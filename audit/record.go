@@ -93,21 +93,21 @@ func DecodeMinion(b []byte) (*MinionRecord, error) {
 
 func encode(m proto.Message, limit int) ([]byte, error) {
 	if unknown(m.ProtoReflect()) {
-		return nil, fmt.Errorf("%w: it has a field that this version does not know", ErrRecord)
+		return nil, fmt.Errorf("%w: it contains a field that is unknown to this version", ErrRecord)
 	}
 	b, err := canonical.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrRecord, err)
 	}
 	if len(b) > limit {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrRecord, len(b), limit)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrRecord, len(b), limit)
 	}
 	return b, nil
 }
 
 func decode(b []byte, m proto.Message, limit int) error {
 	if len(b) > limit {
-		return fmt.Errorf("%w: %d bytes are more than %d", ErrRecord, len(b), limit)
+		return fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrRecord, len(b), limit)
 	}
 	if err := canonical.Unmarshal(b, m); err != nil {
 		return fmt.Errorf("%w: %v", ErrRecord, err)

@@ -42,10 +42,12 @@ func (v *verifier) checkRemovals() error {
 		}
 	}
 	if job, i := earliestJob(v.gone, v.below); i >= 0 {
-		return bad(i, "record %d: job %s, or a result of it, is missing in the store, and no record says that it was removed", i, job)
+		return bad(i, "record %d: job %s or one of its results is missing from the store, and the audit log has no "+
+			"record of its removal", i, job)
 	}
 	if job, i := earliestJob(v.dropped, v.below); i >= 0 {
-		return bad(i, "record %d: the stored output of job %s was removed, and no record says so", i, job)
+		return bad(i, "record %d: the stored output of job %s was removed, and the audit log has no record of its "+
+			"removal", i, job)
 	}
 	clear(v.gone)
 	clear(v.dropped)
@@ -61,7 +63,7 @@ func (v *verifier) lookAhead() error {
 	}
 	head, err := v.open(note)
 	if err != nil {
-		return bad(-1, "the newest stored checkpoint: %v", err)
+		return bad(-1, "cannot verify the newest stored checkpoint: %v", err)
 	}
 	tree, next := v.tree.Clone(), v.tree.Size()
 	for row, err := range v.log.LogRows(v.ctx, next, size) {
@@ -107,7 +109,8 @@ func (v *verifier) firstEmptied() error {
 			return err
 		}
 		if hash, ok := v.redacted[row.Index]; len(row.Leaf) == 0 && (!ok || hash != row.Hash) {
-			return bad(row.Index, "record %d: its content was removed, and no record says so", row.Index)
+			return bad(row.Index, "record %d: its content was removed, and the audit log has no record of its "+
+				"removal", row.Index)
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ const NodeLevel = 8
 const maxSize = 1 << 48
 
 // ErrTree is wrapped by errors about hashes and proofs that do not match.
-var ErrTree = errors.New("audit tree does not fit")
+var ErrTree = errors.New("audit log hash mismatch")
 
 // LeafHash returns the hash of a leaf's bytes.
 func LeafHash(leaf []byte) Hash { return tlog.RecordHash(leaf) }
@@ -94,7 +94,7 @@ func ParseTree(b []byte) (*Tree, error) {
 	}
 	size := binary.BigEndian.Uint64(b)
 	if b = b[8:]; size > maxSize || len(b) != bits.OnesCount64(size)*tlog.HashSize {
-		return nil, fmt.Errorf("%w: %d leaves with %d bytes of hashes", ErrTree, size, len(b))
+		return nil, fmt.Errorf("%w: a tree of %d records cannot have %d bytes of hashes", ErrTree, size, len(b))
 	}
 	t := &Tree{size: int64(size)}
 	for ; len(b) > 0; b = b[tlog.HashSize:] {
@@ -135,7 +135,8 @@ func (r Hashes) read(level int, number int64) (Hash, error) {
 		return Hash{}, err
 	}
 	if len(leaves) != n {
-		return Hash{}, fmt.Errorf("%w: %d leaf hashes from record %d on; want %d", ErrTree, len(leaves), number<<level, n)
+		return Hash{}, fmt.Errorf("%w: found %d hashes starting at record %d, expected %d",
+			ErrTree, len(leaves), number<<level, n)
 	}
 	var t Tree
 	for _, h := range leaves {
@@ -156,7 +157,7 @@ func LoadTree(size int64, r Hashes) (*Tree, error) {
 		}
 		h, err := r.read(level, done>>level)
 		if err != nil {
-			return nil, fmt.Errorf("read the edge of the audit tree: %w", err)
+			return nil, fmt.Errorf("read the audit log's latest hashes: %w", err)
 		}
 		t.edge = append(t.edge, h)
 		done += 1 << level
@@ -168,7 +169,7 @@ func LoadTree(size int64, r Hashes) (*Tree, error) {
 func RootAt(size int64, r Hashes) (Hash, error) {
 	h, err := tlog.TreeHash(size, r)
 	if err != nil {
-		return Hash{}, fmt.Errorf("compute audit tree of %d records: %w", size, err)
+		return Hash{}, fmt.Errorf("compute the audit log's hash over %d records: %w", size, err)
 	}
 	return h, nil
 }
@@ -177,14 +178,15 @@ func RootAt(size int64, r Hashes) (Hash, error) {
 // 2.1.2). The proof is empty if old is 0 or size.
 func ProveConsistency(old, size int64, r Hashes) ([][]byte, error) {
 	if old < 0 || size < old {
-		return nil, fmt.Errorf("%w: a log of %d records cannot continue one of %d", ErrTree, size, old)
+		return nil, fmt.Errorf("%w: a log of %d records cannot be a continuation of a log of %d records",
+			ErrTree, size, old)
 	}
 	if old == 0 || old == size {
 		return nil, nil
 	}
 	p, err := tlog.ProveTree(size, old, r)
 	if err != nil {
-		return nil, fmt.Errorf("prove that %d records continue %d: %w", size, old, err)
+		return nil, fmt.Errorf("prove that the log of %d records continues the log of %d records: %w", size, old, err)
 	}
 	out := make([][]byte, len(p))
 	for i := range p {
@@ -197,24 +199,25 @@ func ProveConsistency(old, size int64, r Hashes) ([][]byte, error) {
 func CheckConsistency(proof [][]byte, old int64, oldRoot Hash, size int64, root Hash) error {
 	switch {
 	case old < 0 || size < old || size > maxSize:
-		return fmt.Errorf("%w: a log of %d records cannot continue one of %d", ErrTree, size, old)
+		return fmt.Errorf("%w: a log of %d records cannot be a continuation of a log of %d records", ErrTree, size, old)
 	case len(proof) > 64:
-		return fmt.Errorf("%w: proof of %d hashes", ErrTree, len(proof))
+		return fmt.Errorf("%w: the proof is too long (%d hashes)", ErrTree, len(proof))
 	case old == 0 || old == size:
 		if len(proof) != 0 || old == size && oldRoot != root || old == 0 && oldRoot != emptyRoot() {
-			return fmt.Errorf("%w: two different logs of %d records", ErrTree, size)
+			return fmt.Errorf("%w: two logs of %d records have different contents", ErrTree, size)
 		}
 		return nil
 	}
 	p := make(tlog.TreeProof, len(proof))
 	for i, h := range proof {
 		if len(h) != tlog.HashSize {
-			return fmt.Errorf("%w: proof hash of %d bytes", ErrTree, len(h))
+			return fmt.Errorf("%w: a hash in the proof has an invalid length (%d bytes)", ErrTree, len(h))
 		}
 		p[i] = Hash(h)
 	}
 	if err := tlog.CheckTree(p, size, root, old, oldRoot); err != nil {
-		return fmt.Errorf("%w: the log of %d records does not continue that of %d", ErrTree, size, old)
+		return fmt.Errorf("%w: the log of %d records is not a continuation of the log of %d records",
+			ErrTree, size, old)
 	}
 	return nil
 }

@@ -190,7 +190,7 @@ func (v *verifier) run() error {
 	}
 	n, err := v.results.StoredResults(v.ctx, size)
 	if err == nil && n > v.report.Results {
-		err = bad(-1, "%d stored groups of results have no record in the log", n-v.report.Results)
+		err = bad(-1, "%d stored groups of results have no record in the audit log", n-v.report.Results)
 	}
 	return err
 }
@@ -199,14 +199,15 @@ func (v *verifier) run() error {
 func (v *verifier) heads(newest []byte, size int64) (outside *Checkpoint, err error) {
 	if newest == nil {
 		if size > 0 {
-			return nil, bad(-1, "%d records and no checkpoint", size)
+			return nil, bad(-1, "the audit log has %d records but no checkpoint", size)
 		}
 	} else {
 		c, err := v.open(newest)
 		if err != nil {
-			return nil, bad(-1, "the newest stored checkpoint: %v", err)
+			return nil, bad(-1, "cannot verify the newest stored checkpoint: %v", err)
 		}
-		if v.total, v.cut = c.Size, fmt.Sprintf("the newest stored checkpoint counts %d", c.Size); size > c.Size {
+		if v.total, v.cut = c.Size, fmt.Sprintf("the newest stored checkpoint covers %d records",
+			c.Size); size > c.Size {
 			return nil, bad(c.Size, "records %d to %d are not covered by a checkpoint", c.Size, size-1)
 		}
 	}
@@ -215,16 +216,17 @@ func (v *verifier) heads(newest []byte, size int64) (outside *Checkpoint, err er
 	}
 	c, err := v.open(v.opt.Outside)
 	if err != nil {
-		return nil, bad(-1, "the checkpoint kept outside the database: %v", err)
+		return nil, bad(-1, "cannot verify the checkpoint kept outside the database: %v", err)
 	}
 	if c.Size > v.total {
-		v.total, v.cut = c.Size, fmt.Sprintf("the checkpoint kept outside the database counts %d; the log was cut, or is an older copy (after a restore from a backup: dominion recover)", c.Size)
+		v.total, v.cut = c.Size, fmt.Sprintf("the checkpoint kept outside the database covers %d records, so the "+
+			"log was truncated or is an older copy (after a restore from a backup, run: dominion recover)", c.Size)
 	}
 	return &c, nil
 }
 
 func (v *verifier) open(note []byte) (Checkpoint, error) {
-	err := fmt.Errorf("%w: no log key is known", ErrCheckpoint)
+	err := fmt.Errorf("%w: no audit log key is available to verify it", ErrCheckpoint)
 	for _, key := range v.opt.Keys {
 		var c Checkpoint
 		if c, err = OpenCheckpoint(note, key); err == nil {
@@ -301,7 +303,7 @@ func (v *verifier) checkpoint(next func() ([]byte, error, bool)) (*Checkpoint, e
 	}
 	c, err := v.open(note)
 	if err != nil {
-		return nil, bad(-1, "the stored checkpoint after record %d: %v", v.tree.Size()-1, err)
+		return nil, bad(-1, "cannot verify the checkpoint stored after record %d: %v", v.tree.Size()-1, err)
 	}
 	if c.Size <= v.signed {
 		return nil, bad(-1, "the stored checkpoint of %d records is out of order", c.Size)
@@ -316,7 +318,7 @@ func (v *verifier) compare(c Checkpoint, which string) error {
 		return nil
 	}
 	if v.good == c.Size {
-		return bad(-1, "%s of %d records does not agree with another of that size", which, c.Size)
+		return bad(-1, "%s for %d records differs from another checkpoint for the same records", which, c.Size)
 	}
 	return bad(v.good, "records %d to %d do not match %s", v.good, c.Size-1, which)
 }
@@ -324,17 +326,17 @@ func (v *verifier) compare(c Checkpoint, which string) error {
 func (v *verifier) row(row Row) error {
 	i := v.tree.Size()
 	if row.Index != i {
-		return bad(i, "record %d is missing: after it comes record %d", i, row.Index)
+		return bad(i, "record %d is missing: the next stored record is %d", i, row.Index)
 	}
 	empty := len(row.Leaf) == 0
 	if !empty && LeafHash(row.Leaf) != row.Hash {
-		return bad(i, "record %d was changed: its bytes do not have the hash in the log", i)
+		return bad(i, "record %d was changed: its content does not match its hash in the log", i)
 	}
 	v.buf = v.tree.Append(v.buf[:0], row.Hash)
 	for level := NodeLevel; level < len(v.buf); level++ {
 		h, err := v.log.LogNode(v.ctx, level, i>>level)
 		if err != nil || h != v.buf[level] {
-			return bad(i>>level<<level, "the stored hash over the records %d to %d was changed (%v)", i>>level<<level, i, err)
+			return bad(i>>level<<level, "the stored hash of records %d to %d was changed (%v)", i>>level<<level, i, err)
 		}
 	}
 	if empty {
@@ -355,7 +357,7 @@ func (v *verifier) row(row Row) error {
 // content checks the data that a record vouches for.
 func (v *verifier) content(i int64, r *Record) error {
 	if n := r.GetPruned().GetRecords(); n > uint64(i) {
-		return bad(i, "record %d says that the content of %d records before it was removed", i, n)
+		return bad(i, "record %d claims that %d earlier records were pruned, but there are not that many", i, n)
 	}
 	v.explain(r)
 	if r.GetResults() != nil {

@@ -16,7 +16,7 @@ import (
 const maxBuffered = 64 << 20
 
 // ErrChanged reports that a file no longer has the bytes that were read from it.
-var ErrChanged = errors.New("it changed while it was read")
+var ErrChanged = errors.New("the file changed while it was being read")
 
 // Content reads the bytes that a regular file had when it was opened. Its Size is right
 // even where stat is wrong, as in /proc and /sys.
@@ -40,7 +40,7 @@ func ContentOf(f *os.File, info fs.FileInfo) (*Content, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(nonblocking{f}, maxBuffered+1))
 	if err == nil && len(b) > maxBuffered {
-		err = fmt.Errorf("its size is not known, and it has more than %d MiB", maxBuffered>>20)
+		err = fmt.Errorf("the file does not report its size, and is larger than %d MiB", maxBuffered>>20)
 	}
 	if err != nil {
 		return nil, &fs.PathError{Op: "read", Path: f.Name(), Err: err}

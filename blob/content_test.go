@@ -40,7 +40,7 @@ func TestContentIsBounded(t *testing.T) {
 	}
 	defer f.Close()
 	f.Truncate(1 << 30)
-	if _, err := blob.ContentOf(f, sizeZero{}); err == nil || !strings.Contains(err.Error(), "more than 64 MiB") {
+	if _, err := blob.ContentOf(f, sizeZero{}); err == nil || !strings.Contains(err.Error(), "larger than 64 MiB") {
 		t.Errorf("ContentOf = %v", err)
 	}
 }

@@ -29,7 +29,7 @@ type Digest [sha256.Size]byte
 const digestPrefix = "sha256:"
 
 // ErrDigest is wrapped by every error about a malformed digest.
-var ErrDigest = errors.New("not a digest")
+var ErrDigest = errors.New("not a valid digest")
 
 // ParseDigest parses "sha256:" and 64 lower-case hexadecimal digits. Errors wrap ErrDigest.
 func ParseDigest(text string) (d Digest, err error) {

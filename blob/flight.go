@@ -42,7 +42,8 @@ type download struct {
 // startDownload starts to download a file. The caller holds mu.
 func (s *Store) startDownload(ctx context.Context, f *file, size int64, from From) error {
 	if size > s.opt.Max {
-		return call.Errorf(call.Busy, "a file of %d bytes is larger than the whole file cache: %d", size, s.opt.Max)
+		return call.Errorf(call.Busy, "a file of %d bytes is larger than the whole file cache (%d bytes)",
+			size, s.opt.Max)
 	}
 	if f.have > size { // the partial file is too long to belong to this digest
 		s.used -= f.have
@@ -53,7 +54,7 @@ func (s *Store) startDownload(ctx context.Context, f *file, size int64, from Fro
 	}
 	h, err := s.root.OpenFile(f.name(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return fmt.Errorf("keep blob %s: %w", f.digest, err)
+		return fmt.Errorf("save file %s in the cache: %w", f.digest, err)
 	}
 	s.used += size - f.have
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -77,13 +78,13 @@ func (fl *download) run(ctx context.Context) error {
 	}
 	buf := make([]byte, piece)
 	if n, err := io.CopyBuffer(fl.sum, io.NewSectionReader(fl.file, 0, fl.have), buf); err != nil || n != fl.have {
-		return fmt.Errorf("read the %d bytes that were fetched before: got %d: %w", fl.have, n, err)
+		return fmt.Errorf("read the %d bytes already downloaded: got only %d: %w", fl.have, n, err)
 	}
 	if err := fl.fill(ctx, buf); err != nil {
 		return err
 	}
 	if d := Digest(fl.sum.Sum(nil)); d != fl.f.digest && !isPack(fl.file, fl.size, fl.f.digest) {
-		return call.Errorf(call.Failed, "%v: they have %s, not %s", errBytes, d, fl.f.digest)
+		return call.Errorf(call.Failed, "%v: got %s, expected %s", errBytes, d, fl.f.digest)
 	}
 	fl.arrived(fl.have, true)
 	// Readers need not wait for the fsync.
@@ -117,12 +118,13 @@ func (fl *download) fill(ctx context.Context, buf []byte) error {
 		case Lasting(err):
 			return err
 		case time.Since(last) > fl.s.opt.Patience:
-			return fmt.Errorf("nothing received for %s: %w", fl.s.opt.Patience, err)
+			return fmt.Errorf("no data received for %s: %w", fl.s.opt.Patience, err)
 		}
 		if fl.have == fl.size {
 			break
 		}
-		fl.s.opt.Log.Debug("the source of a blob broke off; asking again", "blob", fl.f.digest.String(), "have", fl.have, "size", fl.size, "error", err)
+		fl.s.opt.Log.Debug("file download interrupted; retrying", "blob", fl.f.digest.String(), "have",
+			fl.have, "size", fl.size, "error", err)
 		if err := backoff.Wait(ctx); err != nil {
 			return err
 		}
@@ -161,18 +163,18 @@ func (fl *download) fetchOnce(ctx context.Context, buf []byte) error {
 			if fl.s.opt.Disk != nil && time.Since(fl.measured) > measureEvery {
 				fl.measured = time.Now()
 				if fl.s.spare(fl.have) < int64(n) {
-					return &writeError{noRoom("the rest of the disk stays free")}
+					return &writeError{noRoom("stopped the download to avoid filling the disk")}
 				}
 			}
 			if err := WriteSparse(fl.file, buf[:n], fl.have); err != nil {
-				return &writeError{fmt.Errorf("keep blob %s: %w", fl.f.digest, err)}
+				return &writeError{fmt.Errorf("save file %s in the cache: %w", fl.f.digest, err)}
 			}
 			fl.sum.Write(buf[:n])
 			fl.have += int64(n)
 			fl.arrived(fl.have, false)
 		}
 		if errors.Is(err, io.EOF) && fl.have < fl.size {
-			return fmt.Errorf("it ended after %d of %d bytes", fl.have, fl.size)
+			return fmt.Errorf("the download stopped after %d of %d bytes", fl.have, fl.size)
 		}
 		if err != nil && fl.have < fl.size {
 			return err
@@ -206,7 +208,8 @@ func (fl *download) end(ctx context.Context, err error) {
 		if useless {
 			level = slog.LevelError
 		}
-		s.opt.Log.Log(ctx, level, "blob not fetched", "blob", f.digest.String(), "have", f.have, "size", fl.size, "error", err)
+		s.opt.Log.Log(ctx, level, "cannot download a file into the cache", "blob", f.digest.String(), "have",
+			f.have, "size", fl.size, "error", err)
 		if useless || f.have == 0 || errors.Is(err, ErrNoRoom) {
 			s.drop(f)
 		}

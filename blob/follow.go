@@ -21,11 +21,11 @@ func (s *Store) Follow(id UploadID, size int64) (io.ReadSeekCloser, error) {
 	defer s.mu.Unlock()
 	u := s.uploads[id]
 	if u == nil || s.closed {
-		return nil, fmt.Errorf("follow an upload: %w", fs.ErrNotExist)
+		return nil, fmt.Errorf("read a file that is being uploaded: %w", fs.ErrNotExist)
 	}
 	file, err := s.root.Open(id.name()) // The open file outlasts the rename of Commit.
 	if err != nil {
-		return nil, fmt.Errorf("follow an upload: %w", err)
+		return nil, fmt.Errorf("read a file that is being uploaded: %w", err)
 	}
 	f := &follower{store: s, id: id, upload: u, file: file, closed: make(chan struct{})}
 	return struct {
@@ -51,7 +51,7 @@ func (f *follower) ReadAt(p []byte, offset int64) (int, error) {
 		case have > offset:
 			return f.file.ReadAt(p[:min(int64(len(p)), have-offset)], offset)
 		case changed == nil:
-			return 0, call.Errorf(call.NotFound, "the upload of this file was dropped; give the order again")
+			return 0, call.Errorf(call.NotFound, "the upload of this file was discarded; send the order again")
 		}
 		select {
 		case <-changed:
@@ -73,10 +73,11 @@ func (f *follower) explainSilence(waited time.Duration) error {
 	switch {
 	case waited < f.store.opt.Patience/4 && !f.upload.abandoned:
 	case f.upload.busy: // Those who ask again have their own patience.
-		return call.Errorf(call.Unavailable, "the upload of this file has stopped; give the order again")
+		return call.Errorf(call.Unavailable, "the upload of this file has stalled; send the order again")
 	case time.Since(f.upload.at) >= f.store.opt.Patience/4:
 		f.upload.abandoned = true // A sub-overlord asks again, and need not wait again.
-		return call.Errorf(call.Failed, "the command that uploaded this file is gone; give the order again")
+		return call.Errorf(call.Failed, "the command that was uploading this file has disconnected; send the order "+
+			"again")
 	}
 	return nil
 }

@@ -182,12 +182,13 @@ func ReadManifest(r io.Reader) (*Manifest, error) {
 	}
 	if _, err := in.ReadByte(); !errors.Is(err, io.EOF) {
 		if err == nil {
-			err = fmt.Errorf("%w: something after its end", ErrManifest)
+			err = fmt.Errorf("%w: unexpected data after the last entry", ErrManifest)
 		}
 		return nil, err
 	}
 	if h.Version != m.version() {
-		return nil, fmt.Errorf("%w: its names do not fit version %d", ErrManifest, h.Version)
+		return nil, fmt.Errorf("%w: the encoding of its file names does not match format version %d",
+			ErrManifest, h.Version)
 	}
 	m.Bytes = h.Bytes
 	return m, c.end(h)
@@ -197,9 +198,9 @@ func readLine(in *bufio.Reader) ([]byte, error) {
 	line, err := in.ReadSlice('\n')
 	switch {
 	case errors.Is(err, bufio.ErrBufferFull):
-		return nil, fmt.Errorf("%w: a line of more than %d bytes", ErrManifest, maxLine)
+		return nil, fmt.Errorf("%w: a line is longer than %d bytes", ErrManifest, maxLine)
 	case errors.Is(err, io.EOF):
-		return nil, fmt.Errorf("%w: it is cut", ErrManifest)
+		return nil, fmt.Errorf("%w: it is truncated", ErrManifest)
 	}
 	return line, err
 }
@@ -243,9 +244,9 @@ func (c *checker) take(e *Entry) error {
 	}
 	switch {
 	case (c.n == 0) != (e.Path == "."):
-		return fmt.Errorf("%w: the first entry, and no other, is %q", ErrManifest, ".")
+		return fmt.Errorf("%w: %q must be the first entry, and must appear only once", ErrManifest, ".")
 	case c.only:
-		return fmt.Errorf("%w: something below a %s", ErrManifest, "file")
+		return fmt.Errorf("%w: an entry is listed inside a %s, which is not a directory", ErrManifest, "file")
 	case c.n > 0 && Compare(c.last, e.Path) >= 0:
 		return fmt.Errorf("%w: %.300q comes after %.300q", ErrManifest, e.Path, c.last)
 	}
@@ -255,7 +256,7 @@ func (c *checker) take(e *Entry) error {
 			c.dirs = c.dirs[:len(c.dirs)-1]
 		}
 		if len(c.dirs) == 0 {
-			return fmt.Errorf("%w: %.300q is in no directory of it", ErrManifest, e.Path)
+			return fmt.Errorf("%w: the parent directory of %.300q is not listed", ErrManifest, e.Path)
 		}
 	}
 	if e.Type == Dir {
@@ -265,14 +266,14 @@ func (c *checker) take(e *Entry) error {
 	c.n++
 	c.last = e.Path
 	if c.bytes += e.Size; c.bytes < 0 {
-		return fmt.Errorf("%w: more bytes than can be counted", ErrManifest)
+		return fmt.Errorf("%w: the total size is too large", ErrManifest)
 	}
 	return nil
 }
 
 func (c *checker) end(h header) error {
 	if c.n != h.Entries || c.bytes != h.Bytes || c.n == 0 || c.n > MaxEntries {
-		return fmt.Errorf("%w: %d entries with %d bytes", ErrManifest, c.n, c.bytes)
+		return fmt.Errorf("%w: unexpected totals: %d entries, %d bytes", ErrManifest, c.n, c.bytes)
 	}
 	return nil
 }
@@ -288,12 +289,12 @@ func (e *Entry) check() error {
 	case e.Mode > 0o7777, link && (e.Mode != 0 || e.Mtime != 0 || e.Owner != nil):
 		return fmt.Errorf("mode %o", e.Mode)
 	case file != (e.Digest != nil), !file && (e.Size != 0 || e.Sparse), e.Size < 0:
-		return errors.New("it has no bytes, or no digest")
+		return errors.New("the entry's size or digest is missing or invalid for its type")
 	case link != (e.Target != ""), len(e.Target) > maxTarget, strings.ContainsRune(e.Target, 0):
-		return errors.New("the link has no target")
+		return errors.New("the entry's link target is missing or invalid")
 	}
 	if o := e.Owner; o != nil && (len(o.User) > maxOwner || len(o.Group) > maxOwner || !utf8.ValidString(o.User+o.Group)) {
-		return errors.New("it has no owner")
+		return errors.New("the entry's owner or group name is invalid")
 	}
 	return nil
 }
@@ -304,11 +305,11 @@ func CheckPath(p string) error {
 		return nil
 	}
 	if len(p) > maxPath || strings.ContainsRune(p, 0) {
-		return fmt.Errorf("not a path of at most %d bytes", maxPath)
+		return fmt.Errorf("the path is longer than %d bytes or contains a NUL byte", maxPath)
 	}
 	for name := range strings.SplitSeq(p, "/") {
 		if name == "" || name == "." || name == ".." || len(name) > maxName {
-			return errors.New("not a relative path in its shortest form")
+			return errors.New("the path must be relative, without empty, overlong, . or .. components")
 		}
 	}
 	return nil

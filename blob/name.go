@@ -34,7 +34,7 @@ func UnescapeName(text string, escaped bool) (string, error) {
 	}
 	name, err := url.PathUnescape(text)
 	if again, needed := EscapeName(name); err != nil || !needed || again != text {
-		return "", fmt.Errorf("%.100q is not the escaped form of a name that is not UTF-8", text)
+		return "", fmt.Errorf("%.100q is not a correctly escaped non-UTF-8 file name", text)
 	}
 	return name, nil
 }

@@ -191,4 +191,4 @@ func (s *Store) abandon(f *file, fl *download) {
 	}
 }
 
-var errUnwanted = errors.New("it has no readers left")
+var errUnwanted = errors.New("the file is no longer being requested")

@@ -51,7 +51,7 @@ func (s *Store) findCapacity(more int64) int64 {
 
 // ErrNoRoom means that a limit is reached and nothing more can be evicted. An error that wraps it also
 // wraps a *call.Error with code Busy.
-var ErrNoRoom = errors.New("no space for files")
+var ErrNoRoom = errors.New("not enough space in the file cache")
 
 func noRoom(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrNoRoom, call.Errorf(call.Busy, format, args...))
@@ -71,20 +71,22 @@ func (s *Store) makeRoom(more int64, keep *file, owner string) error {
 	s.oldUploads(uploadLife)
 	most, bound := s.opt.Max, ""
 	if disk := s.findCapacity(more); more > 0 && disk < most {
-		most, bound = disk, ", and the rest of the disk stays free"
+		most, bound = disk, "; the limit is reduced to avoid filling the disk"
 	}
 	if more > most {
-		return noRoom("there is no space for %d more bytes: files may take %d%s", more, most, bound)
+		return noRoom("not enough space for %d more bytes: the file cache is limited to %d bytes%s", more, most, bound)
 	}
 	for share := most / 4 * 3; owner != "" && s.owned[owner]+more > share; {
 		if !s.evict(keep, owner) {
-			return noRoom("there is no space for %d more bytes: %s has %d, one operator may have %d%s", more, owner, s.owned[owner], share, bound)
+			return noRoom("not enough space for %d more bytes: %s already uses %d bytes, and the limit for each "+
+				"operator is %d%s", more, owner, s.owned[owner], share, bound)
 		}
 	}
 	for s.used+more > most {
 		if !s.evict(keep, "") {
-			s.opt.Log.Warn("no space for blobs", "actor", owner, "bytes", more, "used", s.used, "max", most)
-			return noRoom("there is no space for %d more bytes: %d of %d are in use%s", more, s.used, most, bound)
+			s.opt.Log.Warn("the file cache is full", "actor", owner, "bytes", more, "used", s.used, "max", most)
+			return noRoom("not enough space for %d more bytes: %d of the file cache's %d bytes are in use%s",
+				more, s.used, most, bound)
 		}
 	}
 	return nil
@@ -116,7 +118,8 @@ func (s *Store) evict(keep *file, owner string) bool {
 	if oldest == nil {
 		return s.oldUploads(uploadIdle)
 	}
-	s.opt.Log.Info("blob removed to make room", "actor", oldest.owner, "blob", oldest.digest.String(), "bytes", oldest.have, "used_last", oldest.at)
+	s.opt.Log.Info("removed a cached file to free space", "actor", oldest.owner, "blob",
+		oldest.digest.String(), "bytes", oldest.have, "used_last", oldest.at)
 	s.drop(oldest)
 	return true
 }

@@ -104,16 +104,16 @@ func Open(dir string, opt Options) (*Store, error) {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the directory of blobs: %w", err)
+		return nil, fmt.Errorf("create the file cache directory: %w", err)
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, fmt.Errorf("open the directory of blobs: %w", err)
+		return nil, fmt.Errorf("open the file cache directory: %w", err)
 	}
 	s := &Store{opt: opt, root: root, files: make(map[Digest]*file), uploads: make(map[UploadID]*upload), pins: make(map[Digest]int), owned: make(map[string]int64)}
 	if err := s.load(); err != nil {
 		root.Close()
-		return nil, fmt.Errorf("read the directory of blobs: %w", err)
+		return nil, fmt.Errorf("read the file cache directory: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,7 +134,7 @@ func (s *Store) load() error {
 		digits, part := strings.CutSuffix(e.Name(), partSuffix)
 		d, err := ParseDigest(digestPrefix + digits)
 		if err != nil || !e.Type().IsRegular() {
-			s.opt.Log.Warn("not a blob, and left alone", "name", e.Name())
+			s.opt.Log.Warn("ignoring an unexpected file in the file cache", "name", e.Name())
 			continue
 		}
 		st, err := e.Info()
@@ -186,7 +186,7 @@ func (s *Store) Close() error {
 	return s.root.Close()
 }
 
-var errClosed = call.Errorf(call.Unavailable, "the directory of blobs is closed")
+var errClosed = call.Errorf(call.Unavailable, "the file cache is closed")
 
 // Open returns a reader of a file that is here or being fetched; the error wraps
 // fs.ErrNotExist if it is neither. The caller closes the reader.
@@ -216,11 +216,11 @@ func (s *Store) Fetch(ctx context.Context, d Digest, size int64, from From) (*Re
 	f := s.files[d]
 	switch {
 	case size < 0:
-		return nil, call.Errorf(call.Invalid, "a blob of %d bytes", size)
+		return nil, call.Errorf(call.Invalid, "the file size %d is negative", size)
 	case f == nil:
 		f = &file{digest: d, size: -1, at: time.Now(), change: make(chan struct{})}
 	case f.size >= 0 && f.size != size:
-		return nil, call.Errorf(call.Conflict, "blob %s has %d bytes, not %d", d, f.size, size)
+		return nil, call.Errorf(call.Conflict, "cached file %s has %d bytes, expected %d", d, f.size, size)
 	}
 	if !f.whole && f.flight == nil {
 		if err := s.startDownload(ctx, f, size, from); err != nil {
@@ -245,7 +245,7 @@ func (s *Store) drop(f *file) {
 
 func (s *Store) remove(f *file) {
 	if err := s.root.Remove(f.name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.opt.Log.Error("blob not removed", "blob", f.digest.String(), "error", err)
+		s.opt.Log.Error("cannot remove a cached file", "blob", f.digest.String(), "error", err)
 	}
 }
 

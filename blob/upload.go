@@ -64,15 +64,16 @@ func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offs
 	}
 	defer s.release(u)
 	if u.have != offset {
-		return u.have, call.Errorf(call.Conflict, "%d bytes are here, but the upload continues at %d", u.have, offset)
+		return u.have, call.Errorf(call.Conflict, "%d bytes were received so far, so the upload cannot resume at "+
+			"byte %d", u.have, offset)
 	}
 	f, err := s.root.OpenFile(id.name(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return u.have, fmt.Errorf("keep what is sent: %w", err)
+		return u.have, fmt.Errorf("save the uploaded data: %w", err)
 	}
 	defer f.Close()
 	if err := f.Truncate(u.have); err != nil { // drops the remains of a failed write
-		return u.have, fmt.Errorf("keep what is sent: %w", err)
+		return u.have, fmt.Errorf("save the uploaded data: %w", err)
 	}
 	buf := make([]byte, piece)
 	if err := u.summed(f, buf); err != nil {
@@ -110,7 +111,7 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 		s.mu.Lock()
 		s.count(u.owner, -int64(len(b)))
 		s.mu.Unlock()
-		return fmt.Errorf("keep what is sent: %w", err)
+		return fmt.Errorf("save the uploaded data: %w", err)
 	}
 	if disk, ok := s.opt.Disk.(earlyWriter); ok {
 		disk.WriteBehind(f, u.have, u.have+int64(len(b)))
@@ -130,7 +131,7 @@ func (u *upload) summed(f *os.File, buf []byte) error {
 	}
 	sum := sha256.New()
 	if n, err := io.CopyBuffer(sum, io.NewSectionReader(f, 0, u.have), buf); err != nil || n != u.have {
-		return fmt.Errorf("read what was sent before: %d of %d bytes: %w", n, u.have, err)
+		return fmt.Errorf("read the data already uploaded: got %d of %d bytes: %w", n, u.have, err)
 	}
 	u.sum = sum
 	return nil
@@ -146,7 +147,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	defer s.release(u)
 	f, err := s.root.OpenFile(id.name(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return fmt.Errorf("keep what was sent: %w", err)
+		return fmt.Errorf("save the uploaded file: %w", err)
 	}
 	defer f.Close()
 	if err := u.summed(f, make([]byte, piece)); err != nil {
@@ -154,10 +155,11 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	}
 	if got := Digest(u.sum.Sum(nil)); u.have != size || got != d && !isPack(f, size, d) {
 		s.forget(id, u)
-		return call.Errorf(call.Failed, "what was sent has %d bytes and %s, not %d and %s", u.have, got, size, d)
+		return call.Errorf(call.Failed, "the uploaded file has %d bytes and digest %s, expected %d bytes and "+
+			"digest %s", u.have, got, size, d)
 	}
 	if err := errors.Join(f.Truncate(size), f.Sync()); err != nil {
-		return fmt.Errorf("keep what was sent: %w", err)
+		return fmt.Errorf("save the uploaded file: %w", err)
 	}
 	s.mu.Lock()
 	old := s.files[d]
@@ -172,7 +174,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 		s.drop(old)
 	}
 	if err := s.root.Rename(id.name(), d.hex()); err != nil {
-		return fmt.Errorf("keep what was sent: %w", err)
+		return fmt.Errorf("save the uploaded file: %w", err)
 	}
 	delete(s.uploads, id)
 	u.wakeFollowers()
@@ -190,14 +192,14 @@ func (s *Store) acquireUpload(id UploadID, owner string, begin bool) (*upload, e
 	case s.closed:
 		return nil, errClosed
 	case u == nil && !begin:
-		return nil, call.Errorf(call.NotFound, "nothing of that file was sent")
+		return nil, call.Errorf(call.NotFound, "no part of this file has been uploaded")
 	case u == nil && !s.mayBegin(owner) && !s.oldUploads(uploadLife) && !s.oldUploads(uploadIdle):
-		return nil, call.Errorf(call.Busy, "%d files are being sent", len(s.uploads))
+		return nil, call.Errorf(call.Busy, "%d files are already being uploaded, so no more can start", len(s.uploads))
 	case u == nil:
 		u = &upload{owner: owner, sum: sha256.New()}
 		s.uploads[id] = u
 	case u.busy:
-		return nil, call.Errorf(call.Busy, "it is being sent already")
+		return nil, call.Errorf(call.Busy, "this file is already being uploaded")
 	}
 	u.busy, u.abandoned = true, false
 	return u, nil
@@ -225,7 +227,7 @@ func (s *Store) forgetLocked(id UploadID, u *upload) {
 	u.wakeFollowers()
 	s.count(u.owner, -u.have)
 	if err := s.root.Remove(id.name()); err != nil {
-		s.opt.Log.Error("upload not removed", "error", err)
+		s.opt.Log.Error("cannot remove an incomplete upload", "error", err)
 	}
 }
 

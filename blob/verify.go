@@ -47,7 +47,7 @@ func (s *Store) DropIfResized(d Digest) {
 		return
 	}
 	if info, err := s.root.Stat(f.name()); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.size {
-		s.opt.Log.Warn("damaged blob removed", "blob", d.String())
+		s.opt.Log.Warn("removed a damaged file from the cache", "blob", d.String())
 		s.drop(f)
 	}
 }
@@ -57,7 +57,7 @@ func (s *Store) dropDamaged(f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed && s.files[f.digest] == f && f.flight == nil {
-		s.opt.Log.Warn("damaged blob removed", "blob", f.digest.String())
+		s.opt.Log.Warn("removed a damaged file from the cache", "blob", f.digest.String())
 		s.drop(f)
 	}
 }

@@ -31,11 +31,11 @@ func (c *Conn) Root() (*x509.Certificate, error) {
 	}
 	b, err := os.ReadFile(filepath.Join(c.state, "ca", "root.crt"))
 	if err != nil {
-		return nil, fmt.Errorf("read the fleet's root: %w", err)
+		return nil, fmt.Errorf("read the fleet's root certificate: %w", err)
 	}
 	certs, err := pki.ParseCerts(b)
 	if err != nil {
-		return nil, fmt.Errorf("read the fleet's root: %w", err)
+		return nil, fmt.Errorf("read the fleet's root certificate: %w", err)
 	}
 	return certs[0], nil
 }
@@ -63,13 +63,13 @@ func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Ch
 	}
 	status, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
-		return head, before, fmt.Errorf("ask for the id of the audit log: %w", err)
+		return head, before, fmt.Errorf("get the audit log's ID: %w", err)
 	}
 	logID := status.Msg.GetLogId()
 	before = memories[logID].Checkpoint
 	resp, err := c.Audit.Head(ctx, connect.NewRequest(&apipb.AuditHeadRequest{Remembered: memories[logID].Note}))
 	if err != nil {
-		return head, before, fmt.Errorf("ask for the head of the audit log: %w", err)
+		return head, before, fmt.Errorf("get the audit log's latest checkpoint: %w", err)
 	}
 	m := resp.Msg
 	memory, err := memories.Accept(&fleetpb.LogHead{
@@ -81,7 +81,8 @@ func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Ch
 	}
 	if memory.Checkpoint.LogID != logID {
 		return head, before, call.Errorf(call.AuditRefused,
-			"the overlord shows a checkpoint of log %s but says that its log is %s", memory.Checkpoint.LogID, logID)
+			"the overlord sent a checkpoint of audit log %s, but reports that its log is %s",
+			memory.Checkpoint.LogID, logID)
 	}
 	memories[logID] = memory
 	if err := d.WriteFile(checkpointsFile, memories.Marshal()); err != nil {
@@ -114,7 +115,7 @@ func auditTrust(root *x509.Certificate) audit.Trust {
 				return "", "", nil, err
 			}
 			if time.Now().After(k.NotAfter) {
-				return "", "", nil, fmt.Errorf("the log key of %s expired on %s",
+				return "", "", nil, fmt.Errorf("the audit log key of %s expired on %s",
 					k.Overlord, k.NotAfter.UTC().Format(time.RFC3339))
 			}
 			return k.LogID, k.Overlord, k.PublicKey, nil

@@ -76,7 +76,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 		}
 	}
 	if opt.Wait < 0 || opt.Wait > call.MaxLife {
-		return nil, call.Errorf(call.Invalid, "an order cannot wait for %s; at most %s", opt.Wait, call.MaxLife)
+		return nil, call.Errorf(call.Invalid, "an order cannot wait for %s; the limit is %s", opt.Wait, call.MaxLife)
 	}
 	if opt.Rollout.On() {
 		if err := opt.Rollout.Check(); err != nil {
@@ -87,13 +87,14 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 		}
 	}
 	if opt.Connected && opt.Wait > 0 {
-		return nil, call.Errorf(call.Invalid, "an order for the connected machines cannot wait for those that are offline")
+		return nil, call.Errorf(call.Invalid, "an order that is limited to online machines cannot also wait for "+
+			"offline machines")
 	}
 	if opt.Confirmed < 0 {
-		return nil, call.Errorf(call.Invalid, "confirmed count %d: give a number of machines", opt.Confirmed)
+		return nil, call.Errorf(call.Invalid, "the confirmed number of machines cannot be negative: %d", opt.Confirmed)
 	}
 	if opt.Limit < 0 {
-		return nil, call.Errorf(call.Invalid, "limit %d: give a number of machines", opt.Limit)
+		return nil, call.Errorf(call.Invalid, "the limit on the number of machines cannot be negative: %d", opt.Limit)
 	}
 	if err := cmp.Or(cl.checkFilters(), opt.checkNotes()); err != nil {
 		return nil, err
@@ -221,7 +222,8 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 		return Resolved{}, call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), c.explainNoMatch(r))
 	}
 	if n := len(r.Names); c.opt.Limit > 0 && n > c.opt.Limit {
-		return Resolved{}, call.Errorf(call.TooMany, "%s names %d machines and the limit is %d", c.asked(), n, c.opt.Limit)
+		return Resolved{}, call.Errorf(call.TooMany, "%s matches %d machines, but the limit is %d",
+			c.asked(), n, c.opt.Limit)
 	}
 	if c.opt.OnResolve != nil {
 		c.opt.OnResolve(r)
@@ -241,25 +243,28 @@ func (c *Client) resolveRequest(p plan, n narrowing) *apipb.ResolveRequest {
 func (c *Client) check(names []string, n narrowing) error {
 	if n.on {
 		if extra := nameset.Subtract(names, n.names); len(extra) > 0 {
-			return call.Errorf(call.Internal, "the overlord names %q, which was not asked for; nothing was sent", target.Fold(extra))
+			return call.Errorf(call.Internal, "the overlord selected %q, which was not requested; nothing was sent",
+				target.Fold(extra))
 		}
 	}
 	if !c.expr.UsesGroups() {
 		matched, err := c.expr.Resolve(target.Env{Known: names})
 		if err != nil {
-			return fmt.Errorf("check what %q names: %w", c.target, err)
+			return fmt.Errorf("check which machines %q matches: %w", c.target, err)
 		}
 		if extra := nameset.Subtract(names, matched.Names); len(extra) > 0 {
-			return call.Errorf(call.Internal, "the overlord says that %q names %q, which it does not; nothing was sent", c.target, target.Fold(extra))
+			return call.Errorf(call.Internal, "the overlord claims that %q matches %q, but it does not; nothing "+
+				"was sent", c.target, target.Fold(extra))
 		}
 	}
 	if c.except != nil && !c.except.UsesGroups() {
 		matched, err := c.except.Resolve(target.Env{Known: names})
 		if err != nil {
-			return fmt.Errorf("check what %q names: %w", c.opt.Exclude, err)
+			return fmt.Errorf("check which machines %q matches: %w", c.opt.Exclude, err)
 		}
 		if len(matched.Names) > 0 {
-			return call.Errorf(call.Internal, "the overlord names %q, which %q excludes; nothing was sent", target.Fold(matched.Names), c.opt.Exclude)
+			return call.Errorf(call.Internal, "the overlord selected %q, although %q excludes it; nothing was sent",
+				target.Fold(matched.Names), c.opt.Exclude)
 		}
 	}
 	return nil
@@ -379,7 +384,7 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	}
 	tree, err := call.NewNames(r.Names)
 	if err != nil {
-		return nil, call.JobID{}, fmt.Errorf("make the order: %w", err)
+		return nil, call.JobID{}, fmt.Errorf("create the order: %w", err)
 	}
 	salt := call.NewSalt(c.opt.Private)
 	now := time.Now().Truncate(time.Millisecond)
@@ -397,7 +402,7 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	}
 	signed, err := call.Sign(o, key, cert)
 	if err != nil {
-		return nil, call.JobID{}, fmt.Errorf("make the order: %w", err)
+		return nil, call.JobID{}, fmt.Errorf("create the order: %w", err)
 	}
 	req := c.opt.newCallRequest()
 	req.Order, req.Signature, req.OperatorCert = signed.Order, signed.Signature, signed.Cert
@@ -411,7 +416,7 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 func checkCertLasts(cert []byte, until time.Time) error {
 	leaf, err := x509.ParseCertificate(cert)
 	if err != nil {
-		return fmt.Errorf("make the order: %w", err)
+		return fmt.Errorf("create the order: %w", err)
 	}
 	if until.After(leaf.NotAfter) && pki.IsSignOn(leaf) {
 		return call.Errorf(call.Invalid, "the order would wait until %s, but your login expires at %s; "+
@@ -458,7 +463,8 @@ func encodeArgs(args any) ([]byte, error) {
 		raw = bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 	}
 	if len(raw) > call.MaxArgs {
-		return nil, call.Errorf(call.Invalid, "arguments of %d bytes are more than %d", len(raw), call.MaxArgs)
+		return nil, call.Errorf(call.Invalid, "the arguments are too large: %d bytes (the limit is %d)",
+			len(raw), call.MaxArgs)
 	}
 	return raw, nil
 }

@@ -115,7 +115,8 @@ func TestResolutionIsChecked(t *testing.T) {
 		{"an excluded machine of a group", "@web", client.Options{Exclude: "web2"}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.Internal, "excludes"},
 		{"more than the limit", "web*", client.Options{Limit: 1}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.TooMany, "limit is 1"},
 		{"nothing", "rack9-*", client.Options{}, &apipb.ResolveResponse{}, call.NoMatch, `no machine matches "rack9-*"`},
-		{"no list", "web*", client.Options{}, &apipb.ResolveResponse{Names: "web[1-"}, call.Internal, "cannot be read"},
+		{"no list", "web*", client.Options{}, &apipb.ResolveResponse{Names: "web[1-"}, call.Internal, "invalid list " +
+			"of machines"},
 		{"claims a group", "web*", client.Options{}, &apipb.ResolveResponse{Names: "db1", UsesGroups: true}, call.Internal, `"db1"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -184,7 +185,8 @@ func TestArgumentsAreCheckedFirst(t *testing.T) {
 		{"not an object", "test.ping", json.RawMessage(`[1]`), call.Invalid, "object"},
 		{"not JSON", "test.ping", json.RawMessage(`{`), call.Invalid, ""},
 		{"no JSON form", "test.ping", func() {}, call.Invalid, "arguments"},
-		{"too large", "test.echo", map[string]any{"text": strings.Repeat("a", call.MaxArgs)}, call.Invalid, "more than"},
+		{"too large", "test.echo", map[string]any{"text": strings.Repeat("a",
+			call.MaxArgs)}, call.Invalid, "too large"},
 		{"no such method", "test.nosuch", nil, call.NotFound, "test.ping"},
 		{"no such module", "nosuch.ping", nil, call.NotFound, "dominion modules"},
 		{"not a method", "ping", nil, call.Invalid, "MODULE.METHOD"},
@@ -215,14 +217,16 @@ func TestJobsThatDoNotAddUp(t *testing.T) {
 		{"ends with an error", []*apipb.CallEvent{accepted()}, call.Errorf(call.Unavailable, "going down"), "going down"},
 		{"a machine without a result", []*apipb.CallEvent{accepted(), group("web1", call.OK, "", "{}"), closed(four)}, nil, `"web2"`},
 		{"other counts", []*apipb.CallEvent{accepted(), group("web[1,2]", call.OK, "", "{}"), closed(&apipb.Counts{Targeted: 2, Failed: 2})}, nil, "add up"},
-		{"a result twice", []*apipb.CallEvent{accepted(), group("web1", call.OK, "", "{}"), group("web1", call.OK, "", "{}")}, nil, "answered before"},
+		{"a result twice", []*apipb.CallEvent{accepted(), group("web1", call.OK, "", "{}"), group("web1", call.OK, "",
+			"{}")}, nil, "already answered"},
 		{"a foreign machine", []*apipb.CallEvent{accepted(), group("db1", call.OK, "", "{}")}, nil, `"db1"`},
-		{"names that are none", []*apipb.CallEvent{accepted(), {Event: &apipb.CallEvent_Results{Results: &apipb.ResultGroup{Names: "web[1-"}}}}, nil, "cannot be read"},
+		{"names that are none",
+			[]*apipb.CallEvent{accepted(), {Event: &apipb.CallEvent_Results{Results: &apipb.ResultGroup{Names: "web[1-"}}}}, nil, "invalid list of machines"},
 		{"output of a machine that is none", []*apipb.CallEvent{accepted(), live("web1\x1b[2J", "stdout")}, nil, `"web1\x1b[2J"`},
 		{"output of a foreign machine", []*apipb.CallEvent{accepted(), live("db1", "stdout")}, nil, `"db1"`},
 		{"a foreign stream", []*apipb.CallEvent{accepted(), live("web1", "stdlog")}, nil, `"stdlog"`},
 		{"not accepted, foreign", []*apipb.CallEvent{group("db1", call.OK, "", "{}")}, nil, `"db1"`},
-		{"nothing at all", nil, nil, "before it accepted"},
+		{"nothing at all", nil, nil, "before accepting"},
 		{"refused", nil, call.Errorf(call.Denied, "role web may not"), "role web may not"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

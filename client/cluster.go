@@ -76,7 +76,7 @@ func (c *Conn) ExportCluster(ctx context.Context) (config []byte, serial uint64,
 func (c *Conn) ClusterKey(ctx context.Context) ([]byte, error) {
 	resp, err := c.Cluster.ShowKey(ctx, connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
 	if err != nil {
-		return nil, fmt.Errorf("ask for the key: %w", err)
+		return nil, fmt.Errorf("get the cluster key: %w", err)
 	}
 	return resp.Msg.GetKey(), nil
 }

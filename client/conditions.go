@@ -48,7 +48,7 @@ func (c *Client) tellOfSkippedCleanup(ctx context.Context, by conditions.Checker
 		return
 	}
 	if old := by.ListWithoutCleanup(ctx, machines); len(old) > 0 {
-		c.conn.notify("a maintenance or a freeze would skip the steps with always on %s: "+
-			"the agent, or an overlord above it, is too old; upgrade it", phrase.FoldedNames(old))
+		c.conn.notify("during a maintenance or a freeze, steps marked with always would be skipped on %s: the "+
+			"agent, or an overlord above it, is too old; upgrade it", phrase.FoldedNames(old))
 	}
 }

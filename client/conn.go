@@ -168,7 +168,7 @@ func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 // open chooses between the socket and a context.
 func open(e Endpoint, network sockets.Network) (*Conn, error) {
 	if e.State != "" && (e.Overlord != "" || e.Context != "") {
-		return nil, call.Errorf(call.Invalid, "a state directory and an overlord's address were both given; the socket in the state directory needs no address")
+		return nil, call.Errorf(call.Invalid, "specify either a state directory or an overlord's address, not both")
 	}
 	if e.State != "" {
 		return openSocket(e.State, network), nil
@@ -228,11 +228,12 @@ func socketError(path string, err error) error {
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return call.Errorf(call.Unavailable, "there is no overlord's socket at %s; for a remote overlord, "+
-			"run dominion login first; start one with: %s, or name another with --state DIR", path, start)
+		return call.Errorf(call.Unavailable, "no overlord socket found at %s; for a remote overlord, run dominion "+
+			"login first; for a local one, start it with: %s, or specify its state directory with --state DIR",
+			path, start)
 	case errors.Is(err, fs.ErrPermission):
-		return call.Errorf(call.Denied, "only root and the overlord's user may use %s; "+
-			"from another account use sudo, or run dominion login and give --overlord ADDR", path)
+		return call.Errorf(call.Denied, "only root and the overlord's user may use %s; from another account use "+
+			"sudo, or run dominion login and specify --overlord ADDR", path)
 	}
 	return call.Errorf(call.Unavailable, "no overlord answers at %s (%v); start it with: %s", path, err, start)
 }
@@ -416,7 +417,7 @@ func (c *Conn) Signer() (crypto.Signer, []byte, error) {
 		cert := c.context.certificate()
 		key, ok := cert.PrivateKey.(crypto.Signer)
 		if !ok {
-			return nil, nil, fmt.Errorf("context %s: its key cannot sign", c.context.Name)
+			return nil, nil, fmt.Errorf("the key of context %s cannot be used for signing", c.context.Name)
 		}
 		return key, cert.Certificate[0], nil
 	}
@@ -429,7 +430,7 @@ func (c *Conn) Signer() (crypto.Signer, []byte, error) {
 			return key, cert.Raw, nil
 		}
 		if try == lockTries {
-			return nil, nil, fmt.Errorf("the local operator's key in %s does not belong to its certificate", c.state)
+			return nil, nil, fmt.Errorf("the local operator's key in %s does not match its certificate", c.state)
 		}
 		time.Sleep(lockWait) // a renewal writes the two files one after the other
 	}
@@ -459,7 +460,7 @@ func (c *Conn) localOperator() (*ecdsa.PrivateKey, *x509.Certificate, error) {
 func localOperatorError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return call.Errorf(call.Denied,
-			"no operator's key on this host (%v); run dominion login, then give orders with --overlord ADDR", err)
+			"no operator's key on this host (%v); run dominion login, then use --overlord ADDR", err)
 	}
 	return fmt.Errorf("read the local operator's key: %w", err)
 }

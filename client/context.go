@@ -71,11 +71,11 @@ func ContextsDir() (string, error) {
 	if dir == "" {
 		home, err := findHome()
 		if err != nil {
-			return "", fmt.Errorf("find the directory of operators' contexts: %w", err)
+			return "", fmt.Errorf("find the directory of saved logins: %w", err)
 		}
 		dir = filepath.Join(home, ".config")
 	} else if !filepath.IsAbs(dir) {
-		return "", errors.New("find the directory of operators' contexts: the path in $XDG_CONFIG_HOME is relative")
+		return "", errors.New("find the directory of saved logins: $XDG_CONFIG_HOME must be an absolute path")
 	}
 	return filepath.Join(dir, "dominion"), nil
 }
@@ -108,7 +108,7 @@ func address(s string) (string, error) {
 	addr, err := input.Dial(s, DefaultPort)
 	if err != nil {
 		return "", call.Errorf(call.Invalid,
-			"%v; write HOST or HOST:PORT, and separate several hosts of one overlord by commas", err)
+			"%v; use HOST or HOST:PORT, and separate several hosts of one overlord with commas", err)
 	}
 	return addr, nil
 }
@@ -137,7 +137,8 @@ func FindContext(dir, name, addr string) (*Context, error) {
 	case addr != "":
 		return contextFor(dir, current, addr)
 	case current == "":
-		return nil, &missingError{call.Errorf(call.NotFound, "there is no current context in %s; make one with: dominion login", dir)}
+		return nil, &missingError{call.Errorf(call.NotFound, "no current context is set in %s; create one with: "+
+			"dominion login", dir)}
 	}
 	return readContext(dir, current)
 }
@@ -169,7 +170,8 @@ func contextFor(dir, current, addr string) (*Context, error) {
 		}
 	}
 	return nil, &missingError{call.Errorf(call.NotFound,
-		"no context in %s is for the overlord at %s; make one with: dominion login --overlord %s --pin PIN NAME; or use a context of the same fleet with --context NAME", dir, addr, addr)}
+		"no context in %s matches the overlord at %s; create one with: dominion login --overlord %s --pin PIN NAME; "+
+			"or use a context of the same fleet with --context NAME", dir, addr, addr)}
 }
 
 // Contexts returns the sorted names of the contexts in dir, or none if dir does not exist.
@@ -204,7 +206,8 @@ func currentContext(dir string) (string, error) {
 func contextPath(dir, name string) (string, error) {
 	clean, err := call.ParseName(name)
 	if err != nil {
-		return "", call.Errorf(call.Invalid, "context %q: use letters, digits, hyphens and dots", name)
+		return "", call.Errorf(call.Invalid, "%q is not a valid context name; use letters, digits, hyphens and dots",
+			name)
 	}
 	return filepath.Join(dir, clean), nil
 }
@@ -216,7 +219,8 @@ func readContext(dir, name string) (*Context, error) {
 	}
 	b, err := readFile(path, configFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &missingError{call.Errorf(call.NotFound, "there is no context %q in %s; make one with: dominion login", name, dir)}
+		return nil, &missingError{call.Errorf(call.NotFound, "context %q not found in %s; create it with: dominion "+
+			"login", name, dir)}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read context %s: %w", name, err)
@@ -284,7 +288,7 @@ func (c *Context) load() (*pki.Trust, error) {
 		return nil, wrap(err)
 	}
 	if pki.Pin(root[0]) != c.Pin {
-		return nil, wrap(fmt.Errorf("%s is not the root that %s pins", rootFile, configFile))
+		return nil, wrap(fmt.Errorf("the root certificate %s does not match the pin in %s", rootFile, configFile))
 	}
 	trust, err := pki.NewTrust(root[0])
 	if err != nil {
@@ -307,7 +311,7 @@ func (c *Context) set(trust *pki.Trust, key crypto.Signer, chain []*x509.Certifi
 		return fmt.Errorf("the certificate belongs to %s, not to %s", v.Identity, want)
 	}
 	if !isKeyOf(key, v.Leaf.PublicKey) {
-		return errors.New("the certificate belongs to another key")
+		return errors.New("the certificate does not match the private key")
 	}
 	cert := tls.Certificate{PrivateKey: key, Leaf: v.Leaf}
 	for _, x := range chain {

@@ -201,8 +201,10 @@ func TestDamagedContexts(t *testing.T) {
 		}, "pin"},
 		{"another root", func(t *testing.T, dir string) {
 			write(t, filepath.Join(dir, "root.crt"), pki.MarshalCerts(newFake(t).root.Cert))
-		}, "not the root"},
-		{"another key", func(t *testing.T, dir string) { writeKey(t, filepath.Join(dir, "key.pem"), other) }, "another key"},
+		}, "does not match the pin"},
+		{"another key",
+			func(t *testing.T, dir string) { writeKey(t, filepath.Join(dir, "key.pem"), other) }, "does not match " +
+				"the private key"},
 		{"another operator", func(t *testing.T, dir string) {
 			write(t, filepath.Join(dir, "cert.pem"), pki.MarshalCerts(otherCert, f.root.Cert))
 		}, "operator/bob"},

@@ -38,7 +38,7 @@ func (c *Client) plan() (plan, error) {
 	}
 	text := m.Append(nil)
 	if len(text) > delegation.MaxFile {
-		return plan{}, call.Errorf(call.Invalid, "the map %s is too large to send: it takes %d bytes, more than %d",
+		return plan{}, call.Errorf(call.Invalid, "the map %s is too large to send: %d bytes (the limit is %d)",
 			c.opt.MapFile, len(text), delegation.MaxFile)
 	}
 	return plan{text: text, m: m}, nil
@@ -51,7 +51,8 @@ func (c *Client) checkMapped(r Resolved) error {
 		return nil
 	}
 	if extra := nameset.Subtract(r.Names, r.plan.m.Index().Names()); len(extra) > 0 {
-		return call.Errorf(call.Internal, "the overlord names %q, which %s does not; nothing was sent", target.Fold(extra), c.opt.MapFile)
+		return call.Errorf(call.Internal, "the overlord selected %q, which is not in %s; nothing was sent",
+			target.Fold(extra), c.opt.MapFile)
 	}
 	return nil
 }
@@ -107,7 +108,7 @@ func (c *Client) reportLeftOut(ctx context.Context, r Resolved) {
 
 // unreachableEvents returns the results of an order that is not sent, because its whole target is unreachable.
 func (c *Client) unreachableEvents(r Resolved) []Event {
-	why := "no machine of this name is enrolled"
+	why := "no machine with this name is enrolled"
 	if c.opt.Delegate {
 		why = "it is not in " + c.nameMap()
 	}
@@ -160,7 +161,7 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 		resp, err = c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	}
 	if err != nil {
-		return false, fmt.Errorf("ask for the overlord's status: %w", err)
+		return false, fmt.Errorf("get the overlord's status: %w", err)
 	}
 	return resp.Msg.GetDelegate(), nil
 }

@@ -138,7 +138,8 @@ func (m errorMapper) explain(ctx context.Context, ce *connect.Error) *call.Error
 		return call.Errorf(call.Unavailable, "no overlord answers at %s: %v", m.where, e)
 	}
 	if strings.Contains(ce.Message(), lostPing) {
-		return call.Errorf(call.Unavailable, "the overlord at %s does not answer: the connection has no heartbeat", m.where)
+		return call.Errorf(call.Unavailable, "the overlord at %s stopped responding: no heartbeat on the connection",
+			m.where)
 	}
 	alert := dial.Alert(ce)
 	if alert == nil && m.alert != nil && ce.Code() != connect.CodeDeadlineExceeded {
@@ -147,9 +148,10 @@ func (m errorMapper) explain(ctx context.Context, ce *connect.Error) *call.Error
 	switch {
 	case alert != nil:
 		return call.Errorf(call.Denied,
-			"the overlord at %s refuses this operator's certificate (%v): it may be revoked or expired; dominion operator list shows it there", m.where, alert)
+			"the overlord at %s rejected this operator's certificate (%v): it may be revoked or expired; dominion "+
+				"operator list on the overlord shows its state", m.where, alert)
 	case ce.Code() == connect.CodeDeadlineExceeded:
-		return call.Errorf(call.Timeout, "ask the overlord at %s: %s", m.where, withoutURL(ce))
+		return call.Errorf(call.Timeout, "request to the overlord at %s failed: %s", m.where, withoutURL(ce))
 	case ce.Code() == connect.CodeUnavailable:
 		return call.Errorf(call.Unavailable, "no overlord answers at %s: %s", m.where, withoutURL(ce))
 	}
@@ -158,5 +160,5 @@ func (m errorMapper) explain(ctx context.Context, ce *connect.Error) *call.Error
 			return call.Errorf(call.Unavailable, "the overlord at %s closed the connection: %s", m.where, broken)
 		}
 	}
-	return call.Errorf(call.Internal, "ask the overlord at %s: %s", m.where, withoutURL(ce))
+	return call.Errorf(call.Internal, "request to the overlord at %s failed: %s", m.where, withoutURL(ce))
 }

@@ -81,7 +81,8 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 		return nil, fmt.Errorf("send %s: %w", path, err)
 	}
 	if len(text) > blob.MaxManifest {
-		return nil, call.Errorf(call.Invalid, "send %s: the list of its files has %d bytes, more than %d", path, len(text), blob.MaxManifest)
+		return nil, call.Errorf(call.Invalid, "send %s: the file list is too large: %d bytes (the limit is %d)",
+			path, len(text), blob.MaxManifest)
 	}
 	s.all += int64(len(text))
 	d := blob.Digest(sha256.Sum256(text))
@@ -133,7 +134,7 @@ const maxAnswer = 16 << 10
 func (c *Conn) fileRequest(ctx context.Context, method, what string, body io.Reader) (have haveFile, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+pathFiles+what, body)
 	if err != nil {
-		return have, fmt.Errorf("ask the overlord: %w", err)
+		return have, fmt.Errorf("create the request to the overlord: %w", err)
 	}
 	resp, err := c.client.Do(req)
 	if err != nil {
@@ -146,9 +147,11 @@ func (c *Conn) fileRequest(ctx context.Context, method, what string, body io.Rea
 			return have, &brokenError{e}
 		}
 		if errors.Is(err, pki.ErrUntrusted) {
-			return have, call.Errorf(call.Denied, "the overlord at %s: %v", c.where, errors.Unwrap(err))
+			return have, call.Errorf(call.Denied, "request to the overlord at %s failed: %v",
+				c.where, errors.Unwrap(err))
 		}
-		return have, &brokenError{call.Errorf(call.Unavailable, "the overlord at %s: %v", c.where, err)}
+		return have, &brokenError{call.Errorf(call.Unavailable, "request to the overlord at %s failed: %v",
+			c.where, err)}
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
@@ -166,7 +169,8 @@ func (c *Conn) fileRequest(ctx context.Context, method, what string, body io.Rea
 		Detail string `json:"detail"`
 	}
 	if json.Unmarshal(b, &e) != nil || e.Code == 0 {
-		return have, call.Errorf(call.Denied, "the overlord at %s answers %s: %.300s", c.where, resp.Status, strings.TrimSpace(string(b)))
+		return have, call.Errorf(call.Denied, "the overlord at %s returned %s: %.300s",
+			c.where, resp.Status, strings.TrimSpace(string(b)))
 	}
 	return have, &call.Error{Code: call.Code(e.Code), Detail: e.Detail}
 }

@@ -145,7 +145,8 @@ func (s *sender) sendRest(ctx context.Context, f *outgoing) error {
 		return local
 	}
 	if err == nil && got.Have != f.size {
-		return &brokenError{call.Errorf(call.Unavailable, "the overlord has %d of %d bytes", got.Have, f.size)}
+		return &brokenError{call.Errorf(call.Unavailable, "the overlord received only %d of %d bytes",
+			got.Have, f.size)}
 	}
 	return err
 }

@@ -54,7 +54,8 @@ func (c *Client) confirm(ctx context.Context, s module.Schema, r Resolved) (int,
 		}
 	}
 	if n != len(r.Names) {
-		return 0, call.Errorf(call.Unconfirmed, "%d machines were confirmed and the target names %d now; nothing was sent", n, len(r.Names))
+		return 0, call.Errorf(call.Unconfirmed, "you confirmed %d machines, but the target now matches %d; nothing "+
+			"was sent", n, len(r.Names))
 	}
 	return n, nil
 }

@@ -54,10 +54,11 @@ func TestConfirmed(t *testing.T) {
 		sent  int // the confirmed number; negative: nothing is sent
 	}{
 		{"nobody is asked", client.Options{}, call.Unconfirmed, "fake.break (destroy) on 2 machines needs confirmation", -1},
-		{"another number is known", client.Options{Confirmed: 3}, call.Unconfirmed, "3 machines were confirmed and the target names 2 now", -1},
+		{"another number is known", client.Options{Confirmed: 3}, call.Unconfirmed, "you confirmed 3 machines, but " +
+			"the target now matches 2", -1},
 		{"it is known", client.Options{Confirmed: 2}, call.OK, "", 2},
 		{"it is said", client.Options{Confirm: says(2, nil)}, call.OK, "", 2},
-		{"another is said", client.Options{Confirm: says(20, nil)}, call.Unconfirmed, "20 machines were confirmed", -1},
+		{"another is said", client.Options{Confirm: says(20, nil)}, call.Unconfirmed, "you confirmed 20 machines", -1},
 		{"it is denied", client.Options{Confirm: says(0, mine)}, call.Internal, "mine", -1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -70,5 +70,5 @@ func (c *Conn) CanAskInventory(ctx context.Context) error {
 
 // CanRenameAndMove returns an error if the overlord is too old for the methods agent.rename and agent.move.
 func (c *Conn) CanRenameAndMove(ctx context.Context) error {
-	return c.needsLevel(ctx, 3, "renaming and moving")
+	return c.needsLevel(ctx, 3, "renaming or moving machines")
 }

@@ -234,16 +234,17 @@ func (j *Job) broken(err error) error {
 		return &JobError{ID: j.ID, What: Ordering, Err: refused.err}
 	}
 	if err == nil {
-		err = errors.New("the overlord stopped sending results before the job was closed")
+		err = errors.New("the overlord stopped sending results before the job finished")
 	}
 	return &JobError{ID: j.ID, What: j.lostSight(), Lost: true, Err: err}
 }
 
 func (j *Job) lostSight() string {
 	if j.line.order != nil && !j.accepted.Load() {
-		return "the overlord may or may not have the order"
+		return "the overlord may or may not have received the order"
 	}
-	return fmt.Sprintf("lost track of it after %d of %d machines; it may still be running", j.counts.Done(), j.counts.Targeted)
+	return fmt.Sprintf("lost track of the job after %d of %d machines; it may still be running",
+		j.counts.Done(), j.counts.Targeted)
 }
 
 // take checks and counts one event from the overlord.
@@ -256,8 +257,8 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 	case *apipb.CallEvent_Output:
 		o := e.Output
 		if _, ours := slices.BinarySearch(j.Names, o.GetMachine()); !ours || o.GetStream() != "stdout" && o.GetStream() != "stderr" {
-			return nil, call.Errorf(call.Internal, "the overlord sent output %.80q of %.80q, "+
-				"which does not belong to this job", o.GetStream(), o.GetMachine())
+			return nil, call.Errorf(call.Internal, "the overlord sent output (stream %.80q, machine %.80q) that "+
+				"does not belong to this job", o.GetStream(), o.GetMachine())
 		}
 		return &Output{Machine: o.GetMachine(), Stream: o.GetStream(), Data: o.GetData(), Dropped: o.GetDropped()}, nil
 	case *apipb.CallEvent_Results:
@@ -268,7 +269,7 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 		for _, n := range g.Names {
 			if _, ok := j.awaited[n]; !ok {
 				return nil, call.Errorf(call.Internal,
-					"the overlord sent a result of %q, which is not a machine of this job or had answered before", n)
+					"the overlord sent a result for %q, which is not part of this job or has already answered", n)
 			}
 			delete(j.awaited, n)
 		}
@@ -296,7 +297,8 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 func (j *Job) closed(c *apipb.Closed) (Event, error) {
 	theirs := countsOf(c.GetCounts())
 	if len(j.awaited) > 0 || theirs != j.counts {
-		return nil, call.Errorf(call.Internal, "the overlord closed the job with %+v, and its results add up to %+v; without a result: %q",
+		return nil, call.Errorf(call.Internal, "the overlord finished the job with the totals %+v, but the results "+
+			"received add up to %+v; machines without a result: %q",
 			theirs, j.counts, target.Fold(j.Awaited()))
 	}
 	return &Closed{Counts: theirs, Reason: c.GetReason()}, nil
@@ -436,7 +438,7 @@ func expand(folded string) ([]string, error) {
 	}
 	names, err := target.Expand(folded)
 	if err != nil {
-		return nil, call.Errorf(call.Internal, "the overlord sent a list of machines that cannot be read: %v", err)
+		return nil, call.Errorf(call.Internal, "the overlord sent an invalid list of machines: %v", err)
 	}
 	slices.Sort(names)
 	return names, nil

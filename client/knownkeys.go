@@ -33,7 +33,7 @@ func (c *Conn) KnownMachineKeys(ctx context.Context, names []string) (map[string
 	}
 	d, err := pki.OpenDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("read the keys of machines: %w", err)
+		return nil, fmt.Errorf("read the known machine keys: %w", err)
 	}
 	defer d.Close() // It is only read.
 
@@ -63,7 +63,7 @@ func (c *Conn) listKeysDirs(ctx context.Context, d *pki.Dir, pin string) ([]stri
 	dirs := []string{findKeysDir(pin)}
 	entries, err := fs.ReadDir(d.Root().FS(), knownDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the keys of machines: %w", err)
+		return nil, fmt.Errorf("read the known machine keys: %w", err)
 	}
 	isOther := func(e fs.DirEntry) bool { return e.Name() != roster.Shorten(pin) }
 	if !slices.ContainsFunc(entries, isOther) || c.context == nil || !c.mayHaveRoster() {

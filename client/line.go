@@ -87,7 +87,7 @@ func firstMessage(s eventStream, err error) (eventStream, *apipb.CallEvent, erro
 		return s, s.Msg(), nil
 	}
 	if err = s.Err(); err == nil {
-		err = call.Errorf(call.Internal, "the overlord ended the answer before it accepted the order")
+		err = call.Errorf(call.Internal, "the overlord closed its response before accepting the order")
 	}
 	_ = s.Close() // err matters more
 	return nil, nil, err
@@ -227,7 +227,8 @@ func (j *Job) open() (*apipb.CallEvent, error) {
 	stream, m, err := firstMessage(l.watch())
 	if call.CodeOf(err) == call.NotFound && l.order != nil && !j.accepted.Load() {
 		if j.withdrawn.Load() {
-			return nil, &refusedError{call.Errorf(call.Cancelled, "it was cancelled before the overlord had it; nothing was run")}
+			return nil, &refusedError{call.Errorf(call.Cancelled, "the order was cancelled before the overlord "+
+				"received it; nothing was run")}
 		}
 		stream, m, err = j.sendAgain()
 	}

@@ -30,8 +30,8 @@ func CheckLogin(dir string, oc *Context) error {
 	if pin == "" || pin == oc.Pin {
 		return nil
 	}
-	return call.Errorf(call.Conflict, "context %s is a login for another fleet%s, and is not replaced; "+
-		"choose another name with --context, or log out of it first", oc.Name, where)
+	return call.Errorf(call.Conflict, "context %s is a login for another fleet%s, so it was not replaced; choose "+
+		"another name with --context, or log out of it first", oc.Name, where)
 }
 
 // readIssuerPin returns the pin of the root in a context's certificate chain, or "". It identifies the fleet of a
@@ -55,7 +55,7 @@ func PrepareLogin(dir, name string) (*ecdsa.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	wrap := func(err error) error { return fmt.Errorf("make context %s: %w", name, err) }
+	wrap := func(err error) error { return fmt.Errorf("create context %s: %w", name, err) }
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, wrap(err)
 	}
@@ -115,7 +115,7 @@ func SaveLogin(dir string, oc *Context, key crypto.Signer, chain []*x509.Certifi
 		return wrap(err)
 	}
 	if pki.Pin(root) != oc.Pin {
-		return wrap(errors.New("the granted chain does not end in the pinned root"))
+		return wrap(errors.New("the issued certificate does not chain to the pinned root certificate"))
 	}
 	if err := oc.set(trust, key, chain); err != nil {
 		return wrap(err)
@@ -156,7 +156,7 @@ func saveProxyLogin(d *pki.Dir, proxy dial.Proxy) error {
 // UseContext makes a context the current one.
 func UseContext(dir, name string) error {
 	if err := writeFile(dir, currentFile, []byte(name+"\n")); err != nil {
-		return fmt.Errorf("make context %s the current one: %w", name, err)
+		return fmt.Errorf("switch to context %s: %w", name, err)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func Logout(dir, name string) error {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(path, configFile)); err != nil {
-		return call.Errorf(call.NotFound, "there is no context %q; see: dominion login list", name)
+		return call.Errorf(call.NotFound, "context %q not found; see: dominion login list", name)
 	}
 	d, err := lockContext(path)
 	if err != nil {

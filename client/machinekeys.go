@@ -56,7 +56,7 @@ func (c *Conn) checkMachineKey(ctx context.Context, k machineKey, opt StreamOpti
 	}
 	d, err := pki.OpenDir(dir)
 	if err != nil {
-		return fmt.Errorf("read the keys of machines: %w", err)
+		return fmt.Errorf("read the known machine keys: %w", err)
 	}
 	defer d.Close() // WriteFile has synced
 	key := pki.FingerprintOf(k.leaf)
@@ -78,14 +78,16 @@ func (c *Conn) checkMachineKey(ctx context.Context, k machineKey, opt StreamOpti
 		return err
 	}
 	refuse := func(why string) error {
-		return call.Errorf(call.Denied, "%s shows the unknown key %s: %s. Somebody may be posing as the machine. If you have checked that key on the machine itself, write it to %s",
+		return call.Errorf(call.Denied, "%s presented the unknown key %s: %s. Somebody may be impersonating the "+
+			"machine. If you have verified that key on the machine itself, save it in %s",
 			k.name, key, why, filepath.Join(dir, k.file()))
 	}
 	if known != "" && overlord == "" {
 		return refuse("you have pinned " + known)
 	}
 	if known != "" && c.mayHaveRoster() {
-		return refuse("it had " + known + ", and with a roster a new key is not accepted on the overlord's word alone")
+		return refuse("its previous key was " + known + ", and with a roster, the overlord alone cannot confirm a " +
+			"new key")
 	}
 	memories, err := readMemories(d)
 	if err != nil {
@@ -99,10 +101,11 @@ func (c *Conn) checkMachineKey(ctx context.Context, k machineKey, opt StreamOpti
 		return refuse("there is no proof of its enrolment: " + call.DetailOf(err))
 	}
 	if err := d.WriteFile(checkpointsFile, memories.Marshal()); err != nil {
-		return fmt.Errorf("remember the key of %s: %w", k.name, err)
+		return fmt.Errorf("save the key of %s: %w", k.name, err)
 	}
 	if known != "" && e.overlord != overlord {
-		return refuse(fmt.Sprintf("overlord/%s vouches for it, but the machine belonged to overlord/%s", e.overlord, overlord))
+		return refuse(fmt.Sprintf("overlord/%s confirms the key, but the machine previously belonged to overlord/%s",
+			e.overlord, overlord))
 	}
 	if err := d.WriteFile(k.file(), []byte(key+" "+e.overlord+"\n")); err != nil {
 		return err
@@ -124,7 +127,8 @@ func readKnownKey(d *pki.Dir, file string) (key, overlord string, err error) {
 	}
 	key, overlord, _ = strings.Cut(strings.TrimSpace(string(b)), " ")
 	if pki.CheckPin(key) != nil {
-		return "", "", fmt.Errorf("%s does not begin with a key's fingerprint, sha256:…; correct or remove the file", filepath.Join(d.Path(), file))
+		return "", "", fmt.Errorf("%s does not begin with a key fingerprint (sha256:…); correct or remove the file",
+			filepath.Join(d.Path(), file))
 	}
 	return key, overlord, nil
 }
@@ -134,7 +138,7 @@ func readKnownKey(d *pki.Dir, file string) (key, overlord string, err error) {
 func lockKnownKeys(ctx context.Context, d *pki.Dir) (unlock func(), err error) {
 	f, err := d.Root().OpenFile(knownDir+".lock", os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("lock the keys of machines: %w", err)
+		return nil, fmt.Errorf("lock the known machine keys: %w", err)
 	}
 	for {
 		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -146,7 +150,7 @@ func lockKnownKeys(ctx context.Context, d *pki.Dir) (unlock func(), err error) {
 		}
 		if err != nil {
 			f.Close()
-			return nil, fmt.Errorf("lock the keys of machines: %w", err)
+			return nil, fmt.Errorf("lock the known machine keys: %w", err)
 		}
 	}
 }
@@ -159,11 +163,12 @@ type enrolment struct {
 }
 
 func (e enrolment) message(machine, former, key string) string {
-	what := fmt.Sprintf("first contact with %s: its key %s", machine, key)
+	what := fmt.Sprintf("first connection to %s: its key %s", machine, key)
 	if former != "" {
-		what = fmt.Sprintf("WARNING: the key of %s has changed, as after a reinstallation. It was %s. The new key %s", machine, former, key)
+		what = fmt.Sprintf("WARNING: the key of %s has changed, which can happen after a reinstallation. It was %s. "+
+			"The new key %s", machine, former, key)
 	}
-	return fmt.Sprintf("%s is on the audit log of overlord/%s (record %d, %s %s)",
+	return fmt.Sprintf("%s is recorded in the audit log of overlord/%s (record %d, %s %s)",
 		what, e.overlord, e.index, e.record.Action, time.UnixMilli(e.record.TimeMs).UTC().Format(time.RFC3339))
 }
 
@@ -189,7 +194,7 @@ func (c *Conn) proveEnrolment(ctx context.Context, memories audit.Memories, k ma
 func checkEnrolment(proof stream.EnrolmentResult, memories audit.Memories, k machineKey) (e enrolment, m audit.Memory, err error) {
 	head := new(fleetpb.LogHead)
 	if err := proto.Unmarshal(proof.Head, head); err != nil {
-		return e, m, fmt.Errorf("the head of the audit log: %w", err)
+		return e, m, fmt.Errorf("decode the audit log's checkpoint: %w", err)
 	}
 	trust := auditTrust(k.root)
 	if _, e.overlord, _, err = trust.LogKey(head.GetLogKey()); err != nil {
@@ -208,7 +213,7 @@ func checkEnrolment(proof stream.EnrolmentResult, memories audit.Memories, k mac
 	digest := sha256.Sum256(k.leaf.Raw)
 	if !bytes.Equal(e.record.Digest, digest[:]) || strings.TrimPrefix(e.record.Subject, "overlord/") != k.name ||
 		!slices.Contains([]string{"enrolled", "renewed", "relayed", "cert.adopt"}, e.record.Action) {
-		return e, m, fmt.Errorf("record %d is not about this certificate", e.index)
+		return e, m, fmt.Errorf("audit record %d does not refer to this certificate", e.index)
 	}
 	return e, m, nil
 }

@@ -49,7 +49,7 @@ type MaintenanceError struct {
 func (e *MaintenanceError) Error() string {
 	text := e.Maintenance[0].String()
 	if len(e.Maintenance) > 1 {
-		text += "; so are the other machines"
+		text += "; the other machines are in maintenance too"
 	}
 	return text + "; nothing was sent"
 }

@@ -63,7 +63,7 @@ func fleetMapOf(pb *apipb.FleetMap) (FleetMap, error) {
 func (c *Conn) Map(ctx context.Context) (FleetMap, error) {
 	resp, err := c.Maps.Map(ctx, connect.NewRequest(&apipb.MapRequest{}))
 	if err != nil {
-		return FleetMap{}, fmt.Errorf("ask for the map: %w", err)
+		return FleetMap{}, fmt.Errorf("get the map: %w", err)
 	}
 	m, err := fleetMapOf(resp.Msg.GetMap())
 	if t := resp.Msg.GetBuiltMs(); t != 0 {
@@ -111,7 +111,8 @@ func (c *Conn) BuildMap(ctx context.Context, opt MapOptions) (FleetMap, error) {
 		default:
 			fresh := m.Count().Machines
 			m.Map = delegation.Merge(old, m.Map)
-			opt.tell(false, "merged with the map that was there: %d machines then, %d found, %d now", old.Count().Machines, fresh, m.Count().Machines)
+			opt.tell(false, "merged with the existing map: %d machines before, %d found, %d now",
+				old.Count().Machines, fresh, m.Count().Machines)
 		}
 	}
 	if opt.Dry {
@@ -148,7 +149,8 @@ func (c *Conn) buildMap(ctx context.Context, req *apipb.BuildMapRequest, opt *Ma
 		return FleetMap{}, fmt.Errorf("build the map: %w", err)
 	}
 	if pb == nil {
-		return FleetMap{}, call.Errorf(call.Internal, "build the map: the overlord ended without a result; check with: dominion map show")
+		return FleetMap{}, call.Errorf(call.Internal, "build the map: the overlord returned no result; check with: "+
+			"dominion map show")
 	}
 	return fleetMapOf(pb)
 }

@@ -110,7 +110,7 @@ func TestBuildMap(t *testing.T) {
 		want  func(error) bool
 	}{
 		{"no map", func(*apipb.BuildMapRequest, func(*apipb.BuildMapEvent) error) error { return nil }, func(err error) bool {
-			return call.CodeOf(err) == call.Internal && strings.Contains(err.Error(), "without a result")
+			return call.CodeOf(err) == call.Internal && strings.Contains(err.Error(), "returned no result")
 		}},
 		{"another building", func(*apipb.BuildMapRequest, func(*apipb.BuildMapEvent) error) error {
 			return call.Errorf(call.Conflict, "the map is being built")

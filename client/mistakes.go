@@ -52,6 +52,6 @@ func (c *Client) checkTarget(ctx context.Context, p plan) error {
 func checkStages(ctx context.Context, rules rollout.Rules) {
 	all := rollout.Share{Hundredths: 100 * 100}
 	if slices.Contains(rules.Canary, all) && rules.Batch != (rollout.Share{}) {
-		mistake.Report(ctx, "--canary ends with 100%, so no machine is left for --batch; leave out the 100%")
+		mistake.Report(ctx, "--canary ends with 100%, so no machine is left for --batch; omit the 100%")
 	}
 }

@@ -45,7 +45,7 @@ type DisabledModule struct {
 func (c *Conn) Catalogue(ctx context.Context, name string) (Catalogue, error) {
 	resp, err := c.Fleet.Modules(ctx, connect.NewRequest(&apipb.ModulesRequest{Name: name}))
 	if err != nil {
-		return Catalogue{}, fmt.Errorf("ask for the modules: %w", err)
+		return Catalogue{}, fmt.Errorf("get the list of modules: %w", err)
 	}
 	return c.readCatalogue(resp.Msg)
 }
@@ -58,7 +58,7 @@ func catalogueOf(m *apipb.ModulesResponse) (out Catalogue, err error) {
 	for _, o := range m.GetOffered() {
 		one, err := module.ParseSchemas(slices.Concat([]byte("["), o.GetSchema(), []byte("]")))
 		if err == nil && len(one) != 1 {
-			err = fmt.Errorf("it has %d descriptions", len(one))
+			err = fmt.Errorf("expected one description, got %d", len(one))
 		}
 		if err != nil {
 			return Catalogue{}, call.Errorf(call.Internal, "a method in the overlord's list cannot be read: %v", err)
@@ -111,7 +111,7 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 	}
 	s, ok := c.schemas[method]
 	if !ok {
-		return module.Schema{}, call.Errorf(call.NotFound, "there is no method %q; %s", method, c.hint(method))
+		return module.Schema{}, call.Errorf(call.NotFound, "method %q not found; %s", method, c.hint(method))
 	}
 	return s, nil
 }
@@ -208,5 +208,5 @@ func (c *Conn) hint(method string) string {
 		return "list them with: dominion modules"
 	}
 	slices.Sort(near)
-	return "there are: " + strings.Join(near, ", ")
+	return "available: " + strings.Join(near, ", ")
 }

@@ -89,7 +89,7 @@ func (c *Client) asked() string {
 		words = append(words, fmt.Sprintf("with --where %q", c.opt.Where))
 	}
 	if c.opt.Narrow {
-		words = append(words, "among the names given")
+		words = append(words, "among the specified machines")
 	}
 	if c.opt.Rerun != "" {
 		words = append(words, fmt.Sprintf("among those that did not answer job %s", c.opt.Rerun))
@@ -134,7 +134,8 @@ func (c *Client) explainNoMatch(r Resolved) (text string) {
 	lacked := phrase.ConditionData(c.opt.Where)
 	text = strings.Join(slices.Concat([]string{""}, r.LabelHints, r.Hints), "; ")
 	if len(r.Unjudged) > 0 {
-		text += fmt.Sprintf("; %d lack the %s that the condition needs: %s", len(r.Unjudged), lacked, target.Fold(r.Unjudged))
+		text += fmt.Sprintf("; the condition needs %s, missing for %d of the machines: %s",
+			lacked, len(r.Unjudged), target.Fold(r.Unjudged))
 	}
 	return text
 }
@@ -155,8 +156,8 @@ func (c *Conn) SelectRerun(ctx context.Context, word string, includeUnknown bool
 		return nil, nil, err
 	}
 	if info.Open() {
-		return nil, nil, call.Errorf(call.Conflict, "job %s is open and may still be answered; "+
-			"wait for its end with: dominion job watch %[1]s, or end it with: dominion job cancel %[1]s", info.ID)
+		return nil, nil, call.Errorf(call.Conflict, "job %s is still running; wait for it with: dominion job watch "+
+			"%[1]s, or cancel it with: dominion job cancel %[1]s", info.ID)
 	}
 	job, err := c.Watch(ctx, info.ID, WatchOptions{Now: true})
 	if err != nil {
@@ -208,7 +209,8 @@ func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	}
 	part := strings.ToLower(word)
 	if len(part) < leastID || strings.Trim(part, "0123456789abcdef-") != "" {
-		return JobInfo{}, call.Errorf(call.Invalid, "%q is not a job's id, nor %d or more characters of one; list them with: dominion job list", word, leastID)
+		return JobInfo{}, call.Errorf(call.Invalid, "%q is not a job ID, or at least %d characters of one; list the "+
+			"jobs with: dominion job list", word, leastID)
 	}
 	var found []call.JobID
 	for f, more := (JobFilter{Limit: recentJobs}), true; more && len(found) == 0; {
@@ -234,9 +236,10 @@ func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 			return c.Job(ctx, id)
 		}
 		return JobInfo{}, call.Errorf(call.NotFound,
-			"no job's id begins or ends with %q; list them with: dominion job list", word)
+			"no job ID begins or ends with %q; list the jobs with: dominion job list", word)
 	case 1:
 		return c.Job(ctx, found[0])
 	}
-	return JobInfo{}, call.Errorf(call.Invalid, "%q matches %d jobs, such as %s and %s; give more of the id", word, len(found), found[0], found[1])
+	return JobInfo{}, call.Errorf(call.Invalid, "%q matches %d jobs, such as %s and %s; specify more characters of "+
+		"the ID", word, len(found), found[0], found[1])
 }

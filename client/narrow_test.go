@@ -121,7 +121,7 @@ func TestNarrowed(t *testing.T) {
 		},
 		{
 			name: "a condition nobody fits", target: "web*", opt: client.Options{Where: "false"}, says: &apipb.ResolveResponse{Unjudged: "web2"},
-			code: call.NoMatch, words: `no machine matches "web*" with --where "false"; 1 lack the facts that the condition needs: web2`,
+			code: call.NoMatch, words: `no machine matches "web*" with --where "false"; the condition needs facts, missing for 1 of the machines: web2`,
 		},
 		{name: "a condition without words", target: "web*", opt: client.Options{Where: " "}, code: call.Invalid, words: "empty"},
 		{
@@ -144,10 +144,12 @@ func TestNarrowed(t *testing.T) {
 		},
 		{
 			name: "a sample over the limit", target: "*", opt: client.Options{Sample: client.Sample{Count: 2}, Limit: 1},
-			says: &apipb.ResolveResponse{Names: "web[1,2,3]"}, code: call.TooMany, words: "2 machines and the limit is 1",
+			says: &apipb.ResolveResponse{Names: "web[1,2,3]"}, code: call.TooMany, words: "2 machines, but the " +
+				"limit is 1",
 		},
 		{name: "a sample that is none", target: "*", opt: client.Options{Sample: client.Sample{Count: -1}}, code: call.Invalid, words: "sample"},
-		{name: "no list", target: "*", opt: client.Options{Where: "true"}, says: &apipb.ResolveResponse{Names: "web1", Unjudged: "x["}, code: call.Internal, words: "cannot be read"},
+		{name: "no list", target: "*", opt: client.Options{Where: "true"}, says: &apipb.ResolveResponse{Names: "web1",
+			Unjudged: "x["}, code: call.Internal, words: "invalid list of machines"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake(t)

@@ -15,7 +15,7 @@ import (
 func (c *Client) leaveOutOffline(r *Resolved, method string, resp *apipb.ResolveResponse) error {
 	switch {
 	case c.opt.Connected && r.plan.live:
-		return call.Errorf(call.Invalid, "--connected is only for orders")
+		return call.Errorf(call.Invalid, "--connected can be used only with orders")
 	case c.opt.Connected && !resp.GetConnected():
 		return call.Errorf(call.Unavailable, "the overlord's program is too old for --connected; upgrade it first")
 	case resp.GetOffline() == "", !c.opt.Connected && (method == "" || c.opt.Narrow):
@@ -38,6 +38,6 @@ func (c *Client) leaveOutOffline(r *Resolved, method string, resp *apipb.Resolve
 }
 
 func errAllOffline(asked string, offline []string) error {
-	return call.Errorf(call.NoMatch, "all machines of %s are offline: %s; nothing was sent",
+	return call.Errorf(call.NoMatch, "all machines that match %s are offline: %s; nothing was sent",
 		asked, phrase.FoldedNames(offline))
 }

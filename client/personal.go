@@ -48,7 +48,8 @@ func (c *Conn) findSigners(wanted []sshsig.Key, file string) ([]sshsig.Signer, e
 		if err != nil {
 			return nil, fmt.Errorf("read the ssh key %s: %w", file, err)
 		} else if !slices.Contains(wanted, key) {
-			return nil, call.Errorf(call.Denied, "the key %s cannot sign this; see: dominion roster show", file)
+			return nil, call.Errorf(call.Denied, "the key %s is not allowed to sign this; see: dominion roster show",
+				file)
 		}
 		wanted, files = []sshsig.Key{key}, []string{file}
 	}
@@ -57,8 +58,8 @@ func (c *Conn) findSigners(wanted []sshsig.Key, file string) ([]sshsig.Signer, e
 		return found, nil
 	}
 	return nil, call.Errorf(call.Denied,
-		"the roster wants your ssh key %s, which is neither in ssh-agent nor in ~/.ssh; "+
-			"run ssh-add, or name its file in %s; %s", wanted[0].Fingerprint(), keyVariable, sshagent.OtherAgentAdvice)
+		"the roster requires your ssh key %s, which was not found in ssh-agent or ~/.ssh; run ssh-add, or set %s to "+
+			"the key's path; %s", wanted[0].Fingerprint(), keyVariable, sshagent.OtherAgentAdvice)
 }
 
 // sortNewestFirst orders keys by the version with which they came into the roster, so that work which is signed during
@@ -109,8 +110,8 @@ func (c *Conn) noteOlderKey(wanted []sshsig.Key) {
 		return
 	}
 	if chosen := chooseSigner(signers); chosen != signers[0] {
-		c.notify("signing with your key %s, since %s needs a passphrase or a touch; "+
-			"to use that one, name its file in %s", chosen.Key.Fingerprint(), signers[0].Key.Fingerprint(), keyVariable)
+		c.notify("signing with your key %s, because %s needs a passphrase or a touch; to use that key instead, set "+
+			"%s to its path", chosen.Key.Fingerprint(), signers[0].Key.Fingerprint(), keyVariable)
 	}
 }
 

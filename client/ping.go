@@ -32,7 +32,7 @@ type Pings struct {
 // each machine is pinged by its own overlord. Close the Pings when done.
 func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 	if c.opt.MapFile != "" {
-		return nil, call.Errorf(call.Invalid, "a ping takes no map file; to use one, call test.ping")
+		return nil, call.Errorf(call.Invalid, "ping does not support a map file; to use one, call test.ping")
 	}
 	resolve, ping := c.Resolve, c.conn.Fleet.Ping
 	if c.opt.Delegate {
@@ -123,7 +123,7 @@ func (p *Pings) Results() iter.Seq2[call.Result, error] {
 		}
 		err := p.stream.Err()
 		if err == nil {
-			err = call.Errorf(call.Internal, "the overlord ended the answer too early")
+			err = call.Errorf(call.Internal, "the overlord's response is incomplete")
 		}
 		yield(call.Result{}, err)
 	}
@@ -133,7 +133,8 @@ func (p *Pings) Results() iter.Seq2[call.Result, error] {
 func (p *Pings) take(m *apipb.Pong) (call.Result, error) {
 	name, err := call.ParseName(m.GetMachine())
 	if err != nil {
-		return call.Result{}, call.Errorf(call.Internal, "the overlord sent an answer of a machine whose name cannot be read: %v", err)
+		return call.Result{}, call.Errorf(call.Internal, "the overlord sent a result with an invalid machine "+
+			"name: %v", err)
 	}
 	p.last = m
 	p.counts.Add(statusOf(m.GetStatus(), m.GetCode()), 1)
@@ -148,7 +149,8 @@ func (p *Pings) close(theirs call.Counts) error {
 		return call.Errorf(call.NoMatch, "no machine matches %s", p.target)
 	}
 	if p.counts != theirs || theirs.Done() != theirs.Targeted {
-		return call.Errorf(call.Internal, "the overlord counts %+v, and its answers add up to %+v", theirs, p.counts)
+		return call.Errorf(call.Internal, "the overlord reported the totals %+v, but the results received add up "+
+			"to %+v", theirs, p.counts)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (j *Job) takeRecent(m *apipb.Recent) (Event, error) {
 	}
 	name, stream := m.GetMachines(), m.GetStream()
 	if _, ours := slices.BinarySearch(j.Names, name); !ours || stream != "stdout" && stream != "stderr" {
-		const text = "the overlord sent output %.80q of %.80q, which does not belong to this job"
+		const text = "the overlord sent output (stream %.80q, machine %.80q) that does not belong to this job"
 		return nil, call.Errorf(call.Internal, text, stream, name)
 	}
 	if _, ok := j.awaited[name]; !ok {
@@ -57,5 +57,6 @@ func (j *Job) takeAccepted(m *apipb.Accepted) Event {
 		return nil
 	}
 	j.line.recent = false
-	return &NoRecent{Machines: target.Fold(j.Awaited()), Reason: "the overlord is too old for that; upgrade it"}
+	return &NoRecent{Machines: target.Fold(j.Awaited()), Reason: "the overlord is too old to show recent output; " +
+		"upgrade it"}
 }

@@ -87,7 +87,7 @@ func (c *Conn) renewIfDue(ctx context.Context) error {
 	}
 	if pki.IsSignOn(leaf) {
 		if now.After(leaf.NotAfter) {
-			return call.Errorf(call.Denied, "the login of %s ended at %s; run: dominion login --sso",
+			return call.Errorf(call.Denied, "the login of %s expired at %s; run: dominion login --sso",
 				c.context.Operator, leaf.NotAfter.UTC().Format(time.RFC3339))
 		}
 		return nil
@@ -146,7 +146,7 @@ func (c *Conn) renewNow(ctx context.Context, limit time.Duration) error {
 	cert := c.context.certificate()
 	key, ok := cert.PrivateKey.(crypto.Signer)
 	if !ok {
-		return errors.New("the operator's key cannot sign")
+		return errors.New("the operator's key cannot be used for signing")
 	}
 	csr, err := pki.NewRequest(pki.Identity{Role: pki.Operator, Name: c.context.Operator}, key)
 	if err != nil {
@@ -176,7 +176,8 @@ func (c *Conn) renewNow(ctx context.Context, limit time.Duration) error {
 		return err
 	}
 	if leaf, now := chain[0], c.renewal.clock(); pki.Due(leaf, now) {
-		return fmt.Errorf("the certificate that the overlord gives is valid from %s until %s, and this computer's clock shows %s; is a clock wrong?",
+		return fmt.Errorf("the overlord issued a certificate that is valid from %s until %s, but this computer's "+
+			"clock shows %s; check both clocks",
 			leaf.NotBefore.UTC().Format(time.RFC3339), leaf.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	}
 	if chain[0].Equal(cert.Leaf) { // The overlord finds it too young.

@@ -22,7 +22,7 @@ import (
 const requestLook = 500 * time.Millisecond
 
 var errNoPerson = call.Errorf(call.Denied,
-	"this needs the login of one of the roster's people; see: dominion roster --help")
+	"this requires the login of a person in the roster; see: dominion roster --help")
 
 // Request asks a second person for an order, a schedule, or a right for a time; see docs/security/roster.md.
 type Request struct {
@@ -46,7 +46,7 @@ type Request struct {
 func requestOf(m *apipb.ApprovalRequest) (Request, error) {
 	e, err := roster.OpenEvidence(m.GetEvidence())
 	if err != nil {
-		return Request{}, call.Errorf(call.Internal, "the overlord sent a request that does not verify: %v", err)
+		return Request{}, call.Errorf(call.Internal, "the overlord sent a request that cannot be verified: %v", err)
 	}
 	return Request{
 		ID: e.ID(), Digest: roster.DigestOf(e.Encode())[len("sha256:"):], Kind: e.Kind, Author: e.Author,
@@ -66,7 +66,8 @@ func (e *WaitingError) Error() string { return call.DetailOf(e.Unwrap()) }
 
 // Unwrap returns a *call.Error.
 func (e *WaitingError) Unwrap() error {
-	return call.Errorf(call.NotFound, "there is no job %s; its request %s is %s: %s", e.Job, e.ID, e.State, e.Detail)
+	return call.Errorf(call.NotFound, "no job %s exists; its approval request %s is %s: %s",
+		e.Job, e.ID, e.State, e.Detail)
 }
 
 // explainMissingJob returns err, unless a request explains it.
@@ -189,7 +190,7 @@ func (c *Conn) withdrawRequest(ctx context.Context, id string) {
 	case call.Conflict:
 		c.notify("%s", call.DetailOf(err))
 	default:
-		c.notify("the request may still be approved, and then runs; withdraw it with: dominion reject %s", id)
+		c.notify("the request is still open, and will run if it is approved; withdraw it with: dominion reject %s", id)
 	}
 }
 
@@ -225,7 +226,7 @@ func (c *Client) RequestRight(ctx context.Context, methods string, length time.D
 		FromMs: now.UnixMilli(), UntilMs: now.Add(length).UnixMilli(),
 	}, nil, nil)
 	if err != nil {
-		return none, fmt.Errorf("make the request: %w", err)
+		return none, fmt.Errorf("create the request: %w", err)
 	}
 	r, err := c.conn.obtainApproval(ctx, e, m, c.opt.Approval)
 	if _, waits := errors.AsType[*WaitingError](err); waits {

@@ -45,7 +45,7 @@ func (c *Conn) Review(ctx context.Context, word string) (*Review, error) {
 	if err != nil {
 		return nil, err
 	} else if !strings.HasPrefix(r.Digest, word) {
-		return nil, call.Errorf(call.Denied, "the overlord sent a different request than %.64s", word)
+		return nil, call.Errorf(call.Denied, "asked for request %.64s, but the overlord sent a different one", word)
 	}
 	out := &Review{Request: r, Rows: []ReviewRow{}, roster: v, reader: c.context.Operator}
 	out.ApprovedBy = append([]string{}, slices.Sorted(maps.Keys(v.ListApprovals(r.evidence)))...)
@@ -81,8 +81,8 @@ func (c *Conn) fetchRequestFile(ctx context.Context, id string, d blob.Digest, s
 		ask.Offset += int64(len(resp.Msg.Data))
 	}
 	if ask.Offset != size || blob.Digest(sum.Sum(nil)) != d {
-		return call.Errorf(call.Denied, "the overlord's file is not the signed one, %s; "+
-			"if its disk has damaged it, the author repeats the command, which replaces it", d)
+		return call.Errorf(call.Denied, "the overlord's copy of the file does not match the signature (expected "+
+			"%s); if the copy is damaged, the author can replace it by repeating the command", d)
 	}
 	return nil
 }
@@ -91,11 +91,12 @@ func (c *Conn) fetchRequestFile(ctx context.Context, id string, d blob.Digest, s
 func (r *Review) CheckOpen() error {
 	switch {
 	case r.State != roster.Waiting || r.work == nil:
-		return call.Errorf(call.Conflict, "the request %s no longer waits for approval: %s", r.ID, r.Detail)
+		return call.Errorf(call.Conflict, "the request %s is no longer waiting for approval: %s", r.ID, r.Detail)
 	case r.Author == r.reader:
-		return call.Errorf(call.Denied, "the request is your own; ask one of: %s", strings.Join(r.Approvers, ", "))
+		return call.Errorf(call.Denied, "you cannot approve your own request; ask one of: %s",
+			strings.Join(r.Approvers, ", "))
 	case slices.Contains(r.ApprovedBy, r.reader):
-		return call.Errorf(call.Conflict, "you have approved it already; %s", r.Detail)
+		return call.Errorf(call.Conflict, "you have already approved this request; %s", r.Detail)
 	}
 	return nil
 }

@@ -119,8 +119,8 @@ func (c *Conn) mendShelf(ctx context.Context, v *Roster) {
 }
 
 func distrustRoster(why error) error {
-	return call.Errorf(call.Denied, "the overlord's roster contradicts the one that this computer has saved: %v. "+
-		"The overlord may be stolen; ask the keepers. If they have started a new roster, run: dominion roster forget",
+	return call.Errorf(call.Denied, "the overlord's roster conflicts with the one saved on this computer: %v. The "+
+		"overlord may be compromised; ask the keepers. If they have started a new roster, run: dominion roster forget",
 		why)
 }
 
@@ -244,7 +244,7 @@ func (c *Conn) checkBelievedSchemas() error {
 		if own, ok := builtin.Find(name); ok && (c.versions[name] != nil || !builtin.HaveSameFields(own, s)) {
 			c.learnt = nil
 			return call.Errorf(call.Unavailable,
-				"the overlord's description of %s differs from the built-in one; give the order again", name)
+				"the overlord's description of %s differs from the built-in one; run the command again", name)
 		}
 	}
 	return nil

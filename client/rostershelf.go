@@ -71,7 +71,7 @@ func (s rosterShelf) add(v *Roster) (*Roster, error) {
 	}
 	d, err := lockContext(s.dir)
 	if err != nil {
-		return nil, fmt.Errorf("remember the roster: %w", err)
+		return nil, fmt.Errorf("save the roster: %w", err)
 	}
 	defer d.Close() // WriteFile has synced.
 	last := s.findLast(v.Fleet)
@@ -99,12 +99,12 @@ func (s rosterShelf) findFleet(word string) (*Roster, error) {
 	switch len(fleets) {
 	case 0:
 		return nil, call.Errorf(call.NotFound,
-			"this computer has saved no such roster; use a login on the computer of a keeper")
+			"no such roster is saved on this computer; use a login on a keeper's computer")
 	case 1:
 		return s.read(fleets[0], s.findLast(fleets[0]))
 	}
 	return nil, call.Errorf(call.Invalid,
-		"this computer has saved several rosters; choose one with --fleet: %s", strings.Join(fleets, ", "))
+		"several rosters are saved on this computer; choose one with --fleet: %s", strings.Join(fleets, ", "))
 }
 
 // forget only sets the versions aside, since they may be the last copy.

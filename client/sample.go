@@ -33,7 +33,8 @@ func ParseSample(s string) (Sample, error) {
 		share, ok = rollout.Share{Count: n}, true
 	}
 	if !ok || share.None() {
-		return Sample{}, call.Errorf(call.Invalid, "sample %q: give a number of machines, such as 5, or a share, such as 10%%", s)
+		return Sample{}, call.Errorf(call.Invalid, "sample %q: expected a number of machines, such as 5, or a "+
+			"percentage, such as 10%%", s)
 	}
 	return Sample{Count: share.Count, Hundredths: share.Hundredths}, nil
 }
@@ -53,7 +54,8 @@ func (s Sample) on() bool { return s.Count != 0 || s.Hundredths != 0 }
 
 func (s Sample) check() error {
 	if s.Count < 0 || s.Hundredths < 0 || s.Hundredths > 10000 || s.Count > 0 && s.Hundredths > 0 {
-		return call.Errorf(call.Invalid, "a sample of %d machines and %d hundredths of a percent: give one of them", s.Count, s.Hundredths)
+		return call.Errorf(call.Invalid, "a sample must be either a number of machines or a percentage up to 100, "+
+			"but has Count %d and Hundredths %d", s.Count, s.Hundredths)
 	}
 	return nil
 }

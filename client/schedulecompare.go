@@ -164,7 +164,7 @@ func (c *Conn) explainUnusable(ctx context.Context, old, next scheduleVersion) (
 	}
 	claim := old.doc.Claim
 	if claim.Evidence != nil && claim.Comment != roster.HideComment(old.signed.Salt, settleComment(old.comment)) {
-		return "its comment is not the signed one", nil
+		return "its comment differs from the signed comment", nil
 	}
 	return c.ExplainOtherSignature(ctx, old.doc.Signer.Leaf, claim.Keep())
 }

@@ -51,7 +51,7 @@ func (c *Conn) WithScheduleSteps(
 		return err
 	}
 	if s.signed.Args == nil || s.State != "active" && s.State != schedules.Paused {
-		return call.Errorf(call.Conflict, "%s has the state %s, so it runs nowhere; see: dominion schedule show %[1]s",
+		return call.Errorf(call.Conflict, "%s is in the state %s, so it cannot run; see: dominion schedule show %[1]s",
 			name, s.State)
 	}
 
@@ -72,7 +72,8 @@ func (s *Schedule) checkMachines() error {
 			return err
 		}
 		if len(s.doc.Among(names)) != len(names) {
-			return fmt.Errorf("the overlord names machines that %s is not signed for; nothing was sent", s.Name)
+			return fmt.Errorf("the overlord selected machines that the signature of %s does not cover; nothing "+
+				"was sent", s.Name)
 		}
 	}
 	return nil

@@ -35,11 +35,11 @@ func (c *Conn) checkRenewal(
 		return ctx, err
 	}
 	if v.CheckAuthor(doc.Claim) != nil || s.Signer != c.context.Operator {
-		return ctx, fmt.Errorf("%s is not signed with one of your keys in the roster, so the overlord may have chosen its "+
-			"steps; give them again with dominion schedule set", s.Name)
+		return ctx, fmt.Errorf("%s is not signed with one of your keys in the roster, so its steps may have been "+
+			"forged by the overlord; specify them again with dominion schedule set", s.Name)
 	}
 	if roster.HideComment(s.signed.Salt, settleComment(s.Comment)) != doc.Claim.Comment {
-		c.notify("the comment is left out, because it is not the one that you signed")
+		c.notify("the comment was omitted, because it differs from the one that you signed")
 		s.Comment = ""
 	}
 
@@ -59,9 +59,9 @@ func refuseUnseen(name string, standing consent.Standing) error {
 	if standing == consent.Last {
 		return nil
 	}
-	return call.Errorf(call.Unconfirmed, "this is not the version of %s that this computer has signed last, so the "+
-		"overlord may have brought back an older one; read and sign it on a terminal with dominion schedule sign, "+
-		"or give its steps again with dominion schedule set", name)
+	return call.Errorf(call.Unconfirmed, "this is not the latest version of %s signed on this computer, so the "+
+		"overlord may have restored an older one; review and sign it on a terminal with dominion schedule sign, or "+
+		"specify its steps again with dominion schedule set", name)
 }
 
 // refuseUnseenGains keeps the overlord from adding machines to a signature when nobody watches.
@@ -69,7 +69,8 @@ func refuseUnseenGains(name string, change *retargeting) error {
 	if change == nil || len(change.gains) == 0 {
 		return nil
 	}
-	return call.Errorf(call.Unconfirmed, "the overlord says that %s gains %s; sign that on a terminal, or add --yes",
+	return call.Errorf(call.Unconfirmed, "according to the overlord, the schedule %s would now also run on %s; "+
+		"confirm that on a terminal, or add --yes",
 		name, target.Fold(change.gains))
 }
 
@@ -80,7 +81,7 @@ func describeRenewal(s *Schedule, change *retargeting, standing consent.Standing
 		Evidence: doc.Claim.Evidence, Comment: s.Comment, Schedule: doc, Method: MethodSteps, Args: s.signed.Args,
 	}
 	d, err := request.Describe(func(blob.Digest, int64, io.Writer) error {
-		return errors.New("the schedule lacks one of its files")
+		return errors.New("one of the schedule's files is missing")
 	})
 	if err != nil {
 		return "", fmt.Errorf("describe the schedule %s: %w", s.Name, err)
@@ -103,9 +104,9 @@ func describeRenewal(s *Schedule, change *retargeting, standing consent.Standing
 		add("loses", cmp.Or(target.Fold(change.loses), "no machine"))
 	}
 	add("version", "of "+phrase.StampOf(&doc.From)+", "+map[consent.Standing]string{
-		consent.Last:     "the last that this computer has signed",
-		consent.Unknown:  "which this computer does not remember; check that it is your newest",
-		consent.Outdated: "OUTDATED: this computer has replaced or stopped it since",
+		consent.Last:     "the latest one signed on this computer",
+		consent.Unknown:  "unknown to this computer; check that it is your latest version",
+		consent.Outdated: "OUTDATED: it has since been replaced or stopped from this computer",
 	}[standing])
 	return text.String(), nil
 }
@@ -121,7 +122,7 @@ func (c *Conn) rememberSchedule(doc schedules.Document, signed schedules.Signed)
 		return
 	}
 	if err := c.findSignedSchedule(claim.Fleet, doc.Name).Remember(doc.Serial, signed.Body); err != nil {
-		c.notify("this computer could not remember the new version of %s: %v", doc.Name, err)
+		c.notify("cannot record the new version of %s on this computer: %v", doc.Name, err)
 	}
 }
 
@@ -135,6 +136,6 @@ func (c *Conn) rememberStop(name string, serial uint64) {
 		return
 	}
 	if err := c.findSignedSchedule(fleet, name).RememberStop(serial); err != nil {
-		c.notify("this computer could not remember that %s is stopped: %v", name, err)
+		c.notify("cannot record on this computer that %s is stopped: %v", name, err)
 	}
 }

@@ -49,7 +49,7 @@ func (c *Conn) readRequestedSchedule(ctx context.Context, id string) (s schedule
 	if err != nil {
 		return s, err
 	} else if opened.Schedule == nil {
-		return s, call.Errorf(call.Invalid, "the request %s has no schedule", id)
+		return s, call.Errorf(call.Invalid, "the request %s does not contain a schedule", id)
 	}
 
 	s.doc, s.comment = opened.Schedule, opened.Comment
@@ -60,7 +60,7 @@ func (c *Conn) readRequestedSchedule(ctx context.Context, id string) (s schedule
 // joinRequest waits for the answer to another command's request. It never withdraws that request.
 func (c *Conn) joinRequest(ctx context.Context, r Request) (Request, error) {
 	if r.State == roster.Waiting {
-		c.notify("an equal request is already open; waiting until %s for: dominion approve %s",
+		c.notify("an identical request is already open; waiting until %s for: dominion approve %s",
 			phrase.StampOf(&r.Expires), r.ID)
 	}
 	r, err := c.awaitAnswer(ctx, r)

@@ -152,7 +152,7 @@ func (c *Conn) findSchedule(ctx context.Context, req *apipb.ListSchedulesRequest
 	list, err := c.listSchedules(ctx, req)
 	if err != nil || len(list) != 1 || list[0].Name != name && list[0].doc.ID != name {
 		return Schedule{}, cmp.Or(err, error(call.Errorf(call.Internal,
-			"the overlord sent a different schedule than %s", name)))
+			"asked for the schedule %s, but the overlord sent a different one", name)))
 	}
 	return list[0], nil
 }
@@ -178,10 +178,11 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 	if err != nil {
 		return old, err
 	} else if old.signed.Args == nil {
-		return old, call.Errorf(call.NotFound, "%s was stopped, and its steps are gone; see: dominion schedule set", name)
+		return old, call.Errorf(call.NotFound, "%s was stopped, and its steps are no longer stored; see: dominion "+
+			"schedule set", name)
 	}
 	if old.Until = cmp.Or(until, old.Until); until.IsZero() && old.Until.Before(time.Now()) {
-		return old, call.Errorf(call.Invalid, "%s has expired; give a new end time with --until", name)
+		return old, call.Errorf(call.Invalid, "%s has expired; specify a new end time with --until", name)
 	}
 	if old.State == "restored" {
 		for why, machines := range old.Unprotected {

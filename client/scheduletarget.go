@@ -27,7 +27,7 @@ type retargeting struct {
 func (c *Client) resolveAgain(ctx context.Context, old Schedule) (*retargeting, error) {
 	r, err := c.WithDelegate(true).ResolveTree(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("%s was set for %s: %w", old.Name, old.TypedTarget, err)
+		return nil, fmt.Errorf("the schedule %s has the target %s: %w", old.Name, old.TypedTarget, err)
 	}
 	signed, err := expand(old.Target)
 	if err != nil {
@@ -56,7 +56,7 @@ func (c *Client) resolveAgain(ctx context.Context, old Schedule) (*retargeting, 
 // reportRetargeting says how a new signature has changed the machines. change may be nil.
 func (c *Conn) reportRetargeting(old Schedule, change *retargeting) {
 	if old.RenamedOut != "" {
-		c.notify("%s continues without the renamed %s", old.Name, old.RenamedOut)
+		c.notify("the schedule %s no longer runs on %s, which was renamed", old.Name, old.RenamedOut)
 	}
 	if change == nil {
 		return
@@ -69,6 +69,7 @@ func (c *Conn) reportRetargeting(old Schedule, change *retargeting) {
 		c.notify("%s loses %s", old.Name, target.Fold(change.loses))
 	}
 	if len(change.undecided) > 0 {
-		c.notify("nothing changes for %s: facts or a sub-overlord's answer are missing", target.Fold(change.undecided))
+		c.notify("the schedule is unchanged for %s, because facts or a sub-overlord's response are missing",
+			target.Fold(change.undecided))
 	}
 }

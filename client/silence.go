@@ -50,7 +50,7 @@ func (m errorMapper) silent(limit time.Duration) *call.Error {
 	if limit > time.Second {
 		limit = limit.Round(time.Second)
 	}
-	return call.Errorf(call.Unavailable, "the overlord at %s has been silent for %s", m.where, limit)
+	return call.Errorf(call.Unavailable, "the overlord at %s has not responded for %s", m.where, limit)
 }
 
 // mappedConn is a stream with mapped errors and an idle timeout. Only the time spent waiting for the
@@ -102,7 +102,7 @@ func (c *mappedConn) watch(do func() error) error {
 	late := time.AfterFunc(limit, func() {
 		e := c.mapper.silent(limit)
 		if c.Spec().Procedure == apipbconnect.FleetServiceCallProcedure && !begun {
-			e.Detail += "; if it has the order, the job goes on there"
+			e.Detail += "; if it received the order, the job continues there"
 		}
 		c.end(&brokenError{e})
 	})

@@ -48,7 +48,7 @@ func wantSilent(t *testing.T, err error, parts ...string) {
 	if call.CodeOf(err) != call.Unavailable {
 		t.Fatalf("error %v; want code %v", err, call.Unavailable)
 	}
-	for _, p := range append(parts, "the overlord at ", " has been silent for ") {
+	for _, p := range append(parts, "the overlord at ", " has not responded for ") {
 		if !strings.Contains(err.Error(), p) {
 			t.Errorf("error %q; want it to say %q", err, p)
 		}
@@ -87,8 +87,8 @@ func TestSilentJob(t *testing.T) {
 		accept bool
 		says   string
 	}{
-		{"before it is accepted", false, "if it has the order, the job goes on there"},
-		{"after it was accepted", true, "lost track of it after 0 of 1 machines; it may still be running"},
+		{"before it is accepted", false, "if it received the order, the job continues there"},
+		{"after it was accepted", true, "lost track of the job after 0 of 1 machines; it may still be running"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake(t, "web1")
@@ -343,7 +343,7 @@ func TestSilentTLS(t *testing.T) {
 	defer job.Close()
 	r.freeze()
 	_, err = job.Groups()
-	if call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "lost track of it") || !strings.Contains(err.Error(), "no heartbeat") {
+	if call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "lost track of the job") || !strings.Contains(err.Error(), "no heartbeat") {
 		t.Errorf("Groups = %v; want code %v, why, and what became of the job", err, call.Unavailable)
 	}
 }

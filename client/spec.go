@@ -92,11 +92,13 @@ type Options struct {
 func (o *Options) checkNotes() error {
 	switch ahead := time.Until(o.At); {
 	case len(o.Comment) > call.MaxComment || !utf8.ValidString(o.Comment):
-		return call.Errorf(call.Invalid, "a comment has at most %d bytes of UTF-8", call.MaxComment)
+		return call.Errorf(call.Invalid, "the comment must be valid UTF-8 and at most %d bytes long", call.MaxComment)
 	case ahead > call.MaxAhead:
-		return call.Errorf(call.Invalid, "an order starts at most 6 days ahead, not on %s", o.At.Format(time.DateTime))
+		return call.Errorf(call.Invalid, "the start time %s is too far ahead; the limit is 6 days",
+			o.At.Format(time.DateTime))
 	case ahead+o.Wait > call.MaxLife:
-		return call.Errorf(call.Invalid, "an order lives for at most 7 days; choose an earlier start or a shorter wait")
+		return call.Errorf(call.Invalid, "the start time plus the wait is more than 7 days ahead; choose an earlier "+
+			"start or a shorter wait")
 	}
 	return nil
 }

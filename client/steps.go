@@ -145,7 +145,7 @@ func (c *Conn) SendSteps(ctx context.Context, s *Steps, opt SendOptions) (json.R
 			return nil, err
 		}
 		if len(sent.LeftOut) > 0 {
-			return nil, fmt.Errorf("%s is neither a file, a directory nor a link", sent.LeftOut[0])
+			return nil, fmt.Errorf("%s is not a regular file, directory or symbolic link", sent.LeftOut[0])
 		}
 		s.file.SetManifest(u.Step, sent.Manifest, sent.ManifestSize)
 	}

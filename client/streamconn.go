@@ -29,7 +29,7 @@ func (c *Conn) dialCarrier(life context.Context) (io.ReadWriteCloser, error) {
 func (c *Conn) upgradeConn(ctx context.Context, conn io.ReadWriteCloser, request streamRequest) (upgraded, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+stream.Path+request.job.String(), nil)
 	if err != nil {
-		return upgraded{}, fmt.Errorf("ask for the stream: %w", err)
+		return upgraded{}, fmt.Errorf("request the stream: %w", err)
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", stream.Protocol)
@@ -83,7 +83,8 @@ func (c *Conn) refusalOf(resp *http.Response) error {
 		Detail string    `json:"detail"`
 	}
 	if json.Unmarshal(b, &e) != nil || e.Code == call.OK {
-		return call.Errorf(call.Denied, "the overlord at %s answers %s: %.300s", c.where, resp.Status, strings.TrimSpace(string(b)))
+		return call.Errorf(call.Denied, "the overlord at %s returned %s: %.300s",
+			c.where, resp.Status, strings.TrimSpace(string(b)))
 	}
 	return &call.Error{Code: e.Code, Detail: e.Detail}
 }

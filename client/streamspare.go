@@ -21,7 +21,7 @@ const (
 	spareLife = 45 * time.Second
 )
 
-var errSpareExpired = errors.New("the spare connection was not needed")
+var errSpareExpired = errors.New("the spare connection expired unused")
 
 // A spare is a connection to the overlord that is dialled before a stream needs it. It may be dead by then.
 type spare struct {
@@ -82,7 +82,7 @@ func (c *Conn) holdSpare(ctx context.Context, s *spare) error {
 		return err
 	}
 	if err := c.probeSpare(ctx, s.conn); err != nil {
-		return fmt.Errorf("keep a spare connection: %w", err)
+		return fmt.Errorf("check the spare connection: %w", err)
 	}
 	return s.awaitTaker(ctx, spareLife)
 }

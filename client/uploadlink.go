@@ -95,7 +95,10 @@ func (u *uploads) sendPaced(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	sending, stopSending := context.WithCancel(ctx)
 	body := &pacedBody{ReadCloser: r.Body, sender: pace.NewBulkSender(), stopped: sending.Done()}
-	body.silence = time.AfterFunc(reportWait, func() { cancel(errors.New("it has been silent during an upload")) })
+	body.silence = time.AfterFunc(reportWait, func() {
+		cancel(errors.New("the overlord stopped responding during an " +
+			"upload"))
+	})
 	defer body.silence.Stop()
 
 	trace := &httptrace.ClientTrace{
@@ -167,7 +170,7 @@ func (b *pacedBody) noteProgress(sent int, reported int64, isSent bool) {
 // Read implements io.Reader.
 func (b *pacedBody) Read(p []byte) (int, error) {
 	if b.unmarked == 0 && b.sender.AwaitRoom(b.stopped) == 0 {
-		return 0, errors.New("the connection has ended during an upload")
+		return 0, errors.New("the connection closed during an upload")
 	}
 
 	n, err := b.ReadCloser.Read(p[:min(len(p), pace.ReportEvery-b.unmarked)])
@@ -186,7 +189,8 @@ func (b *pacedBody) takeReport(_ int, header textproto.MIMEHeader) error {
 		return err
 	}
 	if !b.sender.Confirm(offset, arrival) {
-		return fmt.Errorf("%w: %d bytes were not sent", pace.ErrMalformed, offset)
+		return fmt.Errorf("%w: the overlord acknowledged %d bytes, which does not match what was sent",
+			pace.ErrMalformed, offset)
 	}
 	b.noteProgress(0, offset, false)
 	return nil

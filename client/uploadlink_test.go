@@ -148,7 +148,7 @@ func TestPacedUploadEndsAtOnce(t *testing.T) {
 			if err != nil {
 				got = "error: " + err.Error()
 			}
-			if !strings.Contains(got, c.want) || strings.Contains(got, "silent") {
+			if !strings.Contains(got, c.want) || strings.Contains(got, "stopped responding") {
 				t.Errorf("the upload ended with %q; want %q", got, c.want)
 			}
 		})

@@ -65,7 +65,7 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 		return cl, err
 	}
 	if verdict.Denied == nil && verdict.IsEmergency {
-		c.conn.notify("this order uses the roster's line for emergencies, and raises a critical event")
+		c.conn.notify("this order uses the roster's emergency line, and raises a critical event")
 	}
 	if verdict.Denied == nil {
 		return cl, nil
@@ -78,7 +78,7 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 		return cl, nil
 	}
 	if cl.right, err = c.conn.findRight(ctx, cl.roster, work); cl.right != nil && !stream.Opens(method) {
-		c.conn.notify("using your temporary right %s; no stage or step starts after %s",
+		c.conn.notify("using your temporary right %s; no stage or step will start after %s",
 			cl.right.ID(), phrase.Stamp(cl.right.UntilMs))
 	}
 	if cl.needsApproval = cl.right == nil; err == nil && cl.needsApproval && c.opt.Approval == AskNobody {
@@ -101,7 +101,7 @@ func (c *Client) checkNames(v *Roster, names []string) error {
 	own, err := expr.Resolve(target.Env{Known: names, Group: group})
 	if extra := nameset.Subtract(names, own.Names); err == nil && len(extra) > 0 {
 		return call.Errorf(call.Denied,
-			"the overlord says that %q names %s, and the roster's groups do not; nothing was sent",
+			"the overlord claims that %q matches %s, but the roster's groups disagree; nothing was sent",
 			c.target, target.Fold(extra))
 	}
 	if err != nil || c.opt.Where != "" || c.opt.Rerun != "" {
@@ -125,8 +125,8 @@ func (c *Conn) checkApprovable(
 		names, _ := expand(s.Machines) // The overlord makes this check too.
 		denied := nameset.Subtract(names, nameset.Subtract(names, verdict.Denied))
 		if old := slices.DeleteFunc(denied, v.IsExempt); len(old) > 0 {
-			return call.Errorf(call.Denied, "%s, and the agent or sub-overlord of %s is too old to check that; upgrade it, "+
-				"or name the machine under exempt in the roster", verdict.Why, phrase.FoldedNames(old))
+			return call.Errorf(call.Denied, "%s, but the agent or sub-overlord of %s is too old to check that; "+
+				"upgrade it, or list the machine under exempt in the roster", verdict.Why, phrase.FoldedNames(old))
 		}
 	}
 	return err
@@ -184,7 +184,8 @@ func (j *Job) startApproved(ctx context.Context, request string) error {
 	switch {
 	case err == nil || request == "":
 	case call.CodeOf(err) == call.Repeated:
-		j.first = append(j.first, j.lost(call.Errorf(call.Unavailable, "the overlord has started the approved order")))
+		j.first = append(j.first, j.lost(call.Errorf(call.Unavailable, "the overlord has already started the "+
+			"approved order")))
 		return nil
 	default: // An order whose author has seen it fail must not start later.
 		j.conn.withdrawRequest(ctx, request)

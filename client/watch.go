@@ -24,7 +24,7 @@ type JobFilter struct {
 // Jobs lists jobs, the newest first.
 func (c *Conn) Jobs(ctx context.Context, f JobFilter) ([]JobInfo, error) {
 	if f.Limit < 0 {
-		return nil, call.Errorf(call.Invalid, "limit %d: give a number of jobs", f.Limit)
+		return nil, call.Errorf(call.Invalid, "the limit on the number of jobs cannot be negative: %d", f.Limit)
 	}
 	req := &apipb.JobsRequest{Limit: uint64(f.Limit), Open: f.Open, Operator: f.Operator, Search: f.Search}
 	if err := c.CanSearch(ctx, f.Search); err != nil {
@@ -61,7 +61,7 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 func (c *Conn) Job(ctx context.Context, id call.JobID) (JobInfo, error) {
 	jobs, err := c.jobs(ctx, &apipb.JobsRequest{Job: id.String()})
 	if err == nil && (len(jobs) != 1 || jobs[0].ID != id) {
-		err = call.Errorf(call.NotFound, "there is no job %s; list them with: dominion job list", id)
+		err = call.Errorf(call.NotFound, "job %s not found; list the jobs with: dominion job list", id)
 	}
 	if err != nil {
 		return JobInfo{}, c.explainMissingJob(ctx, id, err)

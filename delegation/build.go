@@ -103,7 +103,7 @@ func (e Event) String() string {
 	case CutOff:
 		return e.Problem
 	}
-	return fmt.Sprintf("merged %s: %d places behind it", who, e.Machines)
+	return fmt.Sprintf("merged %s: %d entries below it", who, e.Machines)
 }
 
 // Build probes the top overlord, then all sub-overlords below it in parallel, and returns the map of their
@@ -179,7 +179,7 @@ type result struct {
 
 var (
 	errProbeTime  = errors.New("no answer within")
-	errBranchTime = errors.New("its branch was not done within")
+	errBranchTime = errors.New("the machines below it were not mapped within")
 )
 
 // ask probes the whole tree.
@@ -362,7 +362,7 @@ func (b *builder) addAnswer(r result, path Path) {
 func (b *builder) queueProbe(s *site, m Machine) {
 	switch {
 	case !m.Alive:
-		s.node.Life, s.node.Problem = Silent, cmp.Or(clean(m.Problem), "no session with the overlord above it")
+		s.node.Life, s.node.Problem = Silent, cmp.Or(clean(m.Problem), "not connected to its overlord")
 		if m.Overlord {
 			b.observe(Event{Kind: Failed, Path: s.path(), Problem: s.node.Problem})
 		}
@@ -370,7 +370,7 @@ func (b *builder) queueProbe(s *site, m Machine) {
 	case !m.Overlord:
 		return
 	case s.depth == MaxDepth:
-		s.node.Problem = fmt.Sprintf("not asked: a map has at most %d levels", MaxDepth)
+		s.node.Problem = fmt.Sprintf("not queried: a map can have at most %d levels", MaxDepth)
 		return
 	}
 	if s.branch == nil {
@@ -379,7 +379,8 @@ func (b *builder) queueProbe(s *site, m Machine) {
 	}
 	if key := m.Fingerprint; key != "" {
 		if s.branch.asked[key] == samePlaces {
-			s.node.Problem = fmt.Sprintf("not asked here: it is asked at %d other places", samePlaces)
+			s.node.Problem = fmt.Sprintf("not queried here: it was already queried at %d other places in the map",
+				samePlaces)
 			return
 		}
 		s.branch.asked[key]++
@@ -394,24 +395,24 @@ func (b *builder) queueProbe(s *site, m Machine) {
 func (b *builder) check(r result) error {
 	list := r.answer.Machines
 	if b.nodes+len(list) > MaxNodes || r.site.branch != nil && r.site.branch.nodes+len(list) > branchNodes {
-		return call.Errorf(call.TooMany, "its answer of %d machines does not fit into the map", len(list))
+		return call.Errorf(call.TooMany, "it reported %d machines, which would exceed the map's size limit", len(list))
 	}
 	names := make([]string, len(list))
 	for i, m := range list {
 		name, err := call.ParseName(m.Name)
 		if err != nil {
-			return call.Errorf(call.Invalid, "its answer is malformed: %v", err)
+			return call.Errorf(call.Invalid, "its response is malformed: %v", err)
 		}
 		names[i] = name
 		if len(m.Fingerprint) > maxFingerprint || strings.ContainsFunc(m.Fingerprint, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return call.Errorf(call.Invalid, "its answer is malformed: the key fingerprint of %q", name)
+			return call.Errorf(call.Invalid, "its response is malformed: invalid key fingerprint for %q", name)
 		}
 	}
 
 	slices.Sort(names) // Overlords send sorted lists, so this costs less than a set.
 	for i := 1; i < len(names); i++ {
 		if names[i] == names[i-1] {
-			return call.Errorf(call.Invalid, "its answer is malformed: it names %q twice", names[i])
+			return call.Errorf(call.Invalid, "its response is malformed: %q is listed twice", names[i])
 		}
 	}
 	return nil

@@ -102,7 +102,8 @@ func TestBuild(t *testing.T) {
 			fleet: &fleet{below: map[string]string{
 				".": "mail1 dc1! DC2!", "dc1": "web2 web1 rack1!", "dc1/rack1": "n1 n2- n3-?gone\x1b", "dc2": "",
 			}},
-			want:  []string{"dc1!", "dc1/rack1!", "dc1/rack1/n1", "dc1/rack1/n2 silent: no session with the overlord above it", "dc1/rack1/n3 silent: gone?", "dc1/web1", "dc1/web2", "dc2!", "mail1"},
+			want: []string{"dc1!", "dc1/rack1!", "dc1/rack1/n1", "dc1/rack1/n2 silent: not connected to its " +
+				"overlord", "dc1/rack1/n3 silent: gone?", "dc1/web1", "dc1/web2", "dc2!", "mail1"},
 			asked: ". dc1 dc1/rack1 dc2",
 		},
 		{
@@ -115,7 +116,7 @@ func TestBuild(t *testing.T) {
 			},
 			want: []string{
 				"a! silent: no session: b is not here", "b!: denied: not yours", "c! silent: line?[2J??" + strings.Repeat("é", 123) + "…",
-				"d! silent: no session with the overlord above it", "e!", "e/x",
+				"d! silent: not connected to its overlord", "e!", "e/x",
 			},
 			asked: ". a b c e",
 		},
@@ -140,7 +141,8 @@ func TestBuild(t *testing.T) {
 			},
 			opts: delegation.Options{Timeout: 10 * time.Second},
 			want: []string{
-				"a!", "a/a1!", "a/a1/a2!", "a/a1/a2/a3!", "a/a1/a2/a3/a4! silent: its branch was not done within 40s", "b!", "b/x",
+				"a!", "a/a1!", "a/a1/a2!", "a/a1/a2/a3!", "a/a1/a2/a3/a4! silent: the machines below it were not " +
+					"mapped within 40s", "b!", "b/x",
 			},
 			asked: ". a a/a1 a/a1/a2 a/a1/a2/a3 a/a1/a2/a3/a4 b",
 			took:  40 * time.Second,
@@ -179,8 +181,8 @@ func TestBuild(t *testing.T) {
 				".": "a! b! c! d!", "a": "x_y", "b": "x X", "c": "x=" + strings.Repeat("k", 129), "d": "x=k\x01",
 			}},
 			want: []string{
-				`a!: invalid: its answer is malformed: "x_y" is not a valid machine name: it contains "_"`, `b!: invalid: its answer is malformed: it names "x" twice`,
-				`c!: invalid: its answer is malformed: the key fingerprint of "x"`, `d!: invalid: its answer is malformed: the key fingerprint of "x"`,
+				`a!: invalid: its response is malformed: "x_y" is not a valid machine name: it contains "_"`, `b!: invalid: its response is malformed: "x" is listed twice`,
+				`c!: invalid: its response is malformed: invalid key fingerprint for "x"`, `d!: invalid: its response is malformed: invalid key fingerprint for "x"`,
 			},
 			asked: ". a b c d",
 		},
@@ -342,7 +344,7 @@ func TestBuildDeep(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	lines := tell(m)
-	if last := lines[len(lines)-1]; !strings.HasSuffix(last, "not asked: a map has at most 64 levels") {
+	if last := lines[len(lines)-1]; !strings.HasSuffix(last, "not queried: a map can have at most 64 levels") {
 		t.Errorf("the last: %s", last)
 	}
 	parse(t, m.String())
@@ -373,7 +375,8 @@ func TestBuildWide(t *testing.T) {
 	if got, want := m.Count().Places, 3+10+delegation.MaxNodes/2; got != want {
 		t.Errorf("%d places; want %d", got, want)
 	}
-	if n, _ := m.Find("a"); n.Problem != "too many: its answer of 524289 machines does not fit into the map" {
+	if n, _ := m.Find("a"); n.Problem != "too many: it reported 524289 machines, which would exceed the map's size "+
+		"limit" {
 		t.Errorf("%q", n.Problem)
 	}
 }
@@ -426,16 +429,16 @@ func TestBuildEvents(t *testing.T) {
 		want := []string{
 			"asking this overlord",
 			"this overlord answered: 4 machines, 1ms",
-			"d did not answer: no session with the overlord above it",
+			"d did not answer: not connected to its overlord",
 			"asking a",
 			"asking b",
 			"a answered: 3 machines, 2s",
-			"cut a/a: it is a, which stands above it",
+			"cut a loop at a/a: it is the same machine as a above it",
 			"asking a/a1",
 			"a/a1 answered: 2 machines, 12ms",
-			"merged a: 4 places behind it",
+			"merged a: 4 entries below it",
 			"b did not answer: no answer within 3s, 3s",
-			"merged b: 0 places behind it",
+			"merged b: 0 entries below it",
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)

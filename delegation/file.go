@@ -58,7 +58,7 @@ func read(path string) ([]byte, error) {
 	if info, err := f.Stat(); err != nil {
 		return nil, err
 	} else if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is not a regular file; name the map's file", path)
+		return nil, fmt.Errorf("%s is not a regular file; specify the path of the map file", path)
 	}
 	return io.ReadAll(io.LimitReader(f, MaxFile+1)) // one more, for Parse to refuse
 }
@@ -68,15 +68,17 @@ func read(path string) ([]byte, error) {
 // ErrMap, because Load could not read it.
 func Save(path string, m Map) error {
 	if n := m.Count().Places; n > MaxNodes {
-		return fmt.Errorf("write map %s: %w", path, faultf("%d entries are more than %d; rebuild it without the machines that are gone: dominion map build", n, MaxNodes))
+		return fmt.Errorf("write map %s: %w", path, faultf("the map has %d entries (the limit is %d); rebuild it "+
+			"without the machines that no longer exist: dominion map build", n, MaxNodes))
 	}
 	text := m.Append(nil)
 	if len(text) > MaxFile {
-		return fmt.Errorf("write map %s: %w", path, faultf("%d bytes are more than %d", len(text), MaxFile))
+		return fmt.Errorf("write map %s: %w", path, faultf("the map is too large: %d bytes (the limit is %d)",
+			len(text), MaxFile))
 	}
 	if err := replace(path, text); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("write map %s: %w; make the directory first", path, err)
+			return fmt.Errorf("write map %s: %w; create the directory first", path, err)
 		}
 		return fmt.Errorf("write map %s: %w", path, err)
 	}

@@ -101,7 +101,7 @@ func TestLoadErrors(t *testing.T) {
 		want  []string
 	}{
 		{broken, true, []string{broken, "line 2", "dominion map build"}},
-		{large, true, []string{large, "more than 64 MiB"}},
+		{large, true, []string{large, "larger than 64 MiB"}},
 		{pipe, false, []string{pipe, "not a regular file"}},
 		{dir, false, []string{dir, "not a regular file"}},
 		{filepath.Join(dir, "none"), false, []string{"none", "no such file"}},
@@ -136,7 +136,7 @@ func TestSaveErrors(t *testing.T) {
 	dir := t.TempDir()
 	t.Run("no directory", func(t *testing.T) {
 		err := delegation.Save(filepath.Join(dir, "none", "map"), parse(t, treeA))
-		if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "make the directory first") {
+		if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "create the directory first") {
 			t.Errorf("%v", err)
 		}
 	})
@@ -175,7 +175,7 @@ func TestSaveErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		path := filepath.Join(t.TempDir(), "map")
-		if err := delegation.Save(path, m); !errors.Is(err, delegation.ErrMap) || !strings.Contains(err.Error(), "bytes are more than 67108864") {
+		if err := delegation.Save(path, m); !errors.Is(err, delegation.ErrMap) || !strings.Contains(err.Error(), "bytes (the limit is 67108864)") {
 			t.Errorf("%v", err)
 		}
 		alone(t, path)

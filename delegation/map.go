@@ -19,7 +19,7 @@ const (
 )
 
 // ErrMap is wrapped by every error about a map's content. call.CodeOf returns call.Invalid for them.
-var ErrMap = errors.New("not a delegation map")
+var ErrMap = errors.New("not a valid delegation map")
 
 // fault is an error about a map, with a code that crosses hops.
 type fault struct{ text string }
@@ -109,12 +109,12 @@ type Cut struct {
 // String says what was cut and why.
 func (c Cut) String() string {
 	if c.Reason == NotName {
-		return fmt.Sprintf("left out %q: %q is not a machine name", c.Path.String(), c.Path[len(c.Path)-1])
+		return fmt.Sprintf("left out %q: %q is not a valid machine name", c.Path.String(), c.Path[len(c.Path)-1])
 	}
 	if c.Above == 0 {
-		return fmt.Sprintf("cut %s: it is the overlord at the top", c.Path)
+		return fmt.Sprintf("cut a loop at %s: it is the top overlord itself", c.Path)
 	}
-	return fmt.Sprintf("cut %s: it is %s, which stands above it", c.Path, c.Path[:c.Above])
+	return fmt.Sprintf("cut a loop at %s: it is the same machine as %s above it", c.Path, c.Path[:c.Above])
 }
 
 // Map is the tree below an overlord. The zero Map is empty.
@@ -134,7 +134,7 @@ func New(self Node) (Map, error) {
 	if self.Name != "" {
 		name, err := call.ParseName(self.Name)
 		if err != nil {
-			return Map{}, faultf("the name of the overlord itself: %v", err)
+			return Map{}, faultf("the overlord's own name is invalid: %v", err)
 		}
 		self.Name = name
 		mk.line[0].name = name
@@ -175,7 +175,7 @@ func (mk *maker) level(nodes []Node) ([]Node, error) {
 		return nil, nil
 	}
 	if len(mk.path) == MaxDepth {
-		return nil, faultf("below %s: more than %d levels", mk.path, MaxDepth)
+		return nil, faultf("below %s, the map is nested more than %d levels deep", mk.path, MaxDepth)
 	}
 	kept := nodes[:0]
 	for _, n := range nodes {
@@ -185,7 +185,7 @@ func (mk *maker) level(nodes []Node) ([]Node, error) {
 	}
 	kept = unite(kept)
 	if mk.nodes += len(kept); mk.nodes > MaxNodes {
-		return nil, faultf("more than %d machines", MaxNodes)
+		return nil, faultf("the map has more than %d machines", MaxNodes)
 	}
 	for i := range kept {
 		n := &kept[i]

@@ -50,7 +50,7 @@ func TestNew(t *testing.T) {
 	}{
 		{"deep", deep(delegation.MaxDepth + 1), "more than 64 levels"},
 		{"wide", delegation.Node{Below: make([]delegation.Node, delegation.MaxNodes+1)}, "more than 1048576 machines"},
-		{"own name", delegation.Node{Name: "a b"}, "the overlord itself"},
+		{"own name", delegation.Node{Name: "a b"}, "the overlord's own name"},
 	} {
 		if tt.name == "wide" {
 			for i := range tt.self.Below {
@@ -89,10 +89,10 @@ func TestNewSettles(t *testing.T) {
 		cuts = append(cuts, c.String())
 	}
 	want := []string{
-		`left out "a_b": "a_b" is not a machine name`,
-		"cut alias: it is the overlord at the top",
-		"cut b/top: it is the overlord at the top",
-		"cut b/c/b: it is b, which stands above it",
+		`left out "a_b": "a_b" is not a valid machine name`,
+		"cut a loop at alias: it is the top overlord itself",
+		"cut a loop at b/top: it is the top overlord itself",
+		"cut a loop at b/c/b: it is the same machine as b above it",
 	}
 	if diff := cmp.Diff(want, cuts); diff != "" {
 		t.Error(diff)

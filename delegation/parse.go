@@ -8,25 +8,25 @@ package delegation
 // MiB of braces would become gigabytes.
 func Parse(text []byte) (Map, error) {
 	if len(text) > MaxFile {
-		return Map{}, faultf("it has more than %d MiB", MaxFile>>20)
+		return Map{}, faultf("the file is larger than %d MiB", MaxFile>>20)
 	}
 	s, err := newScanner(string(text))
 	if err != nil {
 		return Map{}, err
 	}
 	if s.ahead.kind == end {
-		return Map{}, faultf("it is empty; the map of no machines is \"--- {}\"")
+		return Map{}, faultf("the file is empty; for a map without machines, use \"--- {}\"")
 	}
 	p := &parser{scanner: s}
 	if s.ahead.null() {
-		return Map{}, p.unexpected("names with the machines below them")
+		return Map{}, p.unexpected("a mapping of machine names")
 	}
 	top, err := p.node(1)
 	if err != nil {
 		return Map{}, err
 	}
 	if s.ahead.kind != end {
-		return Map{}, p.unexpected("the end of the file, or a name indented like its neighbours")
+		return Map{}, p.unexpected("the end of the file, or a name with the same indentation as the previous ones")
 	}
 	return New(Node{Below: top})
 }
@@ -42,21 +42,21 @@ type parser struct {
 
 func (p *parser) unexpected(want string) error {
 	if p.ahead.kind == end {
-		return lineErrorf(p.ahead.line, "the file ends where %s should be", want)
+		return lineErrorf(p.ahead.line, "unexpected end of file; expected %s", want)
 	}
-	return lineErrorf(p.ahead.line, "%q appears where %s should be", p.ahead.shown(), want)
+	return lineErrorf(p.ahead.line, "unexpected %q; expected %s", p.ahead.shown(), want)
 }
 
 // enter counts a name and checks the limits.
 func (p *parser) enter(t token, depth int) error {
 	if p.names++; p.names > MaxNodes {
-		return lineErrorf(t.line, "more than %d machines", MaxNodes)
+		return lineErrorf(t.line, "the map has more than %d machines", MaxNodes)
 	}
 	if len(t.text) > maxKey {
-		return lineErrorf(t.line, "a name of %d bytes", len(t.text))
+		return lineErrorf(t.line, "the name is too long (%d bytes)", len(t.text))
 	}
 	if depth > MaxDepth {
-		return lineErrorf(t.line, "more than %d levels", MaxDepth)
+		return lineErrorf(t.line, "the map is nested more than %d levels deep", MaxDepth)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (p *parser) node(depth int) ([]Node, error) {
 		return nil, nil
 	}
 	if !t.first {
-		return nil, lineErrorf(t.line, "%q should be on a line of its own", t.shown())
+		return nil, lineErrorf(t.line, "%q must be on its own line", t.shown())
 	}
 	return p.block(t, depth)
 }
@@ -96,10 +96,11 @@ func (p *parser) block(t token, depth int) ([]Node, error) {
 			return nil, err
 		}
 		if t.text == "~" && t.kind == plain {
-			return nil, lineErrorf(t.line, "%q is not a machine name", t.text)
+			return nil, lineErrorf(t.line, "%q is not a valid machine name", t.text)
 		}
 		if !p.keyed(t) {
-			return nil, lineErrorf(t.line, "%q needs a \":\" after it, followed by its machines, or by {} for none", t.shown())
+			return nil, lineErrorf(t.line, "missing \":\" after %q; follow it with the machines below it, or with "+
+				"{} for none", t.shown())
 		}
 		if _, err := p.next(); err != nil {
 			return nil, err
@@ -115,7 +116,8 @@ func (p *parser) block(t token, depth int) ([]Node, error) {
 		case !p.ahead.first:
 			return nil, p.unexpected("the end of the line")
 		case p.ahead.col > indent:
-			return nil, lineErrorf(p.ahead.line, "%q is indented by %d; its neighbour %q by %d", p.ahead.shown(), p.ahead.col, t.shown(), indent)
+			return nil, lineErrorf(p.ahead.line, "%q is indented by %d spaces, but %q on the same level by %d",
+				p.ahead.shown(), p.ahead.col, t.shown(), indent)
 		case !p.ahead.word():
 			return nil, p.unexpected("a name")
 		}
@@ -152,7 +154,7 @@ func (p *parser) braces(depth int) ([]Node, error) {
 	for p.ahead.kind != closing {
 		t := p.ahead
 		if t.kind == end {
-			return nil, lineErrorf(open.line, "the brace is not closed")
+			return nil, lineErrorf(open.line, "missing closing brace")
 		}
 		if !t.word() || t.text == "~" && t.kind == plain {
 			return nil, p.unexpected("a name or \"}\"")

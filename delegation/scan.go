@@ -71,7 +71,7 @@ func newScanner(text string) (*scanner, error) {
 		switch {
 		case r == '\r' && strings.HasPrefix(text[i+1:], "\n"):
 		case r == utf8.RuneError && !strings.HasPrefix(text[i:], string(utf8.RuneError)):
-			return nil, s.errorf("a byte that is not UTF-8")
+			return nil, s.errorf("the line is not valid UTF-8")
 		case r < 0x80 || !unicode.IsPrint(r) || r == '\u2028' || r == '\u2029':
 			return nil, s.errorf("the character %U is not allowed in a map", r)
 		}
@@ -105,7 +105,7 @@ func (s *scanner) advance() error {
 		return nil
 	}
 	if s.over {
-		return s.errorf("text after the end of the map, which is \"...\"")
+		return s.errorf("unexpected text after the end marker \"...\"")
 	}
 	s.fresh, s.begun = false, true
 	from := s.at
@@ -150,12 +150,12 @@ func (s *scanner) quote(t token, mark byte) error {
 			s.ahead, s.prior = t, quoted
 			return nil
 		case c == '\\' && mark == '"':
-			return s.errorf("a name cannot contain a backslash; write it without escapes")
+			return s.errorf("a name cannot contain a backslash; escapes are not supported")
 		case c < ' ' || c > '~':
-			return s.errorf("the quote is not closed on its line, or does not contain a name")
+			return s.errorf("the quoted name has no closing quote on its line, or contains an invalid character")
 		}
 	}
-	return s.errorf("the quote is not closed")
+	return s.errorf("missing closing quote")
 }
 
 // bare reads a word without quotes.
@@ -171,9 +171,9 @@ func (s *scanner) bare(t token) error {
 	rest := s.text[s.at:]
 	switch c := s.text[from]; {
 	case c == '-' && (t.text == "-"), c == '[', c == ']':
-		return s.errorf("a map has no lists; write each machine as name: {}")
+		return s.errorf("lists are not allowed in a map; use name: {} for each machine")
 	case c == '&' || c == '*' || c == '!' || c == '<':
-		return s.errorf("a map has no anchors, aliases, tags or merges; write each place in full")
+		return s.errorf("YAML anchors, aliases, tags and merges are not allowed in a map; spell out each entry")
 	case t.text == "" || rest != "" && !strings.ContainsRune(" \n\r\t:,}", rune(rest[0])):
 		r, _ := utf8.DecodeRuneInString(rest)
 		return s.errorf("%q is not allowed here; a map consists of names, colons and {}", r)
@@ -201,7 +201,7 @@ func (s *scanner) skip() error {
 		case ' ':
 			s.at++
 		case '\t':
-			return s.errorf("a tab; indent with spaces")
+			return s.errorf("tabs are not allowed; indent with spaces")
 		case '\r': // newScanner checked that a newline follows
 			s.at++
 		case '\n':
@@ -233,12 +233,12 @@ func (s *scanner) mark() error {
 	switch {
 	case strings.HasPrefix(rest, "---"):
 		if s.begun || s.over {
-			return s.errorf("a second document; a map has only one")
+			return s.errorf("found a second YAML document; a map can have only one")
 		}
 		s.begun, s.fresh = true, false
 	case strings.HasPrefix(rest, "..."):
 		if s.flow > 0 {
-			return s.errorf("the map ends within braces")
+			return s.errorf("missing closing brace before the end of the map")
 		}
 		s.over, s.fresh = true, false
 	default:

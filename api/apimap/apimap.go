@@ -67,7 +67,7 @@ func decode(pb *apipb.MapNode, depth int) (delegation.Node, error) {
 		return n, nil
 	}
 	if depth == delegation.MaxDepth {
-		return n, fmt.Errorf("%w: it has more than %d levels", delegation.ErrMap, delegation.MaxDepth)
+		return n, fmt.Errorf("%w: it is nested more than %d levels deep", delegation.ErrMap, delegation.MaxDepth)
 	}
 	n.Below = make([]delegation.Node, len(pb.Below))
 	for i, b := range pb.Below {

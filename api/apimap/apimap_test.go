@@ -33,7 +33,7 @@ func example(t testing.TB) delegation.Map {
 func TestRoundTrip(t *testing.T) {
 	m := example(t)
 	pb := apimap.Encode(m)
-	if got, want := strings.Join(pb.Cuts, "\n"), "cut dc1/top: it is the overlord at the top"; got != want {
+	if got, want := strings.Join(pb.Cuts, "\n"), "cut a loop at dc1/top: it is the top overlord itself"; got != want {
 		t.Errorf("cuts %q; want %q", got, want)
 	}
 	if got := apimap.Conflicts(pb); len(got) != 1 || got[0] != "web1" || strings.Join(pb.Conflicts[0].Places, ", ") != "web1 k3, dc1/web1 k2" {

@@ -2,7 +2,7 @@
 # Uninstalls the agent of the install line or of a package. Run it with: dominion script uninstall.sh TARGET
 # systemd does the work a few seconds later, so that the agent can still answer. See docs/operate/machines.md.
 if [ -e /var/lib/dominion/overlord/tls.key ]; then
-    echo "this host has an overlord" >&2
+    echo "not uninstalling: this host has an overlord" >&2
     exit 1
 fi
 systemd-run --quiet --on-active=5s --timer-property=AccuracySec=1s sh -c '

@@ -50,7 +50,7 @@ func TestClockIsTrustedAfterDaysOnAFullDisk(t *testing.T) {
 		if _, sure := o.TrustedTime(); !sure {
 			t.Error("the next start doubts the clock, so a shorter retention would delete nothing")
 		}
-		for _, message := range []string{"can delete nothing more", "store does not take writes"} {
+		for _, message := range []string{"can delete nothing more", "the store is not accepting writes"} {
 			if n := o.log.count(message); n != 1 {
 				t.Errorf("the log has %q %d times; want once", message, n)
 			}

@@ -102,7 +102,7 @@ func TestStartRefusesWhatIsNotItsOwn(t *testing.T) {
 	base, taken := freshConfig(t), listenOnLoopback(t).Addr().String()
 	must(t, startAndStop(t.Context(), base))
 	for want, change := range map[string]func(*settings.Config){
-		"make state directory":     func(c *settings.Config) { c.State = filepath.Join(c.State, statedir.TLSKey) },
+		"create state directory":   func(c *settings.Config) { c.State = filepath.Join(c.State, statedir.TLSKey) },
 		`cannot become "other"`:    func(c *settings.Config) { c.Name = "other" },
 		"listen for sessions":      func(c *settings.Config) { c.Listen = taken },
 		"listen for booting nodes": func(c *settings.Config) { c.Provision.Enabled, c.Provision.Listen = true, taken },

@@ -253,7 +253,7 @@ func (db *DB) logKeys() []audit.LogKey {
 }
 
 func (db *DB) openNote(note []byte) (audit.Checkpoint, error) {
-	err := errors.New("no log key")
+	err := errors.New("no audit log key is available")
 	for _, key := range db.logKeys() {
 		var c audit.Checkpoint
 		if c, err = audit.OpenCheckpoint(note, key); err == nil {

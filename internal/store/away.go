@@ -77,7 +77,7 @@ func (w *writer) beginOutage(ctx context.Context, err error, ops []*op, tx *Tx, 
 		o.lost++
 	}
 	if err := w.link.Close(); err != nil {
-		w.db.log.Debug("close the lost connection", "error", err)
+		w.db.log.Debug("cannot close the lost database connection", "error", err)
 	}
 	w.link = nil
 	ctx, giveUp := context.WithCancel(ctx)

@@ -80,6 +80,7 @@ func (c *blockCheck) add(ctx context.Context, index int64, r *audit.Record) {
 	var stored []auditindex.Block
 	stored, c.err = scan.All(ctx, c.db.q, scanBlock, "SELECT "+blockColumns+" FROM record_blocks WHERE block = $1", c.want.Number)
 	if first := c.want.Number * blockSize; len(stored) > 0 && stored[0] != c.want {
-		c.problem = &audit.Problem{Index: first, What: fmt.Sprintf("the search index of the records %d to %d was changed; empty the table record_blocks to rebuild it", first, index)}
+		c.problem = &audit.Problem{Index: first, What: fmt.Sprintf("the search index for records %d to %d was "+
+			"changed; empty the table record_blocks to rebuild it", first, index)}
 	}
 }

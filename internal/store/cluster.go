@@ -65,7 +65,7 @@ func (tx *Tx) SetClusterKey(ctx context.Context, key []byte, made time.Time) err
 
 // ClusterKey returns the key of confd, or an error that wraps ErrNotFound.
 func (r *Reader) ClusterKey(ctx context.Context) ([]byte, error) {
-	return scan.One(ctx, r.q, scan.Bytes, "key of confd", "SELECT key FROM cluster_key WHERE id = 1")
+	return scan.One(ctx, r.q, scan.Bytes, "the confd key", "SELECT key FROM cluster_key WHERE id = 1")
 }
 
 // SetClusterHeader replaces the signed header of a version.

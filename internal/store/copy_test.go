@@ -52,7 +52,7 @@ func TestCopy(t *testing.T) {
 	if did.Tables != len(want) || did.Rows != int64(rows) || did.Log.Size != 310 || did.Log.Results != 3 {
 		t.Errorf("Copy = %+v, log %+v; want %d tables, %d rows, 310 records and 3 results", did, did.Log, len(want), rows)
 	}
-	if _, err := snapshot.Copy(t.Context(), string(from), there, opt, quiet); err == nil || !strings.Contains(err.Error(), "has tables already") {
+	if _, err := snapshot.Copy(t.Context(), string(from), there, opt, quiet); err == nil || !strings.Contains(err.Error(), "already contains tables") {
 		t.Errorf("Copy to where a store is = %v; want a refusal", err)
 	}
 	back := fresh(t)
@@ -86,11 +86,12 @@ func TestCopyRefuses(t *testing.T) {
 		name, want string
 		change     func(t *testing.T, from file)
 	}{
-		{"a changed record", "does not verify, so nothing was copied: records 7 to 7", func(t *testing.T, from file) {
-			leaf, hash := forged(t)
-			exec(t, from, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 7", leaf, hash[:])
-		}},
-		{"a cut tail", "does not verify", func(t *testing.T, from file) {
+		{"a changed record", "failed verification, so nothing was copied: records 7 to 7",
+			func(t *testing.T, from file) {
+				leaf, hash := forged(t)
+				exec(t, from, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 7", leaf, hash[:])
+			}},
+		{"a cut tail", "failed verification", func(t *testing.T, from file) {
 			exec(t, from, "DELETE FROM records WHERE idx >= 300")
 			exec(t, from, "DELETE FROM checkpoints WHERE size > 300")
 		}},
@@ -116,7 +117,7 @@ func TestCopyRefuses(t *testing.T) {
 		})
 	}
 	nothing := fresh(t)
-	if _, err := snapshot.Copy(t.Context(), string(nothing), server.Database(), storetest.Options(t, new(storetest.Keeper)), quiet); err == nil || !strings.Contains(err.Error(), "there is none") {
+	if _, err := snapshot.Copy(t.Context(), string(nothing), server.Database(), storetest.Options(t, new(storetest.Keeper)), quiet); err == nil || !strings.Contains(err.Error(), "the database file does not exist") {
 		t.Errorf("Copy of nothing = %v", err)
 	}
 }

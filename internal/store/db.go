@@ -153,9 +153,9 @@ func Open(ctx context.Context, place string, opt Options) (*DB, error) {
 		case engine.FaultDamaged:
 			err = fmt.Errorf("the file is damaged or is not a database; restore a backup: dominion restore FILE: %w", err)
 		case engine.FaultFull:
-			err = fmt.Errorf("its disk is full; free some space: %w", err)
+			err = fmt.Errorf("the disk is full; free some space: %w", err)
 		case engine.FaultAway:
-			err = fmt.Errorf("it does not answer; start it, or fix the connection: %w", err)
+			err = fmt.Errorf("the database is not responding; start it, or fix the connection: %w", err)
 		}
 		return nil, fmt.Errorf("open store %s: %w", e, err)
 	}
@@ -329,7 +329,7 @@ func (db *DB) Warning(ctx context.Context) string {
 	}
 	text, err := e.Warning(ctx, db.q)
 	if err != nil { // the server is away, or of another kind
-		db.log.Debug("standbys of the database not known", "error", err)
+		db.log.Debug("cannot check the database's standby servers", "error", err)
 	}
 	return text
 }
@@ -405,7 +405,7 @@ func (db *DB) outside(note []byte) error {
 	err := db.opt.OnCheckpoint(note)
 	text := ""
 	if err != nil {
-		text = fmt.Sprintf("the newest audit checkpoint cannot be kept outside the database: %v", err)
+		text = fmt.Sprintf("cannot save the newest audit checkpoint outside the database: %v", err)
 	}
 	isNew := false
 	db.report(func(p *problems) {
@@ -413,7 +413,7 @@ func (db *DB) outside(note []byte) error {
 		p.outside = text
 	})
 	if err != nil && isNew {
-		db.log.Error("audit checkpoint not kept outside the database", "error", err)
+		db.log.Error("cannot save the audit checkpoint outside the database", "error", err)
 	}
 	return err
 }

@@ -33,7 +33,7 @@ func TestOpenOnFullDisk(t *testing.T) {
 	if err := errors.Join(err, ballast.Close()); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("fill the disk: %v", err)
 	}
-	if _, err := store.Open(t.Context(), string(path), opt); err == nil || !strings.Contains(err.Error(), "its disk is full") {
+	if _, err := store.Open(t.Context(), string(path), opt); err == nil || !strings.Contains(err.Error(), "the disk is full") {
 		t.Errorf("Open = %v; want that the disk is full", err)
 	}
 	if err := os.Remove(ballast.Name()); err != nil {

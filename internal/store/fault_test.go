@@ -153,15 +153,15 @@ func TestDamagedFile(t *testing.T) {
 		{"a newer schema", func(t *testing.T, path file) {
 			closeDB(t, path.Open(t, storetest.Options(t, new(storetest.Keeper))))
 			exec(t, path, "UPDATE meta SET value = '99' WHERE name = 'schema'")
-		}, "schema 99, written by a newer program"},
+		}, "schema version 99, written by a newer program"},
 		{"a schema that is no number", func(t *testing.T, path file) {
 			closeDB(t, path.Open(t, storetest.Options(t, new(storetest.Keeper))))
 			exec(t, path, "UPDATE meta SET value = 'x' WHERE name = 'schema'")
-		}, `schema version is "x"`},
+		}, `invalid schema version "x"`},
 		{"no schema version", func(t *testing.T, path file) {
 			closeDB(t, path.Open(t, storetest.Options(t, new(storetest.Keeper))))
 			exec(t, path, "DELETE FROM meta WHERE name = 'schema'")
-		}, "it is not a store"},
+		}, "it is not a Dominion store"},
 		{"a directory", func(t *testing.T, path file) {
 			if err := os.Mkdir(string(path), 0o700); err != nil {
 				t.Fatal(err)

@@ -71,7 +71,7 @@ func (f itemsField) Stored() any { return column.NotNull([]byte(*f.items)) }
 func (f itemsField) Scan(src any) error {
 	b, ok := src.([]byte)
 	if !ok && src != nil {
-		return fmt.Errorf("items are stored as %T", src)
+		return fmt.Errorf("the stored inventory items have the unexpected type %T", src)
 	}
 	*f.items = inventory.Items(b)
 	return nil

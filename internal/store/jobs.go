@@ -88,7 +88,7 @@ func (tx *Tx) AddJob(ctx context.Context, j Job) error {
 		return err
 	}
 	if n == 0 {
-		return call.Errorf(call.Repeated, "job %s was ordered before", j.ID)
+		return call.Errorf(call.Repeated, "job %s was already submitted", j.ID)
 	}
 	tx.w.keepJob(j.ID, tx.nextJob)
 	tx.nextJob++

@@ -103,7 +103,7 @@ func TestStandbyOfAnother(t *testing.T) {
 	if err == nil {
 		closeDB(t, db)
 	}
-	if err == nil || !strings.Contains(err.Error(), "is not a host of this one") {
+	if err == nil || !strings.Contains(err.Error(), "is not one of this overlord's hosts") {
 		t.Errorf("Open = %v; want that another overlord has it", err)
 	}
 	storetest.Update(t, first, note)
@@ -141,7 +141,8 @@ func TestStandbyCutLog(t *testing.T) {
 		return
 	}
 	defer second.Close()
-	if got := second.AuditProblem(); !strings.Contains(got, "it has 1 records, and the checkpoint kept outside the database counts 2") {
+	if got := second.AuditProblem(); !strings.Contains(got, "it has 1 records, but the checkpoint kept outside the "+
+		"database covers 2") {
 		t.Errorf("AuditProblem = %q; want it to miss a record", got)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // stopping must work even then. They are sealed, or whoever can write to the tables could have a record of their own
 // signed.
 var metaOwed = meta.NewFamily[owedRecord]("owed/", nameAndBase64,
-	meta.Report("a record that waited for the audit log cannot be read, and is dropped"))
+	meta.Report("dropped a queued audit record that cannot be read"))
 
 // owedRecord is a leaf that is sealed for the name of its key.
 type owedRecord struct {
@@ -34,7 +34,7 @@ func nameAndBase64() meta.Encoding[owedRecord] {
 			name, encoded, _ := strings.Cut(text, " ")
 			sealed, err := base64.StdEncoding.DecodeString(encoded)
 			if err != nil || !strings.HasPrefix(name, "owed/") {
-				return owedRecord{}, errors.New("it is malformed")
+				return owedRecord{}, errors.New("the queued audit record is malformed")
 			}
 
 			return owedRecord{name, sealed}, nil
@@ -71,7 +71,7 @@ func (db *DB) AppendOwed(ctx context.Context) error {
 		for _, o := range owed {
 			r, err := db.openOwed(o)
 			if err != nil {
-				db.log.Error("a record that waited for the audit log cannot be read, and is dropped", "error", err)
+				db.log.Error("dropped a queued audit record that cannot be read", "error", err)
 			} else if _, err := tx.Audit(r); err != nil {
 				return err
 			}

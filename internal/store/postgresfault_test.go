@@ -465,11 +465,11 @@ func TestPostgresRefused(t *testing.T) {
 		"in use":              {place, "another overlord uses the store, connected from 127.0.0.1"},
 		"another program's":   {server.URL("other"), "another program's tables"},
 		"no such database":    {server.URL("nowhere"), `database "nowhere" does not exist`},
-		"no server":           {away, "it does not answer; start it"},
+		"no server":           {away, "the database is not responding; start it"},
 		"no durability":       {careless.Database(), "set fsync = on there"},
-		"a password":          {"postgres://dominion:secret@db1/dominion", "holds a password"},
-		"a password with a /": {"postgres://dominion:sec/ret@db1/dominion", "holds a password"},
-		"no URL":              {"postgres://db1:port/x", "read the URL of the store"},
+		"a password":          {"postgres://dominion:secret@db1/dominion", "contains a password"},
+		"a password with a /": {"postgres://dominion:sec/ret@db1/dominion", "contains a password"},
+		"no URL":              {"postgres://db1:port/x", "parse the database URL"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db, err := store.Open(t.Context(), tt.place, storetest.Options(t, new(storetest.Keeper)))

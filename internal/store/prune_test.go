@@ -67,11 +67,15 @@ func TestVerifyMissesWhatWasNotPruned(t *testing.T) {
 		index       int64
 		words       string
 	}{
-		{"another job", "DELETE FROM jobs", nil, 6, "missing in the store, and no record says"},
-		{"a result", "DELETE FROM results WHERE names = 'web2'", nil, 7, "missing in the store, and no record says"},
-		{"one record more", "UPDATE records SET leaf = x'' WHERE idx = 5", nil, 5, "its content was removed, and no record says so"},
-		{"the record of the jobs", "UPDATE records SET leaf = x'' WHERE idx = 10", nil, 10, "its content was removed, and no record says so"},
-		{"the record of the records", "UPDATE records SET leaf = x'' WHERE idx = 11", nil, 0, "its content was removed, and no record says so"},
+		{"another job", "DELETE FROM jobs", nil, 6, "missing from the store, and the audit log has no record"},
+		{"a result", "DELETE FROM results WHERE names = 'web2'", nil, 7, "missing from the store, and the audit log " +
+			"has no record"},
+		{"one record more", "UPDATE records SET leaf = x'' WHERE idx = 5", nil, 5, "its content was removed, and " +
+			"the audit log has no record of its removal"},
+		{"the record of the jobs", "UPDATE records SET leaf = x'' WHERE idx = 10", nil, 10, "its content was " +
+			"removed, and the audit log has no record of its removal"},
+		{"the record of the records", "UPDATE records SET leaf = x'' WHERE idx = 11", nil, 0, "its content was " +
+			"removed, and the audit log has no record of its removal"},
 		{"a record that is no more", "DELETE FROM records WHERE idx = 3", nil, 3, "record 3 is missing"},
 		{"the hash of a record without content", "UPDATE records SET hash = (SELECT hash FROM records WHERE idx = 1) WHERE idx = 2", nil, 0, "do not match"},
 		{"other content for an old record", "UPDATE records SET leaf = $1 WHERE idx = 2", []any{leaf}, 2, "record 2 was changed"},

@@ -17,7 +17,7 @@ import (
 var metaEmptied = meta.NewKey[int64]("audit_pruned", meta.Decimal, meta.Fail)
 
 // errChanged means that the log differs from the one that was signed.
-var errChanged = errors.New("the audit log does not verify; see: dominion audit verify")
+var errChanged = errors.New("the audit log failed verification; see: dominion audit verify")
 
 // emptied returns the index before which records have no content.
 func (r *Reader) emptied(ctx context.Context) (int64, error) {

@@ -50,7 +50,8 @@ func (db *DB) loadLog(ctx context.Context) error {
 		if !errors.Is(err, audit.ErrTree) && !errors.Is(err, ErrNotFound) {
 			return err
 		}
-		w.tree, problem = new(audit.Tree), fmt.Sprintf("the tree over its %d records is incomplete (%v)", size, err)
+		w.tree, problem = new(audit.Tree), fmt.Sprintf("the hash tree of the log's %d records is incomplete (%v)",
+			size, err)
 	}
 	c := audit.Checkpoint{LogID: db.LogID(), Epoch: w.epoch, Size: w.tree.Size(), Root: w.tree.Root()}
 	if problem == "" {
@@ -97,7 +98,7 @@ func (db *DB) loadSigner(ctx context.Context) error {
 		return err
 	}
 	if db.opt.LogID != "" && db.opt.LogID != id {
-		return fmt.Errorf("the store holds audit log %q and not %q: it is another overlord's", id, db.opt.LogID)
+		return fmt.Errorf("the store belongs to another overlord: it contains audit log %q, not %q", id, db.opt.LogID)
 	}
 	db.signer, err = audit.NewSigner(id, db.opt.Overlord, db.opt.LogKey)
 	return err
@@ -112,18 +113,19 @@ func (r *Reader) lastEpoch(ctx context.Context) (uint64, error) {
 func (db *DB) compareInside(c audit.Checkpoint, note []byte) string {
 	if note == nil {
 		if c.Size > 0 {
-			return fmt.Sprintf("it has %d records and no checkpoint", c.Size)
+			return fmt.Sprintf("the log has %d records but no checkpoint", c.Size)
 		}
 		return ""
 	}
 	stored, err := db.openNote(note)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("its newest checkpoint is refused (%v)", err)
+		return fmt.Sprintf("the log's newest checkpoint is invalid (%v)", err)
 	case stored.Size > c.Size:
-		return fmt.Sprintf("it was cut: it has %d records and its newest checkpoint counts %d", c.Size, stored.Size)
+		return fmt.Sprintf("the log was truncated: it has %d records, but its newest checkpoint covers %d",
+			c.Size, stored.Size)
 	case stored != c:
-		return fmt.Sprintf("it was changed: it has %v, and its newest checkpoint says %v", c, stored)
+		return fmt.Sprintf("the log was changed: it has %v, but its newest checkpoint says %v", c, stored)
 	}
 	return ""
 }
@@ -139,11 +141,12 @@ func (db *DB) compareOutside(ctx context.Context, c audit.Checkpoint) (string, e
 	}
 	o, err := db.openNote(db.kept)
 	if err != nil {
-		return fmt.Sprintf("the checkpoint kept outside the database is refused (%v)", err), nil
+		return fmt.Sprintf("the checkpoint kept outside the database is invalid (%v)", err), nil
 	}
 	switch {
 	case o.Epoch > c.Epoch:
-		return fmt.Sprintf("it is an older copy: it is at epoch %d, and the checkpoint kept outside the database at epoch %d", c.Epoch, o.Epoch), nil
+		return fmt.Sprintf("the log is an older copy: it is at epoch %d, but the checkpoint kept outside the "+
+			"database is at epoch %d", c.Epoch, o.Epoch), nil
 	case o.Epoch < c.Epoch:
 		// The overlord was killed right after a recovery, which abandoned o.
 		r, err := scan.One(ctx, db.q, scanRecovery, "recovery", selectRecoveries+" WHERE epoch = $1", int64(o.Epoch+1))
@@ -153,13 +156,16 @@ func (db *DB) compareOutside(ctx context.Context, c audit.Checkpoint) (string, e
 		if err == nil && o.Size <= r.Abandoned {
 			return "", nil
 		}
-		return fmt.Sprintf("it is at epoch %d, and no recovery explains the checkpoint kept outside the database: %v", c.Epoch, o), nil
+		return fmt.Sprintf("the log is at epoch %d, and no recovery explains the checkpoint kept outside the "+
+			"database: %v", c.Epoch, o), nil
 	case o.Size > c.Size:
-		return fmt.Sprintf("it was cut or is an older copy: it has %d records, and the checkpoint kept outside the database counts %d", c.Size, o.Size), nil
+		return fmt.Sprintf("the log was truncated or is an older copy: it has %d records, but the checkpoint kept "+
+			"outside the database covers %d", c.Size, o.Size), nil
 	}
 	root, err := audit.RootAt(o.Size, db.hashes(ctx))
 	if errors.Is(err, audit.ErrTree) || errors.Is(err, ErrNotFound) || err == nil && root != o.Root {
-		return fmt.Sprintf("it was rewritten: its first %d records are not those of the checkpoint kept outside the database", o.Size), nil
+		return fmt.Sprintf("the log was rewritten: its first %d records do not match the checkpoint kept outside "+
+			"the database", o.Size), nil
 	}
 	return "", err
 }
@@ -207,7 +213,8 @@ func (p *RecoveryPlan) Explained(statement []byte) func(*fleetpb.Recovery) ([]by
 	planned := p.Recovery()
 	return func(r *fleetpb.Recovery) ([]byte, error) {
 		if planned.TimeMs = r.TimeMs; !proto.Equal(planned, r) {
-			return nil, call.Errorf(call.Busy, "the audit log, or what machines remember of it, changed meanwhile; ask again")
+			return nil, call.Errorf(call.Busy, "the audit log or the machines' checkpoints changed in the meantime; "+
+				"try again")
 		}
 		return statement, nil
 	}
@@ -267,7 +274,8 @@ func (db *DB) plan(ctx context.Context, r *Reader, seen [][]byte) (RecoveryPlan,
 		return p, got, err
 	}
 	if !restore.Held() && db.AuditProblem() == "" && p.Abandoned.Epoch == newest.Epoch && p.Abandoned.Size <= newest.Size {
-		return p, got, call.Errorf(call.Conflict, "the audit log, %v, has no problem, and nobody shows a newer checkpoint: there is nothing to recover from", newest)
+		return p, got, call.Errorf(call.Conflict, "nothing to recover: the audit log (%v) is intact, and no machine "+
+			"has reported a newer checkpoint", newest)
 	}
 	return p, got, nil
 }
@@ -305,7 +313,8 @@ func rebuild(ctx context.Context, r *Reader) (rebuilt, error) {
 			return out, err
 		}
 		if l.index != i {
-			return out, call.Errorf(call.Failed, "record %d of the audit log is missing, and the log cannot go on without it; restore a backup", i)
+			return out, call.Errorf(call.Failed, "record %d of the audit log is missing, and the log cannot "+
+				"continue without it; restore a backup", i)
 		}
 		done = out.tree.Append(done[:0], l.hash)
 		for level := audit.NodeLevel; level < len(done); level++ {
@@ -335,13 +344,14 @@ func (db *DB) Recover(ctx context.Context, actor string, seen [][]byte, sign fun
 	_, note := db.Checkpoint()
 	_ = db.outside(note) // at once, or a verification would still find the log cut; Problem reports an error
 	db.report(func(problems *problems) { problems.audit = "" })
-	db.log.Warn("audit log goes on after a recovery", "epoch", p.Epoch, "abandoned", p.Abandoned.Size, "restored", p.Restored.Size)
+	db.log.Warn("the audit log continues after a recovery", "epoch", p.Epoch, "abandoned",
+		p.Abandoned.Size, "restored", p.Restored.Size)
 	return p, nil
 }
 
 func (tx *Tx) recover(ctx context.Context, actor string, seen [][]byte, sign func(*fleetpb.Recovery) ([]byte, error)) (RecoveryPlan, error) {
 	if len(tx.leaves) > 0 {
-		return RecoveryPlan{}, call.Errorf(call.Busy, "the audit log is being written; ask again")
+		return RecoveryPlan{}, call.Errorf(call.Busy, "the audit log is being written; try again")
 	}
 	p, got, err := tx.w.db.plan(ctx, &tx.Reader, seen)
 	if err != nil {

@@ -282,7 +282,7 @@ func TestForeignLog(t *testing.T) {
 	opt.LogID, opt.Outside = "", storetest.Outside(k.Note())
 	db := path.Open(t, opt)
 	defer db.Close()
-	if !strings.Contains(db.AuditProblem(), "refused") {
+	if !strings.Contains(db.AuditProblem(), "is invalid") {
 		t.Errorf("AuditProblem with another log key = %q", db.AuditProblem())
 	}
 }
@@ -310,18 +310,23 @@ func TestOpenReportsTheLog(t *testing.T) {
 		words   string
 		recover call.Code // of Recover
 	}{
-		{"tail cut", func(t *testing.T, path file) { exec(t, path, "DELETE FROM records WHERE idx > 3") }, nil, "it was cut: it has 4 records", call.OK},
-		{"all records gone", func(t *testing.T, path file) { exec(t, path, "DELETE FROM records") }, nil, "it was cut: it has 0 records", call.OK},
+		{"tail cut",
+			func(t *testing.T, path file) { exec(t, path, "DELETE FROM records WHERE idx > 3") }, nil, "the log was " +
+				"truncated: it has 4 records", call.OK},
+		{"all records gone",
+			func(t *testing.T, path file) { exec(t, path, "DELETE FROM records") }, nil, "the log was truncated: it " +
+				"has 0 records", call.OK},
 		{"newest record forged", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 309", leaf, hash[:])
-		}, nil, "it was changed", call.OK},
+		}, nil, "the log was changed", call.OK},
 		{"tree with a hole", func(t *testing.T, path file) { exec(t, path, "DELETE FROM nodes") }, nil, "is incomplete", call.OK},
 		{"record of the edge gone", func(t *testing.T, path file) { exec(t, path, "DELETE FROM records WHERE idx = 300") }, nil, "is incomplete", call.Failed},
 		{"outside missing", func(*testing.T, file) {}, func([]byte) []byte { return nil }, "outside the database is missing", call.OK},
-		{"outside malformed", func(*testing.T, file) {}, func([]byte) []byte { return []byte("x") }, "outside the database is refused", call.OK},
+		{"outside malformed", func(*testing.T, file) {}, func([]byte) []byte { return []byte("x") }, "outside the " +
+			"database is invalid", call.OK},
 		{"outside not in the log", func(t *testing.T, path file) {
 			exec(t, path, "DELETE FROM checkpoints")
-		}, nil, "310 records and no checkpoint", call.OK},
+		}, nil, "310 records but no checkpoint", call.OK},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

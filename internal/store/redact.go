@@ -63,7 +63,8 @@ func (db *DB) Redact(ctx context.Context, actor string, index int64) (done Redac
 	err = db.Update(ctx, func(tx *Tx) (err error) {
 		done, err = tx.redactLeak(ctx, actor, &leak{order: order, job: id, known: known, quoting: quoting, logs: logs})
 		if err == nil && done.isEmpty() {
-			return call.Errorf(call.NotFound, "record %d has no readable line, and its job has nothing else to remove",
+			return call.Errorf(call.NotFound, "record %d has no description to redact, and its job has nothing else "+
+				"to remove",
 				index)
 		}
 		return err
@@ -114,7 +115,8 @@ func (r *Reader) orderOf(ctx context.Context, index int64) (int64, call.JobID, e
 	rec, _ := audit.Decode(row.Leaf) // a damaged record belongs to no job
 	id, err := call.ParseJobID(rec.GetSubject())
 	if err != nil || rec.GetOrder() == nil && rec.GetResults() == nil {
-		return 0, id, call.Errorf(call.NotFound, "record %d has no readable line: it is no order and no result", index)
+		return 0, id, call.Errorf(call.NotFound, "record %d cannot be redacted: it is neither an order nor a result",
+			index)
 	}
 	order, err := scan.One(ctx, r.q, scan.Int, "job", "SELECT record FROM jobs WHERE id = $1", id[:])
 	if errors.Is(err, ErrNotFound) {
@@ -219,7 +221,8 @@ func (db *DB) Scrub(ctx context.Context) error { return askWriter(ctx, db.scrubs
 func (w *writer) scrub(ctx context.Context) error {
 	l, ok := w.link.(wiper)
 	if !ok {
-		return errors.New("PostgreSQL's files, until you run VACUUM FULL records, results, jobs; its write-ahead log")
+		return errors.New("PostgreSQL's data files (until you run VACUUM FULL records, results, jobs) and its " +
+			"write-ahead log")
 	}
 	var err error
 	if problem := w.db.Problem(); problem != "" {

@@ -82,7 +82,7 @@ func (w *writer) fillReserve() {
 	}
 	w.reserved = true // even after an error, which would only repeat
 	if err := sqlite.AllocateReserve(path, size); err != nil {
-		w.db.log.Warn("no space is reserved for revocations on a full disk", "error", err)
+		w.db.log.Warn("cannot reserve disk space, so revocations may fail when the disk is full", "error", err)
 	}
 }
 

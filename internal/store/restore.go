@@ -42,7 +42,7 @@ func (r *Restore) Held() bool { return !r.Since.IsZero() }
 func (r *Reader) Restore(ctx context.Context) (*Restore, error) {
 	out, _, err := metaRestore.Get(ctx, r)
 	if err != nil {
-		return nil, fmt.Errorf("read the state of restores: %w", err)
+		return nil, fmt.Errorf("read the restore status: %w", err)
 	}
 	return &out, nil
 }

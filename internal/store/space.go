@@ -106,7 +106,7 @@ func (w *writer) retryDeletions(ctx context.Context, ops []*op, full error) bool
 		w.carryOut(ctx, deletion)
 	})
 	if err != nil {
-		w.db.log.Debug("no space given back to the disk", "error", err)
+		w.db.log.Debug("cannot release the store's unused disk space", "error", err)
 	}
 	if !hasRun {
 		refuse(deletion, w.failed(ctx, full))
@@ -171,7 +171,7 @@ func (w *writer) dropSomeOutputs(ctx context.Context) bool {
 	w.group(ctx, []*op{o})
 
 	if o.err != nil && w.db.Problem() == "" { // Otherwise the problem is in the log already.
-		w.db.log.Error("outputs of old jobs not dropped", "error", o.err)
+		w.db.log.Error("cannot remove the output of old jobs", "error", o.err)
 	}
 	return o.err == nil && w.outputBytes < before
 }

@@ -173,16 +173,16 @@ func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
 		}, nil, 3, "stored output of group 2"},
 		{"a stored result removed", func(t *testing.T, path file) {
 			exec(t, path, "DELETE FROM results WHERE names = 'web03'")
-		}, nil, 2, "or a result of it, is missing"},
+		}, nil, 2, "or one of its results is missing"},
 		{"the job of results removed", func(t *testing.T, path file) {
 			exec(t, path, "DELETE FROM jobs")
-		}, nil, 1, "or a result of it, is missing"},
+		}, nil, 1, "or one of its results is missing"},
 		{"a stored result added", func(t *testing.T, path file) {
 			exec(t, path, "INSERT INTO results SELECT id + 10, record, machines, status, code, cut, dropped, sum, names, detail, took, output, late FROM results WHERE names = 'web04'")
 		}, nil, -1, "1 stored groups of results have no record"},
 		{"an output dropped in silence", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE results SET output = NULL, dropped = 1 WHERE names = 'web04'")
-		}, nil, 3, "no record says so"},
+		}, nil, 3, "no record of its removal"},
 		{"the counts of a closed job", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE jobs SET answered = 4, failed = 0")
 		}, nil, 4, "stored counts of job"},
@@ -191,7 +191,7 @@ func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
 		}, nil, 4, "stored counts of job"},
 		{"a closed job opened", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE jobs SET closed_ms = 0")
-		}, nil, 4, "or a result of it, is missing"},
+		}, nil, 4, "or one of its results is missing"},
 		{"a record removed", func(t *testing.T, path file) {
 			exec(t, path, "DELETE FROM records WHERE idx = 50")
 		}, nil, 50, "record 50 is missing"},
@@ -220,7 +220,7 @@ func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
 		{"two leaves swapped", func(t *testing.T, path file) { swap(t, path, "leaf", 5, 2) }, nil, 2, "record 2 was changed"},
 		{"a hash of the tree", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE nodes SET hash = $1 WHERE level = 8 AND number = 0", hash[:])
-		}, nil, 0, "stored hash over the records 0 to 255"},
+		}, nil, 0, "stored hash of records 0 to 255"},
 		{"a hash of the wrong length", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET hash = x'00' WHERE idx = 9")
 		}, nil, 9, "record 9 was changed"},
@@ -229,8 +229,10 @@ func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
 		}, nil, -1, "checkpoint of 11 records is out of order"},
 		{"a checkpoint's text", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE checkpoints SET note = CAST(replace(note, 'epoch 0', 'epoch 1') AS BLOB) WHERE size = 12")
-		}, nil, -1, "the stored checkpoint after record 10"},
-		{"every checkpoint removed", func(t *testing.T, path file) { exec(t, path, "DELETE FROM checkpoints") }, nil, -1, "310 records and no checkpoint"},
+		}, nil, -1, "the checkpoint stored after record 10"},
+		{"every checkpoint removed",
+			func(t *testing.T, path file) { exec(t, path, "DELETE FROM checkpoints") }, nil, -1, "310 records but " +
+				"no checkpoint"},
 		{"the newest checkpoint's text", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE checkpoints SET note = x'00' WHERE size = 310")
 		}, nil, -1, "the newest stored checkpoint: bad audit checkpoint"},

@@ -20,6 +20,6 @@ func (w *writer) wipeLog(ctx context.Context) {
 	}
 	var err error
 	if w.wiped, err = l.TryEmptyLog(ctx); !w.wiped {
-		w.db.log.Debug("write-ahead log not emptied yet", "error", err)
+		w.db.log.Debug("cannot empty the write-ahead log yet", "error", err)
 	}
 }

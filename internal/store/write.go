@@ -213,7 +213,7 @@ func (w *writer) carryOut(ctx context.Context, ops []*op) {
 		if faultOf(err) != engine.FaultAgain {
 			break
 		}
-		w.db.log.Debug("store transaction runs again", "error", err)
+		w.db.log.Debug("retrying a store transaction", "error", err)
 		w.rollbackGroup(ctx)
 		if i > 0 { // the first failure is usually a write's own error
 			time.Sleep(backoff.Next())
@@ -251,7 +251,7 @@ func (w *writer) watch() (ended func()) {
 		if !late {
 			return
 		}
-		db.log.Error("store does not answer", "problem", text)
+		db.log.Error("the store is not responding", "problem", text)
 		for ops := w.gather(nil); len(ops) > 0; ops = w.gather(nil) { // blocked callers refill the queue
 			for _, o := range ops {
 				if o.claimed.CompareAndSwap(false, true) {
@@ -265,7 +265,7 @@ func (w *writer) watch() (ended func()) {
 		hung := false
 		db.report(func(p *problems) { hung, over, p.hangs = p.hangs != "", true, "" })
 		if hung {
-			db.log.Info("store answers again")
+			db.log.Info("the store is responding again")
 		}
 	}
 }
@@ -428,7 +428,7 @@ func (w *writer) reportWriteProblem(text string, err error) {
 	isStillFull := w.failing && !w.db.hasFreeSpace()
 	isReminderDue := now.Sub(w.told).Abs() >= tellFault && !isStillFull
 	if text != w.toldText || isReminderDue {
-		w.db.log.Error("store does not take writes", "problem", text, "error", err)
+		w.db.log.Error("the store is not accepting writes", "problem", text, "error", err)
 		w.told, w.toldText, w.failing = now, text, true
 	}
 	w.db.report(func(p *problems) { p.write = text })
@@ -439,7 +439,7 @@ func (w *writer) clearWriteProblem() {
 	w.db.report(func(p *problems) { p.write = "" })
 	if w.failing && w.db.hasFreeSpace() { // On a full disk, the next write may well fail again.
 		w.failing = false
-		w.db.log.Info("store takes writes again")
+		w.db.log.Info("the store is accepting writes again")
 	}
 }
 

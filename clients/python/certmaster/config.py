@@ -121,7 +121,7 @@ class SelectionOption(Option):
 
     def parse(self, s: str) -> Any:
         if s not in self.allowed:
-            raise ValueError(f"write one of {', '.join(self.allowed)}")
+            raise ValueError(f"expected one of {', '.join(self.allowed)}")
         return s
 
 
@@ -137,7 +137,7 @@ class UrlOption(Option):
         if self.allow_none and s.lower() == "_none_":
             return None
         if urlsplit(s).scheme not in self.schemes:
-            raise ValueError(f"write a URL that begins with one of {', '.join(self.schemes)}")
+            raise ValueError(f"expected a URL that begins with one of {', '.join(self.schemes)}")
         return s
 
     def tostring(self, value: Any) -> str:
@@ -162,7 +162,7 @@ class BytesOption(Option):
         power = {"k": 1, "m": 2, "g": 3}.get(s[-1:].lower(), 0)
         size = float(s[:-1] if power else s)
         if not 0 <= size < float("inf"):
-            raise ValueError("write a size such as 512 or 20M")
+            raise ValueError("expected a size such as 512 or 20M")
         return int(size * 1024**power)
 
 
@@ -174,7 +174,7 @@ class ThrottleOption(BytesOption):
             return super().parse(s)
         share = float(s[:-1]) / 100
         if not 0 <= share <= 1:
-            raise ValueError("write a percentage from 0 to 100")
+            raise ValueError("expected a percentage from 0 to 100")
         return share
 
 
@@ -281,7 +281,7 @@ def read_config(config_file: str, BaseConfigDerived: type[_Config]) -> _Config:
         config.populate(parser, "main")
     except configparser.ParsingError as e:  # Its own text quotes the line, which may have a password.
         line = getattr(e, "lineno", None) or e.errors[0][0]
-        raise ConfigError(f"{config_file}:{line}: write KEY = VALUE, below a line [main]") from None
+        raise ConfigError(f"{config_file}:{line}: expected KEY = VALUE below a [main] line") from None
     except configparser.InterpolationError as e:
         raise ConfigError(f"{config_file}: option {e.option}: %(NAME)s must name another option") from None
     except ValueError as e:

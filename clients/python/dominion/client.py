@@ -204,7 +204,7 @@ class Client:
     def set_labels(self, target: str, labels: Mapping[str, str]) -> list[str]:
         """Give machines labels, and return the machines that have changed."""
         if any(value is None for value in labels.values()):
-            raise TypeError("a label cannot be None; remove_labels takes one away")
+            raise TypeError("a label cannot be None; use remove_labels to remove it")
         words = [f"{key}={value}" for key, value in labels.items()]
         return list(self._ask(["label", "set", *self._force], target, *words)["changed"])
 
@@ -249,7 +249,7 @@ def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
     text = messages.decode(errors="replace").strip()
     if status not in good:
         kind = {program.NO_MATCH: NoMatch, program.INCOMPLETE: Incomplete}.get(status, Error)
-        raise kind(text or f"dominion ended with status {status}")
+        raise kind(text or f"dominion exited with status {status}")
     for line in filter(None, _SUMMARY.sub("", text).splitlines()):
         warnings.warn(line, stacklevel=4)
 

@@ -41,12 +41,12 @@ func TestRenderMap(t *testing.T) {
 			seen("rack1", seen("web2"), seen("web1"), down("web3", "gone\x1b[2J"), down("web4", "gone\x1b[2J"), down("web5", "")),
 			seen("rack2", []delegation.Node{}...), seen("mail1")),
 		down("dc2", "no answer within 1m0s", delegation.Node{Name: "old1"}, delegation.Node{Name: "old2"}),
-		{Name: "dc3", Life: delegation.Alive, Overlord: true, Problem: "not asked: a map has at most 64 levels"},
+		{Name: "dc3", Life: delegation.Alive, Overlord: true, Problem: "not queried: a map can have at most 64 levels"},
 		{Name: "dc4", Below: []delegation.Node{{Name: "db1"}}},
 	}, seen("top-1"))...)
 	big.Built = time.Date(2026, 11, 21, 15, 0, 0, 0, time.UTC)
 	big.Conflicts = []client.MapConflict{{Name: "web1", Places: []string{"dc1/rack1/web1 sha256:aa", "dc9/web1 sha256:bb"}}}
-	big.Cut = []string{"cut dc1/top: it is the overlord at the top\x07"}
+	big.Cut = []string{"cut a loop at dc1/top: it is the top overlord itself\x07"}
 	read, err := delegation.Parse([]byte("dc1: {web1: {}, web2: {}}\nmail1: {}\n"))
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ Found in several places; see dominion map route:
 │   └── mail1
 ├── dc2: silent, no answer within 1m0s; 2 machines, from the previous map
 │   └── old[1,2] (2): not asked, from the previous map
-├── dc3: 0 machines; not asked: a map has at most 64 levels
+├── dc3: 0 machines; not queried: a map can have at most 64 levels
 ├── dc4: 1 machine; not asked, from the previous map
 │   └── db1: not asked, from the previous map
 └── top-1
@@ -91,7 +91,7 @@ Not routed, because machines with different keys share the name:
   web1: dc1/rack1/web1 sha256:aa, dc9/web1 sha256:bb
 
 Left out:
-  cut dc1/top: it is the overlord at the top\x07
+  cut a loop at dc1/top: it is the top overlord itself\x07
 `},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

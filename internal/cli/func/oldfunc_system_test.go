@@ -98,7 +98,7 @@ func TestHostileOldFiles(t *testing.T) {
 		"rubbish": "it holds no certificate", "copy": `it is the certificate of "db1.example.org"; if there is such a machine: dominion token create --name copy`,
 		"db1.example.org": "names ignore case here", "\x1b[2J": "enrol it by another name", "a b": "nobody had signed its request",
 		"link.acl": "path escapes from parent", "folder.acl": "it is not a regular file", "many.acl": "split it",
-		at("var/lib/func/map"): `"_x" is not a machine name`, "rubbish.acl: line 7": "bad line",
+		at("var/lib/func/map"): `"_x" is not a valid machine name`, "rubbish.acl: line 7": "bad line",
 	} {
 		if got := o.leftOut(name); !strings.Contains(got, why) {
 			t.Errorf("%s is left out with %q; want %q", name, got, why)

@@ -301,7 +301,7 @@ func TestBrokenConnection(t *testing.T) {
 			"it gives up", taken, gone,
 			[]string{"call", "web*", "fake.look"},
 			cli.ExitFailed, "web1: ok: true\n",
-			[]string{note, "lost track of it after 1 of 2 machines; it may still be running: gave up after 300ms",
+			[]string{note, "lost track of the job after 1 of 2 machines; it may still be running: gave up after 300ms",
 				"follow the job with: dominion job watch "},
 		},
 		{

@@ -31,11 +31,11 @@
 			esac
 		done
 		fail "no active overlord answers at $hosts; see dominion status there, then try again." \
-			"Behind a proxy, make the line with: dominion token create --install --proxy URL"
+			"Behind a proxy, create the install command with: dominion token create --install --proxy URL"
 	}
 
 	[ "$(uname -s)" = Linux ] || fail "the agent runs on Linux only"
-	[ "$(id -u)" = 0 ] || fail "the installation needs root; end the line with: | sudo sh"
+	[ "$(id -u)" = 0 ] || fail "the installation must run as root; end the command with: | sudo sh"
 	arch=$(uname -m)
 	case $arch in
 	x86_64) arch=amd64 ;;

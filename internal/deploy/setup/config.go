@@ -72,8 +72,9 @@ func Configure[T any](path string, keys ...Key) (*Config[T], error) {
 				return nil, err
 			}
 		case there:
-			return nil, fmt.Errorf("%s:%d has a different %s than you gave, and setup replaces nothing; %s",
-				path, node.Line, k.Name, cmp.Or(k.Advice, "change it there"))
+			return nil, fmt.Errorf("%s:%d already sets %s to a different value, and setup does not overwrite "+
+				"settings; %s",
+				path, node.Line, k.Name, cmp.Or(k.Advice, "change it in that file"))
 		default:
 			if text, err = withKey(text, k); err != nil {
 				return nil, err
@@ -82,7 +83,7 @@ func Configure[T any](path string, keys ...Key) (*Config[T], error) {
 	}
 	c := &Config[T]{Changed: !bytes.Equal(old, text), path: path, text: text}
 	if c.Value, err = config.Parse[T](path, text); err != nil {
-		return nil, fmt.Errorf("add keys to %s; write it with one key on each line: %w", path, err)
+		return nil, fmt.Errorf("cannot add keys to %s; put each key on its own line: %w", path, err)
 	}
 	return c, nil
 }

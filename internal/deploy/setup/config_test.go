@@ -41,9 +41,9 @@ func TestConfigure(t *testing.T) {
 		"no last line end":   {file: "# mine\nlog_level: debug"},
 		"saved on Windows":   {file: "\ufefflog_level: debug\r\n"},
 		"a key that yields":  {file: "overlords: [mine]\n"},
-		"another value":      {file: "\nname: web2\n", problem: ":2 has a different name"},
+		"another value":      {file: "\nname: web2\n", problem: ":2 already sets name to a different value"},
 		"a misspelt key":     {file: "nme: web2\n", problem: "nme"},
-		"all keys in braces": {file: "{log_level: debug}\n", problem: "one key on each line"},
+		"all keys in braces": {file: "{log_level: debug}\n", problem: "each key on its own line"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "minion.yaml")

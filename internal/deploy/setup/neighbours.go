@@ -36,7 +36,7 @@ func (s Service) FitIn(ctx context.Context, note func(format string, args ...any
 		return nil // Both sudo and fapolicyd know the program of a package.
 	}
 	if linked, err := linkForSudo(ctx); err != nil {
-		note("sudo does not find dominion, so type sudo %s: %v", packaging.Program, err)
+		note("sudo cannot find dominion, so use sudo %s instead: %v", packaging.Program, err)
 	} else if linked {
 		s.Did("linked %s, because sudo does not search %s", packagedProgram, filepath.Dir(packaging.Program))
 	}

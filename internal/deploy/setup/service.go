@@ -133,7 +133,7 @@ func (s Service) Await(ctx context.Context, ready func() bool) error {
 		if !s.Running(ctx) || time.Since(began) > time.Minute {
 			_, _ = run(ctx, "journalctl", "--sync") // without a journal the message is only shorter
 			log, _ := run(ctx, "journalctl", "-u", s.Unit, "-n", "6", "-o", "cat")
-			return fmt.Errorf("%s is not ready; fix the cause and %s. The end of journalctl -u %[1]s:\n%[3]s",
+			return fmt.Errorf("%s is not ready; fix the cause and %s. Last lines of journalctl -u %[1]s:\n%[3]s",
 				s.Unit, cmp.Or(s.Then, "run this again"), log)
 		}
 		if err := await.Sleep(ctx, 100*time.Millisecond); err != nil {

@@ -90,7 +90,8 @@ func TestOldProgramReturnsThoughNothingCanBeRecorded(t *testing.T) {
 	}
 	wantInstalled(t, agent, oldProgram)
 	for _, want := range []string{
-		"state of the upgrade not saved", "outcome of the upgrade not saved", "return to the old program incomplete",
+		"cannot save the state of the upgrade", "cannot save the result of the upgrade", "the rollback to the old " +
+			"program is incomplete",
 	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %q:\n%s", want, log)
@@ -122,7 +123,7 @@ func TestSecondPackageIsRefused(t *testing.T) {
 	t.Parallel()
 	p, dir := Programs{}, folder(t, map[string]string{"dominion": "amd64"})
 	must(t, p.Add(dir))
-	if err := p.Add(dir); err == nil || !strings.Contains(err.Error(), "for amd64 already") {
+	if err := p.Add(dir); err == nil || !strings.Contains(err.Error(), "already specified as the program for amd64") {
 		t.Errorf("Add = %v; want it refused", err)
 	}
 }

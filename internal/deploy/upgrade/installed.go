@@ -14,7 +14,7 @@ func CheckInstalled(ctx context.Context) (isAsked bool, err error) {
 		return false, nil //nolint:nilerr // Without /proc, the caller checks the files itself.
 	}
 	if _, err := settingsOf(ctx, self, self.Program); err != nil {
-		return true, fmt.Errorf("the installed program refuses the configuration: %w", err)
+		return true, fmt.Errorf("the installed program rejects the configuration: %w", err)
 	}
 	return true, nil
 }

@@ -27,7 +27,7 @@ type Input struct {
 	ManifestSize int64             `json:"manifest_size" doc:"size of the manifest in bytes" required:"true" min:"1" max:"65536"`
 	WaitIdle     time.Duration     `json:"wait_idle" doc:"how long to wait for other jobs to finish" default:"5m" min:"0s" max:"24h"`
 	EndStreams   bool              `json:"end_streams" doc:"when wait_idle has passed, close the terminals and tunnels that are still open, and upgrade anyway"`
-	DryRun       bool              `json:"dry_run" doc:"only say whether the program would change"`
+	DryRun       bool              `json:"dry_run" doc:"only report whether the program would change"`
 }
 
 // Program is the output of agent.program.

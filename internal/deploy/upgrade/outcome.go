@@ -14,9 +14,9 @@ var FileOutcome = statefile.DeclareJSON[Outcome]("upgrade", statefile.StartAfres
 
 // Result is the output of agent.upgrade.
 type Result struct {
-	Changed  bool   `json:"changed" doc:"whether the agent runs another program now, or would"`
+	Changed  bool   `json:"changed" doc:"whether the agent's program was replaced, or would be in a dry run"`
 	Version  string `json:"version,omitempty" doc:"version of the agent"`
-	Previous string `json:"previous,omitempty" doc:"its version before the upgrade"`
+	Previous string `json:"previous,omitempty" doc:"version of the agent before the upgrade"`
 }
 
 // Outcome records how an agent's last trial ended.
@@ -46,7 +46,7 @@ func (o Outcome) save(state string) error {
 // Result returns the answer to the outcome's job.
 func (o Outcome) Result() (Result, error) {
 	if o.Error != "" {
-		return Result{Version: o.From}, call.Errorf(call.Failed, "the old program is back: %s", o.Error)
+		return Result{Version: o.From}, call.Errorf(call.Failed, "rolled back to the old program: %s", o.Error)
 	}
 	return Result{Changed: true, Version: o.To, Previous: o.From}, nil
 }
@@ -55,7 +55,7 @@ func (o Outcome) Result() (Result, error) {
 // hold an order back, and use it later to install an older program.
 func (o Outcome) CheckOrder(job call.JobID) error {
 	if last, err := call.ParseJobID(o.Installed); err == nil && job.Time().Before(last.Time()) {
-		return fmt.Errorf("this order is older than job %s, which installed the present program", last)
+		return fmt.Errorf("this order is older than job %s, which installed the current program", last)
 	}
 	return nil
 }

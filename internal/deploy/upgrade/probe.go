@@ -48,7 +48,8 @@ func (w *watchdog) count(ctx context.Context) error {
 		case !active && uncounted >= TrialTime && w.plan.Settings.Listen != "":
 			return errNoProbe
 		case !active && uncounted >= logAt:
-			w.log.Info("upgrade: no overlord answers, so the trial waits", "waited", uncounted.Round(time.Second).String())
+			w.log.Info("upgrade: waiting for an overlord to respond before testing the new program", "waited",
+				uncounted.Round(time.Second).String())
 			logAt = uncounted + logEvery
 		}
 	}

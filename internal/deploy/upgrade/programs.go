@@ -43,7 +43,7 @@ func readArchitecture(path string) (string, error) {
 		return "", err
 	}
 	if !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > MaxProgram {
-		return "", fmt.Errorf("%s is no program", path)
+		return "", fmt.Errorf("%s is not a program file", path)
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -104,9 +104,10 @@ func (p Programs) Add(word string) error {
 	case err != nil:
 		return err
 	case given == "" && arch == "":
-		return errors.New("it is no Linux program for amd64 or arm64; unpack a package first, or write ARCHITECTURE=FILE")
+		return errors.New("not a Linux program for amd64 or arm64; if it is a package, unpack it first, or use " +
+			"ARCHITECTURE=FILE")
 	case given != "" && arch != "" && given != arch:
-		return fmt.Errorf("it is a program for %s", arch)
+		return fmt.Errorf("the program is built for %s", arch)
 	case arch == "":
 		arch = given
 	}
@@ -119,7 +120,7 @@ func (p Programs) addFolder(dir string) error {
 		found = inFolder(filepath.Join(dir, "bin"))
 	}
 	if len(found) == 0 {
-		return errors.New("the folder has no Linux program of Dominion")
+		return errors.New("the directory contains no Dominion program for Linux")
 	}
 	for arch, path := range found {
 		if err := p.set(arch, path); err != nil {
@@ -131,7 +132,7 @@ func (p Programs) addFolder(dir string) error {
 
 func (p Programs) set(arch, path string) error {
 	if p[arch] != "" {
-		return fmt.Errorf("%s is the program for %s already", p[arch], arch)
+		return fmt.Errorf("%s was already specified as the program for %s", p[arch], arch)
 	}
 	p[arch] = path
 	return nil

@@ -61,12 +61,12 @@ func TestAdd(t *testing.T) {
 		"pack/bin":           "amd64 arm64",
 		"a=b":                "arm64",
 		"x86_64=script a=b":  "amd64 arm64",
-		"script":             "no Linux program",
-		"amd64=a=b":          "a program for arm64",
-		"pack a=b":           "for arm64 already",
-		"none":               "has no Linux program",
-		"amd64=none/empty":   "is no program",
-		"amd64=/dev/null":    "is no program",
+		"script":             "not a Linux program",
+		"amd64=a=b":          "is built for arm64",
+		"pack a=b":           "already specified as the program for arm64",
+		"none":               "contains no Dominion program",
+		"amd64=none/empty":   "is not a program file",
+		"amd64=/dev/null":    "is not a program file",
 		"amd64=none/missing": "no such file",
 	} {
 		p, got := Programs{}, ""

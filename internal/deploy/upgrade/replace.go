@@ -47,7 +47,7 @@ func Replace(ctx context.Context, file string, want blob.Digest, patience Patien
 	line, err := output(ctx, &exec.Cmd{Path: agent.proc("exe"), Args: []string{"dominion", "version"}})
 	words := strings.Fields(string(line))
 	if err != nil || len(words) < 2 || words[0] != "dominion" {
-		return Result{}, errors.New("no agent has started this command; use dominion upgrade")
+		return Result{}, errors.New("this command must be started by an agent; use dominion upgrade")
 	}
 	if r.from = words[1]; r.old == want {
 		return Result{Version: r.from}, nil
@@ -78,7 +78,7 @@ func parentAgent() (Process, error) {
 	case agent.getenv(Variable) != "":
 		return agent, ErrBusy
 	case first.Program == agent.Program && slices.Equal(first.Args, agent.Args):
-		return agent, errors.New("the agent is the first process of a container; replace the container's image")
+		return agent, errors.New("the agent is the main process of a container; replace the container's image instead")
 	}
 	return agent, nil
 }
@@ -177,7 +177,7 @@ func (r *replacement) freezeWhenIdle(ctx context.Context, patience Patience) (ca
 		case err != nil:
 			return call.JobID{}, err
 		case len(jobs) == 0:
-			return call.JobID{}, fmt.Errorf("the journal in %s does not have this job", dir)
+			return call.JobID{}, fmt.Errorf("this job is not in the agent's journal in %s", dir)
 		case late:
 			return call.JobID{}, patience.StillBusy(withoutOwnJob(jobs))
 		}
@@ -208,7 +208,7 @@ func withoutOwnJob(jobs []OtherJob) []OtherJob {
 
 // freeze returns when all threads of the agent have stopped.
 func (r *replacement) freeze(ctx context.Context) error {
-	ctx, stop := context.WithTimeoutCause(ctx, answerTime, errors.New("the agent does not stop"))
+	ctx, stop := context.WithTimeoutCause(ctx, answerTime, errors.New("the agent did not stop in time"))
 	defer stop()
 	r.signal(syscall.SIGSTOP)
 	running := func(file string) bool {

@@ -59,13 +59,13 @@ func TestRefusedReplacementLeavesTheAgentRunning(t *testing.T) {
 	}{
 		{"a sub-overlord", ErrOverlord.Error(), func(c *exec.Cmd) { c.Args[1] = "overlord" }},
 		{"an agent on trial", ErrBusy.Error(), func(c *exec.Cmd) { c.Env = append(c.Env, Variable+"="+ModeTrial) }},
-		{"another parent", "no agent has started this command", file("version", "echo bash 5")},
+		{"another parent", "must be started by an agent", file("version", "echo bash 5")},
 		{"the same program", "{Changed:false Version:v1 Previous:} <nil>", func(c *exec.Cmd) {
 			path := filepath.Join(c.Dir, "new")
 			must(t, errors.Join(os.Remove(path), os.Symlink(c.Path, path)))
 		}},
 		{"a broken program", "the new program does not run here", file("new", "#!/bin/sh\nexit 1")},
-		{"a broken configuration", "the agent would not start again", file("settings", "{")},
+		{"a broken configuration", "the agent would fail to restart", file("settings", "{")},
 		{"a damaged journal", "read journal", file("journal/journal", "")},
 		{"another job", "other jobs still run", func(c *exec.Cmd) { startJobs(t, c.Dir, "package.install") }},
 		{"an order that was held back", "is older than job", func(c *exec.Cmd) { must(t, later.save(c.Dir)) }},

@@ -41,7 +41,7 @@ func TestTakeoverWaitsForOtherJobs(t *testing.T) {
 		methods     []string
 		wait, after time.Duration
 	}{
-		{"no job", "does not have this job", nil, time.Minute, 0},
+		{"no job", "this job is not in the agent's journal", nil, time.Minute, 0},
 		{"a long job", "after 1s: package.install (job", two, time.Second, time.Second},
 		{"a cancellation", errLeft.Error(), two, time.Minute, leaves},
 		{"an agent that runs on", errLeft.Error(), []string{MethodRun}, time.Minute, leaves},
@@ -87,7 +87,7 @@ func TestWatchdogIsNotAddedWithoutACopyOfTheOldProgram(t *testing.T) {
 	r, _ := idleAgent(t)
 	write(t, r.agent.Dir, "settings", "{}")
 	r.agent.Env, r.old = command(t, "", "sh").Env, sumOf("another program")
-	if err := r.addWatchdog(t.Context()); err == nil || !strings.Contains(err.Error(), "is not the one") {
+	if err := r.addWatchdog(t.Context()); err == nil || !strings.Contains(err.Error(), "does not match the digest") {
 		t.Errorf("addWatchdog = %v; want it to refuse the copy", err)
 	}
 }

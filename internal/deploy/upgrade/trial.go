@@ -69,7 +69,7 @@ var ErrBusy = errors.New("another upgrade of this agent is in progress")
 func lock(agent Process) (*Trial, error) {
 	path := agent.trialDir()
 	if info, err := os.Lstat(path); err == nil && !info.IsDir() {
-		return nil, fmt.Errorf("%s is no directory", path)
+		return nil, fmt.Errorf("%s is not a directory", path)
 	}
 	dir, err := pki.OpenDir(path)
 	if err != nil {
@@ -124,10 +124,10 @@ func (t *Trial) store(name string, want blob.Digest, fetch func(io.Writer) error
 	defer f.Close()
 	sum := sha256.New()
 	if err := fetch(io.MultiWriter(f, sum)); err != nil {
-		return fmt.Errorf("get the program: %w", err)
+		return fmt.Errorf("download the new program: %w", err)
 	}
 	if blob.Digest(sum.Sum(nil)) != want {
-		return errors.New("the program that arrived is not the one that the order names")
+		return errors.New("the downloaded program does not match the digest in the order")
 	}
 	if owner, ok := installed.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 {
 		err = f.Chown(int(owner.Uid), int(owner.Gid))
@@ -158,7 +158,7 @@ func (t *Trial) checkNew(ctx context.Context) (err error) {
 		return fmt.Errorf("the new program does not run here, or is too old for dominion upgrade: %w", err)
 	}
 	if _, err := settingsOf(ctx, t.agent, t.path(fileNew)); err != nil {
-		return fmt.Errorf("the new program refuses the configuration: %w", err)
+		return fmt.Errorf("the new program rejects the configuration: %w", err)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (t *Trial) checkNew(ctx context.Context) (err error) {
 func trialVersion(ctx context.Context, path string) (string, error) {
 	out, err := output(ctx, &exec.Cmd{Path: path, Args: []string{"dominion", StepCommand, "version"}})
 	if err == nil && (len(out) == 0 || len(out) > maxWords) {
-		err = errors.New("it prints no version")
+		err = errors.New("the program did not print a valid version")
 	}
 	return string(out), err
 }
@@ -186,7 +186,7 @@ func settingsOf(ctx context.Context, agent Process, path string) (s Settings, er
 func (t *Trial) Settings(ctx context.Context) (Settings, error) {
 	s, err := settingsOf(ctx, t.agent, Process{PID: os.Getpid()}.proc("exe"))
 	if err != nil {
-		err = fmt.Errorf("the agent would not start again: %w", err)
+		err = fmt.Errorf("the agent would fail to restart: %w", err)
 	}
 	return s, err
 }

@@ -72,13 +72,13 @@ func TestPrepareRefusesBadProgramsAndLeavesNothing(t *testing.T) {
 		name, program, want string
 		fetch               func(io.Writer) error // If it is nil, the program arrives.
 	}{
-		{"other bytes", onTrial(":"), "not the one that the order names", fromText(onTrial("true"))},
-		{"a broken download", onTrial(":"), "get the program: EOF", func(io.Writer) error { return io.EOF }},
-		{"no version", script(":", "echo {}", ":"), "it prints no version", nil},
-		{"an endless version", script("printf %0501d 0", "echo {}", ":"), "it prints no version", nil},
+		{"other bytes", onTrial(":"), "does not match the digest in the order", fromText(onTrial("true"))},
+		{"a broken download", onTrial(":"), "download the new program: EOF", func(io.Writer) error { return io.EOF }},
+		{"no version", script(":", "echo {}", ":"), "did not print a valid version", nil},
+		{"an endless version", script("printf %0501d 0", "echo {}", ":"), "did not print a valid version", nil},
 		{"a crash", script("echo no libc >&2; exit 1", "echo {}", ":"), "too old for dominion upgrade: exit status 1: no libc", nil},
 		{"an unknown key", script("echo v2", "echo bad key >&2; exit 2", ":"), "configuration: exit status 2: bad key", nil},
-		{"no settings", script("echo v2", "echo hello", ":"), "refuses the configuration", nil},
+		{"no settings", script("echo v2", "echo hello", ":"), "rejects the configuration", nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			agent := installAgent(t)
@@ -98,7 +98,7 @@ func TestTrialRefusesALinkInPlaceOfItsDirectory(t *testing.T) {
 	t.Parallel()
 	agent := installAgent(t)
 	must(t, os.Symlink(agent.Dir, agent.trialDir()))
-	if _, err := lock(agent); err == nil || !strings.Contains(err.Error(), "is no directory") {
+	if _, err := lock(agent); err == nil || !strings.Contains(err.Error(), "is not a directory") {
 		t.Errorf("lock = %v; want it to refuse the link", err)
 	}
 }
@@ -236,7 +236,7 @@ func TestTrialWithoutAGoodPlanIsDiscarded(t *testing.T) {
 		var log strings.Builder
 		logTo := func(string) *slog.Logger { return slog.New(slog.NewTextHandler(&log, nil)) }
 		must(t, Watch(t.Context(), agent, WatchOptions{Log: logTo}))
-		if Pending(agent) || strings.Contains(log.String(), "pending upgrade ignored") != logged {
+		if Pending(agent) || strings.Contains(log.String(), "ignoring a pending upgrade") != logged {
 			t.Errorf("with the plan %q, pending is %t, and the log has %q", plan, Pending(agent), &log)
 		}
 	}

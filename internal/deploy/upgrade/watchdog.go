@@ -31,9 +31,9 @@ const (
 
 // Ways in which one run of the new program ends, besides a crash.
 var (
-	errNoSession = errors.New("the new program had no session for 2 minutes, though an overlord was active")
-	errStuck     = errors.New("the new program stopped responding after its first session")
-	errNoProbe   = errors.New("no overlord answered, but one may dial this machine")
+	errNoSession = errors.New("the new program did not connect for 2 minutes, although an overlord was active")
+	errStuck     = errors.New("the new program stopped responding after it first connected")
+	errNoProbe   = errors.New("no overlord was reachable, but one may still connect to this machine")
 )
 
 // WatchOptions configure Watch. All are required.
@@ -73,7 +73,7 @@ func Watch(ctx context.Context, agent Process, opt WatchOptions) error {
 	}
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) { // a download was interrupted
-			opt.Log("").Error("pending upgrade ignored", "error", err)
+			opt.Log("").Error("ignoring a pending upgrade that cannot be loaded", "error", err)
 		}
 		return nil
 	}
@@ -87,11 +87,11 @@ func Watch(ctx context.Context, agent Process, opt WatchOptions) error {
 		return nil
 	}
 	if err := fapolicyd.RefreshTrust(context.WithoutCancel(ctx), agent.Program); err != nil {
-		w.log.Warn("fapolicyd not told of the installed program", "error", err)
+		w.log.Warn("cannot update fapolicyd's trust for the installed program", "error", err)
 	}
 	if ctx.Err() == nil {
 		err = syscall.Exec(agent.Program, agent.Args, agent.Env) //nolint:gosec // the agent's own program and arguments
-		w.log.Error("installed program not started", "error", err)
+		w.log.Error("cannot start the installed program", "error", err)
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (w *watchdog) installedIsNew() (bool, error) {
 // keep saves the plan. On a full disk the trial goes on, and a reboot would begin it again.
 func (w *watchdog) keep() {
 	if err := w.save(); err != nil {
-		w.log.Warn("state of the upgrade not saved", "error", err)
+		w.log.Warn("cannot save the state of the upgrade", "error", err)
 	}
 }
 
@@ -152,7 +152,7 @@ func (w *watchdog) tryNew(ctx context.Context) error {
 			}
 			continue
 		}
-		w.log.Warn("upgrade: the new program ended", "error", err)
+		w.log.Warn("upgrade: the new program exited", "error", err)
 		if crashes++; crashes == maxCrashes {
 			return fmt.Errorf("the new program exited %d times: %w", crashes, err)
 		}
@@ -205,18 +205,18 @@ func (w *watchdog) finish(failure error) bool {
 	if failure == nil {
 		w.log.Info("upgrade: the new program is installed")
 	} else {
-		w.log.Error("upgrade failed: returning to the old program", "error", failure)
+		w.log.Error("upgrade failed: rolling back to the old program", "error", failure)
 		o.Error, o.Installed = failure.Error(), LastOutcome(state).Installed
 		w.plan.Failure = o.Error
 		w.keep()
 	}
 	if err := o.save(state); err != nil {
-		w.log.Error("outcome of the upgrade not saved", "error", err)
+		w.log.Error("cannot save the result of the upgrade", "error", err)
 	}
 	restore := failure != nil && w.plan.Released && !errors.Is(failure, errReplaced)
 	if restore {
 		if err := errors.Join(w.opt.Answer(state, o), w.install(fileOld)); err != nil {
-			w.log.Error("return to the old program incomplete", "error", err)
+			w.log.Error("the rollback to the old program is incomplete", "error", err)
 		}
 	}
 	w.Discard()

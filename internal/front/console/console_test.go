@@ -263,7 +263,8 @@ func TestOrderReachesOnlyAsManyAsWereShown(t *testing.T) {
 		setGroup(t, f.Conn, "g", "m01,m02")
 		return nil
 	}})
-	for _, want := range []string{"1 machines were confirmed and the target names 2", "the order now targets 2 machines"} {
+	for _, want := range []string{"you confirmed 1 machines, but the target now matches 2", "the order now targets " +
+		"2 machines"} {
 		next, body := v.post("/order", "target=@g&method=command.shell&arg.script=true&seen=1&do=send")
 		if next != "" || !strings.Contains(body, want) {
 			t.Errorf("the order leads to %q, and gives %s; want %q", next, body, want)

@@ -117,6 +117,7 @@ const knownPhrases = `the token is not known|the overlord has no program for|is 
 	it expired at|it is used up|it enrols|the name is in use by another key|
 	the name was removed or revoked|this key was revoked|
 	this key already has the name|its certificate expired on|the certificate was revoked|waiting for an operator|
+	no overlord socket found|has not responded for|
 	there is no overlord's socket|no overlord answers|no operator's key on this host|may not call|may use|
 	until its policy is fixed|needs confirmation|has been silent for|connection to the overlord lost|
 	did not report the members of its groups|audit refused|the audit log is damaged|this machine's journal|

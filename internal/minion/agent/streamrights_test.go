@@ -42,7 +42,7 @@ func TestMachineEndsTerminalThatLosesItsRight(t *testing.T) {
 		},
 		{
 			name: "version that wants an approval", roster: open, nextRoster: guarded,
-			want: "wants 1 approval",
+			want: "requires 1 approval",
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -129,7 +129,7 @@ func TestUpgradeChangesNothingUntilItsTrialCanBegin(t *testing.T) {
 	})
 	try("#!/bin/sh\nexit 1\n", "does not run here", same)
 	PutFile(t, brokenConfig, "")
-	try(good, "would not start again", same)
+	try(good, "would fail to restart", same)
 	WantNil(t, os.Remove(brokenConfig))
 	end := s.occupy(p)
 	try(good, "other jobs still run", same)
@@ -179,7 +179,7 @@ func TestUpgradeIsAnsweredByItsOutcome(t *testing.T) {
 	WantError(t, err, "was interrupted")
 	s.putOutcome(upgrade.Outcome{Job: job.String(), Error: "no session"})
 	_, err = u.resume(t.Context(), env, nil)
-	WantError(t, err, "the old program is back: no session")
+	WantError(t, err, "rolled back to the old program: no session")
 	if p := Must[upgrade.Program](t)(u.program(t.Context(), env, struct{}{})); p.Failure != "no session" {
 		t.Errorf("agent.program = %+v; want the failure", p)
 	}

@@ -144,7 +144,7 @@ func TestFuncModuleTakesAndGivesAnyValue(t *testing.T) {
 		}
 	}
 	must(t, os.WriteFile(conf, []byte("[main]\nhunter2\n"), 0o600))
-	s.wantCall(t, "kitchen.values", "Kitchen.conf:2: write KEY = VALUE, below a line [main]")
+	s.wantCall(t, "kitchen.values", "Kitchen.conf:2: expected KEY = VALUE below a [main] line")
 }
 
 func TestFuncModulesHaveFuncsNames(t *testing.T) {

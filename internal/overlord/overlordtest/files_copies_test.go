@@ -159,7 +159,7 @@ func TestFilesAreForThoseWhoCopy(t *testing.T) {
 	for path, want := range map[string]string{
 		at: `{"have":4}`, "uploads/0023456789abcdef0123456789abcdef": `{"have":0}`,
 		"sizes/4": `{"have":0,"blocks":true}`,
-		"sizes/x": "not a number", "blobs/x": "not a digest",
+		"sizes/x": "not a number", "blobs/x": "not a valid digest",
 	} {
 		resp, err := alice.Get("https://" + f.Address + "/files/v1/" + path)
 		if err != nil {

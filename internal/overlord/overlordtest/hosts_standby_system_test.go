@@ -274,7 +274,7 @@ func TestStrangerDoesNotStandBy(t *testing.T) {
 	cfg := settings.Config{State: filepath.Join(t.TempDir(), "state"), Listen: "127.0.0.1:0", Name: "dc1", Store: store}
 	ctx, stop := context.WithTimeout(t.Context(), wait.Patience)
 	defer stop()
-	if err := overlord.Run(ctx, cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "another host of that one with --join") {
+	if err := overlord.Run(ctx, cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "use --join to add this host") {
 		t.Errorf("Run = %v", err)
 	}
 }

@@ -131,7 +131,8 @@ func TestBuildMap(t *testing.T) {
 		t.Errorf("the file is %q", mapFile(t, f))
 	}
 	for _, line := range []string{
-		"asking this overlord", "this overlord answered: 2 machines", "asking mid", "mid answered: 2 machines", "mid/low answered: 1 machines", "merged mid: 3 places behind it",
+		"asking this overlord", "this overlord answered: 2 machines", "asking mid", "mid answered: 2 machines",
+		"mid/low answered: 1 machines", "merged mid: 3 entries below it",
 		"wrote " + filepath.Join(f.State, "map") + ": 5 machines, 2 of them overlords",
 	} {
 		if !said.has(line) {
@@ -192,7 +193,9 @@ func TestMapOfAnotherHand(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantPlaces(t, "the file", m, "dc1 unasked", "dc1/web1 unasked", "m01 unasked")
-	if !m.Built.IsZero() || len(m.Cut) != 2 || !slices.Contains(m.Cut, "cut dc1/dc1: it is dc1, which stands above it") || !slices.Contains(m.Cut, "cut dc1/overlord: it is the overlord at the top") {
+	if !m.Built.IsZero() || len(m.Cut) != 2 || !slices.Contains(m.Cut, "cut a loop at dc1/dc1: it is the same "+
+		"machine as dc1 above it") || !slices.Contains(m.Cut, "cut a loop at dc1/overlord: it is the top overlord "+
+		"itself") {
 		t.Errorf("built %s, cut %q", m.Built, m.Cut)
 	}
 	m, _ = build(t, f, client.MapOptions{Append: true})
@@ -343,7 +346,7 @@ func TestHostileMap(t *testing.T) {
 		{"a foreign name", machines("m01=other"), "m01 mid mid/m01 conflict: m01", ""},
 		{"silence keeps the conflict", "[", "m01 mid conflict: m01", "malformed"},
 		{"the name is given up", machines(), "m01 mid", ""},
-		{"no names", machines("a", "b/c"), "m01 mid", `its answer is malformed: "b/c" is not a valid machine name: it contains "/"`},
+		{"no names", machines("a", "b/c"), "m01 mid", `its response is malformed: "b/c" is not a valid machine name: it contains "/"`},
 		{"no JSON", "[", "m01 mid", "the answer of mid is malformed: "},
 		{"an endless page", session.MapResult{More: true}, "m01 mid", "the answer of mid is malformed: a page of 0 machines"},
 		{"an answer that is too long", session.MapResult{Machines: []session.MapMachine{{Name: "a", Problem: strings.Repeat("x", 5<<20)}}}, "m01 mid", "larger than"},

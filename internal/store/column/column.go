@@ -86,7 +86,7 @@ func (m durationField) Stored() any { return m.d.Milliseconds() }
 func (m durationField) Scan(src any) error {
 	n, ok := src.(int64)
 	if !ok {
-		return fmt.Errorf("a duration is stored as %T", src)
+		return fmt.Errorf("a stored duration has the unexpected type %T", src)
 	}
 	*m.d = time.Duration(n) * time.Millisecond
 	return nil
@@ -135,7 +135,7 @@ func (s hashField) Stored() any { return s.s[:] }
 func (s hashField) Scan(src any) error {
 	b, _ := src.([]byte)
 	if len(b) != len(s.s) {
-		return fmt.Errorf("a hash has %d bytes", len(b))
+		return fmt.Errorf("a stored hash has an invalid length (%d bytes)", len(b))
 	}
 	*s.s = [32]byte(b)
 	return nil
@@ -152,7 +152,7 @@ func (a at) Stored() any { return Millis(*a.t) }
 func (a at) Scan(src any) error {
 	n, ok := src.(int64)
 	if !ok {
-		return fmt.Errorf("a time is stored as %T", src)
+		return fmt.Errorf("a stored time has the unexpected type %T", src)
 	}
 	*a.t = FromMillis(n)
 	return nil
@@ -169,7 +169,7 @@ func (f flag) Stored() any { return Bit(*f.b) }
 func (f flag) Scan(src any) error {
 	n, ok := src.(int64)
 	if !ok {
-		return fmt.Errorf("a flag is stored as %T", src)
+		return fmt.Errorf("a stored boolean has the unexpected type %T", src)
 	}
 	*f.b = n != 0
 	return nil

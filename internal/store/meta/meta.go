@@ -27,7 +27,7 @@ func Fail(_ *slog.Logger, damage error) error { return damage }
 
 // Warn is the Rule that logs a warning and treats the value as absent. Choose it for state that comes back by itself.
 func Warn(log *slog.Logger, damage error) error {
-	log.Warn("stored value not used", "error", damage)
+	log.Warn("ignoring a damaged value in the store", "error", damage)
 	return nil
 }
 

@@ -32,7 +32,8 @@ func IsURL(place string) bool {
 // CheckURL validates the URL of a database without connecting.
 func CheckURL(place string) error {
 	if !IsURL(place) {
-		return fmt.Errorf("%.200q is not the URL of a database, such as postgres://dominion@db1/dominion", place)
+		return fmt.Errorf("%.200q is not a valid database URL; use a URL such as postgres://dominion@db1/dominion",
+			place)
 	}
 	_, err := Parse(place)
 	return err
@@ -41,7 +42,8 @@ func CheckURL(place string) error {
 // Parse parses a URL as libpq does, with its environment, password file and service file.
 func Parse(place string) (*pgx.ConnConfig, error) {
 	if hasPassword(place) {
-		return nil, errors.New("the URL holds a password, which others may read: put it into the file that PGPASSFILE names, or ~/.pgpass, as HOST:PORT:DATABASE:USER:PASSWORD")
+		return nil, errors.New("the URL contains a password, which other users may be able to read; put it in " +
+			"~/.pgpass or the file named by PGPASSFILE, as HOST:PORT:DATABASE:USER:PASSWORD")
 	}
 	_, query, _ := strings.Cut(place, "?")
 	given, _ := url.ParseQuery(query) // the driver reports a malformed query
@@ -50,7 +52,7 @@ func Parse(place string) (*pgx.ConnConfig, error) {
 		err = cmp.Or(checkTarget(given.Get("target_session_attrs")), applyParameters(c))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the URL of the store: %w", err)
+		return nil, fmt.Errorf("parse the database URL: %w", err)
 	}
 	return c, nil
 }
@@ -105,7 +107,7 @@ func hasPassword(place string) bool {
 
 func checkTarget(attrs string) error {
 	if attrs == "read-only" || attrs == "standby" {
-		return fmt.Errorf("target_session_attrs=%s: the overlord needs the server that takes writes; leave it out", attrs)
+		return fmt.Errorf("target_session_attrs=%s: the overlord needs a writable server; remove this parameter", attrs)
 	}
 	return nil
 }
@@ -128,7 +130,7 @@ func applyParameters(c *pgx.ConnConfig) error {
 	}
 	for _, way := range ways(c) {
 		if strings.HasPrefix(way.Host, "@") {
-			return fmt.Errorf("host=%s: abstract sockets are not supported; name the directory of the socket", way.Host)
+			return fmt.Errorf("host=%s: abstract sockets are not supported; specify the socket's directory", way.Host)
 		}
 	}
 	return nil
@@ -155,13 +157,14 @@ func applyParameter(c *pgx.ConnConfig, name, value string) (known bool, err erro
 	case "requiressl":
 		err = only("use sslmode=require or sslmode=verify-full instead", "0")
 	case "replication":
-		err = only("the overlord needs an ordinary connection; leave it out", "0", "false", "no", "off")
+		err = only("replication connections are not supported; remove this parameter", "0", "false", "no", "off")
 	case "sslcrl", "sslcrldir":
-		err = only("the overlord cannot check the server's certificate against a revocation list; leave it out")
+		err = only("the overlord cannot check the server's certificate against a revocation list; remove this " +
+			"parameter")
 	case "requirepeer":
-		err = only("the overlord cannot check who owns the server's socket; leave it out")
+		err = only("the overlord cannot check who owns the server's socket; remove this parameter")
 	case "oauth_issuer", "oauth_client_id", "oauth_client_secret", "oauth_scope", "scram_client_key", "scram_server_key":
-		err = only("this way to log in is not supported; use ~/.pgpass, or sslcert and sslkey")
+		err = only("this authentication method is not supported; use ~/.pgpass, or sslcert and sslkey")
 	default:
 		return false, checkSettingName(name)
 	}
@@ -211,11 +214,11 @@ func useAddresses(c *pgx.ConnConfig, list string) error {
 	}
 	addresses := strings.Split(list, ",")
 	if len(addresses) != len(hosts) {
-		return fmt.Errorf("give one address for each host: %d, not %d", len(hosts), len(addresses))
+		return fmt.Errorf("expected one address for each host (%d), got %d", len(hosts), len(addresses))
 	}
 	for i, address := range addresses {
 		if _, err := netip.ParseAddr(address); err != nil && address != "" {
-			return fmt.Errorf("%q is not an IP address; a name belongs in host", address)
+			return fmt.Errorf("%q is not an IP address; use the host parameter for names", address)
 		}
 		for _, w := range hosts[i] {
 			w.Host = cmp.Or(address, w.Host)
@@ -236,7 +239,7 @@ func limitTLS(c *pgx.ConnConfig, lowest bool, value string) error {
 	case v == "", lowest && (v == "tlsv1" || v == "tlsv1.1"):
 		return nil
 	default:
-		return fmt.Errorf("%q is not supported; write TLSv1.2 or TLSv1.3", value)
+		return fmt.Errorf("%q is not supported; use TLSv1.2 or TLSv1.3", value)
 	}
 	for _, w := range ways(c) {
 		switch {

@@ -16,7 +16,8 @@ func TestCheckURLRefuses(t *testing.T) {
 		"sslmod=require", "ssl_mode=require", "connect_timout=3", "currentSchema=x", "pgbouncer=true", "connection_limit=1", "pool_max_conns=4",
 	} {
 		name, _, _ := strings.Cut(parameter, "=")
-		if err := pgurl.CheckURL("postgres://dominion@db1/dominion?" + parameter); err == nil || !strings.Contains(err.Error(), "store: "+name) {
+		if err := pgurl.CheckURL("postgres://dominion@db1/dominion?" +
+			parameter); err == nil || !strings.Contains(err.Error(), "database URL: "+name) {
 			t.Errorf("CheckURL with %s = %v; want an error that names %s", parameter, err, name)
 		}
 	}
@@ -24,7 +25,7 @@ func TestCheckURLRefuses(t *testing.T) {
 		"postgres://dominion:secret@db1/d?user=a@b", "postgres://dominion:secret/x?a=b@db1/d", "postgres://dominion:12/secret@db1/d",
 		"postgres://a@b:secret@db1/d", "postgres://db1/d?user=a@b&password=secret", "postgres://db1/d?sslpassword=secret",
 	} {
-		if err := pgurl.CheckURL(place); err == nil || !strings.Contains(err.Error(), "holds a password") || strings.Contains(err.Error(), "secret") {
+		if err := pgurl.CheckURL(place); err == nil || !strings.Contains(err.Error(), "contains a password") || strings.Contains(err.Error(), "secret") {
 			t.Errorf("CheckURL(%s) = %v; want a refusal without the password", place, err)
 		}
 	}

@@ -31,12 +31,13 @@ func (c *credentials) readConfig() (config *pgx.ConnConfig, problem error) {
 		return config, err
 	}
 	if !pgurl.IsSameRoute(c.first, fresh) {
-		return config, errors.New("they now give another server, database, user or kind of TLS, which needs a restart")
+		return config, errors.New("the connection files now specify a different server, database, user or TLS mode, " +
+			"which requires a restart")
 	}
 
 	pgurl.RenewCertificates(config, fresh, c.url)
 	if fresh.Password == "" && config.Password != "" {
-		return config, errors.New("they no longer have a password for it")
+		return config, errors.New("the connection files no longer contain a password for this database")
 	}
 	config.Password = fresh.Password
 	return config, nil

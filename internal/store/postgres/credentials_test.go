@@ -101,7 +101,7 @@ func TestPostgresFollowsPasswordsButNoOtherSettings(t *testing.T) {
 	writeFile(t, passwords, "*:*:*:app:sword")
 	wantLogin(t, p, "half a password", "password authentication failed")
 	check(t, os.Remove(passwords))
-	wantLogin(t, p, "no file", "keeps what it read before: they no longer have a password")
+	wantLogin(t, p, "no file", "keeps using the previous settings: the connection files no longer contain a password")
 
 	server.SQL("d1", "ALTER ROLE app PASSWORD 'swordfish3'")
 	service += "password=swordfish3\n"
@@ -111,7 +111,7 @@ func TestPostgresFollowsPasswordsButNoOtherSettings(t *testing.T) {
 	wantLogin(t, p, "the service file has the password", "in d1 ()")
 	for _, line := range []string{"dbname=d2", "port=1", "user=dominion", "sslmode=prefer"} {
 		writeFile(t, services, service+line+"\n")
-		wantLogin(t, p, line, "in d1 (the files for the connection to "+p.name+" cannot be used")
+		wantLogin(t, p, line, "in d1 (the connection files for "+p.name+" cannot be used")
 	}
 	writeFile(t, services, service+"search_path=nowhere\n")
 	wantLogin(t, p, "another schema", "in d1 ()")
@@ -150,7 +150,7 @@ func TestPostgresFollowsCertificates(t *testing.T) {
 	wantLogin(t, byFile, "all are new", "in d1 ()")
 	wantLogin(t, bySystem, "the system's authorities are new", "in d1 ()")
 	writeFile(t, filepath.Join(dir, "postgresql.key"), "-----BEGIN")
-	wantLogin(t, byFile, "half a key", "keeps what it read before")
+	wantLogin(t, byFile, "half a key", "keeps using the previous settings")
 
 	replaceAll()
 	check(t, os.Remove(filepath.Join(dir, "root.crt"))) // With sslmode=require, psql would now trust any server.

@@ -27,7 +27,7 @@ const (
 )
 
 // errLeaving means that the lock is about to be released.
-var errLeaving = errors.New("the store's previous user is still disconnecting")
+var errLeaving = errors.New("the previous connection to the store is still closing")
 
 // heldError means that another overlord holds the lock.
 type heldError struct {
@@ -165,7 +165,8 @@ func (p *Database) checkLockHolder(ctx context.Context, held *heldError, late bo
 			return true, nil
 		}
 	}
-	return false, fmt.Errorf("%w, and is not a host of this one (%v); give this one its own database, or make it another host of that one with --join", held, err)
+	return false, fmt.Errorf("%w, and it is not one of this overlord's hosts (%v); use a separate database for this "+
+		"overlord, or use --join to add this host to the other overlord", held, err)
 }
 
 // evictSilentHolder terminates the link of a lock holder that has been silent for too long. It still returns the

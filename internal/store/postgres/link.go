@@ -113,7 +113,7 @@ func (l *postgresLink) QueryContext(ctx context.Context, query string, args ...a
 		return nil, err
 	}
 	if l.pg.IsBusy() { // database/sql would wait for ever
-		return nil, errors.New("the rows of the query before are still open")
+		return nil, errors.New("the result of the previous query is still open")
 	}
 	out, err := l.conn.QueryContext(ctx, query, escapeAll(args)...)
 	if err != nil {
@@ -291,7 +291,7 @@ func (l *postgresLink) direct(f func(*pgx.Conn) error) error {
 	return l.conn.Raw(func(c any) error {
 		conn, ok := c.(*stdlib.Conn)
 		if !ok {
-			return fmt.Errorf("the driver's connection is a %T", c)
+			return fmt.Errorf("the database driver returned an unexpected connection type %T", c)
 		}
 		return f(conn.Conn())
 	})

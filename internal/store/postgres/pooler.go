@@ -58,7 +58,8 @@ func (l *postgresLink) sharesSession(ctx context.Context) (bool, error) {
 	config := l.place.credentials.accepted.Load() // The link has just logged in with it.
 	other, err := pgconn.ConnectConfig(ctx, &config.Config)
 	if err != nil {
-		return false, engine.WithFault(engine.FaultAway, fmt.Errorf("the connection pooler gives no second connection, and the overlord needs %d (pool_size): %w", 1+engine.ReaderConns, ShortenError(err)))
+		return false, engine.WithFault(engine.FaultAway, fmt.Errorf("the connection pooler did not allow a second "+
+			"connection, but the overlord needs %d (see pool_size): %w", 1+engine.ReaderConns, ShortenError(err)))
 	}
 	defer func() { _ = other.Close(ctx) }() // it wrote nothing
 	backends := map[*pgconn.PgConn]string{l.pg: l.backend}
@@ -99,7 +100,7 @@ func backendOf(ctx context.Context, c *pgconn.PgConn) (string, error) {
 		return "", engine.WithFault(engine.FaultAway, err)
 	}
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) != 1 {
-		return "", engine.WithFault(engine.FaultAway, errors.New("the server does not name its process"))
+		return "", engine.WithFault(engine.FaultAway, errors.New("the database server did not report its process ID"))
 	}
 	return string(results[0].Rows[0][0]), nil
 }

@@ -246,11 +246,12 @@ func (l *postgresLink) checkSettings(ctx context.Context) error {
 	}
 	if !hasSchema {
 		role := pgx.Identifier{l.place.config.User}.Sanitize()
-		return fmt.Errorf("there is no schema to write to: search_path (%s) names none that exists and that role %s may use; "+
-			"correct search_path, or run: CREATE SCHEMA name AUTHORIZATION %[2]s", path, role)
+		return fmt.Errorf("no schema to write to: search_path (%s) contains no existing schema that role %s may "+
+			"use; correct search_path, or run: CREATE SCHEMA name AUTHORIZATION %[2]s", path, role)
 	}
 	if fsync == "off" {
-		return errors.New("the server runs with fsync = off and would lose what it acknowledged; set fsync = on there")
+		return errors.New("the database server runs with fsync = off, so a crash could lose committed data; set " +
+			"fsync = on there")
 	}
 	if sync == "off" || sync == "local" { // commits would not wait for the disk, or for a standby
 		_, err = l.conn.ExecContext(ctx, "SET synchronous_commit = on")
@@ -266,8 +267,8 @@ func (p *Database) Warning(ctx context.Context, q scan.Querier) (string, error) 
 		texts = append(texts, fmt.Sprintf("anyone on the network path to %s can read and change the database, because the server's certificate is not checked; add sslmode=verify-full to the URL", host))
 	}
 	if _, problem := p.credentials.readConfig(); problem != nil {
-		texts = append(texts, fmt.Sprintf("the files for the connection to %s cannot be used, "+
-			"so the overlord keeps what it read before: %v", p.name, problem))
+		texts = append(texts, fmt.Sprintf("the connection files for %s cannot be used, so the overlord keeps using "+
+			"the previous settings: %v", p.name, problem))
 	}
 	tracking, err := scan.One(ctx, q, scan.Text, "track_activities", "SELECT coalesce(current_setting('track_activities', true), '')")
 	if err == nil && tracking == "off" { // lock cannot tell how long the holder has been silent

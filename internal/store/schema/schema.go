@@ -27,7 +27,7 @@ func positiveDecimal() meta.Encoding[int] {
 		Decode: func(text string) (int, error) {
 			n, err := strconv.Atoi(text)
 			if err != nil || n < 1 {
-				return 0, fmt.Errorf("the store's schema version is %q", text)
+				return 0, fmt.Errorf("the store has an invalid schema version %q", text)
 			}
 			return n, nil
 		},
@@ -50,7 +50,7 @@ func Migrate(ctx context.Context, e engine.Engine, conn *sql.Conn) error {
 	}
 	for i, text := range steps[have:] {
 		if err := step(ctx, conn, e.TranslateDDL(text), have+i+1); err != nil {
-			return fmt.Errorf("bring the schema to version %d: %w", have+i+1, err)
+			return fmt.Errorf("upgrade the schema to version %d: %w", have+i+1, err)
 		}
 	}
 	return nil
@@ -63,7 +63,8 @@ func Steps(have int) ([]string, error) {
 		return nil, err
 	}
 	if have > len(names) {
-		return nil, fmt.Errorf("the store has schema %d, written by a newer program; this one knows %d", have, len(names))
+		return nil, fmt.Errorf("the store has schema version %d, written by a newer program; this program supports "+
+			"up to version %d", have, len(names))
 	}
 	steps := make([]string, len(names))
 	for i, name := range names {
@@ -83,11 +84,11 @@ func Version(ctx context.Context, e engine.Engine, conn *sql.Conn) (int, error) 
 		return 0, err
 	}
 	if !slices.Contains(tables, "meta") {
-		return 0, errors.New("the database holds another program's tables")
+		return 0, errors.New("the database contains another program's tables")
 	}
 	version, found, err := metaSchema.Get(ctx, meta.On(conn))
 	if err == nil && !found {
-		return 0, errors.New("the database has no schema version: it is not a store")
+		return 0, errors.New("the database has no schema version, so it is not a Dominion store")
 	}
 	return version, err
 }

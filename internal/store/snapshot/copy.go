@@ -73,7 +73,7 @@ func openSide(ctx context.Context, place string, there bool) (*side, error) {
 	}
 	if _, file := e.(sqlite.File); file && there { // opening would create it
 		if _, err := os.Stat(place); errors.Is(err, fs.ErrNotExist) {
-			return nil, errors.New("there is none")
+			return nil, errors.New("the database file does not exist")
 		}
 	}
 	l, err := e.Connect(ctx)
@@ -114,7 +114,7 @@ type copier struct {
 // prepare checks that the source is a store and the destination is empty, and counts the rows.
 func (c *copier) prepare(ctx context.Context) (err error) {
 	if len(c.dst.tables) > 0 {
-		return fmt.Errorf("%s has tables already; give an empty database", c.dst.engine)
+		return fmt.Errorf("%s already contains tables; specify an empty database", c.dst.engine)
 	}
 	if c.version, err = schema.Version(ctx, c.src.engine, c.src.conn); err != nil {
 		return fmt.Errorf("open store %s: %w", c.src.engine, err)
@@ -140,7 +140,7 @@ func (c *copier) copy(ctx context.Context) error {
 	}
 	for _, text := range append(steps[:c.version], "DELETE FROM meta") {
 		if _, err := c.dst.conn.ExecContext(ctx, c.dst.engine.TranslateDDL(text)); err != nil {
-			return fmt.Errorf("make the schema in %s: %w", c.dst.engine, err)
+			return fmt.Errorf("create the schema in %s: %w", c.dst.engine, err)
 		}
 	}
 	for _, name := range c.src.tables {
@@ -230,7 +230,7 @@ func (c *copier) verify(ctx context.Context, opt store.Options) (err error) {
 		return err
 	}
 	if p := c.did.Log.Problem; p != nil {
-		return fmt.Errorf("the audit log of %s does not verify, so nothing was copied: %s", c.src.engine, p.What)
+		return fmt.Errorf("the audit log of %s failed verification, so nothing was copied: %s", c.src.engine, p.What)
 	}
 	return nil
 }

@@ -134,7 +134,7 @@ func (s *Source) Snapshot(ctx context.Context, path string, at time.Time, progre
 func (s *Source) snapshot(ctx context.Context, path string, at time.Time, progress Progress,
 ) (leftOut []string, err error) {
 	if len(s.side.tables) == 0 {
-		return nil, errors.New("it is empty")
+		return nil, errors.New("the database is empty")
 	}
 	if err := sqlite.CreatePrivate(path); err != nil {
 		return nil, err
@@ -217,9 +217,9 @@ func InspectSnapshot(ctx context.Context, path string, opt store.Options, progre
 	case err != nil:
 		return c, err
 	case verdict != "ok":
-		return c, fmt.Errorf("it is damaged: %.200s", verdict)
+		return c, fmt.Errorf("the database is damaged: %.200s", verdict)
 	case len(s.tables) == 0:
-		return c, errors.New("it is empty")
+		return c, errors.New("the database is empty")
 	}
 	if err := schema.Migrate(ctx, s.engine, s.conn); err != nil {
 		return c, err

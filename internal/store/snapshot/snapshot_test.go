@@ -67,7 +67,7 @@ func TestCopyFillsOnlyAnEmptyDatabase(t *testing.T) {
 	}
 
 	_, err = Copy(t.Context(), path, path+".copy", opt, ignoreProgress)
-	if err == nil || !strings.Contains(err.Error(), "has tables already") {
+	if err == nil || !strings.Contains(err.Error(), "already contains tables") {
 		t.Errorf("a second copy: %v; want a refusal", err)
 	}
 }

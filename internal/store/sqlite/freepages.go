@@ -101,7 +101,7 @@ func punchPages(file *os.File, pages []int64, pageSize int64) error {
 			run++
 		}
 		if err := linux.PunchHole(file, (pages[0]-1)*pageSize, int64(run)*pageSize); err != nil {
-			return fmt.Errorf("punch a hole into %s: %w", file.Name(), err)
+			return fmt.Errorf("release unused space in %s: %w", file.Name(), err)
 		}
 		pages = pages[run:]
 	}

@@ -120,7 +120,7 @@ const (
 // OpenExisting returns plain connections to the file, which must exist. The caller closes the pool.
 func (f File) OpenExisting(mode Mode) (*sql.DB, error) {
 	if _, err := os.Stat(string(f)); errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.New("there is none")
+		return nil, errors.New("the database file does not exist")
 	}
 	return openPool(string(f), string(mode))
 }
@@ -331,7 +331,8 @@ func checkPragmas(ctx context.Context, conn *sql.Conn) error {
 		return err
 	}
 	if mode != "wal" || sync < 2 {
-		return fmt.Errorf("the database runs with journal mode %s and synchronous %d; want wal and 2 (is it on a network file system?)", mode, sync)
+		return fmt.Errorf("the database runs with journal mode %s and synchronous %d, but wal and 2 are required "+
+			"(is it on a network file system?)", mode, sync)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func (l *sqliteLink) Rebuild(ctx context.Context) error {
 		return err
 	}
 	if size > maxRebuilt {
-		return errors.New("it is too large to rebuild while it is in use")
+		return errors.New("the database is too large to rebuild while it is in use")
 	}
 	_, err := l.conn.ExecContext(ctx, "VACUUM")
 	return err

@@ -53,7 +53,7 @@ func TestRenameNamesItsSchedules(t *testing.T) {
 		s.root.sees("events --open", "overlord-schedules")
 
 		s.root.do("schedule sign grouped").tells("grouped gains shop1")
-		s.root.do("schedule sign pattern").tells("without the renamed shop1")
+		s.root.do("schedule sign pattern").tells("no longer runs on shop1, which was renamed")
 		s.root.do("status").lacks("schedule sign")
 	})
 }
@@ -82,6 +82,6 @@ func TestSchedulesFollowChangesAtASubOverlord(t *testing.T) {
 		s.root.do("schedule sign all").tells("all gains low-11")
 
 		low.Down()
-		s.root.do("schedule sign all").tells("nothing changes for").neverTells("loses").prints("low-11")
+		s.root.do("schedule sign all").tells("the schedule is unchanged for").neverTells("loses").prints("low-11")
 	})
 }

@@ -88,7 +88,7 @@ func TestScheduleNeitherGainsNorLosesAnUndecidedMachine(t *testing.T) {
 
 		top.root.ends(1, "schedule set after web*!@prod --every 1h -- true").
 			tells("east did not say whether the target includes web[1,3]").neverTells("no machine is named")
-		top.root.do("schedule sign before").tells("nothing changes for web[1,3]").neverTells("gains", "loses")
+		top.root.do("schedule sign before").tells("the schedule is unchanged for web[1,3]").neverTells("gains", "loses")
 		top.root.do("schedule show before -o json").prints(`"target": "web[1,2]"`)
 	})
 }

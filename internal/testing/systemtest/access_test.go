@@ -24,7 +24,7 @@ func TestFleetCopyLargerThanTheDisk(t *testing.T) {
 			bob, to := s.login("bob"), "m01:"+filepath.Join(s.dir, "copied")
 			refused := bob.run("copy", s.write("large", strings.Repeat("x", 70<<20)), to).exits(1)
 			s.root.run("call", "m01", "test.ping").exits(0)
-			refused.tells("dropped the file", "the rest of the disk stays free")
+			refused.tells("dropped the file", "to avoid filling the disk")
 			if left, _ := filepath.Glob(filepath.Join(s.state, "blobs", "*")); len(left) > 0 {
 				t.Errorf("the upload is still there: %q", left)
 			}

@@ -75,7 +75,7 @@ func TestFleetOperatorSetsDestinations(t *testing.T) {
 	alice, bob := s.login("alice"), s.login("bob")
 	add := "hook add teams @" + s.write("url", web.URL+"/swordfish\n") +
 		" --name chat --group some --header X-Key:swordfish"
-	bob.ends(1, add).tells("add overlord.alerts to its methods")
+	bob.ends(1, add).tells("add overlord.alerts to the line's methods")
 	alice.ends(2, "hook add mail ann@example.org --smtp 127.0.0.2").tells("loopback", "hooks.allow_networks")
 	alice.do(add).prints("added teams at 127.0.0.1", "(all of @some)")
 	alice.do("hook set chat --level critical").prints("(critical of @some)")

@@ -55,7 +55,7 @@ func (b *busyTree) askAndFetch() {
 	top.root.do("inventory --delegate low-1 users root").prints("low-1")
 
 	alice := top.loginPerson("alice")
-	alice.do("connect --delegate low-1:" + echoServer(b.t)).prints("hello").tells("on the audit log of overlord/low")
+	alice.do("connect --delegate low-1:" + echoServer(b.t)).prints("hello").tells("in the audit log of overlord/low")
 
 	content := strings.Repeat("too large to travel inside an order\n", 10_000)
 	top.root.do("copy --delegate", top.write("source", content), "low-1:"+low.dir+"/copied")

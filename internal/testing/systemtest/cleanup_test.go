@@ -80,7 +80,8 @@ func TestFleetMaintenanceUndrainsOrNamesOldPrograms(t *testing.T) {
 
 	const all, old = " m01,low-[1-2],oldlow-1 --delegate", "low-2,oldlow-1"
 	p := s.writePatchFile("patch")
-	job := s.root.do("steps --async " + p.path + all).tells("would skip the steps with always on " + old).word()
+	job := s.root.do("steps --async " + p.path + all).tells("steps marked with always would be skipped on " +
+		old).word()
 	p.awaitPatching(4)
 	s.root.do("maintenance --for 1h"+all).prints("on low-1,m01: a running step", "NO CLEANUP", "on "+old+": the agent")
 

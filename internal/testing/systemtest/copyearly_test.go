@@ -75,7 +75,7 @@ func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	c = startHeldCopy(low, alice, line, "changed-meanwhile", "low-1")
 	sh.run("-c", "cp -p $0 $0.intact && echo x | dd conv=notrunc bs=1M seek=50 of=$0", c.from).exits(0)
 	c.release()
-	c.exits(1).tells("it changed while it was read")
+	c.exits(1).tells("the file changed while it was being read")
 	if fleettest.Exists(c.to) {
 		t.Error("the machine has accepted other bytes than those that were signed")
 	}
@@ -110,7 +110,8 @@ func TestFleetAbandonedCopyIsNotCompletedByAnother(t *testing.T) {
 		return len(jobs) == 1 && !jobs[0].Open()
 	})
 	results := s.root.run("job", "results", jobs[0].ID.String()).exits(3)
-	if said := results.out.String() + results.err.String(); !strings.Contains(said, "the command that uploaded this file is gone") {
+	if said := results.out.String() + results.err.String(); !strings.Contains(said, "the command that was uploading "+
+		"this file has disconnected") {
 		t.Errorf("the job's result: %s", said)
 	}
 	s.root.shell().run("-c", `test "$(head -c 9 $0)" = new`, c.to).exits(0)

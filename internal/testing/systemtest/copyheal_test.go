@@ -70,6 +70,6 @@ func TestFleetRepeatedCopyReplacesAManifestThatBlocksItsApproval(t *testing.T) {
 	line := []string{"copy", writeSource(t, "listed", 1, 100), "db1:" + s.dir + "/tree"}
 	id := s.alice.start(line...).awaitRequest()
 	damageCached(t, s.state, "name-listed", overwriteBytes)
-	s.bob.try("approve --yes " + id).exits(1).tells("the author repeats the command")
+	s.bob.try("approve --yes " + id).exits(1).tells("the author can replace it by repeating the command")
 	s.approve(s.alice.start(line...)).exits(0)
 }

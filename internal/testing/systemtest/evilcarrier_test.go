@@ -256,8 +256,8 @@ func TestFleetEvilCarrierImpersonates(t *testing.T) {
 	for range 2 { // at first contact, and when the operator knows the real key
 		refused(&other, nil, "minion/m02 answers in place of the machine m01")
 		refused(&own, nil, "has no record of this certificate")
-		refused(&own, func(*stream.EnrolmentResult) {}, "is not about this certificate")
-		refused(&own, func(p *stream.EnrolmentResult) { p.Leaf = leaf }, "does not have this record")
+		refused(&own, func(*stream.EnrolmentResult) {}, "does not refer to this certificate")
+		refused(&own, func(p *stream.EnrolmentResult) { p.Leaf = leaf }, "does not contain this record")
 		st, err := e.stream(e.victim, "m01", "terminal.open", map[string]any{"argv": []string{"true"}})
 		noError(t, err)
 		st.Close()
@@ -275,5 +275,5 @@ func TestFleetEvilCarrierImpersonates(t *testing.T) {
 		head.Checkpoint, _ = signer.Sign(audit.Checkpoint{LogID: logID, Size: 1, Root: audit.LeafHash(leaf)})
 		p.Head, _ = proto.Marshal(&head)
 		p.Index, p.Leaf, p.Proof = 0, leaf, nil
-	}, "audit log was cut")
+	}, "audit log was truncated")
 }

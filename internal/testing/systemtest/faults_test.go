@@ -126,7 +126,7 @@ func TestFleetOverlordStopped(t *testing.T) {
 		all = append(all, s.root.start(words...))
 	}
 	for _, c := range all {
-		c.exits(1).within(50 * time.Second).silent().tells("has been silent for")
+		c.exits(1).within(50 * time.Second).silent().tells("has not responded for")
 	}
 	s.overlord.signal(syscall.SIGCONT)
 	s.until("both machines are back", func() bool { return s.root.run("ping", "*", "--timeout", "1s").cmd.ProcessState.ExitCode() == 0 })

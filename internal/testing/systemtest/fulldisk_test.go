@@ -107,7 +107,7 @@ func TestFleetFullDiskLosesNothingThatTheSettingsKeep(t *testing.T) {
 	s.until("it has tried again", func() bool {
 		return strings.Count(s.overlord.said(), "state of the clock not stored") > tries+3
 	})
-	for _, message := range []string{nothingToDelete, "store does not take writes"} {
+	for _, message := range []string{nothingToDelete, "the store is not accepting writes"} {
 		if n := strings.Count(s.overlord.said(), message); n != 1 {
 			t.Errorf("the log has %q %d times; want once", message, n)
 		}

@@ -46,7 +46,7 @@ ssh-keygen -q -N '' -t ed25519 -f edwards; ssh-keygen -q -N '' -t ecdsa -f unloa
 	}
 	login("edwards.pub").exits(2).tells("ssh-keygen -t ecdsa")
 	login("unloaded").exits(2).tells("private key")
-	login("unloaded.pub").exits(1).tells("ssh-agent lacks the key")
+	login("unloaded.pub").exits(1).tells("ssh-agent does not have the key")
 	login("token.pub").exits(0)
 	machines := 1 + len(program.Releases(t))
 	s.await(machines)

@@ -97,7 +97,8 @@ func TestFleetMap(t *testing.T) {
 	top, dc1, dc2, rack1 := branches(t, program.Today(t))
 	alice := top.login("alice")
 	top.root.run("map", "show").exits(1).silent().tells("make one with: dominion map build")
-	alice.run(top.orders("map", "build", "-v")...).exits(0).prints("asking dc1/rack1", "dc1/rack1 answered: 2 machines", "merged dc1: 4 places behind it",
+	alice.run(top.orders("map", "build", "-v")...).exits(0).prints("asking dc1/rack1", "dc1/rack1 answered: 2 "+
+		"machines", "merged dc1: 4 entries below it",
 		"wrote "+filepath.Join(top.state, "map")+": 8 machines, 3 of them overlords", "8 machines, 3 overlords among them, 3 levels")
 	top.wantMap("all alive", wholeMap)
 	top.root.run("map", "show").exits(0).prints("top: 8 machines, 3 overlords among them, 3 levels; built ", "│   ├── rack1: 2 machines\n", "│   │   └── rack1-[1,2] (2)\n", "│   └── dc1-1\n", "└── top-1\n")
@@ -164,7 +165,7 @@ func TestFleetOldMap(t *testing.T) {
 	top.wantMap("instead of one that cannot be read", fresh)
 
 	put("dc1:\n    dc1-1: {}\n    old1:\n        dc1:\n            old2: {}\n")
-	top.root.run("map", "show").exits(0).prints("cut dc1/old1/dc1: it is dc1, which stands above it")
+	top.root.run("map", "show").exits(0).prints("cut a loop at dc1/old1/dc1: it is the same machine as dc1 above it")
 	top.root.run("map", "route", "old*").exits(0).prints("old1: by dc1\n")
 	top.root.run("map", "build", "-a").exits(0)
 	top.wantMap("without the circle", "---\ndc1:\n    dc1-1: {}\n    old1: {}\n")

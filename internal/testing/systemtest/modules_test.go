@@ -127,7 +127,7 @@ func knownModules(s *site) {
 	s.root.run("call", "m01", "talks.do", "--live").exits(0).prints("text: done").tells("m01: one", "m01: two")
 	s.root.run("call", "m01", "talks.do", "--live", "-o", "jsonl").exits(0).prints(`"result":{"text":"done"}`).tells("m01: one")
 	s.root.run("call", "*", "good.do").exits(3).prints("m01: text: I am fine").tells("this machine has no method good.do")
-	s.root.run("call", "m01", "broken.do").exits(2).tells("there is no method")
+	s.root.run("call", "m01", "broken.do").exits(2).tells(`method "broken.do" not found`)
 }
 
 // brokenModules calls those that do not behave.

@@ -154,7 +154,7 @@ func TestFleetThroughProxy(t *testing.T) {
 	before := requests()
 	s.until("the watchdog probes through the proxy", func() bool { return requests() > before })
 	s.write("go-on", "")
-	s.all(failing.exits(3), "failed", "the old program is back")
+	s.all(failing.exits(3), "failed", "rolled back to the old program")
 
 	config := s.write("site1.yaml", fmt.Sprintf("parent_proxy: %s\nparent_proxy_login_file: %s\n", url, login))
 	token := s.write("site1.token", s.root.do("token create --role overlord --name site1").out.String())

@@ -111,7 +111,7 @@ func wantNoRestartIntoBrokenFile(s *site, b *box.Box) {
 
 	// After a package upgrade, the installed program decides.
 	b.Do("sh", "-ec", "cp /srv/dominion /srv/next; mv /srv/next /srv/dominion")
-	s.root.run("call", "m01", "service.restart", "m01").exits(3).tells("the installed program refuses")
+	s.root.run("call", "m01", "service.restart", "m01").exits(3).tells("the installed program rejects")
 	if b.Do("systemctl", "show", "-p", "InvocationID", "m01", "mid") != before {
 		s.t.Error("a unit has restarted")
 	}

@@ -55,7 +55,7 @@ func TestFleetPolicyIsInForceOrStatusSaysSo(t *testing.T) {
 	s.root.ends(3, "status --strict").prints("has changed and is not in force")
 	s.root.do("reload").prints("overlord: reloaded").tells("did you mean service.list?")
 	s.root.do("status").prints("policy.yaml, 1 line, in force since").lacks("not in force")
-	alice.ends(1, "operator add bob").tells(`"*" leaves out`)
+	alice.ends(1, "operator add bob").tells(`"*" does not include`)
 	s.write(file, typingSlip)
 	s.root.ends(1, "reload")
 	s.root.ends(3, "status").prints("the old one stays in use")

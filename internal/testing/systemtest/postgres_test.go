@@ -61,7 +61,7 @@ func TestFleetPostgresStopped(t *testing.T) {
 	if code := s.overlord.code(); code != 1 {
 		t.Errorf("an overlord without its database ends with %d; want 1", code)
 	}
-	s.overlord.awaitSaid("it does not answer; start it, or fix the connection")
+	s.overlord.awaitSaid("the database is not responding; start it, or fix the connection")
 	server.Start()
 	s.up()
 	s.accounted(running.exits(0).account(five...).Job, "answered", five...)

@@ -99,7 +99,7 @@ func TestFleetRedactionLeavesNoCopy(t *testing.T) {
 		s.root.do("audit verify --fleet")
 		if flags != nil { // the redaction of a line is no excuse for the whole record
 			server.SQL("d1", "UPDATE records SET leaf = '' WHERE length(note) = 8")
-			s.root.run("audit", "verify").exits(1).tells("no record says so")
+			s.root.run("audit", "verify").exits(1).tells("no record of its removal")
 		}
 	}
 }

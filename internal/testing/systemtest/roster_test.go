@@ -119,7 +119,7 @@ func TestFleetRosterInFiveCommandsWithOneTouch(t *testing.T) {
 	alice.do(begin + " --keeper safe=s.pub").prints("needs 1 more of: bob, safe").tells("no longer obey: root")
 	bob.onTerminal("roster", "sign").shows("signed by alice").shows("[y/N]").types("y\n").exits(0)
 	alice.do("roster adopt * --canary 1,100%")
-	alice.do("roster status").prints("m[01-20] (20): version 1\n", "alone become root")
+	alice.do("roster status").prints("m[01-20] (20): version 1\n", "become root on", "without approval")
 
 	before := len(touches.lines())
 	alice.do("run * --shell --comment password=hunter2 --", ran.command(0)).tells("touch your security key")

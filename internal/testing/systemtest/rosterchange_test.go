@@ -45,14 +45,14 @@ func TestFleetListsSayWhatTheRosterHasStopped(t *testing.T) {
 
 	v := s.publish(rt.Next(s.version, "policy",
 		"[{teams: ops, methods: '*', targets: 'web*'}, {teams: ops, methods: '*', targets: 'db*', approvals: 1}]"))
-	const why = "on db1: stopped by the roster: for command.run the roster wants 1 approval"
+	const why = "on db1: stopped by the roster: for command.run the roster requires 1 approval"
 	list := s.alice.sees("schedule list", "blocked").tells("backup "+why, "trim "+why, "dominion schedule sign trim")
 	onlyTrimRuns := regexp.MustCompile(`backup\s+blocked\D+db1\D+0.*\ntrim\s+active.*20`)
 	if rows := list.out.String(); !onlyTrimRuns.MatchString(rows) {
 		t.Errorf("only trim still has a machine and a next time, but the list is:\n%s", rows)
 	}
 	rules := s.alice.do("rule list").prints("alice (stopped by the roster)").
-		tells("for * on db1: for metric.read the roster wants", "for back on db1: ")
+		tells("for * on db1: for metric.read the roster requires", "for back on db1: ")
 	if told := rules.err.String(); strings.Count(told, "\n") != 2 {
 		t.Errorf("only two groups have db1, but rule list tells:\n%s", told)
 	}
@@ -72,8 +72,10 @@ func TestFleetListsSayWhatTheRosterHasStopped(t *testing.T) {
 	replaceKey("bob")
 	s.alice.sees("schedule show backup", "backup, blocked").prints("1 approval no longer counts")
 	replaceKey("alice")
-	s.root.sees("schedule show trim", "trim, blocked").prints("db1,web1: stopped by the roster: the roster lacks the key")
-	s.root.do("rule list").tells("on db1,web1: the roster lacks the key", "dominion rule sign '*'")
+	s.root.sees("schedule show trim", "trim, blocked").prints("db1,web1: stopped by the roster: the key that ",
+		"signed with is not in the roster")
+	s.root.do("rule list").tells("on db1,web1: the key that ", "signed with is not in the roster", "dominion rule "+
+		"sign '*'")
 }
 
 func TestFleetStatusNamesTheKeyOfARemovedOperator(t *testing.T) {

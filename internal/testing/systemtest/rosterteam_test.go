@@ -40,10 +40,10 @@ func TestFleetLimitedLoginApprovesOnlyByTheKeepersChoice(t *testing.T) {
 	t.Parallel()
 	const monitor, guarded = "nagios.only.check.run", "{teams: ops, methods: '*', targets: '*', approvals: 1"
 	s := newRosterSite(t, "{operators: bob, methods: agent.adopt, targets: '*'}, "+guarded+"}", monitor)
-	s.alice.do("roster status").prints("counts the approval of the limited login " + monitor)
+	s.alice.do("roster status").prints("accepts approvals from the limited login " + monitor)
 
 	s.alice.run("roster", "edit", "--file", s.writeDraft("policy", "["+guarded+"}]")).exits(2).
-		tells("names no approvers", monitor)
+		tells("lists no approvers", monitor)
 	s.alice.do("roster edit --file " + s.writeDraft("policy", "["+guarded+", approvers: ops}]")).
 		prints("needs 1 more").neverTells("limited login")
 }
@@ -76,7 +76,7 @@ func TestFleetQuestionsGetTheMachinesAnswer(t *testing.T) {
 		tells("no machine would get the order").lacks("would call")
 	s.alice.run("run", "*", "--", "true").exits(1).tells("denied: open1: the roster does not let alice")
 	s.approve(s.alice.start("request", "db1", "command.run", "--for", "1h")).exits(0)
-	s.alice.do("policy check alice db1 command.run").prints("with the right")
+	s.alice.do("policy check alice db1 command.run").prints("with the temporary right")
 	s.alice.do("run db1 -- true")
 	s.alice.do("whoami").prints("version 1 has alice as a keeper, in ops", "approvals: 1, approvers: ops").
 		prints("command.run on db1, until").
@@ -109,7 +109,7 @@ func TestFleetOneUncoveredMachineDoesNotHoldUpAnAdoption(t *testing.T) {
 	s.startConfigured("cache1")
 	s.startConfigured("web2")
 	s.await(4)
-	s.alice.run("roster", "status", "--strict").exits(3).prints("cache1 cannot get the roster")
+	s.alice.run("roster", "status", "--strict").exits(3).prints("cache1 cannot receive the roster")
 
 	s.alice.run("roster", "adopt", "*").exits(3).tells("already have the roster: db1\n", ": cache1 did not get the "+
 		"roster")
@@ -186,7 +186,7 @@ func TestFleetEditNamesAScheduleThatAConditionStops(t *testing.T) {
 		tells("may stop the schedule hourly")
 	edit("now.getHours() != 12").tells("may stop the schedule hourly")
 	edit("now.getHours() != 25").neverTells("schedule hourly")
-	edit("count <= 10").tells("stops the schedule hourly", "have no count")
+	edit("count <= 10").tells("stops the schedule hourly", "count is not available")
 
 	// The overlord's policy may allow it again tomorrow.
 	s.setPolicy("- {operators: alice, methods: 'test.*', targets: '*'}")
@@ -258,10 +258,11 @@ func TestFleetKeepersDoNotSplitARosterThatTheOverlordHasLost(t *testing.T) {
 	s.root.do("roster forget --yes")
 	s.publish(s.version) // That is what a restore leaves.
 
-	const refusal = "version 2 (%s) is in force on db1,web1, but the overlord lacks it"
+	const refusal = "version 2 (%s) is in force on db1,web1, but the overlord does not have it"
 	draft, want := s.writeDraft("exempt", "other"), fmt.Sprintf(refusal, roster.Shorten(lost.Digest))
 	s.bob.run("roster", "edit", "--file", draft).exits(1).tells(want, "dominion roster publish")
-	s.bob.run("policy", "check", "bob", "db1", "test.ping").exits(3).prints("unknown", "which the overlord lacks")
+	s.bob.run("policy", "check", "bob", "db1", "test.ping").exits(3).prints("unknown", "which the overlord does "+
+		"not have")
 	digest := s.bob.do("roster edit --force -o json --file " + draft).readKey("digest")
 	sign := []string{"roster", "sign", "--yes", "--key", rt.WriteKey(s.dir, "safe"), digest}
 	s.bob.run(sign...).exits(1).tells(want)

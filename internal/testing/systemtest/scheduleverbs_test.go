@@ -54,14 +54,14 @@ func TestFleetOverlordCannotWidenOrChooseASchedule(t *testing.T) {
 	s.root.do("group set some db1")
 	s.alice.do("schedule set job @some --every 300d -- echo old-step")
 	s.root.do("group add some web1")
-	s.alice.try("schedule sign job").exits(2).tells("job gains web1", "--yes")
+	s.alice.try("schedule sign job").exits(2).tells("job would now also run on web1", "--yes")
 	s.alice.onTerminal("schedule", "sign", "job").shows("gains       web1").shows("[y/N]").types("y\n").exits(0)
 
 	replay := s.repeatAnswer(s.alice, "ListSchedules")
 	s.alice.do("schedule run job" + replay).prints("old-step")
 	s.alice.do("schedule set job db1 --every 300d -- echo new-step")
 	s.alice.try("schedule run job --yes" + replay).exits(1).tells("replaced or stopped")
-	s.alice.try("schedule run job" + s.lieTo(s.alice, "db1", "db2")).exits(1).tells("not signed for")
+	s.alice.try("schedule run job" + s.lieTo(s.alice, "db1", "db2")).exits(1).tells("signature of job does not cover")
 
 	s.root.ends(1, "schedule set thief db1 --every 300d -- true").tells("nowhere")
 	s.alice.try("schedule run thief --yes").exits(1)

@@ -98,7 +98,7 @@ func TestFleetThiefWithTheOverlordsProgramRunsNothing(t *testing.T) {
 		fleettest.Exists(s.dir+"/copied") {
 		t.Errorf("the ledger has %q", ran.lines())
 	}
-	s.bob.run("call", "db1", "test.ping").exits(1).tells("may be stolen")
+	s.bob.run("call", "db1", "test.ping").exits(1).tells("may be compromised")
 }
 
 // theft is a thief who has replaced the overlord's program.
@@ -161,12 +161,13 @@ func TestFleetThiefCannotReuseSignatures(t *testing.T) {
 	v, good, evil := x.version, x.order(x.hers, "signed"), x.order(x.fake, "evil")
 	good.Comment = []byte("ticket 1")
 	seen, forged := rt.Vouch(rt.State(v, good), "alice", "bob").Signed, rt.State(v, evil)
-	x.want("none came", evil, nil)
-	x.want("none came", good, nil)
-	x.want("for something else", evil, seen)
-	x.want("lacks the key", evil, rt.Vouch(forged, "eve").Signed)
-	x.want("lacks the key", evil, rt.Vouch(forged, "gone").Signed)
-	x.want("another text", evil, &fleetpb.Evidence{Statement: forged.Encode(), Signature: seen.Signature})
+	x.want("none was sent", evil, nil)
+	x.want("none was sent", good, nil)
+	x.want("personal signature is invalid: it was made for different content", evil, seen)
+	x.want("signed with is not in the roster", evil, rt.Vouch(forged, "eve").Signed)
+	x.want("signed with is not in the roster", evil, rt.Vouch(forged, "gone").Signed)
+	x.want("different content, or the security key",
+		evil, &fleetpb.Evidence{Statement: forged.Encode(), Signature: seen.Signature})
 	x.want("namespace", evil, &fleetpb.Evidence{
 		Statement: forged.Encode(),
 		Signature: rt.Sign("git", forged.Encode(), "alice")[0],
@@ -193,7 +194,7 @@ func TestFleetThiefCannotReuseSignatures(t *testing.T) {
 		"safe")
 	later := x.order(x.hers, "later")
 	knows := rt.Vouch(rt.State(second, later), "new").Signed
-	x.want("only version 1 has come here", later, knows)
+	x.want("only version 1 has arrived here", later, knows)
 	x.offer("<ok>", second)
 	x.offer("<ok>", v)
 	fork := rt.Seal(rt.Next(v, "exempt", "a").Text, "bob", "safe")
@@ -202,7 +203,7 @@ func TestFleetThiefCannotReuseSignatures(t *testing.T) {
 	x.offer("needs 2 more", rt.Seal(second.Succeed(roster.SetKey(v.Text, "quorum", "1")), "alice", "eve"))
 	x.agents["db1"].stop()
 	x.startConfigured("db1").awaitSaid("the roster has a fork")
-	x.want("lacks the key", evil, rt.Vouch(forged, "alice").Signed)
+	x.want("signed with is not in the roster", evil, rt.Vouch(forged, "alice").Signed)
 	x.want("<repeated>", good, seen)
 	x.want("<ok>", later, knows)
 	x.wantEnd("later signed", second)
@@ -218,7 +219,7 @@ func TestFleetThiefWithOnePersonsKeysGetsNoApproval(t *testing.T) {
 	}
 	mixed := rt.Vouch(s, "alice").Signed
 	mixed.Approvals = seen.Approvals
-	x.want("another text", evil, mixed)
+	x.want("different content, or the security key", evil, mixed)
 	mixed.Approvals, mixed.Right = nil, rt.Must(proto.Marshal(seen))
 	x.want("invalid", evil, mixed)
 	now := time.Now().UnixMilli()

@@ -115,12 +115,12 @@ func TestFleetOverlordCannotHaveOldWorkSignedAgain(t *testing.T) {
 	s := newRosterSite(t, openLine)
 	const renew = "schedule sign job --until 2y"
 	s.alice.do("schedule set job db1 --every 300d --comment truth -- echo old-step")
-	s.alice.do(renew + s.lieTo(s.alice, "truth", "false")).tells("comment is left out")
+	s.alice.do(renew + s.lieTo(s.alice, "truth", "false")).tells("comment was omitted")
 	replay := s.repeatAnswer(s.alice, "ListSchedules")
 	s.alice.do(renew + replay) // A script renews the version that this computer has signed last.
 
 	s.alice.do("schedule set job db1 --every 300d -- echo new-step")
-	s.alice.try(renew + replay).exits(2).tells("not the version of job that this computer has signed last")
+	s.alice.try(renew + replay).exits(2).tells("not the latest version of job signed on this computer")
 	s.alice.try(renew + replay + " --yes").exits(1).tells("replaced or stopped")
 	s.alice.onTerminal(strings.Fields(renew + replay)...).shows("db1").shows("instead of").shows("old-step").
 		shows("OUTDATED").shows("[y/N]").types("n\n").exits(1)
@@ -133,7 +133,7 @@ func TestFleetOverlordCannotHaveOldWorkSignedAgain(t *testing.T) {
 	forget()
 	s.alice.do(renew + " --yes")
 	replay = s.repeatAnswer(s.alice, "ListSchedules")
-	s.alice.onTerminal(strings.Fields(renew + replay)...).shows("the last that").shows("[y/N]").types("n\n").exits(1)
+	s.alice.onTerminal(strings.Fields(renew + replay)...).shows("the latest one").shows("[y/N]").types("n\n").exits(1)
 	s.alice.do("schedule stop job")
 	s.alice.try(renew + replay + " --yes").exits(1).tells("replaced or stopped")
 
@@ -216,10 +216,10 @@ func TestFleetKnownKeysOutlastAMove(t *testing.T) {
 	s.alice.onTerminal("cert", "sign", "web*").shows("WARNING").shows("[y/N]").types("n\n").exits(1)
 	s.alice.do("cert sign web1").tells("WARNING", "posing")
 	next.await(2)
-	if told := s.alice.do("run -t db1 -- true").err.String(); strings.Contains(told, "first contact") {
+	if told := s.alice.do("run -t db1 -- true").err.String(); strings.Contains(told, "first connection") {
 		t.Errorf("the key of db1 was forgotten: %s", told)
 	}
-	s.alice.try("run -t web1 -- true").tells("posing as the machine")
+	s.alice.try("run -t web1 -- true").tells("impersonating the machine")
 }
 
 // submitForms is visit without a browser, which would cost seconds. It cannot confirm a device code.
@@ -272,7 +272,7 @@ func TestFleetSignOnRefusesAnotherProvider(t *testing.T) {
 	c.write("m02.yaml", "roster: "+c.publish(rt.First(c.pin, line, "sso.ci.deploy")).Digest)
 	c.startConfigured("m02")
 	c.awaitProtection(map[string]string{"protected": "m02", "unprotected": "m01"})
-	runner.try("call m02 test.ping").exits(1).tells("wants your ssh key")
+	runner.try("call m02 test.ping").exits(1).tells("requires your ssh key")
 	runner.env = append(runner.env, "DOMINION_SSH_KEY="+rt.WriteKey(c.dir, "sso.ci.deploy"))
 	runner.do("call m02 test.ping")
 

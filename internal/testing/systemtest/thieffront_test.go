@@ -56,7 +56,7 @@ func TestFleetThiefCannotMisleadThoseWhoSign(t *testing.T) {
 
 	s.root.do("group set db db1,web1")
 	s.root.do("group set other db1,web1")
-	s.bob.run("call", "@db", "test.ping").exits(1).tells("names web1, and the roster's groups do not")
+	s.bob.run("call", "@db", "test.ping").exits(1).tells("matches web1, but the roster's groups disagree")
 	s.bob.do("call @other test.ping").tells("signing for db1,web1")
 
 	id := s.alice.do("copy --async --comment truth " + s.write("a", "harmful") + " web1:" + s.dir + "/shadow").
@@ -69,7 +69,7 @@ func TestFleetThiefCannotMisleadThoseWhoSign(t *testing.T) {
 
 	draft := s.publish(rt.Seal(rt.Next(s.version, "quorum", "1").Text, "alice"))
 	s.bob.run("roster", "sign", "--yes", roster.DigestOf(nil)).exits(1).tells("the draft is not")
-	try(s.bob, "roster sign --yes "+draft.Digest, "quorum: 1", "quorum: 2").exits(1).tells("may be stolen")
+	try(s.bob, "roster sign --yes "+draft.Digest, "quorum: 1", "quorum: 2").exits(1).tells("may be compromised")
 
 	// He enrols a machine of his own under a name that the keeper knows.
 	safe := s.loginPerson("safe")
@@ -80,5 +80,5 @@ func TestFleetThiefCannotMisleadThoseWhoSign(t *testing.T) {
 	_, token := s.token("token", "--name", "db1", "--replace")
 	s.minion("db1", "--token-file", token)
 	s.await(2)
-	safe.run("run", "-t", "db1", "--", "true").tells("posing as the machine")
+	safe.run("run", "-t", "db1", "--", "true").tells("impersonating the machine")
 }

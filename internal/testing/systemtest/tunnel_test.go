@@ -116,7 +116,8 @@ func (s *site) stream(conn *client.Conn, machine, method string, args any) (*cli
 func testConnectAndForward(t *testing.T, binary string) {
 	s := startSite(t, binary, 1)
 	alice, echo := s.login("alice"), echoServer(t)
-	alice.shell().run("-c", "echo ping | dominion connect M01.:"+echo+" --comment 'ticket 1'").exits(0).prints("hello\nping\n").tells("first contact with m01")
+	alice.shell().run("-c", "echo ping | dominion connect M01.:"+
+		echo+" --comment 'ticket 1'").exits(0).prints("hello\nping\n").tells("first connection to m01")
 	s.root.run("audit", "list", "--machine", "m01").exits(0).prints("operator/alice", "tunnel.connect on m01", "port="+echo, "ticket 1")
 	_, closed, _ := net.SplitHostPort(freeport.Address(t, "tcp"))
 	alice.run("connect", "m01:"+closed).exits(1).silent().tells("nothing listens on port " + closed)
@@ -226,7 +227,7 @@ func testMachineKeys(t *testing.T, binary string) {
 	s.await(1)
 	alice, bob, first := s.login("alice"), s.login("bob"), s.machine("m01").Fingerprint
 	for _, u := range []*user{alice, bob} {
-		u.run("connect", remote).exits(0).tells("first contact", first, "on the audit log of overlord/overlord")
+		u.run("connect", remote).exits(0).tells("first connection", first, "in the audit log of overlord/overlord")
 	}
 	if c := alice.run("connect", remote).exits(0); c.err.String() != "" {
 		t.Errorf("the second contact tells %q", c.err)

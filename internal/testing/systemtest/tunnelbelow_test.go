@@ -18,9 +18,9 @@ func TestFleetStreamsBelow(t *testing.T) {
 	alice, echo := top.login("alice"), ":"+echoServer(t)
 	alice.run("connect", "low-1"+echo).exits(1).tells("--delegate")
 	alice.shell().run("-c", "head -c 3000000 /dev/zero | dominion connect --delegate low-1"+echo+" | wc -c").
-		exits(0).prints("3000006").tells("on the audit log of overlord/low")
-	alice.run("connect", "--delegate", "low"+echo).exits(0).prints("hello").tells("on the audit log of overlord/mid")
-	alice.run("connect", "mid"+echo).exits(0).prints("hello").tells("on the audit log of overlord/top")
+		exits(0).prints("3000006").tells("in the audit log of overlord/low")
+	alice.run("connect", "--delegate", "low"+echo).exits(0).prints("hello").tells("in the audit log of overlord/mid")
+	alice.run("connect", "mid"+echo).exits(0).prints("hello").tells("in the audit log of overlord/top")
 	alice.run("ssh-config", "--delegate").exits(0).prints(" low-1 ", "--delegate=true %n:%p")
 	recorded := alice.run("run", "-t", "--record", "--delegate", "low-1", "--", "echo", "far below").exits(0)
 	alice.run("job", "replay", recordedJob(recorded.err.String())).exits(0).prints("far below")

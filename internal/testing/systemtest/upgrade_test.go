@@ -216,7 +216,8 @@ func TestFleetUpgrade(t *testing.T) {
 		t.Error("the upload is still there")
 	}
 
-	s.all(s.upgrade("*", "--program", s.crashing()).exits(3), "failed", "the old program is back: the new program exited 3 times: exit status 2: broken build")
+	s.all(s.upgrade("*", "--program", s.crashing()).exits(3), "failed", "rolled back to the old program: the new "+
+		"program exited 3 times: exit status 2: broken build")
 	s.await(len(s.names))
 	if runtime.GOARCH == "amd64" { // other compilers split the constant
 		c, finish, job = s.whileBusy("second", "--program", s.patched("new-journal", "DOMJRN1\n", "DOMJRN2\n"))
@@ -228,7 +229,7 @@ func TestFleetUpgrade(t *testing.T) {
 	c = s.upgrade("*", "--program", s.patched("never-connects", "fleet/1", "fleet/9"))
 	s.logged("trying the new program", trials+1)
 	s.passUntilBack(now)
-	s.all(c.exits(3), "failed", "no session for 2 minutes")
+	s.all(c.exits(3), "failed", "did not connect for 2 minutes")
 	s.runs(s.binary)
 
 	good := s.another("good")
@@ -239,7 +240,7 @@ func TestFleetUpgrade(t *testing.T) {
 	}
 	s.overlord.kill()
 	finish()
-	s.logged("the trial waits", 1)
+	s.logged("waiting for an overlord to respond", 1)
 	now.Pass(time.Hour)
 	s.logged(`"waited":"1h`, 1)
 	for _, name := range s.names {
@@ -281,7 +282,8 @@ func TestFleetUpgradeBackToRelease(t *testing.T) {
 			s.add(released, "")
 			s.await(2)
 			s.upgrade("*", "--dry-run").exits(0).prints("m02")
-			a := s.upgrade("*", "--canary", "1", "--program", s.crashing()).exits(3).tells("m01: ", "the old program is back").account(s.names...)
+			a := s.upgrade("*", "--canary", "1", "--program", s.crashing()).exits(3).tells("m01: ",
+				"the old program").account(s.names...)
 			if a.Counts.Failed != 1 || a.Counts.Skipped != 1 {
 				t.Errorf("the rollout has %+v; want it to stop after one machine", a)
 			}
@@ -362,7 +364,7 @@ func TestFleetUpgradeOfDialledMachine(t *testing.T) {
 	c := s.upgrade("*", "--program", s.wrapped("hangs", "exec sleep 9999"))
 	s.logged("trying the new program", 1)
 	s.passUntilBack(now)
-	s.all(c.exits(3), "failed", "no session for 2 minutes")
+	s.all(c.exits(3), "failed", "did not connect for 2 minutes")
 	good := s.another("good")
 	s.upgrade("*", "--program", good).exits(0)
 	s.runs(good)

@@ -28,7 +28,7 @@ func CheckSignature(ctx context.Context) error {
 	if ctx.Value(withheldKey{}) == nil {
 		return nil
 	}
-	return call.Errorf(call.Unavailable, "the overlord sent your roster only after this command had begun, so "+
+	return call.Errorf(call.Unavailable, "the roster arrived from the overlord after this command had started, so "+
 		"nothing was signed; run the command again")
 }
 

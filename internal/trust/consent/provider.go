@@ -94,7 +94,7 @@ func ReadProvider(dir, pin string) (*Provider, error) {
 // Remember makes p the provider of the fleet with a pin.
 func (p Provider) Remember(dir, pin string) error {
 	if err := writeJSON(dir, findProviderFile(pin), p); err != nil {
-		return fmt.Errorf("remember the provider: %w", err)
+		return fmt.Errorf("save the identity provider: %w", err)
 	}
 	return nil
 }

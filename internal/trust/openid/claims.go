@@ -10,7 +10,7 @@ import (
 )
 
 // ErrMalformed is the error for a text that is no token.
-var ErrMalformed = errors.New("the token is no JSON Web Token of at most 64 KiB")
+var ErrMalformed = errors.New("the token is not a valid JSON Web Token, or is larger than 64 KiB")
 
 // Claims are the content of a token.
 type Claims map[string]any

@@ -34,7 +34,7 @@ func CheckURL(text string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%.200q is no URL with https://", text)
+	return fmt.Errorf("%.200q is not a valid https:// URL", text)
 }
 
 // ReadAuthorities returns the certificates of a PEM file, and nothing else of it, since anybody may ask for them.
@@ -55,7 +55,7 @@ func ReadAuthorities(path string) (certs []byte, _ error) {
 		}
 	}
 	if err != nil || certs == nil {
-		return nil, fmt.Errorf("ca_file: %s has no certificate in PEM", path)
+		return nil, fmt.Errorf("ca_file: %s contains no PEM certificate", path)
 	}
 	return certs, nil
 }

@@ -64,7 +64,7 @@ func NewLogin(ctx context.Context, at *apipb.ProviderResponse) (*Login, error) {
 		err = cmp.Or(p.Claims(&offer), CheckURL(p.Endpoint().AuthURL))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask the provider %s: %.300v", at.Issuer, err)
+		return nil, fmt.Errorf("query the identity provider %s: %.300v", at.Issuer, err)
 	}
 	l.config = oauth2.Config{
 		ClientID: at.ClientId, ClientSecret: at.ClientSecret, Endpoint: p.Endpoint(),
@@ -85,7 +85,7 @@ func NewLogin(ctx context.Context, at *apipb.ProviderResponse) (*Login, error) {
 // ByDevice has the person confirm a code on any other computer (RFC 8628).
 func (l *Login) ByDevice(ctx context.Context, show func(link, code string)) (Tokens, error) {
 	if l.config.Endpoint.DeviceAuthURL == "" {
-		return Tokens{}, errors.New("the provider offers no login by device code; leave out --device")
+		return Tokens{}, errors.New("the identity provider does not support login by device code; omit --device")
 	}
 	// Keycloak demands PKCE here too, if the client has it at all.
 	ctx, verifier := oidc.ClientContext(ctx, l.client), oauth2.GenerateVerifier()
@@ -150,7 +150,7 @@ func (t basicTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (l *Login) ByBrowser(ctx context.Context, nonce string, show func(link string)) (Tokens, error) {
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", l.port))
 	if err != nil {
-		return Tokens{}, fmt.Errorf("wait for the browser: %w; end the other login, or add --device", err)
+		return Tokens{}, fmt.Errorf("listen for the browser's redirect: %w; stop the other login, or add --device", err)
 	}
 	l.config.RedirectURL = "http://" + ln.Addr().String() + "/callback"
 	state, verifier := rand.Text(), oauth2.GenerateVerifier()
@@ -177,10 +177,10 @@ func (l *Login) ByBrowser(ctx context.Context, nonce string, show func(link stri
 }
 
 func handleCallback(state string, answers chan<- url.Values) http.HandlerFunc {
-	const page = "Dominion has the answer. Close this page; your terminal shows the result.\n"
+	const page = "Dominion has received the response. Close this page; your terminal shows the result.\n"
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/callback" || r.URL.Query().Get("state") != state {
-			http.Error(w, "This is no answer to the login in your terminal.", http.StatusBadRequest)
+			http.Error(w, "This response does not belong to the login in your terminal.", http.StatusBadRequest)
 			return
 		}
 		w.Header().Set("Content-Length", fmt.Sprint(len(page)))
@@ -200,13 +200,13 @@ func (l *Login) takeTokens(ctx context.Context, token *oauth2.Token, err error) 
 			advice = "; see client_id and client_secret in overlord.yaml"
 		}
 		return Tokens{}, cmp.Or(context.Cause(ctx),
-			fmt.Errorf("the login at the provider has failed: %.300v%s", err, advice))
+			fmt.Errorf("the login at the identity provider failed: %.300v%s", err, advice))
 	}
 
 	id, _ := token.Extra("id_token").(string)
 	switch {
 	case id == "":
-		return Tokens{}, errors.New("the provider gave no ID token; allow its client the scope openid")
+		return Tokens{}, errors.New("the identity provider returned no ID token; allow the openid scope for its client")
 	case l.sharesAccess:
 		return Tokens{ID: id, Access: token.AccessToken}, nil
 	}

@@ -19,9 +19,9 @@ func (i *Issuer) AskUserInfo(ctx context.Context, t Token, accessToken string) (
 	i.mu.Unlock()
 	switch {
 	case endpoint == "":
-		return nil, errors.New("the provider has no such endpoint")
+		return nil, errors.New("the provider has no UserInfo endpoint")
 	case len(accessToken) > MaxToken:
-		return nil, errors.New("the access token has more than 64 KiB")
+		return nil, errors.New("the access token is larger than 64 KiB")
 	case t.AccessTokenHash != "" && t.VerifyAccessToken(accessToken) != nil:
 		return nil, errors.New("the access token was not issued with this ID token")
 	}
@@ -32,10 +32,10 @@ func (i *Issuer) AskUserInfo(ctx context.Context, t Token, accessToken string) (
 	}
 	claims, err := parseClaims(body)
 	if err != nil {
-		return nil, errors.New("its answer is no JSON object; have the provider neither sign nor encrypt it")
+		return nil, errors.New("the response is not a JSON object; configure the provider not to sign or encrypt it")
 	}
 	if subject, _ := claims["sub"].(string); subject == "" || subject != t.Subject {
-		return nil, errors.New("its answer is about another account than the ID token")
+		return nil, errors.New("the response is for a different account than the ID token")
 	}
 	return claims, nil
 }
@@ -57,7 +57,7 @@ func (i *Issuer) fetchAsBearer(ctx context.Context, url, accessToken string) ([]
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("it has answered with the status %d", resp.StatusCode)
+		return nil, fmt.Errorf("the provider returned HTTP status %d", resp.StatusCode)
 	}
 	return io.ReadAll(resp.Body) // The transport limits the size.
 }

@@ -31,15 +31,15 @@ func TestUserInfoCountsOnlyIfItIsAboutTheSubject(t *testing.T) {
 		want    string
 	}{
 		{"the same subject", answer(200, `{"sub":"1"}`), "<nil>"},
-		{"another subject", answer(200, `{"sub":"2"}`), "another account"},
-		{"no subject", answer(200, `{}`), "another account"},
-		{"a list of subjects", answer(200, `{"sub":["1"]}`), "another account"},
-		{"a signed answer", answer(200, "a.b.c"), "no JSON object"},
+		{"another subject", answer(200, `{"sub":"2"}`), "a different account"},
+		{"no subject", answer(200, `{}`), "a different account"},
+		{"a list of subjects", answer(200, `{"sub":["1"]}`), "a different account"},
+		{"a signed answer", answer(200, "a.b.c"), "not a JSON object"},
 		{"too much", answer(200, `{"sub":"1"}`+strings.Repeat(" ", maxAnswer)), "too large"},
 		{"a refusal that repeats the token", answer(401, `{"sub":"1","error":"`+accessToken+`"}`), "status 401"},
 		{"no HTTP, but the token", babble, "malformed"},
 		{"a redirect", redirect, "status 307"},
-		{"no endpoint", nil, "no such endpoint"},
+		{"no endpoint", nil, "no UserInfo endpoint"},
 	} {
 		_, err := newUserInfoIssuer(t, tt.handler).AskUserInfo(t.Context(), tokenOfSubject1(), accessToken)
 		if got := fmt.Sprint(err); !strings.Contains(got, tt.want) || strings.Contains(got, accessToken) {

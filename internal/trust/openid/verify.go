@@ -75,7 +75,7 @@ func (i *Issuer) discover(ctx context.Context) (*oidc.IDTokenVerifier, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if err != nil {
-		err = fmt.Errorf("the provider %s cannot be asked: %.300v", i.url, err)
+		err = fmt.Errorf("cannot query the identity provider %s: %.300v", i.url, err)
 	} else {
 		i.verifier = p.VerifierContext(oidc.ClientContext(ctx, i.client), &oidc.Config{SkipClientIDCheck: true})
 		i.userInfo = p.UserInfoEndpoint()

@@ -36,7 +36,7 @@ const (
 const maxCN = 64
 
 // ErrRole is wrapped when an authority is asked to sign something that its role does not allow.
-var ErrRole = errors.New("the authority may not sign this")
+var ErrRole = errors.New("this certificate authority is not allowed to sign this")
 
 // Authority is a certificate authority with its key: the root, or the issuing
 // CA of an overlord.
@@ -74,7 +74,7 @@ func NewRoot(now time.Time) (*Authority, error) {
 	}
 	cert, err := create(t, t, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make root: %w", err)
+		return nil, fmt.Errorf("create the root certificate: %w", err)
 	}
 	return &Authority{Cert: cert, Key: key}, nil
 }
@@ -114,13 +114,13 @@ func (a *Authority) RenewRoot(now time.Time) (*Authority, error) {
 // signed under the previous one.
 func (a *Authority) NewIssuing(overlord string, pub crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	if err := checkRoot(a.Cert); err != nil {
-		return nil, fmt.Errorf("make issuing CA of %q: %w: %v", overlord, ErrRole, err)
+		return nil, fmt.Errorf("create the issuing CA of %q: %w: %v", overlord, ErrRole, err)
 	}
 	if err := (Identity{Overlord, overlord}).Check(); err != nil {
-		return nil, fmt.Errorf("make issuing CA: %w", err)
+		return nil, fmt.Errorf("create the issuing CA: %w", err)
 	}
 	if err := checkKey(pub); err != nil {
-		return nil, fmt.Errorf("make issuing CA of %q: %w", overlord, err)
+		return nil, fmt.Errorf("create the issuing CA of %q: %w", overlord, err)
 	}
 	name := pkix.Name{CommonName: "dominion issuing " + overlord}
 	if len(name.CommonName) > maxCN {
@@ -140,7 +140,7 @@ func (a *Authority) NewIssuing(overlord string, pub crypto.PublicKey, now time.T
 		PermittedDNSDomainsCritical: true, // applies to all name constraints
 	}, a.Cert, pub, a.Key)
 	if err != nil {
-		return nil, fmt.Errorf("make issuing CA of %q: %w", overlord, err)
+		return nil, fmt.Errorf("create the issuing CA of %q: %w", overlord, err)
 	}
 	return cert, nil
 }

@@ -62,7 +62,7 @@ func (id Identity) Check() error {
 func ParseIdentity(s string) (Identity, error) {
 	role, name, ok := strings.Cut(s, "/")
 	if !ok {
-		return Identity{}, fmt.Errorf("%w: %.300q; write it as role/name", ErrIdentity, s)
+		return Identity{}, fmt.Errorf("%w: %.300q; expected ROLE/NAME", ErrIdentity, s)
 	}
 	id := Identity{Role: Role(role), Name: name}
 	if err := id.Check(); err != nil {

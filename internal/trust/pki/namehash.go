@@ -36,7 +36,7 @@ func NameHash(raw []byte) (uint32, error) {
 // name, with every string in UTF-8, in lower case and with single spaces.
 func canonicalName(raw []byte) ([]byte, error) {
 	if len(raw) > maxName {
-		return nil, fmt.Errorf("%d bytes are more than %d", len(raw), maxName)
+		return nil, fmt.Errorf("too large: %d bytes (the limit is %d)", len(raw), maxName)
 	}
 	var name asn1.RawValue
 	rest, err := asn1.Unmarshal(raw, &name)
@@ -44,12 +44,12 @@ func canonicalName(raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(rest) > 0 || !is(name, asn1.TagSequence, true) {
-		return nil, errors.New("not a sequence")
+		return nil, errors.New("expected an ASN.1 sequence")
 	}
 	var out []byte
 	err = each(name.Bytes, func(set asn1.RawValue) error {
 		if !is(set, asn1.TagSet, true) {
-			return errors.New("not a set")
+			return errors.New("expected an ASN.1 set")
 		}
 		var parts [][]byte
 		err := each(set.Bytes, func(v asn1.RawValue) error {
@@ -70,14 +70,14 @@ func canonicalName(raw []byte) ([]byte, error) {
 // canonicalPart returns the canonical form of one attribute: SEQUENCE { OBJECT IDENTIFIER, value }.
 func canonicalPart(v asn1.RawValue) ([]byte, error) {
 	if !is(v, asn1.TagSequence, true) {
-		return nil, errors.New("an attribute is not a sequence")
+		return nil, errors.New("an attribute is not an ASN.1 sequence")
 	}
 	var in []asn1.RawValue
 	if err := each(v.Bytes, func(v asn1.RawValue) error { in = append(in, v); return nil }); err != nil {
 		return nil, err
 	}
 	if len(in) != 2 || !is(in[0], asn1.TagOID, false) {
-		return nil, errors.New("an attribute is not a type and a value")
+		return nil, errors.New("an attribute must consist of a type and a value")
 	}
 	value := in[1].FullBytes
 	text, ok, err := textOf(in[1])
@@ -101,7 +101,7 @@ func textOf(v asn1.RawValue) ([]byte, bool, error) {
 	switch v.Tag {
 	case asn1.TagUTF8String:
 		if !utf8.Valid(v.Bytes) {
-			return nil, false, errors.New("a text is not UTF-8")
+			return nil, false, errors.New("a string is not valid UTF-8")
 		}
 		return v.Bytes, true, nil
 	case asn1.TagPrintableString, asn1.TagT61String, asn1.TagIA5String, tagVisible:
@@ -111,24 +111,24 @@ func textOf(v asn1.RawValue) ([]byte, bool, error) {
 		return out, true, nil
 	case asn1.TagBMPString:
 		if len(v.Bytes)%2 != 0 {
-			return nil, false, errors.New("half a character")
+			return nil, false, errors.New("a string contains an incomplete character")
 		}
 		for i := 0; i < len(v.Bytes); i += 2 {
 			r := rune(binary.BigEndian.Uint16(v.Bytes[i:]))
 			if utf16.IsSurrogate(r) {
-				return nil, false, errors.New("half a character")
+				return nil, false, errors.New("a string contains an incomplete character")
 			}
 			out = utf8.AppendRune(out, r)
 		}
 		return out, true, nil
 	case tagUniversal:
 		if len(v.Bytes)%4 != 0 {
-			return nil, false, errors.New("half a character")
+			return nil, false, errors.New("a string contains an incomplete character")
 		}
 		for i := 0; i < len(v.Bytes); i += 4 {
 			r := binary.BigEndian.Uint32(v.Bytes[i:])
 			if r > utf8.MaxRune || !utf8.ValidRune(rune(r)) {
-				return nil, false, errors.New("no character")
+				return nil, false, errors.New("a string contains an invalid character")
 			}
 			out = utf8.AppendRune(out, rune(r))
 		}

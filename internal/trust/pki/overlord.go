@@ -83,11 +83,12 @@ func (r *OverlordRequest) Check() (leaf, issuing Request, err error) {
 	case leaf.Identity.Role != Overlord:
 		err = fmt.Errorf("%w: it belongs to %s, which is not an overlord", ErrRequest, leaf.Identity)
 	case leaf.Identity != issuing.Identity:
-		err = fmt.Errorf("%w: it is of %s, and the one for its issuing CA of %s", ErrRequest, leaf.Identity, issuing.Identity)
+		err = fmt.Errorf("%w: it is for %s, but the request for its issuing CA is for %s",
+			ErrRequest, leaf.Identity, issuing.Identity)
 	case leaf.PublicKey.Equal(issuing.PublicKey):
-		err = fmt.Errorf("%w: the issuing CA has the overlord's own key", ErrRequest)
+		err = fmt.Errorf("%w: the issuing CA must not use the overlord's own key", ErrRequest)
 	case len(r.Signature) > maxSignature || !ecdsa.VerifyASN1(leaf.PublicKey, sum[:], r.Signature):
-		err = fmt.Errorf("%w: the overlord's signature over it does not verify", ErrRequest)
+		err = fmt.Errorf("%w: the overlord's signature is invalid", ErrRequest)
 	case strings.Trim(r.LogID, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_.") != "":
 		err = fmt.Errorf("%w: log id %.80q", ErrRequest, r.LogID)
 	default:
@@ -117,10 +118,10 @@ func (r *OverlordRequest) VerifyGrant(t *Trust, chain [][]byte, issuing, logKey 
 		return g, err
 	}
 	if v.Identity != leaf.Identity {
-		return g, fmt.Errorf("%w: it was granted to %s, not to %s", ErrUntrusted, v.Identity, leaf.Identity)
+		return g, fmt.Errorf("%w: it was issued to %s, not to %s", ErrUntrusted, v.Identity, leaf.Identity)
 	}
 	if !leaf.PublicKey.Equal(v.Leaf.PublicKey) {
-		return g, fmt.Errorf("%w: it was granted to another key", ErrUntrusted)
+		return g, fmt.Errorf("%w: it was issued for a different key", ErrUntrusted)
 	}
 	cert, err := parseCert(issuing)
 	if err != nil {
@@ -130,14 +131,15 @@ func (r *OverlordRequest) VerifyGrant(t *Trust, chain [][]byte, issuing, logKey 
 		return g, err
 	}
 	if !ca.PublicKey.Equal(cert.PublicKey) {
-		return g, fmt.Errorf("%w: the issuing CA is for another key", ErrUntrusted)
+		return g, fmt.Errorf("%w: the issuing CA's certificate is for a different key", ErrUntrusted)
 	}
 	k, err := OpenLogKey(v.Root, logKey)
 	if err != nil {
 		return g, fmt.Errorf("%w: log key: %w", ErrUntrusted, err)
 	}
 	if k.LogID != r.LogID || k.Overlord != leaf.Identity.Name || !r.LogKey.Equal(k.PublicKey) {
-		return g, fmt.Errorf("%w: the statement about the log key is about overlord/%s and log %s", ErrUntrusted, k.Overlord, k.LogID)
+		return g, fmt.Errorf("%w: the audit log key's certification does not match the request (it is for "+
+			"overlord/%s and log %s)", ErrUntrusted, k.Overlord, k.LogID)
 	}
 	return OverlordGrant{Leaf: v.Leaf, Issuing: cert, Root: v.Root, LogKey: slices.Clone(logKey)}, nil
 }
@@ -152,7 +154,7 @@ func VerifyIssuing(root, cert *x509.Certificate) error {
 		return fmt.Errorf("%w: the issuing CA has an unknown critical extension", ErrUntrusted)
 	}
 	if err := cert.CheckSignatureFrom(root); err != nil {
-		return fmt.Errorf("%w: the issuing CA is not signed by the root: %v", ErrUntrusted, err)
+		return fmt.Errorf("%w: the issuing CA is not signed with the root key: %v", ErrUntrusted, err)
 	}
 	return nil
 }

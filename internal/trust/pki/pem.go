@@ -29,8 +29,8 @@ const (
 // Errors that the decoders in this file wrap.
 var (
 	ErrKey   = errors.New("not a usable key")
-	ErrCerts = errors.New("not a list of certificates")
-	ErrPin   = errors.New("not a pin")
+	ErrCerts = errors.New("not a valid certificate file")
+	ErrPin   = errors.New("not a valid pin")
 )
 
 const pinPrefix = "sha256:"
@@ -39,7 +39,7 @@ const pinPrefix = "sha256:"
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make key: %w", err)
+		return nil, fmt.Errorf("create key: %w", err)
 	}
 	return key, nil
 }
@@ -79,22 +79,22 @@ func ParseLogKey(b []byte) (ed25519.PrivateKey, error) {
 	}
 	key, ok := k.(ed25519.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("%w: it is not Ed25519", ErrKey)
+		return nil, fmt.Errorf("%w: expected an Ed25519 key", ErrKey)
 	}
 	return key, nil
 }
 
 func parsePKCS8(b []byte) (any, error) {
 	if len(b) > maxKey {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrKey, len(b), maxKey)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrKey, len(b), maxKey)
 	}
 	block, rest := pem.Decode(b)
 	if block == nil || block.Type != "PRIVATE KEY" || len(bytes.TrimSpace(rest)) != 0 {
-		return nil, fmt.Errorf("%w: it is not one PKCS#8 PEM block", ErrKey)
+		return nil, fmt.Errorf("%w: expected exactly one PKCS#8 PEM block", ErrKey)
 	}
 	k, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%w: its PKCS#8 is malformed", ErrKey)
+		return nil, fmt.Errorf("%w: the PKCS#8 data is malformed", ErrKey)
 	}
 	return k, nil
 }
@@ -112,7 +112,7 @@ func MarshalCerts(certs ...*x509.Certificate) []byte {
 // wraps ErrCerts.
 func ParseCerts(b []byte) ([]*x509.Certificate, error) {
 	if len(b) > maxPEM {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrCerts, len(b), maxPEM)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrCerts, len(b), maxPEM)
 	}
 	var out []*x509.Certificate
 	for len(bytes.TrimSpace(b)) > 0 {
@@ -121,7 +121,7 @@ func ParseCerts(b []byte) ([]*x509.Certificate, error) {
 			return nil, fmt.Errorf("%w: it contains something other than PEM certificates", ErrCerts)
 		}
 		if len(out) == maxCerts {
-			return nil, fmt.Errorf("%w: more than %d", ErrCerts, maxCerts)
+			return nil, fmt.Errorf("%w: it contains more than %d certificates", ErrCerts, maxCerts)
 		}
 		cert, err := parseCert(block.Bytes)
 		if err != nil {
@@ -183,11 +183,11 @@ func Pin(root *x509.Certificate) string { return FingerprintOf(root) }
 // CheckPin checks that pin has the format of Pin's result. The error wraps ErrPin.
 func CheckPin(pin string) error {
 	if what := input.Pasted(pin); what != "" {
-		return fmt.Errorf("%w: %.100q has %s; type sha256: and the 64 hex digits without it", ErrPin, pin, what)
+		return fmt.Errorf("%w: %.100q contains %s; enter only sha256: and the 64 hex digits", ErrPin, pin, what)
 	}
 	digits, ok := strings.CutPrefix(pin, pinPrefix)
 	if b, err := hex.DecodeString(digits); !ok || err != nil || len(b) != sha256.Size || strings.ToLower(digits) != digits {
-		return fmt.Errorf("%w: %.100q; `dominion pin` on the overlord prints it: sha256: and 64 hex digits", ErrPin, pin)
+		return fmt.Errorf("%w: %.100q; expected sha256: and 64 hex digits, as printed by `dominion pin` on the overlord", ErrPin, pin)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func NewRecoverRequest(overlord string, r *fleetpb.Recovery, actor, token string
 		LogId: r.LogId, Epoch: r.Epoch, AbandonedSize: r.AbandonedSize, AbandonedRoot: r.AbandonedRoot, RestoredSize: r.RestoredSize, RestoredRoot: r.RestoredRoot,
 	})
 	if err != nil {
-		return RecoverRequest{}, fmt.Errorf("ask for a recovery: %w", err)
+		return RecoverRequest{}, fmt.Errorf("create the recovery request: %w", err)
 	}
 	req := RecoverRequest{Overlord: overlord, Recovery: body, Actor: truncate.Bytes(actor, MaxReason), Token: token}
 	return req, req.Sign(key)
@@ -48,7 +48,7 @@ func NewRecoverRequest(overlord string, r *fleetpb.Recovery, actor, token string
 func (r *RecoverRequest) Sign(key crypto.Signer) (err error) {
 	sum := r.sum()
 	if r.Signature, err = key.Sign(rand.Reader, sum[:], crypto.SHA256); err != nil {
-		return fmt.Errorf("sign the request to recover: %w", err)
+		return fmt.Errorf("sign the recovery request: %w", err)
 	}
 	return nil
 }
@@ -69,9 +69,10 @@ func (r *RecoverRequest) Check(key crypto.PublicKey) (*fleetpb.Recovery, error) 
 	pub, ok := key.(*ecdsa.PublicKey)
 	switch {
 	case len(r.Recovery) > maxRecovery || len(r.Actor) > MaxReason:
-		return nil, fmt.Errorf("%w: a recovery of %d bytes, by an actor of %d", ErrRequest, len(r.Recovery), len(r.Actor))
+		return nil, fmt.Errorf("%w: the recovery data (%d bytes) or the actor's name (%d bytes) is too long",
+			ErrRequest, len(r.Recovery), len(r.Actor))
 	case !ok || len(r.Signature) > maxSignature || !ecdsa.VerifyASN1(pub, sum[:], r.Signature):
-		return nil, fmt.Errorf("%w: the overlord's signature over it does not verify", ErrRequest)
+		return nil, fmt.Errorf("%w: the overlord's signature is invalid", ErrRequest)
 	}
 	out := new(fleetpb.Recovery)
 	if err := canonical.Unmarshal(r.Recovery, out); err != nil {
@@ -80,7 +81,7 @@ func (r *RecoverRequest) Check(key crypto.PublicKey) (*fleetpb.Recovery, error) 
 	const most = 1 << 62
 	if out.LogId == "" || len(out.LogId) > maxLogID || out.Epoch == 0 || out.Epoch > most || out.AbandonedSize > most || out.RestoredSize > most ||
 		len(out.AbandonedRoot) != sha256.Size || len(out.RestoredRoot) != sha256.Size || out.TimeMs != 0 {
-		return nil, fmt.Errorf("%w: a malformed recovery", ErrRequest)
+		return nil, fmt.Errorf("%w: the recovery data is malformed", ErrRequest)
 	}
 	return out, nil
 }

@@ -78,8 +78,8 @@ func TestUnreadableKeySaysWhatIsWrong(t *testing.T) {
 	key, err := pki.MarshalKey(newKey(t))
 	must(t, err)
 	for words, text := range map[string][]byte{
-		"bytes are more than":     append(key, bytes.Repeat([]byte("\n"), 4<<10)...),
-		"its PKCS#8 is malformed": pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte{1}}),
+		"bytes (the limit is":          append(key, bytes.Repeat([]byte("\n"), 4<<10)...),
+		"the PKCS#8 data is malformed": pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte{1}}),
 	} {
 		wantError(t, "ParseKey", errorOf(pki.ParseKey(text)), pki.ErrKey, words)
 		wantError(t, "ParseLogKey", errorOf(pki.ParseLogKey(text)), pki.ErrKey, words)
@@ -101,15 +101,19 @@ func TestOversizedInputIsRefusedUnread(t *testing.T) {
 		"a revocation list": errorOf(pki.ParseRevocations(root, huge[:pki.MaxRevocations+1])),
 		"a statement":       errorOf(pki.OpenStatement(root, pki.LogKeyPrefix, huge)),
 	} {
-		wantError(t, what, err, nil, "more than")
+		words := "bytes (the limit is"
+		if what == "a chain" {
+			words = "more than"
+		}
+		wantError(t, what, err, nil, words)
 	}
 }
 
 func TestMistypedInputGetsAdvice(t *testing.T) {
 	t.Parallel()
 	pin := pki.Pin(newFleet(t).root.Cert)
-	wantError(t, "a pasted pin", pki.CheckPin(pin+"\u200b"), pki.ErrPin, "has an invisible character")
-	wantError(t, "a bare name", errorOf(pki.ParseIdentity("alice")), pki.ErrIdentity, "write it as role/name")
+	wantError(t, "a pasted pin", pki.CheckPin(pin+"\u200b"), pki.ErrPin, "contains an invisible character")
+	wantError(t, "a bare name", errorOf(pki.ParseIdentity("alice")), pki.ErrIdentity, "expected ROLE/NAME")
 }
 
 func TestRefusedRequestSaysWhatToChange(t *testing.T) {
@@ -153,7 +157,7 @@ func TestRefusedGrantNamesItsFaultyPart(t *testing.T) {
 	}{
 		{noCSR, raw(cert), ca, "not trusted: bad certificate request: asn1"},
 		{noIssuing, raw(cert), ca, "issuing CA: bad certificate request"},
-		{shortLog, raw(cert), ca, "a log key of 31 bytes"},
+		{shortLog, raw(cert), ca, "log key has an invalid length (31 bytes)"},
 		{a.req, nil, ca, "a chain of 0 certificates"},
 		{a.req, raw(cert), odd, "the issuing CA has an unknown critical extension"},
 		{a.req, raw(cert), ca, "log key: bad signed statement: the signature"},
@@ -185,7 +189,8 @@ func TestSignedNoiseIsNoStatement(t *testing.T) {
 		wantError(t, what, err, pki.ErrStatement, "")
 	}
 	early := sign(pki.RevokedPrefix, &fleetpb.RevocationList{IssuedAtMs: -1}, "")
-	wantError(t, "a list", errorOf(pki.ParseRevocations(root, early)), pki.ErrRevocations, "issued at -1 ms")
+	wantError(t, "a list", errorOf(pki.ParseRevocations(root, early)), pki.ErrRevocations, "the issue time is "+
+		"negative (-1 ms)")
 
 	req, err := pki.NewRecoverRequest("dc1", recovery(), "alice", "", f.root.Key)
 	must(t, err)
@@ -210,11 +215,11 @@ func TestMalformedNameHasNoHash(t *testing.T) {
 	}{
 		{[]byte{0x30, 4}, "truncated"},
 		{name(12, 9, 'a'), "truncated"},
-		{der(0x30, der(0x31, der(0x31, cn, der(12)))), "an attribute is not a sequence"},
-		{name(12, 1, 0xff), "not UTF-8"},
-		{name(30, 2, 0xd8, 0), "half a character"},
-		{name(28, 3, 0, 0, 0), "half a character"},
-		{name(28, 4, 0, 0x11, 0, 0), "no character"},
+		{der(0x30, der(0x31, der(0x31, cn, der(12)))), "an attribute is not an ASN.1 sequence"},
+		{name(12, 1, 0xff), "not valid UTF-8"},
+		{name(30, 2, 0xd8, 0), "an incomplete character"},
+		{name(28, 3, 0, 0, 0), "an incomplete character"},
+		{name(28, 4, 0, 0x11, 0, 0), "an invalid character"},
 	} {
 		wantError(t, "NameHash", errorOf(pki.NameHash(tt.name)), pki.ErrName, tt.words)
 	}

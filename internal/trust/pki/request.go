@@ -35,15 +35,15 @@ var oidSAN = asn1.ObjectIdentifier{2, 5, 29, 17} // RFC 5280, section 4.2.1.6
 // identity as the only SAN, no other extension.
 func NewRequest(id Identity, key crypto.Signer) ([]byte, error) {
 	if err := id.Check(); err != nil {
-		return nil, fmt.Errorf("make certificate request: %w", err)
+		return nil, fmt.Errorf("create the certificate request: %w", err)
 	}
 	if err := checkKey(key.Public()); err != nil {
-		return nil, fmt.Errorf("make certificate request: %w", err)
+		return nil, fmt.Errorf("create the certificate request: %w", err)
 	}
 	t := &x509.CertificateRequest{Subject: LeafSubject(id.Name), URIs: []*url.URL{id.URI()}}
 	der, err := x509.CreateCertificateRequest(rand.Reader, t, key)
 	if err != nil {
-		return nil, fmt.Errorf("make certificate request: %w", err)
+		return nil, fmt.Errorf("create the certificate request: %w", err)
 	}
 	return der, nil
 }
@@ -53,7 +53,7 @@ func NewRequest(id Identity, key crypto.Signer) ([]byte, error) {
 // differs from the name in the URI. Every error wraps ErrRequest.
 func ParseRequest(der []byte) (Request, error) {
 	if len(der) > MaxRequest {
-		return Request{}, fmt.Errorf("%w: %d bytes are more than %d", ErrRequest, len(der), MaxRequest)
+		return Request{}, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrRequest, len(der), MaxRequest)
 	}
 	csr, err := x509.ParseCertificateRequest(der)
 	if err != nil {
@@ -69,10 +69,10 @@ func ParseRequest(der []byte) (Request, error) {
 	switch csr.SignatureAlgorithm {
 	case x509.ECDSAWithSHA256, x509.ECDSAWithSHA384, x509.ECDSAWithSHA512:
 	default:
-		return Request{}, fmt.Errorf("%w: it is signed with %v", ErrRequest, csr.SignatureAlgorithm)
+		return Request{}, fmt.Errorf("%w: unsupported signature algorithm %v", ErrRequest, csr.SignatureAlgorithm)
 	}
 	if err := csr.CheckSignature(); err != nil {
-		return Request{}, fmt.Errorf("%w: its signature does not verify", ErrRequest)
+		return Request{}, fmt.Errorf("%w: its signature is invalid", ErrRequest)
 	}
 	return Request{Identity: id, PublicKey: csr.PublicKey.(*ecdsa.PublicKey), Raw: csr.Raw}, nil
 }
@@ -84,12 +84,12 @@ func requestIdentity(csr *x509.CertificateRequest) (Identity, error) {
 		return Identity{}, err
 	}
 	if len(csr.URIs) != 1 {
-		return Identity{}, fmt.Errorf("%w: the request has %d URIs, not one", ErrIdentity, len(csr.URIs))
+		return Identity{}, fmt.Errorf("%w: the request has %d URIs, expected one", ErrIdentity, len(csr.URIs))
 	}
 	u := csr.URIs[0]
 	want, err := asn1.Marshal([]asn1.RawValue{{Class: asn1.ClassContextSpecific, Tag: 6, Bytes: []byte(u.String())}})
 	if err != nil || !bytes.Equal(san, want) {
-		return Identity{}, errors.New("its subject alternative name holds more than one URI")
+		return Identity{}, errors.New("the request's subject alternative name must contain one URI and nothing else")
 	}
 	name, err := call.ParseName(strings.TrimPrefix(u.Path, "/"))
 	if err != nil {
@@ -112,10 +112,11 @@ func onlySAN(exts []pkix.Extension) ([]byte, error) {
 	var san []byte
 	for _, e := range exts {
 		if !e.Id.Equal(oidSAN) {
-			return nil, fmt.Errorf("it asks for the extension %v; only one URI as subject alternative name may be asked for", e.Id)
+			return nil, fmt.Errorf("the request asks for the extension %v; only a subject alternative name with one "+
+				"URI is allowed", e.Id)
 		}
 		if san != nil {
-			return nil, errors.New("it has two subject alternative names")
+			return nil, errors.New("the request has two subject alternative name extensions")
 		}
 		san = e.Value
 	}

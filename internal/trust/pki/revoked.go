@@ -36,7 +36,7 @@ var (
 	// ErrRevocations is wrapped by every error about a malformed revocation list.
 	ErrRevocations = errors.New("bad revocation list")
 	// ErrOlder is wrapped when a list is older than the current one.
-	ErrOlder = errors.New("an older revocation list")
+	ErrOlder = errors.New("the revocation list is outdated")
 	// ErrFull is wrapped when a list would be larger than MaxRevocations.
 	ErrFull = errors.New("the revocation list is full")
 )
@@ -197,7 +197,7 @@ func (l *RevocationList) Accept(root *x509.Certificate, signed []byte) (*Revocat
 	}
 	switch {
 	case got.number < l.Number():
-		return nil, fmt.Errorf("%w: number %d arrived, and the current one is %d", ErrOlder, got.number, l.Number())
+		return nil, fmt.Errorf("%w: received number %d, but the current one is %d", ErrOlder, got.number, l.Number())
 	case got.number == l.Number():
 		return l, nil
 	}
@@ -216,7 +216,8 @@ func SignRevocations(root *Authority, l *RevocationList) ([]byte, error) {
 		return nil, err
 	}
 	if len(signed) > MaxRevocations {
-		return nil, fmt.Errorf("sign revocation list: %w: its %d entries are %d bytes, more than %d", ErrFull, len(l.Entries()), len(signed), MaxRevocations)
+		return nil, fmt.Errorf("sign revocation list: %w: its %d entries need %d bytes (the limit is %d)",
+			ErrFull, len(l.Entries()), len(signed), MaxRevocations)
 	}
 	return signed, nil
 }
@@ -239,7 +240,7 @@ func (l *RevocationList) marshal() ([]byte, error) {
 // wraps ErrRevocations.
 func ParseRevocations(root *x509.Certificate, signed []byte) (*RevocationList, error) {
 	if len(signed) > MaxRevocations {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrRevocations, len(signed), MaxRevocations)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrRevocations, len(signed), MaxRevocations)
 	}
 	body, err := OpenStatement(root, RevokedPrefix, signed)
 	if err != nil {
@@ -258,7 +259,7 @@ func parseList(body []byte) (*RevocationList, error) {
 		return nil, err
 	}
 	if p.IssuedAtMs < 0 {
-		return nil, fmt.Errorf("issued at %d ms", p.IssuedAtMs)
+		return nil, fmt.Errorf("the issue time is negative (%d ms)", p.IssuedAtMs)
 	}
 	l := &RevocationList{number: p.Number, entries: make([]Revoked, len(p.Entries))}
 	if p.IssuedAtMs != 0 {
@@ -278,17 +279,17 @@ func parseList(body []byte) (*RevocationList, error) {
 			}
 		}
 		if len(r.Reason) > MaxReason {
-			return nil, fmt.Errorf("entry %d: a reason of %d bytes", i, len(r.Reason))
+			return nil, fmt.Errorf("entry %d: the reason is too long (%d bytes)", i, len(r.Reason))
 		}
 		switch len(e.KeySha256) {
 		case 0:
 		case sha256.Size:
 			copy(r.Key[:], e.KeySha256)
 			if r.Key == [sha256.Size]byte{} {
-				return nil, fmt.Errorf("entry %d: a key of zeros", i)
+				return nil, fmt.Errorf("entry %d: the key digest is all zeros", i)
 			}
 		default:
-			return nil, fmt.Errorf("entry %d: a key digest of %d bytes", i, len(e.KeySha256))
+			return nil, fmt.Errorf("entry %d: the key digest has an invalid length (%d bytes)", i, len(e.KeySha256))
 		}
 		l.entries[i] = r
 	}

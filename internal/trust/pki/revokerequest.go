@@ -37,7 +37,7 @@ func (r *RevokeRequest) sum() [sha256.Size]byte {
 func (r *RevokeRequest) Sign(key crypto.Signer) (err error) {
 	sum := r.sum()
 	if r.Signature, err = key.Sign(rand.Reader, sum[:], crypto.SHA256); err != nil {
-		return fmt.Errorf("sign the request to revoke: %w", err)
+		return fmt.Errorf("sign the revocation request: %w", err)
 	}
 	return nil
 }
@@ -48,11 +48,12 @@ func (r *RevokeRequest) Check(key crypto.PublicKey) error {
 	pub, ok := key.(*ecdsa.PublicKey)
 	switch {
 	case len(r.Leaves) == 0 || len(r.Leaves) > MaxRevokeCerts:
-		return fmt.Errorf("%w: %d certificates to revoke, not 1 to %d", ErrRequest, len(r.Leaves), MaxRevokeCerts)
+		return fmt.Errorf("%w: it lists %d certificates to revoke, expected 1 to %d",
+			ErrRequest, len(r.Leaves), MaxRevokeCerts)
 	case len(r.Reason) > MaxReason || len(r.Actor) > MaxReason:
-		return fmt.Errorf("%w: a reason or actor of more than %d bytes", ErrRequest, MaxReason)
+		return fmt.Errorf("%w: the reason or the actor's name is longer than %d bytes", ErrRequest, MaxReason)
 	case !ok || len(r.Signature) > maxSignature || !ecdsa.VerifyASN1(pub, sum[:], r.Signature):
-		return fmt.Errorf("%w: the overlord's signature over it does not verify", ErrRequest)
+		return fmt.Errorf("%w: the overlord's signature is invalid", ErrRequest)
 	}
 	return nil
 }

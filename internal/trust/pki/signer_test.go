@@ -57,7 +57,7 @@ func TestKeyThatFailsSignsNothing(t *testing.T) {
 		wantError(t, what, err, errToken, "")
 	}
 	wantError(t, "an overlord's CSR", errorOf(pki.NewOverlordRequest("dc1", key, good, log, "log")), errToken,
-		"make certificate request")
+		"create the certificate request")
 }
 
 func TestTextThatIsNotUTF8IsNotSigned(t *testing.T) {

@@ -42,7 +42,7 @@ type Dir struct {
 // that belongs to somebody else or that others may enter.
 func OpenDir(name string) (*Dir, error) {
 	if err := os.MkdirAll(name, dirMode); err != nil {
-		return nil, fmt.Errorf("make state directory: %w", err)
+		return nil, fmt.Errorf("create state directory: %w", err)
 	}
 	root, err := os.OpenRoot(name)
 	if err != nil {
@@ -64,7 +64,7 @@ func checkPrivate(info fs.FileInfo, name string) error {
 		return fmt.Errorf("%q belongs to uid %d, but this program runs as uid %d", name, st.Uid, os.Geteuid())
 	}
 	if mode := info.Mode().Perm(); mode&othersModes != 0 {
-		return fmt.Errorf("other users can read %q (mode %04o); chmod go= %s", name, mode, name)
+		return fmt.Errorf("other users can read %q (mode %04o); run: chmod go= %s", name, mode, name)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (d *Dir) read(name string) (b []byte, info fs.FileInfo, err error) {
 		return nil, nil, d.wrap("read", name, err)
 	}
 	if len(b) > maxDirFile {
-		return nil, nil, d.wrap("read", name, fmt.Errorf("it is larger than %d bytes", maxDirFile))
+		return nil, nil, d.wrap("read", name, fmt.Errorf("the file is larger than %d bytes", maxDirFile))
 	}
 	return b, info, nil
 }
@@ -266,7 +266,7 @@ func loadOrCreate[K crypto.Signer](d *Dir, name string, parse func([]byte) (K, e
 		return key, err
 	}
 	if key, err = create(); err != nil {
-		return none, fmt.Errorf("make key %s: %w", path.Join(d.path, name), err)
+		return none, fmt.Errorf("create key %s: %w", path.Join(d.path, name), err)
 	}
 	pem, err := MarshalKey(key)
 	if err != nil {

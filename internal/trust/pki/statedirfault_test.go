@@ -17,7 +17,7 @@ func TestDirReportsWhatIsInAFilesPlace(t *testing.T) {
 	must(t, errors.Join(d.WriteFile("file", nil), d.WriteFile("folder/file", nil), d.WriteFile("huge", nil)))
 	must(t, os.Truncate(filepath.Join(d.Path(), "huge"), 16<<20+1))
 	below := filepath.Join(d.Path(), "file", "state")
-	wantError(t, "OpenDir below a file", errorOf(pki.OpenDir(below)), syscall.ENOTDIR, "make state directory")
+	wantError(t, "OpenDir below a file", errorOf(pki.OpenDir(below)), syscall.ENOTDIR, "create state directory")
 	wantError(t, "ReadFile of a folder", errorOf(d.ReadFile("folder")), syscall.EISDIR, "")
 	wantError(t, "ReadFile of a huge file", errorOf(d.ReadFile("huge")), nil, "is larger than")
 	wantError(t, "WriteFile below a file", d.WriteFile("file/below", nil), nil, "mkdirat file")

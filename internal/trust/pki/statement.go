@@ -47,7 +47,7 @@ func SignStatement(root *Authority, prefix string, body []byte) ([]byte, error) 
 		return nil, fmt.Errorf("sign %s: %w", prefix, err)
 	}
 	if len(signed) > MaxStatement {
-		return nil, fmt.Errorf("sign %s: %d bytes are more than %d", prefix, len(signed), MaxStatement)
+		return nil, fmt.Errorf("sign %s: too large: %d bytes (the limit is %d)", prefix, len(signed), MaxStatement)
 	}
 	return signed, nil
 }
@@ -56,7 +56,7 @@ func SignStatement(root *Authority, prefix string, body []byte) ([]byte, error) 
 // decode. Every error wraps ErrStatement.
 func OpenStatement(root *x509.Certificate, prefix string, signed []byte) ([]byte, error) {
 	if len(signed) > MaxStatement {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrStatement, len(signed), MaxStatement)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrStatement, len(signed), MaxStatement)
 	}
 	var s fleetpb.Signed
 	if err := canonical.Unmarshal(signed, &s); err != nil {
@@ -64,11 +64,11 @@ func OpenStatement(root *x509.Certificate, prefix string, signed []byte) ([]byte
 	}
 	pub, ok := root.PublicKey.(*ecdsa.PublicKey)
 	if !ok {
-		return nil, fmt.Errorf("%w: the root's key is not ECDSA", ErrStatement)
+		return nil, fmt.Errorf("%w: the root key is not an ECDSA key", ErrStatement)
 	}
 	sum := statementSum(prefix, s.Body)
 	if len(s.Signature) > maxSignature || !ecdsa.VerifyASN1(pub, sum[:], s.Signature) {
-		return nil, fmt.Errorf("%w: the signature under %s is not the root's", ErrStatement, prefix)
+		return nil, fmt.Errorf("%w: the signature of %s was not made with the root key", ErrStatement, prefix)
 	}
 	return s.Body, nil
 }
@@ -98,7 +98,7 @@ func (k LogKey) check() error {
 		return err
 	}
 	if len(k.PublicKey) != ed25519.PublicKeySize {
-		return fmt.Errorf("a log key of %d bytes", len(k.PublicKey))
+		return fmt.Errorf("the audit log key has an invalid length (%d bytes)", len(k.PublicKey))
 	}
 	return nil
 }
@@ -106,13 +106,13 @@ func (k LogKey) check() error {
 // SignLogKey returns the root's statement that certifies a log key.
 func SignLogKey(root *Authority, k LogKey) ([]byte, error) {
 	if err := k.check(); err != nil {
-		return nil, fmt.Errorf("certify log key: %w", err)
+		return nil, fmt.Errorf("certify the audit log key: %w", err)
 	}
 	body, err := canonical.Marshal(&fleetpb.LogKey{
 		LogId: k.LogID, Overlord: k.Overlord, PublicKey: k.PublicKey, NotAfterMs: k.NotAfter.UnixMilli(),
 	})
 	if err != nil {
-		return nil, fmt.Errorf("certify log key: %w", err)
+		return nil, fmt.Errorf("certify the audit log key: %w", err)
 	}
 	return SignStatement(root, LogKeyPrefix, body)
 }

@@ -330,7 +330,8 @@ func (t *Trust) verifyOverlord(cs tls.ConnectionState, name string, now time.Tim
 		return Verified{}, fmt.Errorf("the server is not an overlord of this fleet: %w", err)
 	}
 	if v.Identity.Role != Overlord {
-		return Verified{}, fmt.Errorf("%w: the server shows the certificate of %s, which is not an overlord", ErrUntrusted, v.Identity)
+		return Verified{}, fmt.Errorf("%w: the server presented the certificate of %s, which is not an overlord",
+			ErrUntrusted, v.Identity)
 	}
 	if name != "" && v.Identity.Name != name {
 		return Verified{}, fmt.Errorf("%w: the server is overlord %q, not %q", ErrUntrusted, v.Identity.Name, name)

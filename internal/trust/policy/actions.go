@@ -18,7 +18,7 @@ func (a Action) Rights() []string { return append([]string{a.Name}, a.Also...) }
 var (
 	CertSign = Action{
 		"cert.sign", "", nil,
-		"admits a waiting machine; with `--replace` it revokes the one that has the name",
+		"admits a waiting machine; with `--replace`, revokes the existing machine of that name",
 	}
 	CertSignOverlord = Action{
 		"cert.sign", "for an overlord",
@@ -30,46 +30,58 @@ var (
 		"cert.revoke", "", nil,
 		"locks out any machine or operator, and withdraws their tokens, enrolments and waiting orders",
 	}
-	TokenCreate         = Action{"token.create", "", nil, "admits machines; with `--replace` it revokes those that have the names"}
+	TokenCreate         = Action{"token.create", "", nil, "admits machines; with `--replace`, revokes existing machines with the same names"}
 	TokenCreateOverlord = Action{"token.create", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, or gives a standby host the keys"}
 	TokenCreateLabels   = Action{"token.create", "with `--label`", []string{"groups.set"}, "also labels the machines"}
 	TokenRevoke         = Action{"token.revoke", "", nil, "withdraws anybody's token"}
 	OperatorAdd         = Action{"operator.add", "", nil, "creates an operator of any name, so its holder can gain the rights of any policy line"}
-	MinionSet           = Action{"minion.set", "", nil, "makes the overlord dial any address; only the machine's own certificate opens a session there"}
-	GroupsSet           = Action{"groups.set", "", nil, "can widen any policy line that names a group, and redirect other operators' orders"}
-	LabelsSet           = Action{"groups.set", "for labels", nil, "changes labels, and so the groups, rights and orders that depend on them"}
-	GroupsDelete        = Action{"groups.delete", "", nil, "disables each policy line that names the group"}
-	JobCancel           = Action{"job.cancel", "of another operator's job", nil, "cancels it, including running calls"}
-	JobPause            = Action{"job.pause", "of another operator's rollout", nil, "keeps its next stage from starting"}
-	JobResume           = Action{"job.resume", "of another operator's rollout", nil, "starts its next stage, if its operator still has the right"}
-	RulesSet            = Action{"rules.set", "", nil, "changes or silences the events of any group; a rule cannot run a command"}
-	AlertsSet           = Action{"overlord.alerts", "", nil, "redirects alerts; the overlord posts to any host"}
-	Maintenance         = Action{"overlord.maintenance", "on a machine", nil, "stops changes to it and alerts about it, and drops its waiting orders"}
-	CloseEvents         = Action{"overlord.events", "on a machine", nil, "closes its events of missing cleanup and repeated runs"}
-	Move                = Action{"overlord.move", "", nil, "announces any further address, which logins and new machines then also try"}
-	Schedules           = Action{"overlord.schedules", "for another operator's schedule", nil, "stops or replaces it, and reads its arguments"}
-	ShowPolicy          = Action{"overlord.policy", "for other operators", nil, "shows and tries the whole policy"}
-	Readmit             = Action{"operator.add", "for single sign-on", nil, "readmits a revoked name, or frees it for another account"}
-	BeginRoster         = Action{"overlord.roster", "", nil, "proposes the first roster; only the roster's keepers can sign later versions"}
-	AuditRedact         = Action{"audit.redact", "", nil, "hides an order's arguments and output; its method, its digest and the redaction stay on the log"}
-	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
-	ClusterSet          = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
-	ClusterImport       = Action{"cluster.import", "", nil, "the same as `cluster.set`, for all data at once"}
-	ClusterImportKey    = Action{"cluster.import", "with a key", []string{"cluster.key.rotate"}, "also chooses the key of confd"}
-	ClusterExport       = Action{"cluster.export", "", nil, "shows the cluster's data, DRBD secrets included"}
-	ClusterKeyShow      = Action{"cluster.key.show", "", nil, "shows the key of confd"}
-	ClusterKeyRotate    = Action{"cluster.key.rotate", "", nil, "chooses and shows the key of confd"}
-	NodeAdd             = Action{"node.add", "", []string{"token.create"}, "admits a machine at each boot, replacing any that has the name"}
-	NodeApprove         = Action{"node.approve", "", []string{"token.create"}, "the same as `node.add`, also for a machine that was revoked"}
-	NodeReplace         = Action{"node.replace", "", []string{"token.create"}, "gives a node's name to other hardware"}
-	NodeSet             = Action{"node.set", "", nil, "keeps a node from booting, or chooses its capsule and the input of its scripts"}
-	NodeSetProvision    = Action{"node.set", "with `boot=provision`", []string{"token.create"}, "gives its name to any machine with its MAC address"}
-	NodeSetGroup        = Action{"node.set", "with `group=`", []string{"groups.set"}, "changes the members of groups"}
-	NodeSetMAC          = Action{"node.set", "with `mac=`", []string{"node.replace", "token.create"}, "the same as `node.replace`"}
-	NodeSetBMC          = Action{"node.set", "with `bmc=` or its keys", []string{"node.power"}, "makes the overlord connect to any address"}
-	NodeImport          = Action{"node.import", "", []string{"node.add", "node.set", "node.replace", "token.create"}, "adds, changes and replaces many nodes"}
-	NodePower           = Action{"node.power", "", nil, "cuts the power of any node that has a BMC"}
-	NodeDelete          = Action{"node.delete", "", nil, "keeps a node from booting under its name"}
+	MinionSet           = Action{"minion.set", "", nil, "makes the overlord connect to any address; a session still " +
+		"requires the machine's own certificate"}
+	GroupsSet    = Action{"groups.set", "", nil, "can widen any policy line that names a group, and redirect other operators' orders"}
+	LabelsSet    = Action{"groups.set", "for labels", nil, "changes labels, and so the groups, rights and orders that depend on them"}
+	GroupsDelete = Action{"groups.delete", "", nil, "disables each policy line that names the group"}
+	JobCancel    = Action{"job.cancel", "of another operator's job", nil, "cancels the job, including " +
+		"running calls"}
+	JobPause = Action{"job.pause", "of another operator's rollout", nil, "prevents the rollout's next " +
+		"stage from starting"}
+	JobResume = Action{"job.resume", "of another operator's rollout", nil, "starts the rollout's next " +
+		"stage, if its operator still has the right"}
+	RulesSet    = Action{"rules.set", "", nil, "changes or silences the events of any group; a rule cannot run a command"}
+	AlertsSet   = Action{"overlord.alerts", "", nil, "redirects alerts; the overlord posts to any host"}
+	Maintenance = Action{"overlord.maintenance", "on a machine", nil, "blocks changes to the machine, " +
+		"silences its alerts, and drops its waiting orders"}
+	CloseEvents = Action{"overlord.events", "on a machine", nil, "closes the machine's events about a " +
+		"missing cleanup or a repeated run"}
+	Move = Action{"overlord.move", "", nil, "announces any additional overlord address, which logins " +
+		"and new machines then also try"}
+	Schedules = Action{"overlord.schedules", "for another operator's schedule", nil, "stops or replaces " +
+		"the schedule, and reads its arguments"}
+	ShowPolicy  = Action{"overlord.policy", "for other operators", nil, "shows and tests the whole policy"}
+	Readmit     = Action{"operator.add", "for single sign-on", nil, "readmits a revoked name, or frees it for another account"}
+	BeginRoster = Action{"overlord.roster", "", nil, "proposes the first roster; only the roster's keepers can sign later versions"}
+	AuditRedact = Action{"audit.redact", "", nil, "hides an order's arguments and output; its method, its " +
+		"digest and the redaction stay in the audit log"}
+	MapBuild         = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
+	ClusterSet       = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
+	ClusterImport    = Action{"cluster.import", "", nil, "the same as `cluster.set`, for all data at once"}
+	ClusterImportKey = Action{"cluster.import", "with a key", []string{"cluster.key.rotate"}, "also sets the " +
+		"confd key"}
+	ClusterExport    = Action{"cluster.export", "", nil, "shows the cluster's data, DRBD secrets included"}
+	ClusterKeyShow   = Action{"cluster.key.show", "", nil, "shows the confd key"}
+	ClusterKeyRotate = Action{"cluster.key.rotate", "", nil, "sets and shows the confd key"}
+	NodeAdd          = Action{"node.add", "", []string{"token.create"}, "admits a machine at each boot, " +
+		"replacing any existing machine of that name"}
+	NodeApprove = Action{"node.approve", "", []string{"token.create"}, "the same as `node.add`, also for a machine that was revoked"}
+	NodeReplace = Action{"node.replace", "", []string{"token.create"}, "assigns a node's name to different " +
+		"hardware"}
+	NodeSet          = Action{"node.set", "", nil, "keeps a node from booting, or chooses its capsule and the input of its scripts"}
+	NodeSetProvision = Action{"node.set", "with `boot=provision`", []string{"token.create"}, "assigns the node's name to any machine that has its MAC address"}
+	NodeSetGroup     = Action{"node.set", "with `group=`", []string{"groups.set"}, "changes the members of groups"}
+	NodeSetMAC       = Action{"node.set", "with `mac=`", []string{"node.replace", "token.create"}, "the same as `node.replace`"}
+	NodeSetBMC       = Action{"node.set", "with `bmc=` or its keys", []string{"node.power"}, "makes the overlord connect to any address"}
+	NodeImport       = Action{"node.import", "", []string{"node.add", "node.set", "node.replace", "token.create"}, "adds, changes and replaces many nodes"}
+	NodePower        = Action{"node.power", "", nil, "cuts the power of any node that has a BMC"}
+	NodeDelete       = Action{"node.delete", "", nil, "keeps a node from booting under its name"}
 )
 
 // Actions returns the table.

@@ -14,7 +14,7 @@ func TestOlderPolicyDoesNotGainAlertsByItsPrefix(t *testing.T) {
 	if !p.Allow(named("ann"), "overlord.add", "") || p.Allow(named("ann"), alerts, "") || !p.Allow(named("bob"), alerts, "") {
 		t.Error("only a line that spells the action out may allow it")
 	}
-	const want = `line 2, "overlord.*" leaves it out: add overlord.alerts`
+	const want = `line 2, "overlord.*" does not include it: add overlord.alerts`
 	if got := p.Explain(named("ann"), alerts); !strings.Contains(got, want) {
 		t.Errorf("Explain = %q; want %q", got, want)
 	}

@@ -74,11 +74,11 @@ func (l *line) setRosterKey(name, text string) (err error) {
 	switch name {
 	case "approvals":
 		if l.approvals, err = strconv.Atoi(text); err != nil || l.approvals < 0 || l.approvals > MaxApprovals {
-			return fmt.Errorf("wants a number from 0 to %d", MaxApprovals)
+			return fmt.Errorf("expected a number from 0 to %d", MaxApprovals)
 		}
 	case "approvers":
 		if l.approvers = input.List(strings.ToLower(text)); len(l.approvers) == 0 {
-			return errors.New("wants teams or people")
+			return errors.New("expected a list of teams or people")
 		}
 	case "emergency":
 		l.isEmergency, err = input.Bool(text)
@@ -91,25 +91,26 @@ func (l *line) findMistakeInRoster(m *Members) string {
 		_, isTeam := m.Teams[name]
 		if _, isPerson := slices.BinarySearch(m.People, name); !isTeam && (!isPerson || i < len(l.teams)) {
 			if i >= len(l.teams) {
-				return fmt.Sprintf("the roster has no team or person %.70q, which approvers names", name)
+				return fmt.Sprintf("approvers lists %.70q, which is not a team or person in the roster", name)
 			}
 			return fmt.Sprintf("the roster has no team %.70q", name)
 		}
 	}
 	for _, group := range l.targets.Groups() {
 		if m.Groups[group] == nil {
-			return fmt.Sprintf("the roster has no group @%s; the overlord's groups do not count here", group)
+			return fmt.Sprintf("the roster has no group @%s; a roster cannot use the overlord's groups", group)
 		}
 	}
 	switch {
 	case strings.Contains(strings.ToLower(l.written["methods"]), ReadOnly):
-		return "write " + ReadOnlyInRoster + " in place of " + ReadOnly + ", which older agents cannot read"
+		return "use " + ReadOnlyInRoster + " instead of " + ReadOnly + ", which older agents cannot read"
 	case l.when != nil && len(l.when.Labels) > 0:
-		return "a roster cannot test labels, since the overlord can forge them; use one of its groups"
+		return "a roster cannot use labels in a condition, because the overlord can forge them; use one of the " +
+			"roster's groups"
 	case l.approvers != nil && l.approvals == 0:
-		return "approvers needs a number, such as approvals: 1"
+		return "the key approvers also requires the key approvals, such as approvals: 1"
 	case l.isEmergency && l.approvals > 0:
-		return "a line for emergencies cannot require approvals"
+		return "an emergency line cannot require approvals"
 	}
 	return ""
 }

@@ -22,8 +22,8 @@ func CheckApprovers(p *Policy) error {
 	for i := range p.lines {
 		l := &p.lines[i]
 		if limited := p.listLimitedApprovers(l); len(limited) > 0 && l.approvers == nil {
-			return fmt.Errorf("line %d names no approvers, so everybody could approve, also the limited login %s; "+
-				"add approvers with a team or people", l.number, listSome(limited))
+			return fmt.Errorf("line %d lists no approvers, so anybody could approve, including the limited login "+
+				"%s; add approvers with a team or people", l.number, listSome(limited))
 		}
 	}
 	return nil
@@ -36,8 +36,8 @@ func DescribeWeakApprovers(p *Policy, keepers []string) (warnings []string) {
 		l := &p.lines[i]
 		limited := p.listLimitedApprovers(l)
 		if len(limited) > 0 {
-			warnings = append(warnings, fmt.Sprintf("line %d counts the approval of the limited login %s, whose key may "+
-				"lie unattended on a server; name approvers without it", l.number, listSome(limited)))
+			warnings = append(warnings, fmt.Sprintf("line %d accepts approvals from the limited login %s, whose key "+
+				"may be stored unattended on a server; remove it from the approvers", l.number, listSome(limited)))
 		}
 		if l.approvals == 0 || l.approvers != nil {
 			continue
@@ -48,8 +48,8 @@ func DescribeWeakApprovers(p *Policy, keepers []string) (warnings []string) {
 				slices.Contains(p.findLines(p.members.SubjectOf(name)), l)
 		})
 		if len(others) > 0 {
-			warnings = append(warnings, fmt.Sprintf("line %d names no approvers, so it also counts the approval of %s, "+
-				"although it gives them no right", l.number, listSome(others)))
+			warnings = append(warnings, fmt.Sprintf("line %d lists no approvers, so it also accepts approvals from "+
+				"%s, although it grants them no rights", l.number, listSome(others)))
 		}
 	}
 	return warnings

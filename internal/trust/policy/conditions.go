@@ -109,7 +109,7 @@ func (p *Policy) warnOfConditions(schemas []module.Schema) (warnings []string) {
 			warn(err.Error())
 		}
 		if slices.ContainsFunc(l.when.Partial, isPath) {
-			warn("a condition on a part of a path can be bypassed with .. and links; compare whole paths")
+			warn("a condition on part of a path can be bypassed with .. and symbolic links; compare whole paths")
 		}
 		if slices.ContainsFunc(programs, l.coversMethod) {
 			warn("a condition on a command can be bypassed, since its environment, input or options can run anything")

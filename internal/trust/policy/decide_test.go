@@ -106,9 +106,10 @@ func TestWrongLineIsRefusedWithItsNumber(t *testing.T) {
 		restart + `''`: "empty", restart + `'args.name = "a"'`: "==", restart + `'args.nme == "a"'`: "args.name?",
 		restart + `'args.name > 3'`: "when", restart + `args.name`: "not true or false", restart + `'name == "a"'`: "args, count",
 		restart + `'now < timestamp("2027-01-01")'`: "timestamp", restart + `'args.name.matches("(")'`: "when",
-		restart + `'now.getHours("Berlin") > 1'`: "Europe/Berlin", restart + `'true', read: jobs`: "no condition",
-		"team: a, methods: a.b, targets: a": "write teams", "teams: 'a*', read: jobs, targets: a": "no name of a team",
-		"teams: a, operators: b, read: jobs, targets: a": "one line", "teams: a, read: job, targets: a": "jobs",
+		restart + `'now.getHours("Berlin") > 1'`: "Europe/Berlin", restart + `'true', read: jobs`: "cannot have the key when",
+		"team: a, methods: a.b, targets: a": "use teams", "teams: 'a*', read: jobs, targets: a": "not a valid " +
+			"team name",
+		"teams: a, operators: b, read: jobs, targets: a": "a separate line", "teams: a, read: job, targets: a": "jobs",
 		"teams: a, read: jobs": "targets", "teams: a, login: 31d": "30d", "teams: a, login: 1d, targets: a": "its own",
 	} {
 		p, err := Parse([]byte("\n- {" + keys + "}"))
@@ -126,7 +127,7 @@ func TestWeakConditionsGetAWarning(t *testing.T) {
 - {teams: a, methods: file.write, targets: a, when: 'args.path.startsWith("/srv/")'}
 - {teams: a, methods: file.write, targets: a, when: 'args.path == "/etc/motd"'}
 - {teams: a, methods: command.*, targets: a, when: 'args.argv == ["id"]'}`).Unknown(testSchemas, nil)
-	if len(got) != 2 || !strings.Contains(got[0], "line 2: a condition on a part of a path") || !strings.Contains(got[1], "line 4") {
+	if len(got) != 2 || !strings.Contains(got[0], "line 2: a condition on part of a path") || !strings.Contains(got[1], "line 4") {
 		t.Errorf("the warnings are %q", got)
 	}
 }

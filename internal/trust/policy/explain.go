@@ -48,10 +48,11 @@ func (p *Policy) Explain(who Subject, name string) string {
 		at := slices.IndexFunc(l.methods, func(m method) bool { return m.pattern.Match(name) })
 		if at >= 0 {
 			if slices.Contains(spelledOut, head) {
-				return fmt.Sprintf("; in policy line %d, %q leaves it out: add %s to its methods",
+				return fmt.Sprintf("; in policy line %d, %q does not include it: add %s to the line's methods",
 					l.number, l.methods[at].text, name)
 			}
-			return fmt.Sprintf("; in policy line %d, %q leaves out the administrative actions %s: add %s to its methods",
+			return fmt.Sprintf("; in policy line %d, %q does not include the administrative actions %s: add %s to "+
+				"the line's methods",
 				l.number, l.methods[at].text, strings.Join(guarded, ", "), name)
 		}
 	}
@@ -113,7 +114,7 @@ func (p *Policy) UnknownGroups() (warnings []string) {
 				return append(warnings, "the policy has more unknown groups")
 			}
 			warnings = append(warnings, fmt.Sprintf("policy line %d allows nothing, because the group @%s does not "+
-				"exist, or has a condition on more than labels; see: dominion group list", l.number, name))
+				"exist, or its condition uses something other than labels; see: dominion group list", l.number, name))
 		}
 	}
 	return warnings

@@ -47,7 +47,7 @@ func TestExplainSaysWhatTheStarLeavesOut(t *testing.T) {
 		{"*,operator.*", "alice", "operator.add", false},
 	} {
 		got := allowing(t, tt.methods).Explain(policy.Subject{Name: tt.operator}, tt.action)
-		if strings.Contains(got, `"*" leaves out`) != tt.explained {
+		if strings.Contains(got, `"*" does not include the administrative`) != tt.explained {
 			t.Errorf("%+v: Explain = %q", tt, got)
 		}
 	}

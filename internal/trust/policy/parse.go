@@ -88,13 +88,13 @@ func checkOwn(f *os.File) error {
 		return err
 	}
 	if !info.Mode().IsRegular() {
-		return errors.New("it is not a file")
+		return errors.New("not a regular file")
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != 0 && int(st.Uid) != os.Geteuid() {
 		return fmt.Errorf("it belongs to uid %d, which is neither root nor this program's uid %d", st.Uid, os.Geteuid())
 	}
 	if mode := info.Mode().Perm(); mode&othersWrite != 0 {
-		return fmt.Errorf("others may change it (mode %04o); chmod go-w %s", mode, f.Name())
+		return fmt.Errorf("other users can write to the file (mode %04o); run: chmod go-w %s", mode, f.Name())
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func checkOwn(f *os.File) error {
 // denies everything. Every error wraps ErrPolicy and names the line of the file and the key.
 func Parse(text []byte) (*Policy, error) {
 	if len(text) > MaxFile {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrPolicy, len(text), MaxFile)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrPolicy, len(text), MaxFile)
 	}
 	p := &Policy{digest: digestOf(text)}
 	root, err := config.Document(text)
@@ -114,10 +114,10 @@ func Parse(text []byte) (*Policy, error) {
 		return p, nil
 	}
 	if root.Kind != yaml.SequenceNode {
-		return nil, wrong(root, `wants a list of lines such as - {operators: "alice", methods: "*", targets: "*"}`)
+		return nil, wrong(root, `expected a list of lines such as - {operators: "alice", methods: "*", targets: "*"}`)
 	}
 	if len(root.Content) > MaxLines {
-		return nil, fmt.Errorf("%w: %d lines are more than %d", ErrPolicy, len(root.Content), MaxLines)
+		return nil, fmt.Errorf("%w: it has %d lines (the limit is %d)", ErrPolicy, len(root.Content), MaxLines)
 	}
 	language := sync.OnceValue(func() *where.Calls { return where.NewCalls(nil) })
 	for _, n := range root.Content {
@@ -152,7 +152,7 @@ var keys = []string{"team", "members", "operators", "teams", "methods", "read", 
 func parseLine(n *yaml.Node, keys []string, language func() *where.Calls) (line, error) {
 	l := line{number: n.Line, written: make(map[string]string)}
 	if n.Kind != yaml.MappingNode {
-		return l, wrong(n, "wants a line with the keys operators, methods and targets")
+		return l, wrong(n, "expected a line with the keys operators, methods and targets")
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
@@ -163,8 +163,8 @@ func parseLine(n *yaml.Node, keys []string, language func() *where.Calls) (line,
 		case l.has(name):
 			return l, wrong(key, fmt.Sprintf("key %.60q appears twice", name))
 		case !slices.Contains(keys, name) && slices.Contains(rosterKeys, name):
-			return l, wrong(key, fmt.Sprintf("key %q is valid only in a roster, since an overlord can create "+
-				"operators and so forge it; see: dominion roster --help", name))
+			return l, wrong(key, fmt.Sprintf("key %q is valid only in a roster, because an overlord could bypass it "+
+				"by creating operators; see: dominion roster --help", name))
 		case !slices.Contains(keys, name):
 			return l, wrong(key, fmt.Sprintf("key %.60q is unknown; %s", name, input.Hint(name, keys)))
 		}
@@ -190,28 +190,28 @@ func (l *line) has(key string) bool {
 
 // findMistake says why the keys of a line do not belong together, or returns "".
 func (l *line) findMistake() string {
-	const missing = `key %q is missing; write "*" for all`
+	const missing = `key %q is missing; use "*" for all`
 	switch {
 	case l.has("team") || l.has("members"):
 		if len(l.written) != 2 || !l.has("team") || !l.has("members") {
-			return `a team is a line such as {team: web, members: "alice,bob"}; to give it rights, write teams: web`
+			return `define a team on its own line, such as {team: web, members: "alice,bob"}; to grant it rights, use teams: web on another line`
 		}
 	case l.has("operators") && l.has("teams"):
-		return "write one line for the operators, and one for the teams"
+		return "a line cannot have both operators and teams; use a separate line for each"
 	case !l.has("operators") && !l.has("teams"):
 		return fmt.Sprintf(missing, "operators")
 	case l.has("login"):
 		if len(l.written) != 2 {
-			return "login needs a line of its own, such as {teams: ops, login: 3d}"
+			return "the key login needs its own line, such as {teams: ops, login: 3d}"
 		}
 	case !l.has("methods") && !l.has("read"):
 		return fmt.Sprintf(missing, "methods")
 	case !l.has("targets"):
 		return fmt.Sprintf(missing, "targets")
 	case l.has("read") && l.has("when"):
-		return "a right to read has no condition; to choose machines by labels, name a group in targets"
+		return "a line with the key read cannot have the key when; to select machines by label, use a group in targets"
 	case l.has("read") && l.has("roster"):
-		return "a right to read does not depend on the roster; give it a line of its own"
+		return "a line with the key read cannot have the key roster; put read on its own line"
 	}
 	return ""
 }
@@ -238,7 +238,7 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 		l.when, err = language().Compile(strings.TrimSpace(text))
 	case "login":
 		if l.login, err = input.Duration(text); err == nil && (l.login < time.Minute || l.login > MaxLogin) {
-			err = errors.New("a login lasts between 1m and 30d")
+			err = errors.New("the login duration must be between 1m and 30d")
 		}
 	case "roster":
 		err = l.setRoster(text)
@@ -278,7 +278,7 @@ func (p *Policy) RefuseAdmin() error {
 	}
 	for _, l := range p.lines {
 		if l.isAdmin {
-			return fmt.Errorf(`%w: line %d: @admin is valid only in an overlord's policy; write "*" for all methods`,
+			return fmt.Errorf(`%w: line %d: @admin is valid only in an overlord's policy; use "*" for all methods`,
 				ErrPolicy, l.number)
 		}
 	}
@@ -298,7 +298,8 @@ func isSpelt(method, word string) bool { return strings.EqualFold(strings.TrimSp
 func ownGroups(e *target.Expr) error {
 	for _, g := range e.Groups() {
 		if _, _, is := target.Source(g); is {
-			return fmt.Errorf("@%s is a group from a program, which a policy cannot name; copy it into a group of the overlord with: dominion group set", g)
+			return fmt.Errorf("@%s is a group provided by an external program, which a policy cannot use; copy it "+
+				"into a group on the overlord with: dominion group set", g)
 		}
 	}
 	return nil
@@ -350,7 +351,7 @@ func joined(n *yaml.Node) (string, error) {
 			return "", err
 		}
 		if strings.ContainsAny(entries[i], "!&") { // they would apply to the earlier entries too
-			return "", wrong(entry, `with ! or & write one text, such as "web*,db*!db1"`)
+			return "", wrong(entry, `! and & are not allowed in a list; use a single string, such as "web*,db*!db1"`)
 		}
 	}
 	return strings.Join(entries, ","), nil
@@ -359,7 +360,7 @@ func joined(n *yaml.Node) (string, error) {
 // scalar returns a YAML string. It refuses other scalars (yes, 1, ~) and aliases.
 func scalar(n *yaml.Node) (string, error) {
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" {
-		return "", wrong(n, fmt.Sprintf("wants a text; put %.60q in quotes if it is meant as one", n.Value))
+		return "", wrong(n, fmt.Sprintf("expected a string; put %.60q in quotes if it is meant as one", n.Value))
 	}
 	return n.Value, nil
 }

@@ -13,8 +13,8 @@ type Power string
 const (
 	Root    Power = "become root"
 	Secrets Power = "read any file"
-	Disturb Power = "stop or disturb what runs"
-	Look    Power = "look, and reach the machine's network"
+	Disturb Power = "stop or disrupt running services"
+	Look    Power = "read status, and reach the machine's network"
 )
 
 // powers names each built-in method, except for most of module func.

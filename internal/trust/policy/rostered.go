@@ -29,7 +29,7 @@ func (p *Policy) WithRoster(find func() *Policy) *Policy {
 
 func (l *line) setRoster(text string) error {
 	if l.roster = text; text != RosterRequired && text != RosterApprovals {
-		return fmt.Errorf("write %s or %s, or leave the key out", RosterRequired, RosterApprovals)
+		return fmt.Errorf("expected %s or %s; otherwise omit the key", RosterRequired, RosterApprovals)
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func (p *Policy) findRosterGap(l *line, who Subject, method string) string {
 		return ""
 	}
 	if p.findRoster == nil {
-		return "this is no overlord"
+		return "that key works only on an overlord"
 	}
 
 	r := p.findRoster()
@@ -48,13 +48,13 @@ func (p *Policy) findRosterGap(l *line, who Subject, method string) string {
 	case r == nil:
 		return "the overlord has no roster"
 	case !slices.Contains(r.members.People, who.Name):
-		return "the roster does not name " + who.Name
+		return who.Name + " is not in the roster"
 	case !r.HasApprovals():
-		return "no line of the roster has approvals"
+		return "no roster line requires approvals"
 	case l.roster == RosterApprovals:
 		lines := r.WithSchemas(p.schemas).findCovering(r.members.SubjectOf(who.Name), method)
 		if at := slices.IndexFunc(lines, func(l *line) bool { return l.approvals == 0 }); at >= 0 {
-			return fmt.Sprintf("roster line %d lets %s call it alone", lines[at].number, who.Name)
+			return fmt.Sprintf("roster line %d lets %s call it without approval", lines[at].number, who.Name)
 		}
 	}
 	return ""
@@ -100,7 +100,7 @@ func (p *Policy) DescribeIdleLines() string {
 	case r == nil:
 		return idle + "the overlord has no roster; see: dominion roster status"
 	case !r.HasApprovals():
-		return idle + "no line of the roster has approvals; a keeper runs: dominion roster edit"
+		return idle + "no roster line requires approvals; to add one, a keeper runs: dominion roster edit"
 	}
 	return ""
 }

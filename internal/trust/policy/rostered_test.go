@@ -32,12 +32,12 @@ func TestLineWithTheKeyRosterCountsOnlyWhileTheRosterLimitsItsOperator(t *testin
 		{"required", asks + others, "bot", ""},
 		{"approvals", asks + others, "bot", ""},
 		{"required", asks + everyone, "bot", ""},
-		{"approvals", asks + everyone, "bot", "roster line 2 lets bot call it alone"},
-		{"required", asks + others, "leaver", "the roster does not name leaver"},
-		{"approvals", asks + others, "leaver", "the roster does not name leaver"},
-		{"required", others + others, "bot", "no line of the roster has approvals"},
+		{"approvals", asks + everyone, "bot", "roster line 2 lets bot call it without approval"},
+		{"required", asks + others, "leaver", "leaver is not in the roster"},
+		{"approvals", asks + others, "leaver", "leaver is not in the roster"},
+		{"required", others + others, "bot", "no roster line requires approvals"},
 		{"required", "none", "bot", "the overlord has no roster"},
-		{"required", "on a machine", "bot", "this is no overlord"},
+		{"required", "on a machine", "bot", "works only on an overlord"},
 	} {
 		p := parse(t, `- {operators: "*", methods: test.ping, targets: "*"}
 - {operators: "*", methods: command.run, targets: "*", roster: `+c.key+"}")

@@ -37,7 +37,8 @@ func SubjectOf(name string, cert *x509.Certificate) Subject {
 func ParseTeam(text string) (string, error) {
 	name := strings.ToLower(strings.TrimSpace(text))
 	if _, err := call.ParseName(strings.ReplaceAll(name, "_", "x")); err != nil || len(name) > maxTeam {
-		return "", fmt.Errorf("%.80q is no name of a team; use at most %d letters, digits and \"-_.\"", text, maxTeam)
+		return "", fmt.Errorf("%.80q is not a valid team name; use at most %d letters, digits and \"-_.\"",
+			text, maxTeam)
 	}
 	return name, nil
 }

@@ -31,7 +31,7 @@ func (p *Policy) FindWaysAround(schemas []module.Schema, machines []string) (way
 		}
 		switch who, where := listSome(s.people), s.written["targets"]; {
 		case s.people == nil:
-			say("is for nobody in the roster")
+			say("applies to nobody in the roster")
 		case s.approvals > 0:
 			if at := slices.IndexFunc(s.people, lacksApprovers); at >= 0 {
 				say("has too few approvers for %s", s.people[at])
@@ -40,9 +40,11 @@ func (p *Policy) FindWaysAround(schemas []module.Schema, machines []string) (way
 			say("lets %s act alone on %.100s in an emergency", who, where)
 			continue
 		case s.rooting != nil:
-			say("lets %s alone become root on %.100s, and so remove the roster (%s)", who, where, listSome(s.rooting))
+			say("lets %s become root on %.100s without approval, and so remove the roster (%s)",
+				who, where, listSome(s.rooting))
 		case s.unrated != nil:
-			say("lets %s alone call your own %s, which may become root", who, listSome(s.unrated))
+			say("lets %s call the custom method %s without approval, which may give root access",
+				who, listSome(s.unrated))
 		}
 		for _, other := range scopes {
 			if text := p.describeOverlap(s, other); text != "" {

@@ -31,6 +31,6 @@ func DescribeUnadoptable(r *Roster, machines []string) string {
 			return ""
 		}
 	}
-	return fmt.Sprintf("%.200s cannot get the roster, because no line lets anybody call %s there except in an "+
-		"emergency; add one with: dominion roster edit", target.Fold(machines), MethodAdopt)
+	return fmt.Sprintf("%.200s cannot receive the roster, because no line lets anybody call %s there except in an "+
+		"emergency; add such a line with: dominion roster edit", target.Fold(machines), MethodAdopt)
 }

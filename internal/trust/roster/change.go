@@ -54,5 +54,5 @@ func (c *Change) FindLoss(judge func(*Roster) *Verdict, knowsArguments bool) Los
 	if len(possible.Machines) == len(certain.Machines) {
 		return certain
 	}
-	return Loss{Machines: possible.Machines, IsUncertain: true, Why: "a new condition on its arguments decides"}
+	return Loss{Machines: possible.Machines, IsUncertain: true, Why: "it depends on a new condition on the arguments"}
 }

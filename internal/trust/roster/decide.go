@@ -107,7 +107,8 @@ func describeExpiry(right *Evidence, method string, at time.Time, denied []strin
 		!slices.ContainsFunc(denied, right.targets.Matches) {
 		return ""
 	}
-	return fmt.Sprintf("the right %s for %s has expired (%s); to ask for a new one, see: dominion request --help",
+	return fmt.Sprintf("the temporary right %s for %s has expired (%s); to ask for a new one, see: dominion request "+
+		"--help",
 		right.ID(), method, right.Until().UTC().Format(time.RFC3339))
 }
 
@@ -123,7 +124,7 @@ func (r *Roster) explain(v *Verdict, p *policy.Policy, req policy.Request, c pol
 	}
 	people, wanted := p.FindApprovers(req, c, denied)
 	v.Approvers = sortOnce(append(v.Approvers, people...))
-	v.Why = cmp.Or(v.Why, fmt.Sprintf("for %s the roster wants %.300s", c.Method, strings.Join(wanted, ", ")))
+	v.Why = cmp.Or(v.Why, fmt.Sprintf("for %s the roster requires %.300s", c.Method, strings.Join(wanted, ", ")))
 }
 
 // describeUnmet returns a clause to append to a refusal, or "".
@@ -131,7 +132,7 @@ func describeUnmet(p *policy.Policy, req policy.Request, d policy.Decision) (cla
 	for _, u := range d.Unmet {
 		clause += fmt.Sprintf("; roster line %d allows it only when %.200s", u.Line, u.When)
 		if req.Count == 0 && u.Err != nil && strings.Contains(u.When, "count") {
-			clause += ", and schedules and rules have no count"
+			clause += ", and count is not available for schedules and rules"
 		}
 	}
 	return clause + p.Explain(req.Who, d.Method)

@@ -104,10 +104,10 @@ var keys = []string{
 
 func (r *Roster) read() error {
 	if len(r.Text) > MaxText {
-		return fmt.Errorf("it has more than %d KiB", MaxText>>10)
+		return fmt.Errorf("the file is larger than %d KiB", MaxText>>10)
 	}
 	if at := findInvisible(r.Text); at >= 0 {
-		return fmt.Errorf("line %d: it has an invisible character", 1+bytes.Count(r.Text[:at], []byte("\n")))
+		return fmt.Errorf("line %d: contains an invisible character", 1+bytes.Count(r.Text[:at], []byte("\n")))
 	}
 	root, err := config.Document(r.Text)
 	if e, ok := errors.AsType[*config.Error](err); ok {
@@ -116,7 +116,7 @@ func (r *Roster) read() error {
 	values := make(map[string]*yaml.Node)
 	err = eachPair(root, func(key string, value *yaml.Node) error {
 		if values[key] = value; !slices.Contains(keys, key) {
-			return errors.New("it is unknown; " + input.Hint(key, keys))
+			return errors.New("unknown key; " + input.Hint(key, keys))
 		}
 		return nil
 	})
@@ -147,11 +147,13 @@ func (r *Roster) checkWhole() error {
 	isFirst := r.Serial == 1
 	switch {
 	case r.Serial == 0 || r.Roots == nil || r.Policy == nil:
-		return errors.New("it needs the keys serial, roots, people, keepers, quorum and policy")
+		return errors.New("the keys serial, roots, people, keepers, quorum and policy are required")
 	case isFirst != (r.Fleet == "") || isFirst != (r.Previous == ""):
-		return errors.New("every version but the first has the keys fleet and previous")
+		return errors.New("the keys fleet and previous are required after the first version, and not allowed in the " +
+			"first")
 	case r.Quorum < 1 || r.Quorum > len(r.Keepers) || len(r.Keepers) > maxKeepers:
-		return fmt.Errorf("it has %d keepers and a quorum of %d; it needs 1 to %d keepers, and a quorum that they reach",
+		return fmt.Errorf("it has %d keepers and a quorum of %d, but needs 1 to %d keepers, and a quorum between 1 "+
+			"and their number",
 			len(r.Keepers), r.Quorum, maxKeepers)
 	}
 	return nil
@@ -189,7 +191,7 @@ func (r *Roster) set(key string, n *yaml.Node) (err error) {
 		err = eachPair(n, r.addGroup)
 	case "policy":
 		if n.Kind != yaml.SequenceNode || len(n.Content) > maxLines {
-			return fmt.Errorf("wants a list of at most %d lines", maxLines)
+			return fmt.Errorf("expected a list of at most %d lines", maxLines)
 		}
 		r.Policy, err = policy.ParseRoster(n.Content, &r.Members)
 	}
@@ -198,7 +200,7 @@ func (r *Roster) set(key string, n *yaml.Node) (err error) {
 
 func (r *Roster) addTeam(name string, n *yaml.Node) (err error) {
 	if clean, err := policy.ParseTeam(name); err != nil || clean != name || r.Has(name) {
-		return errors.New("a team needs a name in lower case that no person has")
+		return errors.New("a team name must be valid, in lower case, and different from every person's name")
 	}
 	r.Teams[name], err = r.readPeople(n)
 	return err
@@ -206,7 +208,7 @@ func (r *Roster) addTeam(name string, n *yaml.Node) (err error) {
 
 func (r *Roster) addGroup(name string, n *yaml.Node) (err error) {
 	if clean, err := target.GroupName(name); err != nil || clean != name {
-		return errors.New("wants the name of a group in lower case, without @")
+		return errors.New("expected a group name in lower case, without @")
 	}
 	r.Groups[name], err = readMachines(n)
 	return err
@@ -215,7 +217,7 @@ func (r *Roster) addGroup(name string, n *yaml.Node) (err error) {
 func (r *Roster) readPeople(n *yaml.Node) ([]string, error) {
 	names, err := readList(n, func(name string) (string, error) {
 		if !r.Has(name) {
-			return "", fmt.Errorf("%.70q is not among the people", name)
+			return "", fmt.Errorf("%.70q is not listed under people", name)
 		}
 		return name, nil
 	})
@@ -228,7 +230,7 @@ func readDigest(text string) (string, error) { return text, pki.CheckPin(text) }
 func readNumber(n *yaml.Node) (uint64, error) {
 	number, err := strconv.ParseUint(n.Value, 10, 31)
 	if err != nil || n.Kind != yaml.ScalarNode {
-		return 0, errors.New("wants a whole number")
+		return 0, errors.New("expected a whole number")
 	}
 	return number, nil
 }

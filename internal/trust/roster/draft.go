@@ -72,15 +72,18 @@ func (r *Roster) FindWaysAround(schemas []module.Schema, machines []string) (way
 		ways = append(ways, "the quorum is 1, so each keeper alone can change the roster")
 	}
 	if r.Quorum == len(r.Keepers) {
-		ways = append(ways, "there is no spare keeper; after the loss of one key, only root on each machine can help")
+		ways = append(ways, "there is no spare keeper; if one key is lost, only root on each machine can replace "+
+			"the roster")
 	}
 	for _, name := range r.Keepers {
 		if _, isLimited := policy.Limit(name); isLimited {
-			ways = append(ways, fmt.Sprintf("the limited login %s is a keeper; its key may lie unattended on a server", name))
+			ways = append(ways, fmt.Sprintf("the limited login %s is a keeper; its key may be stored unattended on "+
+				"a server", name))
 		}
 	}
 	if r.Exempt != nil {
-		ways = append(ways, fmt.Sprintf("only the overlord counts the approvals for old agents among %.200s", r.Exempt))
+		ways = append(ways, fmt.Sprintf("for old agents among %.200s, approvals are checked only by the overlord",
+			r.Exempt))
 	}
 	return slices.Concat(ways, r.Policy.FindWaysAround(schemas, machines),
 		policy.DescribeWeakApprovers(r.Policy, r.Keepers))

@@ -97,7 +97,7 @@ func OpenEvidence(encoded []byte) (*Evidence, error) {
 	if err == nil && len(e.Signed.Right) > 0 {
 		e.Right, err = openStatement(e.Signed.Right)
 		if err == nil && (e.Kind != Order || e.Right.Kind != Right || len(e.Right.Signed.Right) > 0) {
-			err = errors.New("only an order can come with a right")
+			err = errors.New("a temporary right can be attached only to an order")
 		}
 	}
 	if err != nil {
@@ -111,7 +111,7 @@ func openStatement(encoded []byte) (e *Evidence, err error) {
 	e = &Evidence{Signed: m, Encoded: encoded}
 	if len(encoded) > MaxEvidence || proto.Unmarshal(encoded, m) != nil || len(m.Approvals) > policy.MaxApprovals ||
 		json.Unmarshal(m.Statement, &e.Statement) != nil || !bytes.Equal(e.Encode(), m.Statement) {
-		return nil, errors.New("it is damaged, or too large")
+		return nil, errors.New("the data is damaged or too large")
 	}
 	statement := sshsig.NewMessage(m.Statement)
 	if e.author, err = statement.Verify(m.Signature, AuthorSpace); err != nil {
@@ -128,7 +128,7 @@ func openStatement(encoded []byte) (e *Evidence, err error) {
 		return e, nil
 	}
 	if e.FromMs <= 0 || e.UntilMs <= e.FromMs || e.UntilMs-e.FromMs > MaxWait.Milliseconds() {
-		return nil, errors.New("a right lasts at most 24 hours")
+		return nil, errors.New("a temporary right can last at most 24 hours")
 	}
 	if e.methods, err = target.Glob(e.Methods); err == nil {
 		e.targets, err = parseMachines(e.Targets)
@@ -159,9 +159,9 @@ func Bind(encoded []byte, kind string, body []byte, signer *x509.Certificate) Cl
 	case err != nil:
 		return Claim{Invalid: err}
 	case e.Kind != kind || e.Body != DigestOf(body):
-		return Claim{Invalid: fmt.Errorf("%w: it is for something else", ErrEvidence)}
+		return Claim{Invalid: fmt.Errorf("%w: it was made for different content", ErrEvidence)}
 	case e.Author != id.Name || e.Key != pki.FingerprintOf(signer):
-		return Claim{Invalid: fmt.Errorf("%w: it is for another certificate", ErrEvidence)}
+		return Claim{Invalid: fmt.Errorf("%w: it was made for a different certificate", ErrEvidence)}
 	}
 	return Claim{Evidence: e}
 }
@@ -209,15 +209,15 @@ func (r *Roster) CheckAuthor(c Claim) error {
 	case c.Invalid != nil:
 		return call.Errorf(call.Denied, "%v", c.Invalid)
 	case c.Evidence == nil:
-		return call.Errorf(call.Denied, "the roster wants the personal signature of one of its people, and none came; "+
-			"see: dominion roster --help")
+		return call.Errorf(call.Denied, "the roster requires the personal signature of one of its people, but none "+
+			"was sent; see: dominion roster --help")
 	case c.Fleet != r.Fleet:
 		return call.Errorf(call.Denied, "the personal signature is for another roster; see: dominion roster status")
 	case c.Serial > r.Serial:
-		return call.Errorf(call.Denied, "the signer knows version %d of the roster, but only version %d has come here; "+
-			"see: dominion roster status", c.Serial, r.Serial)
+		return call.Errorf(call.Denied, "the signer has version %d of the roster, but only version %d has arrived "+
+			"here; see: dominion roster status", c.Serial, r.Serial)
 	case c.Author == "" || r.owners[c.author] != c.Author:
-		return call.Errorf(call.Denied, "the roster lacks the key with which %.70s has signed", c.Author)
+		return call.Errorf(call.Denied, "the key that %.70s signed with is not in the roster", c.Author)
 	}
 	return nil
 }

@@ -21,8 +21,8 @@ func TestRefusalNamesTheRightThatHasExpired(t *testing.T) {
 	e := rt.Must(roster.NewEvidence(signed))
 	for asked, want := range map[[2]string]string{
 		{"db1", "command.run"}:   "has expired",
-		{"db2", "command.run"}:   "the roster wants",
-		{"db1", "command.shell"}: "the roster wants",
+		{"db2", "command.run"}:   "the roster requires",
+		{"db1", "command.shell"}: "the roster requires",
 	} {
 		verdict := v.Decide(e, roster.Work{
 			Request: policy.Request{Calls: policy.CallsOf(asked[1]), At: now}, Machines: asked[:1],

@@ -29,9 +29,9 @@ type Ruling struct {
 
 // DescribeOutsider tells an operator who is not in the roster why she is refused, and what to do.
 func DescribeOutsider(operator string) string {
-	const wants = "the roster wants the personal signature of one of its people"
+	const wants = "the roster requires the personal signature of one of its people"
 	if operator == "root" {
-		return wants + ", and root is none of them; use your own login"
+		return wants + ", and root is not one of them; use your own login"
 	}
 	return fmt.Sprintf("%s, and %.70s is not in it; send a keeper your public ssh key", wants, operator)
 }
@@ -58,8 +58,8 @@ func Forecast(r *Roster, e *Evidence, w Work, states []Holders) (rulings []Rulin
 			continue
 		}
 		old := slices.DeleteFunc(selectHeld(guarded, s), r.IsExempt)
-		rulings = appendRuling(rulings, AnswerDenied, old, "the order needs an approval, and the agent or sub-overlord "+
-			"is too old to check that; upgrade it, or name the machine under exempt in the roster")
+		rulings = appendRuling(rulings, AnswerDenied, old, "the order needs an approval, but the agent or "+
+			"sub-overlord is too old to check that; upgrade it, or list the machine under exempt in the roster")
 		w.Machines = nameset.Subtract(w.Machines, old)
 	}
 	rulings = append(rulings, forecastMember(r, e, w)...)
@@ -96,10 +96,11 @@ func forecastOutsider(operator string, w Work, states []Holders) []Ruling {
 		}
 	}
 
-	rulings := appendRuling(nil, AnswerAllowed, sortOnce(open), "no roster protects it")
+	rulings := appendRuling(nil, AnswerAllowed, sortOnce(open), "the machine is not protected by a roster")
 	rulings = appendRuling(rulings, AnswerDenied, sortOnce(protected), DescribeOutsider(operator))
 	return appendRuling(rulings, AnswerUnknown, w.Machines,
-		fmt.Sprintf("it has not said whether it has the roster, and %.70s is not in that", operator))
+		fmt.Sprintf("the machine has not reported whether it uses the roster, and %.70s is not in the roster",
+			operator))
 }
 
 func forecastMember(r *Roster, e *Evidence, w Work) []Ruling {
@@ -117,13 +118,13 @@ func forecastMember(r *Roster, e *Evidence, w Work) []Ruling {
 	}
 	allowed := "the roster allows it"
 	if e.Right != nil {
-		allowed += ", with the right " + e.Right.ID()
+		allowed += ", with the temporary right " + e.Right.ID()
 	}
 	waiting := nameset.Subtract(denied, hopeless)
 
 	rulings := appendRuling(nil, AnswerAllowed, nameset.Subtract(nameset.Subtract(w.Machines, denied), urgent), allowed)
 	rulings = appendRuling(rulings, AnswerEmergency, urgent,
-		"only the roster's line for emergencies allows it, which raises a critical event")
+		"only the roster's emergency line allows it, which raises a critical event")
 	rulings = appendRuling(rulings, AnswerApproval, waiting, explain(waiting))
 	return appendRuling(rulings, AnswerDenied, hopeless, explain(hopeless))
 }

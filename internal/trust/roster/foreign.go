@@ -26,9 +26,9 @@ func isOfOtherFleet(r *Roster, s State) bool {
 func DescribeForeign(r *Roster, s State) string {
 	switch {
 	case isOfOtherFleet(r, s):
-		return fmt.Sprintf("another roster, which began with %s; only root on the machine can remove it", s.Fleet)
+		return fmt.Sprintf("another roster, whose first version is %s; only root on the machine can remove it", s.Fleet)
 	case isForeign(r, s):
-		return fmt.Sprintf("version %d (%s), which the overlord lacks; see: dominion roster publish --help",
+		return fmt.Sprintf("version %d (%s), which the overlord does not have; see: dominion roster publish --help",
 			s.Serial, Shorten(s.Digest))
 	}
 	return ""
@@ -42,9 +42,9 @@ func CheckNoFork(previous, next *Roster, states []Holders) error {
 			continue
 		}
 		names, _ := target.Unfold(s.Machines) // A bad list is no reason to sign.
-		return fmt.Errorf("version %d (%s) is in force on %.200s, but the overlord lacks it, as after a restore. "+
-			"Signing now would split the roster, and lock its people out of those machines. Anybody who has seen "+
-			"that version can bring it back with: dominion roster publish",
+		return fmt.Errorf("version %d (%s) is in force on %.200s, but the overlord does not have it, which can "+
+			"happen after a restore. Signing now would split the roster, and lock its people out of those machines. "+
+			"Anybody who has seen that version can bring it back with: dominion roster publish",
 			s.Serial, Shorten(s.Digest), target.Fold(names))
 	}
 	return nil

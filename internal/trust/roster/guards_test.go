@@ -31,10 +31,10 @@ func TestUnexpectedApproverIsNamedButStillCounts(t *testing.T) {
 		approvers, person, warning string
 		counts, isRefused          bool
 	}{
-		{"", monitor, "approval of the limited login " + monitor, true, true},
-		{"approvers: 'ops," + monitor + "'", monitor, "approval of the limited login " + monitor, true, false},
+		{"", monitor, "approvals from the limited login " + monitor, true, true},
+		{"approvers: 'ops," + monitor + "'", monitor, "approvals from the limited login " + monitor, true, false},
 		{"approvers: ops", monitor, "", false, false},
-		{"", "ci", "also counts the approval of ci", true, false},
+		{"", "ci", "also accepts approvals from ci", true, false},
 		{"approvers: 'ops,ci'", "ci", "", true, false},
 	} {
 		line := fmt.Sprintf("{teams: ops, methods: '*', targets: '*', approvals: 1, %s}", tt.approvers)

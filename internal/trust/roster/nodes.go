@@ -14,7 +14,7 @@ import (
 
 // The readers of this file follow no alias and decode no tag, so a value is what a keeper has seen in its place.
 
-var errRepeated = errors.New("it appears twice, or is no plain name")
+var errRepeated = errors.New("the key appears twice, or is not a plain name")
 
 // lineError is an error that names its line.
 type lineError struct{ error }
@@ -31,7 +31,7 @@ func isEmpty(n *yaml.Node) bool { return n == nil || n.Kind == yaml.ScalarNode &
 
 func eachPair(n *yaml.Node, use func(key string, value *yaml.Node) error) error {
 	if n == nil || n.Kind != yaml.MappingNode {
-		return errors.New("wants lines of the form name: value")
+		return errors.New("expected lines of the form name: value")
 	}
 	seen := make(map[string]bool, len(n.Content)/2)
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -54,7 +54,7 @@ func readTexts(n *yaml.Node) (texts []string, _ error) {
 	}
 	for _, entry := range entries {
 		if entry.Kind != yaml.ScalarNode {
-			return nil, errors.New("wants a text, or a list of texts")
+			return nil, errors.New("expected a string or a list of strings")
 		}
 		texts = append(texts, entry.Value)
 	}
@@ -80,7 +80,7 @@ func readMachines(n *yaml.Node) (*target.Expr, error) {
 	}
 	text := strings.Join(texts, ",")
 	if len(texts) > 1 && strings.ContainsAny(text, "!&") { // They would apply to the earlier entries too.
-		return nil, errors.New(`with ! or & write one text, such as "web*,db*!db1"`)
+		return nil, errors.New(`! and & are not allowed in a list; use a single string, such as "web*,db*!db1"`)
 	}
 	return parseMachines(text)
 }
@@ -88,7 +88,7 @@ func readMachines(n *yaml.Node) (*target.Expr, error) {
 func parseMachines(text string) (*target.Expr, error) {
 	e, err := target.Parse(text)
 	if err == nil && e.UsesGroups() {
-		return nil, errors.New("wants names or patterns, and no group")
+		return nil, errors.New("expected machine names or patterns; groups are not allowed here")
 	}
 	return e, err
 }

@@ -27,10 +27,10 @@ func (r *Roster) addPeople(n *yaml.Node) error {
 
 func (r *Roster) addPerson(name string, lines []string) error {
 	if clean, err := input.Name(name); err != nil || clean != name || name == "root" {
-		return errors.New("wants the name of an operator in lower case, and not root")
+		return errors.New("expected an operator name in lower case, other than root")
 	}
 	if len(lines) == 0 {
-		return errors.New("wants a public ssh key")
+		return errors.New("expected a public ssh key")
 	}
 	r.People = append(r.People, name)
 	for _, line := range lines {
@@ -39,7 +39,7 @@ func (r *Roster) addPerson(name string, lines []string) error {
 			return err
 		}
 		if other := r.owners[key]; other != "" {
-			return fmt.Errorf("%s has this key already", other)
+			return fmt.Errorf("this key is already listed for %s", other)
 		}
 		r.owners[key] = name
 	}

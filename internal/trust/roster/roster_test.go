@@ -25,30 +25,30 @@ func newFirst() *roster.Version { return rt.First(roster.DigestOf(nil), lines, "
 
 func TestMistakesAreRefusedWithTheirReason(t *testing.T) {
 	for _, tt := range [][3]string{
-		{"quorum: 2", "quorum: 4", "a quorum that they reach"},
-		{"quorum: 2", "quorum: 0", "a quorum that they reach"},
+		{"quorum: 2", "quorum: 4", "a quorum between 1 and their number"},
+		{"quorum: 2", "quorum: 0", "a quorum between 1 and their number"},
 		{"quorum: 2", "quorum: 2\nquorum: 1", "line 4"},
 		{"quorum: 2", "qourum: 2", "unknown"},
 		{"serial: 1", "serial: 2", "fleet and previous"},
-		{"bob, safe]", "bob, eve]", "not among the people"},
-		{rt.KeyOf("dba"), rt.KeyOf("bob"), "bob has this key already"},
+		{"bob, safe]", "bob, eve]", "not listed under people"},
+		{rt.KeyOf("dba"), rt.KeyOf("bob"), "already listed for bob"},
 		{rt.KeyOf("dba"), "no-touch-required " + rt.KeyOf("dba"), "without options"},
 		{rt.KeyOf("dba"), rt.KeyOf("dba") + "\n      - " + rt.KeyOf("new"), "several keys"},
 		{rt.KeyOf("dba"), rt.KeyOf("dba") + " dba@pc, " + rt.KeyOf("new"), "several keys"},
 		{"intern:", "dba:", "appears twice"},
-		{"intern:", "root:", "not root"},
+		{"intern:", "root:", "other than root"},
 		{"intern:", "in\u202etern:", "invisible"},
-		{"{ops: [alice, bob]}", "{ops: &a [alice], all: *a}", "wants a text"},
-		{"'db*'", "'@other'", "no group"},
+		{"{ops: [alice, bob]}", "{ops: &a [alice], all: *a}", "expected a string"},
+		{"'db*'", "'@other'", "groups are not allowed"},
 		{"'@db'", "'@prod'", "no group @prod"},
 		{"'ops,dba'", "opps", "no team"},
-		{"'@look'", "'@read-only'", "write @look in place of @read-only"},
+		{"'@look'", "'@read-only'", "use @look instead of @read-only"},
 		{"approvals: 2", "approvals: 9", "from 0 to 8"},
-		{"approvals: 2", `when: 'labels.env == "a"'`, "cannot test labels"},
+		{"approvals: 2", `when: 'labels.env == "a"'`, "cannot use labels"},
 		{"approvals: 2", `when: 'args.name.trim() == "a"'`, "a roster cannot use trim()"},
 		{"approvals: 2", `when: 'version(args.name) > version("1")'`, "a roster cannot use version()"},
 		{"approvals: 2", `when: 'size(labels) > 0'`, "labels"},
-		{"people:", strings.Repeat("#", roster.MaxText) + "\npeople:", "more than 300 KiB"},
+		{"people:", strings.Repeat("#", roster.MaxText) + "\npeople:", "larger than 300 KiB"},
 	} {
 		_, err := roster.Parse(bytes.Replace(newFirst().Text, []byte(tt[0]), []byte(tt[1]), 1))
 		if !errors.Is(err, roster.ErrRoster) || !strings.Contains(err.Error(), tt[2]) {
@@ -157,7 +157,8 @@ func TestWaysAroundAreNamed(t *testing.T) {
 		"{teams: ops, methods: file.stat, targets: db1, approvals: 1}":            "(file.stat)",
 		"{operators: safe, methods: file.read, targets: db1, approvals: 1}, " +
 			"{operators: safe, methods: copy.get, targets: db1}": "(copy.get)",
-		"{operators: bob, methods: file.write, targets: db1}":            "lets bob alone become root on db1",
+		"{operators: bob, methods: file.write, targets: db1}": "lets bob become root on db1 without " +
+			"approval",
 		"{operators: bob, methods: service.stop, targets: 'db*'}":        "cancels the approvals of line 5 for bob on db1",
 		"{operators: safe, methods: '*', targets: '*', emergency: true}": "in an emergency",
 		"{operators: bob, methods: '*', targets: '*', approvals: 3}":     "too few approvers",

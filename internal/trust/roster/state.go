@@ -39,7 +39,7 @@ const (
 type AdoptIn struct {
 	Version module.Bytes `json:"version" doc:"the signed roster" required:"true" secret:"true"`
 	Digest  string       `json:"digest" doc:"the digest of the roster's text" required:"true" max:"71"`
-	DryRun  bool         `json:"dry_run" doc:"only check that the roster would allow this very order, so that it does not lock you out"`
+	DryRun  bool         `json:"dry_run" doc:"only check that the roster would allow this order itself, so that it does not lock you out"`
 }
 
 // State is what is known of a machine's roster. The zero value means that it has none.

@@ -26,7 +26,7 @@ const maxSignatures = 2 * maxKeepers
 const MaxVersion = MaxText + maxSignatures*(sshsig.Max+8)
 
 // ErrFork is wrapped by the error for two versions with one serial.
-var ErrFork = errors.New("two different rosters have one serial")
+var ErrFork = errors.New("two different rosters have the same serial number")
 
 // Version is a roster with valid signatures, which may be too few. It is immutable.
 type Version struct {
@@ -38,7 +38,7 @@ type Version struct {
 func Open(encoded []byte) (*Version, error) {
 	var m fleetpb.RosterVersion
 	if len(encoded) > MaxVersion || proto.Unmarshal(encoded, &m) != nil || len(m.Signatures) > maxSignatures {
-		return nil, fmt.Errorf("%w: it is damaged, or too large", ErrRoster)
+		return nil, fmt.Errorf("%w: the data is damaged or too large", ErrRoster)
 	}
 	r, err := Parse(m.Text)
 	if err != nil {
@@ -132,11 +132,12 @@ func (v *Version) CheckPlace(previous *Version) error {
 	case previous == nil && v.Serial == 1:
 		return nil
 	case previous == nil:
-		return fmt.Errorf("version %d is not the first", v.Serial)
+		return fmt.Errorf("version %d is not the first version, and the previous one is missing", v.Serial)
 	case v.Serial == previous.Serial+1 && v.Previous == previous.Digest && v.Fleet == previous.Fleet:
 		return nil
 	case v.Fleet != previous.Fleet:
-		return fmt.Errorf("version %d belongs to another roster, which began with %s", v.Serial, Shorten(v.Fleet))
+		return fmt.Errorf("version %d belongs to a different roster, whose first version is %s",
+			v.Serial, Shorten(v.Fleet))
 	case v.Serial-previous.Serial <= 1 && v.Digest != previous.Digest &&
 		len(v.SignedBy(previous.Roster)) >= previous.Quorum:
 		return fmt.Errorf("%w, %d: keepers have signed %s, which contradicts %s", ErrFork, previous.Serial,

@@ -44,7 +44,7 @@ func SignData(ctx context.Context, wire, data []byte) (*ssh.Signature, error) {
 	case err = <-done:
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ssh-agent did not sign (%v); is its token plugged in and unlocked?", err)
+		return nil, fmt.Errorf("ssh-agent could not sign (%v); is the security key plugged in and unlocked?", err)
 	}
 	return signature, nil
 }

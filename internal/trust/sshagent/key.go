@@ -41,11 +41,11 @@ func ParseKey(text []byte) (*Key, error) {
 	_, _, _, _, noSecond := ssh.ParseAuthorizedKey(rest) //nolint:dogsled,nolintlint // Only its presence matters.
 	switch {
 	case bytes.Contains(text, []byte("PRIVATE KEY")):
-		return nil, fmt.Errorf("%w, and this is a private key; give the file that ends in .pub", ErrKey)
+		return nil, fmt.Errorf("%w, but this is a private key; specify the file that ends in .pub", ErrKey)
 	case err != nil || noSecond == nil:
-		return nil, fmt.Errorf("%w; save one line of: ssh-add -L", ErrKey)
+		return nil, fmt.Errorf("%w; save one line from the output of: ssh-add -L", ErrKey)
 	case public.Type() != ssh.KeyAlgoECDSA256:
-		return nil, fmt.Errorf("%w, not %s; make one with: ssh-keygen -t ecdsa", ErrKey, public.Type())
+		return nil, fmt.Errorf("%w, not %s; create one with: ssh-keygen -t ecdsa", ErrKey, public.Type())
 	}
 	return &Key{public}, nil
 }
@@ -58,7 +58,7 @@ func (k *Key) Public() crypto.PublicKey { return k.public.(ssh.CryptoPublicKey).
 
 // Sign always fails, since an agent computes the digest itself. Use crypto.SignMessage.
 func (*Key) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) {
-	return nil, errors.New("a key in ssh-agent signs only whole messages")
+	return nil, errors.New("a key in ssh-agent can sign only whole messages, not digests")
 }
 
 // SignMessage implements crypto.MessageSigner. The signature is in ASN.1.
@@ -70,7 +70,7 @@ func (k *Key) SignMessage(_ io.Reader, message []byte, opts crypto.SignerOpts) (
 	err := withAgent(signTime, func(a agent.ExtendedAgent) error {
 		signature, err := a.Sign(k.public, message)
 		if err != nil {
-			return fmt.Errorf("ssh-agent did not sign with %s (%v); is its token plugged in and unlocked?",
+			return fmt.Errorf("ssh-agent could not sign with %s (%v); is the security key plugged in and unlocked?",
 				ssh.FingerprintSHA256(k.public), err)
 		}
 		return errors.Join(k.public.Verify(message, signature), ssh.Unmarshal(signature.Blob, &numbers))
@@ -86,10 +86,10 @@ func (k *Key) CheckLoaded() error {
 	return withAgent(listTime, func(a agent.ExtendedAgent) error {
 		keys, err := a.List()
 		if err != nil {
-			return fmt.Errorf("ssh-agent does not list its keys: %w", err)
+			return fmt.Errorf("cannot list the keys in ssh-agent: %w", err)
 		}
 		if !slices.ContainsFunc(keys, func(have *agent.Key) bool { return bytes.Equal(have.Blob, k.public.Marshal()) }) {
-			return fmt.Errorf("ssh-agent lacks the key %s, or is locked; %s; see: ssh-add -l",
+			return fmt.Errorf("ssh-agent does not have the key %s, or is locked; %s; see: ssh-add -l",
 				ssh.FingerprintSHA256(k.public), OtherAgentAdvice)
 		}
 		return nil
@@ -100,7 +100,7 @@ func (k *Key) CheckLoaded() error {
 func withAgent(limit time.Duration, use func(agent.ExtendedAgent) error) error {
 	socket := os.Getenv("SSH_AUTH_SOCK")
 	if socket == "" {
-		return errors.New("the key is in ssh-agent, and SSH_AUTH_SOCK is not set; " + OtherAgentAdvice +
+		return errors.New("the key is in ssh-agent, but SSH_AUTH_SOCK is not set; " + OtherAgentAdvice +
 			"; otherwise start one, and run: ssh-add")
 	}
 	conn, err := (&net.Dialer{Timeout: limit}).Dial("unix", socket)

@@ -56,7 +56,7 @@ func ReadFile(path string) ([]byte, error) {
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, sshagent.MaxKeyFile+1))
 	if err == nil && len(text) > sshagent.MaxKeyFile {
-		err = fmt.Errorf("%s has more than %d KiB", path, sshagent.MaxKeyFile>>10)
+		err = fmt.Errorf("%s is larger than %d KiB", path, sshagent.MaxKeyFile>>10)
 	}
 	if err != nil {
 		return nil, err
@@ -116,7 +116,8 @@ func (s Signer) Sign(ctx context.Context, namespace string, message []byte) (sig
 	}
 	if err == nil {
 		if _, err = Verify(signature, namespace, message); err != nil && s.NeedsTouch() {
-			err = fmt.Errorf("%w; no-touch-required cannot be used, and a PIN needs a terminal", err)
+			err = fmt.Errorf("%w; keys with no-touch-required are not supported, and entering a PIN requires a "+
+				"terminal", err)
 		}
 	}
 	if err != nil {

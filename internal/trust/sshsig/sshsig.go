@@ -35,16 +35,17 @@ type Key string
 // ParseKey reads a line such as that of id_ed25519.pub.
 func ParseKey(line string) (Key, error) {
 	if strings.Contains(line, "PRIVATE KEY") {
-		return "", errors.New("this is a private key; give the file that ends in .pub")
+		return "", errors.New("this is a private key; specify the file that ends in .pub")
 	}
 	if strings.Count(line, " AAAA") > 1 { // Every key begins so. The second one would pass as a comment.
-		return "", errors.New("this text has several keys; give each its own entry of a list, all indented alike")
+		return "", errors.New("this entry contains several keys; put each key in its own list entry, with the same " +
+			"indentation")
 	}
 	if key, ok := parseEd25519(line); ok {
 		return key, nil
 	}
 	words := strings.Fields(line)
-	errShape := errors.New("wants a public ssh key without options, such as ssh-ed25519 AAAA…")
+	errShape := errors.New("expected a public ssh key without options, such as ssh-ed25519 AAAA…")
 	if len(words) < 2 || len(words[1]) > Max || strings.Contains(strings.TrimSpace(line), "\n") {
 		return "", errShape
 	}
@@ -80,7 +81,7 @@ func checkStrength(public ssh.PublicKey) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("a key of the type %s cannot sign here; make one with: ssh-keygen -t ed25519", public.Type())
+	return fmt.Errorf("keys of type %s are not supported; create a key with: ssh-keygen -t ed25519", public.Type())
 }
 
 // String reverses ParseKey.
@@ -144,12 +145,13 @@ func (m *Message) Verify(signature []byte, namespace string) (Key, error) {
 	public, err := ssh.ParsePublicKey([]byte(e.Key))
 	switch {
 	case err != nil || checkStrength(public) != nil || inner.Format == ssh.KeyAlgoRSA:
-		return "", fmt.Errorf("%w: its key or its hash is not allowed", ErrSignature)
+		return "", fmt.Errorf("%w: its key or hash algorithm is not allowed", ErrSignature)
 	case e.Namespace != namespace:
 		return "", fmt.Errorf("%w: its namespace is %.40q, not %s", ErrSignature, e.Namespace, namespace)
 	}
 	if err := public.Verify(e.encodeSigned(m), &inner); err != nil {
-		return "", fmt.Errorf("%w: it is for another text, or its token was not touched", ErrSignature)
+		return "", fmt.Errorf("%w: it was made for different content, or the security key was not touched",
+			ErrSignature)
 	}
 	return Key(public.Marshal()), nil
 }
@@ -164,5 +166,5 @@ func Unarmour(file []byte) ([]byte, error) {
 	if block, _ := pem.Decode(file); block != nil && block.Type == blockType {
 		return block.Bytes, nil
 	}
-	return nil, fmt.Errorf("%w: the file is not from ssh-keygen -Y sign", ErrSignature)
+	return nil, fmt.Errorf("%w: the file was not created by ssh-keygen -Y sign", ErrSignature)
 }

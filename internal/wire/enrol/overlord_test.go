@@ -254,7 +254,7 @@ func TestRelayChecksTheAnswer(t *testing.T) {
 		c.RootCert, c.Root, c.Issuing = top.root.Cert, nil, top.issuing
 		c.Relay = func(context.Context, enrol.Request) (enrol.Decision, error) { return wrong, nil }
 	})
-	if _, err := mid.Request(t.Context(), n.asks("")); err == nil || !strings.Contains(err.Error(), "granted to overlord/low2") {
+	if _, err := mid.Request(t.Context(), n.asks("")); err == nil || !strings.Contains(err.Error(), "issued to overlord/low2") {
 		t.Errorf("Request = %v; want the answer refused", err)
 	}
 }

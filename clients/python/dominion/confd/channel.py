@@ -57,7 +57,7 @@ class ConfdAsyncUDPClient:
     def enqueue_send(self, ip: str, port: int, payload: bytes) -> None:
         """Send a datagram."""
         if len(payload) > constants.MAX_UDP_DATA_SIZE:
-            raise UdpDataSizeError(f"a datagram has at most {constants.MAX_UDP_DATA_SIZE} bytes")
+            raise UdpDataSizeError(f"a datagram can have at most {constants.MAX_UDP_DATA_SIZE} bytes")
         self.socket.settimeout(None)
         self.socket.sendto(payload, (ip, port))
 

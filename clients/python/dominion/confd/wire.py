@@ -56,7 +56,7 @@ def PackMagic(payload: bytes) -> bytes:
 def UnpackMagic(payload: bytes) -> bytes:
     """Return a datagram without the four bytes that mark the protocol."""
     if not payload.startswith(MAGIC):
-        raise ConfdMagicError("no confd datagram")
+        raise ConfdMagicError("not a confd datagram")
     return payload[len(MAGIC) :]
 
 

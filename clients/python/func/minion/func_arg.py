@@ -40,7 +40,7 @@ def check_registered(module: object, registered: dict[str, Any]) -> dict[str, An
         if not hasattr(module, name):
             raise NonExistingMethodRegistered(f"{name} is not in {type(module).__name__}")
         for key in method.keys() - {"args", "description"}:
-            raise IncompatibleTypesException(f"{name} has the key {key}; write only args and description")
+            raise IncompatibleTypesException(f"{name} has the key {key}; only args and description are allowed")
         order = list(inspect.signature(getattr(module, name)).parameters)
         args = {}
         for arg, spec in method.get("args", {}).items():
@@ -66,4 +66,4 @@ def _check_argument(spec: dict[str, Any]) -> None:
         for other in spec.keys() & _KEYS[kind].keys() - {alone}:
             raise IncompatibleTypesException(f"{alone} and {other} exclude each other")
     if "range" in spec and (len(spec["range"]) != 2 or spec["range"][0] >= spec["range"][1]):
-        raise IncompatibleTypesException("write range as [LOW, HIGH]")
+        raise IncompatibleTypesException("range must be [LOW, HIGH]")

@@ -55,7 +55,7 @@ def _map_file(path: str | None) -> tuple[bool, str | None]:
     if os.path.abspath(path) == DEFAULT_MAPLOC:
         if not _has_only_func_map():
             return True, None
-        print(f"the overlord has no map, and {path} may lack machines; run func-build-map", file=sys.stderr)
+        print(f"the overlord has no map, and {path} may be incomplete; run func-build-map", file=sys.stderr)
     if os.access(path, os.R_OK):
         return True, path
     print("mapfile load failed, switching delegation off", file=sys.stderr)
@@ -383,7 +383,7 @@ def _poll(
     while True:
         code, values = overlord.job_status(job_id)
         if code == jobthing.JOB_ID_LOST_IN_SPACE:
-            raise Func_Client_Exception(f"there is no job {job_id}")
+            raise Func_Client_Exception(f"job {job_id} not found")
         if partial_func and (fresh := {name: value for name, value in values.items() if name not in seen}):
             partial_func(fresh)
         seen = values

@@ -16,7 +16,7 @@ def base_func_parser(
     if opthosts:
         add("--host", action="append", default=[], help="a target; may be repeated (default: all machines)")
         add("--hosts-from-file", dest="hostfile", help="a file with one target on each line; - is standard input")
-    add("--timeout", type="int", default=timeoutdef, help="seconds that a machine may take")
+    add("--timeout", type="int", default=timeoutdef, help="timeout for each machine, in seconds")
     add("--forks", type="int", default=forkdef, help="ignored: all machines are called at once")
     add("-d", "--delegate", action="store_true", help="also reach machines below sub-overlords")
     add("--no-delegate", action="store_false", dest="delegate", help="only machines directly below the overlord")
@@ -36,7 +36,7 @@ def handle_base_func_options(parser: OptionParser, opts: Values) -> Values:
         parser.error(f"--hosts-from-file: {e}")
     hosts = [line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")]
     if not hosts:
-        parser.error(f"--hosts-from-file {path}: it names no machine")
+        parser.error(f"--hosts-from-file {path}: the file lists no machines")
     opts.host = [*opts.host, *hosts]
     return opts
 

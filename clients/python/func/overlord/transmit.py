@@ -56,12 +56,12 @@ def transmit(flags: list[str], document: dict[str, object]) -> Any:
     except (TypeError, ValueError) as e:
         raise Unsendable(str(e)) from None
     if len(text) > _MAX_DOCUMENT:
-        raise Unsendable(f"the arguments have more than {_MAX_DOCUMENT} bytes")
+        raise Unsendable(f"the arguments are larger than {_MAX_DOCUMENT} bytes")
     done = run("func-transmit", *flags, stdin=text)
     try:
         value = json.loads(done.stdout, object_hook=_decode)
     except ValueError:
-        raise Func_Client_Exception(done.stderr.strip() or f"dominion ended with status {done.returncode}") from None
+        raise Func_Client_Exception(done.stderr.strip() or f"dominion exited with status {done.returncode}") from None
     sys.stderr.write(done.stderr)  # warnings, such as of a certificate that ends soon
     if done.returncode not in (program.DONE, program.INCOMPLETE):
         raise Func_Client_Exception(value["message"])

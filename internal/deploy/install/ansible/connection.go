@@ -51,7 +51,7 @@ func (h Host) Connection() (c Connection, err error) {
 				err = fmt.Errorf("its %s has %s", key, what)
 			}
 			if unresolved(value) {
-				err = fmt.Errorf("its %s is a template or encrypted; give it a plain value", key)
+				err = fmt.Errorf("its %s is a template or is encrypted; set it to a plain value", key)
 			}
 			if value != "" {
 				return value
@@ -84,7 +84,7 @@ func (h Host) Connection() (c Connection, err error) {
 		c.SudoPassword = password
 	}
 	if err == nil && !slices.Contains([]string{"", "ssh", "smart", "paramiko", "paramiko_ssh"}, pluginName(kind)) {
-		err = fmt.Errorf("its ansible_connection is %.40q, not ssh", kind)
+		err = fmt.Errorf("its ansible_connection is %.40q, but only ssh is supported", kind)
 	}
 	return c, err
 }

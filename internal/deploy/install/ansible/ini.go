@@ -49,7 +49,7 @@ func (b *builder) readINI(text string) error {
 	}
 	for _, m := range r.used {
 		if !r.declared[m.group] {
-			return atLine(m.line, fmt.Errorf("there is no section [%.80s] or [%.80[1]s:children]", m.group))
+			return atLine(m.line, fmt.Errorf("missing section [%.80s] or [%.80[1]s:children]", m.group))
 		}
 	}
 	return nil
@@ -62,13 +62,13 @@ func (r *iniReader) line(n int, line string) error {
 	}
 	switch {
 	case line[0] == '[' && line[len(line)-1] == ']':
-		return errors.New("a section is [NAME], [NAME:children] or [NAME:vars], without blanks")
+		return errors.New("expected [NAME], [NAME:children] or [NAME:vars], without spaces")
 	case r.kind == "hosts":
 		return r.hostLine(line)
 	case r.kind == "children":
 		m := childLine().FindStringSubmatch(line)
 		if m == nil {
-			return fmt.Errorf("[%s:children] takes one group's name on each line", r.in.name)
+			return fmt.Errorf("expected one group name per line in [%s:children]", r.in.name)
 		}
 		child := r.group(m[1])
 		child.parents = append(child.parents, r.in)
@@ -77,7 +77,7 @@ func (r *iniReader) line(n int, line string) error {
 	}
 	key, value, ok := strings.Cut(line, "=")
 	if !ok {
-		return fmt.Errorf("[%s:vars] takes KEY=VALUE on each line", r.in.name)
+		return fmt.Errorf("expected one KEY=VALUE per line in [%s:vars]", r.in.name)
 	}
 	return setVar(r.in.vars, strings.TrimSpace(key), strings.TrimSpace(value))
 }
@@ -92,7 +92,7 @@ func (r *iniReader) section(n int, name, kind string) error {
 	case "vars":
 		r.used = append(r.used, mention{name, n})
 	default:
-		return fmt.Errorf("%.80q is no kind of section; write [NAME], [NAME:children] or [NAME:vars]", kind)
+		return fmt.Errorf("unknown section type %.80q; use [NAME], [NAME:children] or [NAME:vars]", kind)
 	}
 	return checkWord(name)
 }
@@ -109,7 +109,8 @@ func (r *iniReader) hostLine(line string) error {
 	for i, word := range words[1:] {
 		key, value, ok := strings.Cut(word, "=")
 		if !ok {
-			return fmt.Errorf("word %d is not KEY=VALUE; write one host on each line, and quote a value with blanks", i+2)
+			return fmt.Errorf("word %d is not KEY=VALUE; put each host on its own line, and quote values that "+
+				"contain spaces", i+2)
 		}
 		if err := setVar(v, key, value); err != nil {
 			return err
@@ -157,7 +158,7 @@ func splitWords(line string, comments bool) (words []string, err error) {
 		}
 	}
 	if quote != 0 {
-		return nil, errors.New("a quote is not closed")
+		return nil, errors.New("missing closing quote")
 	}
 	if began {
 		words = append(words, string(word))

@@ -34,7 +34,7 @@ const (
 )
 
 var (
-	errOnlyAnsible = errors.New("let Ansible read it: ansible-inventory -i SOURCE --list --yaml >hosts.yml")
+	errOnlyAnsible = errors.New("convert it with Ansible: ansible-inventory -i SOURCE --list --yaml >hosts.yml")
 	errTooLarge    = errors.New("the inventory is too large; split it")
 )
 
@@ -98,9 +98,9 @@ func (b *builder) read(name string, text []byte) error {
 	var err error
 	switch content := string(text); {
 	case strings.HasPrefix(content, "#!"):
-		err = fmt.Errorf("it is a script; %w", errOnlyAnsible)
+		err = fmt.Errorf("the inventory is a script; %w", errOnlyAnsible)
 	case strings.HasPrefix(content, vaultHeader):
-		err = fmt.Errorf("it is encrypted; %w", errOnlyAnsible)
+		err = fmt.Errorf("the inventory is encrypted; %w", errOnlyAnsible)
 	case isYAML(name, content):
 		err = b.readYAML(name, text)
 	default:
@@ -218,7 +218,7 @@ func (g *group) measure(level int) error {
 	case g.name == All && len(g.parents) == 0, g.depth > 0:
 		return nil
 	case g.visiting || g.name == All:
-		return fmt.Errorf("the group %.80q is among its own children", g.name)
+		return fmt.Errorf("the group %.80q contains itself", g.name)
 	case level > maxDepth:
 		return errTooLarge
 	}

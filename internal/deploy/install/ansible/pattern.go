@@ -26,7 +26,7 @@ func expand(pattern string) (names []string, port string, err error) {
 		return nil, "", err
 	}
 	if pattern == "" || len(pattern) > 2*call.MaxName {
-		return nil, "", fmt.Errorf("%.80q is not a host", pattern)
+		return nil, "", fmt.Errorf("%.80q is not a valid host", pattern)
 	}
 	rest := pattern
 	if m := bracketedWithPort().FindStringSubmatch(rest); m != nil {
@@ -48,7 +48,8 @@ func expand(pattern string) (names []string, port string, err error) {
 	}
 	names = combine(names, rest, []string{""})
 	if _, notIP := netip.ParseAddr(names[0]); notIP != nil && strings.ContainsAny(names[0], "[]:=") {
-		return nil, "", fmt.Errorf("%.80q is not a host; write web1, web1:2222 or web[01:20]", strings.SplitAfter(pattern, "=")[0])
+		return nil, "", fmt.Errorf("%.80q is not a valid host; use a form such as web1, web1:2222 or web[01:20]",
+			strings.SplitAfter(pattern, "=")[0])
 	}
 	return names, port, nil
 }
@@ -79,7 +80,7 @@ func rangeMembers(from, to, stride string) (members []string, err error) {
 		first, last = uint64(strings.Index(letters, from)), uint64(strings.Index(letters, to))
 		format = func(n uint64) string { return letters[n : n+1] }
 	case notFirst != nil || notLast != nil:
-		return nil, errors.New("a range has two numbers or two letters, such as [01:20] or [a:f]")
+		return nil, errors.New("a range must have two numbers or two letters, such as [01:20] or [a:f]")
 	case width > 0 && len(to) != width:
 		return nil, errors.New("with leading zeros, both ends of a range need the same width")
 	}

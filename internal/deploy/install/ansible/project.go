@@ -28,7 +28,7 @@ func LoadProject(dir string, getenv func(string) string) (Project, error) {
 		p.Dir = ""
 		for _, name := range []string{"ansible.cfg", groupVars, hostVars} {
 			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-				p.Warnings = append(p.Warnings, "everybody may write to the current folder, so ./"+name+" is not used")
+				p.Warnings = append(p.Warnings, "the current directory is world-writable, so ./"+name+" is ignored")
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func LoadProject(dir string, getenv func(string) string) (Project, error) {
 	// They would win over the options of the command, and often turn off the check of host keys.
 	for _, name := range []string{"ssh_args", "ssh_common_args", "ssh_extra_args"} {
 		if slices.ContainsFunc(strings.Fields(settings["ssh_connection."+name]), changesLogin) {
-			p.Warnings = append(p.Warnings, path+": "+name+" is not used; see --ssh-option, --jump and --ssh-config")
+			p.Warnings = append(p.Warnings, path+": "+name+" is ignored; see --ssh-option, --jump and --ssh-config")
 		}
 	}
 	return p, nil
@@ -81,7 +81,7 @@ func findConfig(dir string, getenv func(string) string) (path string, text []byt
 		case !info.Mode().IsRegular(): // ANSIBLE_CONFIG=/dev/null asks for no settings.
 			return path, nil, nil
 		case info.Size() > MaxSize:
-			return path, nil, fmt.Errorf("%s has more than %d bytes", path, MaxSize)
+			return path, nil, fmt.Errorf("%s is larger than %d bytes", path, MaxSize)
 		}
 		if text, err := readText(path); !errors.Is(err, os.ErrPermission) {
 			return path, text, err
@@ -107,7 +107,7 @@ func parseConfig(text string) (map[string]string, error) {
 		case line[0] == '[' && end > 1:
 			section, key = line[1:end], ""
 		case section == "" || at < 1:
-			return nil, atLine(n, errors.New("write [SECTION], and below it KEY = VALUE"))
+			return nil, atLine(n, errors.New("expected [SECTION], followed by lines of KEY = VALUE"))
 		default:
 			key, keyIndent = section+"."+strings.ToLower(strings.TrimSpace(line[:at])), indent
 			if err := checkWord(key); err != nil {

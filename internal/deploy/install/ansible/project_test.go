@@ -46,7 +46,8 @@ func TestTemplateThatOnlyAnsibleCanFillSkipsItsHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c, err := inv.Hosts[0].Connection(); err == nil || !strings.Contains(err.Error(), "give it a plain value") {
+		if c, err := inv.Hosts[0].Connection(); err == nil || !strings.Contains(err.Error(), "set it to a plain "+
+			"value") {
 			t.Errorf("the connection with %.80s = %.80v, %v; want an error", vars, c.Address, err)
 		}
 	}
@@ -84,7 +85,7 @@ func TestWhatIsLeftOutGetsOneWarningOfEachKind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := regexp.MustCompile(`^.*aws.yml: it belongs to a dynamic inventory; let Ansible read it.*
+	want := regexp.MustCompile(`^.*aws.yml: the file belongs to a dynamic inventory; convert it with Ansible.*
 .*more.yml: the unknown key "host" of the group "db" is left out .*hosts.*; 1 more keys? .*
 .*web1/vault is encrypted, so its variables are not used; 47 more files are encrypted$`)
 	if got := strings.Join(inv.Warnings, "\n"); len(inv.Hosts) != 48 || !want.MatchString(got) {
@@ -105,9 +106,9 @@ func TestSettings(t *testing.T) {
 		{"from Windows", "\ufeff" + strings.ReplaceAll(config, "\n", "\r\n"), nil, 0o700, "{DIR root 2 DIR/keys/a su []}"},
 		{"the environment wins", config, map[string]string{"ANSIBLE_REMOTE_USER": "me"}, 0o700, "{DIR me 2 "},
 		{"another file", config, map[string]string{"ANSIBLE_CONFIG": os.DevNull}, 0o700, "{DIR     []}"},
-		{"a jump host", config + "  -J gate\n", nil, 0o700, "[DIR/ansible.cfg: ssh_args is not used; see"},
-		{"a public folder", config, nil, 0o777, "{     [everybody may write to the current folder, so ./ansible.cfg is"},
-		{"a mistake", "[defaults]\nremote_user root", nil, 0o700, "DIR/ansible.cfg:2: write [SECTION]"},
+		{"a jump host", config + "  -J gate\n", nil, 0o700, "[DIR/ansible.cfg: ssh_args is ignored; see"},
+		{"a public folder", config, nil, 0o777, "{     [the current directory is world-writable, so ./ansible.cfg is"},
+		{"a mistake", "[defaults]\nremote_user root", nil, 0o700, "DIR/ansible.cfg:2: expected [SECTION]"},
 	} {
 		dir := writeFiles(t, map[string]string{"ansible.cfg": tt.config, "home/.ansible.cfg": ""})
 		os.Chmod(dir, tt.mode)

@@ -29,7 +29,7 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 	case err != nil && !errors.Is(err, io.EOF):
 		return nil, syntaxError(string(text), err)
 	case len(second.Content) > 0 && !isNull(second.Content[0]):
-		return nil, atLine(second.Line, errors.New("a second YAML document begins here; join the two"))
+		return nil, atLine(second.Line, errors.New("a second YAML document begins here; merge the two documents"))
 	case len(doc.Content) == 0:
 		return &doc, nil
 	}
@@ -46,9 +46,9 @@ func syntaxError(text string, err error) error {
 		case strings.HasPrefix(strings.TrimLeft(line, " "), "\t") && strings.TrimSpace(line) != "":
 			return atLine(n, errors.New("the line is indented with a tab; YAML needs spaces"))
 		case strings.HasPrefix(line, "```"):
-			return atLine(n, errors.New("this is a Markdown fence; delete it"))
+			return atLine(n, errors.New("this line is a Markdown code fence; delete it"))
 		case what != "":
-			return atLine(n, fmt.Errorf("the line has %s; the parser says: %v", what, err))
+			return atLine(n, fmt.Errorf("the line contains %s; YAML error: %v", what, err))
 		}
 	}
 	return errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
@@ -84,9 +84,11 @@ func (b *builder) entries(n *yaml.Node, depth int, f func(key string, value *yam
 	case isNull(n):
 		return nil
 	case n.Kind == yaml.SequenceNode:
-		return atLine(n.Line, errors.New("this is a list; write each name as a key, such as web1: without a dash"))
+		return atLine(n.Line, errors.New("expected a mapping, not a list; use each name as a key, such as web1: "+
+			"without a dash"))
 	case n.Kind != yaml.MappingNode:
-		return atLine(n.Line, errors.New("this is a text; write each name as a key on its own line, such as \"web1:\""))
+		return atLine(n.Line, errors.New("expected a mapping, not a string; put each name as a key on its own line, "+
+			"such as \"web1:\""))
 	}
 	for i := 0; i < len(n.Content); i += 2 {
 		if n.Content[i].ShortTag() != "!!merge" {
@@ -133,7 +135,7 @@ func (b *builder) readYAML(file string, text []byte) error {
 	}
 	for i := 0; top.Kind == yaml.MappingNode && i < len(top.Content); i += 2 {
 		if key := top.Content[i].Value; key == "_meta" || key == "plugin" && top.Content[i+1].Kind == yaml.ScalarNode {
-			return fmt.Errorf("it belongs to a dynamic inventory; %w", errOnlyAnsible)
+			return fmt.Errorf("the file belongs to a dynamic inventory; %w", errOnlyAnsible)
 		}
 	}
 	return b.entries(top, 0, func(name string, body *yaml.Node) error {
@@ -161,7 +163,7 @@ func (b *builder) yamlGroup(file string, g *group, body *yaml.Node, depth int) e
 				return b.yamlGroup(file, child, inner, depth+1)
 			})
 		}
-		b.unknownKeys = append(b.unknownKeys, fmt.Sprintf("%s: the unknown key %.80q of the group %.80q is left out (%s)",
+		b.unknownKeys = append(b.unknownKeys, fmt.Sprintf("%s: ignoring the unknown key %.80q in the group %.80q (%s)",
 			file, key, g.name, input.Hint(key, []string{"children", "hosts", "vars"})))
 		return b.spend(stepsOfFile) // Aliases must not multiply the warnings without a bound.
 	})

@@ -33,8 +33,8 @@ func TestScaleInstall(t *testing.T) {
 	began := time.Now()
 	s.run(3, "dominion install --inventory hosts.ini --sudo-password-file password",
 		fmt.Sprintf("(%d): installed", machines-3),
-		fmt.Sprintf("web%03d: unreachable: the ssh connection is refused", refuses),
-		fmt.Sprintf("web%03d: unreachable: no ssh login within 20s", hangs),
+		fmt.Sprintf("web%03d: unreachable: the ssh connection was refused", refuses),
+		fmt.Sprintf("web%03d: unreachable: the ssh login did not complete within 20s", hangs),
 		fmt.Sprintf("web%03d: failed: sudo is not installed", noSudo))
 	took := time.Since(began)
 	s.run(0, "dominion ping @web", fmt.Sprintf("(%d): alive", machines-3))

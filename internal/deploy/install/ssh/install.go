@@ -49,11 +49,11 @@ var (
 func (m Machine) Check() error {
 	switch {
 	case !addressForm().MatchString(m.Address):
-		return fmt.Errorf("%.80q is not a host name or an IP address", m.Address)
+		return fmt.Errorf("%.80q is not a valid host name or IP address", m.Address)
 	case !userForm().MatchString(m.User):
-		return fmt.Errorf("%.80q is not a user name", m.User)
+		return fmt.Errorf("%.80q is not a valid user name", m.User)
 	case !portForm().MatchString(m.Port):
-		return fmt.Errorf("%.80q is not a port", m.Port)
+		return fmt.Errorf("%.80q is not a valid port", m.Port)
 	}
 	return nil
 }
@@ -155,7 +155,8 @@ func (in *Installer) connect(ctx context.Context, m Machine, as *Invoker) (*sess
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, in.ConnectTimeout, fmt.Errorf("no ssh login within %s (--connect-timeout)", in.ConnectTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, in.ConnectTimeout, fmt.Errorf("the ssh login did not complete "+
+		"within %s (--connect-timeout)", in.ConnectTimeout))
 	defer cancel()
 	_, lines, err := s.run(ctx, "set +xv; LC_ALL=C; export LC_ALL")
 	if err == nil && has(lines, changedKeyWarning) { // StrictHostKeyChecking=no lets ssh go on
@@ -173,13 +174,13 @@ func step(ctx context.Context, s *session, timeout time.Duration, late, command 
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf(late, timeout))
 	defer cancel()
 	if status, lines, err = s.run(ctx, command); errors.Is(err, errClosed) {
-		err = errors.New("the ssh connection broke; run this again")
+		err = errors.New("the ssh connection was lost; run the command again")
 	}
 	return status, lines, err
 }
 
 const (
-	lateSudo   = "sudo does not answer within %s (--connect-timeout)"
+	lateSudo   = "sudo did not respond within %s (--connect-timeout)"
 	lateScript = "the installation did not finish within %s (--timeout)"
 )
 
@@ -207,17 +208,19 @@ func (in *Installer) becomeRoot(ctx context.Context, s *session, m Machine) (sud
 	case "other-system":
 		return "", "", errors.New("the agent runs on Linux only")
 	case "no-systemd":
-		return "", "", errors.New("systemd does not run there; use the line from: dominion token create --install")
+		return "", "", errors.New("systemd is not running there; use the install command from: dominion token " +
+			"create --install")
 	case "no-sudo":
 		return "", "", sudoProblem("sudo is not installed; install it, or log in with --user root")
 	case "terminal":
-		return "", "", errors.New("the server forces a terminal, which would show the token; use the line from: dominion token create --install")
+		return "", "", errors.New("the ssh server forces a terminal, which would expose the token; use the install " +
+			"command from: dominion token create --install")
 	case "password":
 		if !has(lines, "password is required") && !has(lines, "authentication is required") {
 			return "", "", sudoError(lines[:len(lines)-1])
 		}
 	default:
-		return "", "", fmt.Errorf("its shell answers: %s", lastLines(lines, 2))
+		return "", "", fmt.Errorf("unexpected output from the remote shell: %s", lastLines(lines, 2))
 	}
 	sudo = "sudo -S -k -p ''"
 	try := func(password string) error { // after a wrong password sudo finds the end of its input

@@ -57,11 +57,14 @@ func TestFleetInstall(t *testing.T) {
 	s.write("config", sshConfig)
 	s.run(0, logArguments+"cat config >>/root/.ssh/config; mkdir host_vars; echo 'ansible_user: root' >host_vars/web1.yml")
 
-	s.run(3, install+"-i hosts.ini", "web[1,2] (2): installed\n", "db-1: failed: sudo wants a password",
-		"nosudo: failed: sudo is not installed", "refuses: unreachable: the ssh connection is refused", "groups: @site @web\n", "3 of 5 machines")
+	s.run(3, install+"-i hosts.ini", "web[1,2] (2): installed\n", "db-1: failed: sudo requires a password",
+		"nosudo: failed: sudo is not installed", "refuses: unreachable: the ssh connection was refused",
+		"groups: @site @web\n", "3 of 5 machines")
 	s.run(0, "dominion ping @web", "web[1,2] (2): alive")
-	s.run(3, "dominion install 127.0.25.6 --connect-timeout 100ms", "unreachable: no ssh login within 100ms")
-	s.run(3, "echo wrong | "+install+"-i hosts.ini @db --sudo-password-file -", "db-1: failed: sudo refuses the password")
+	s.run(3, "dominion install 127.0.25.6 --connect-timeout 100ms", "unreachable: the ssh login did not complete "+
+		"within 100ms")
+	s.run(3, "echo wrong | "+install+"-i hosts.ini @db --sudo-password-file -", "db-1: failed: sudo rejected the "+
+		"password")
 	out := s.run(0, install+"-i hosts.ini db_1,web1 --sudo-password-file password", "db-1: installed\n", "web1: already installed\n")
 	s.run(0, "dominion ping @site", "(3): alive")
 	s.run(0, `test "$(dominion token list -o jsonl | wc -l)" = 1`) // that of setup
@@ -79,7 +82,7 @@ func TestFleetInstall(t *testing.T) {
 
 	// The password of su is not given to sudo.
 	s.write("su.ini", "db_1 ansible_host=127.0.25.3 ansible_user=careful ansible_become_method=su ansible_become_pass=x")
-	s.run(3, install+"-i su.ini", `its become method is "su", but only sudo is supported: sudo wants a password`)
+	s.run(3, install+"-i su.ini", `its become method is "su", but only sudo is supported: sudo requires a password`)
 
 	// Under sudo, the administrator's own key, known_hosts and configuration serve where root's do not.
 	s.run(0, `echo ann:x:4009:4009::/run/ann:/bin/sh >>/etc/passwd; echo 'ann:*:20000:0:::::' >>/etc/shadow
@@ -88,11 +91,13 @@ printf '%s\n' 'Defaults !fqdn' 'ann ALL=NOPASSWD: ALL' >/etc/sudoers
 cp -a /root/.ssh /run/ann; chown -R 4009 /run/ann; mv /root/.ssh/known_hosts /root/.ssh/id_ed25519 /root`)
 	sudo := "setpriv --reuid 4009 --regid 4009 --clear-groups sudo /srv/" + install
 	s.run(0, sudo+"web1,web2 --user admin", "web[1,2] (2): already installed")
-	s.run(3, sudo+"stranger@web1", "as root: the host key is not known", "as ann: ssh refuses the login", "--preserve-env")
+	s.run(3, sudo+"stranger@web1", "as root: the host key is unknown", "as ann: the ssh login was refused",
+		"--preserve-env")
 	s.run(0, "mv /root/known_hosts /root/id_ed25519 /root/.ssh; rm -r /run/ann/.ssh; "+sudo+"web1", "already installed")
 
 	// Host keys: unknown, accepted on request, changed.
-	s.run(3, "rm /root/.ssh/known_hosts; "+install+"web1,web2", "web1: unreachable: the host key is not known", "web2: unreachable: at the jump host: the host key is not known")
+	s.run(3, "rm /root/.ssh/known_hosts; "+install+"web1,web2", "web1: unreachable: the host key is unknown",
+		"web2: unreachable: at the jump host: the host key is unknown")
 	s.run(3, install+"admin@127.0.25.4 --accept-new-host-keys -o json", `"new_host_key": true`, "accepted new host keys for 127.0.25.4")
 	s.run(3, fmt.Sprintf(`ssh-keygen -q -t ed25519 -N '' -f other; echo "[127.0.25.1]:%s $(cat other.pub)" >/root/.ssh/known_hosts
 %s web1 --ssh-option StrictHostKeyChecking=no`, s.port, install), "web1: unreachable: the host key has changed")
@@ -109,10 +114,12 @@ func TestFleetInstallMistakes(t *testing.T) {
 	s.add(4, "echo 'Defaults requiretty' >>/etc/sudoers")
 	s.add(5, "")
 	s.run(3, install+"'admin@127.0.25.[2-4]' plain@127.0.25.1 nobody@127.0.25.5 --sudo-password-file password",
-		".1: failed: the user may not run sh with sudo", ".2: failed: curl is not installed", ".3: failed: systemd does not run",
-		".4: failed: sudoers has requiretty", ".5: unreachable: ssh ended: ", "account is currently not available")
-	s.run(3, install+"stranger@127.0.25.1", "ssh refuses the login")
-	s.run(3, install+"'127.0.25.[7-9]' --jump 127.0.25.1", "127.0.25.[7,8,9] (3): unreachable: the ssh connection is refused")
+		".1: failed: the user may not run sh with sudo", ".2: failed: curl is not installed", ".3: failed: systemd "+
+			"is not running",
+		".4: failed: sudoers sets requiretty", ".5: unreachable: ssh exited: ", "account is currently not available")
+	s.run(3, install+"stranger@127.0.25.1", "the ssh login was refused")
+	s.run(3, install+"'127.0.25.[7-9]' --jump 127.0.25.1", "127.0.25.[7,8,9] (3): unreachable: the ssh connection "+
+		"was refused")
 	s.run(3, install+"127.0.25.1,127.0.25.5 --address 127.0.25.9", "(2): failed: curl: (7)", "no active overlord answers")
 
 	// Ctrl-C ends the installations that run, revokes their tokens, and starts no more.

@@ -76,7 +76,7 @@ func (in *Installer) login(ctx context.Context, m Machine) (*session, Result) {
 		last.Reason = fmt.Sprintf("as root: %s; as %s: %s", root, in.Invoker.name, own)
 	}
 	if errors.Is(failures[in.Invoker], errRefused) && !in.Invoker.hasAgent {
-		last.Reason += "; sudo hides your ssh agent, unless you write sudo --preserve-env=SSH_AUTH_SOCK"
+		last.Reason += "; sudo hides your ssh agent, unless you use sudo --preserve-env=SSH_AUTH_SOCK"
 	}
 	return nil, last
 }

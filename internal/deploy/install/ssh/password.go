@@ -16,8 +16,8 @@ type sudoProblem string
 func (p sudoProblem) Error() string { return string(p) }
 
 const (
-	errWrongPassword = sudoProblem("sudo refuses the password")
-	errNoPassword    = sudoProblem("sudo wants a password; run this on a terminal, or give --sudo-password-file")
+	errWrongPassword = sudoProblem("sudo rejected the password")
+	errNoPassword    = sudoProblem("sudo requires a password; run this on a terminal, or use --sudo-password-file")
 )
 
 // Password is a sudo password that machines share. Until one machine has accepted it, only one

@@ -19,10 +19,10 @@ const (
 
 // These failures of a login decide what is tried next.
 var (
-	errDropped    = errors.New("the ssh server closes the connection before the login")
+	errDropped    = errors.New("the ssh server closed the connection before the login")
 	errChangedKey = errors.New("the host key has changed")
 	errRevokedKey = errors.New("the host key is revoked")
-	errRefused    = errors.New("ssh refuses the login")
+	errRefused    = errors.New("the ssh login was refused")
 )
 
 func has(lines []string, text string) bool {
@@ -46,11 +46,11 @@ func loginError(lines []string) error {
 		err    error
 		advice string
 	}{
-		{changedKeyWarning, errChangedKey, "; if you know why, remove the old one with ssh-keygen -R"},
+		{changedKeyWarning, errChangedKey, "; if you expected that, remove the old key with ssh-keygen -R"},
 		{"REVOKED HOST KEY", errRevokedKey, ""},
 		{
-			"Host key verification failed", errors.New("the host key is not known"),
-			"; add it to known_hosts, or give --accept-new-host-keys",
+			"Host key verification failed", errors.New("the host key is unknown"),
+			"; add it to known_hosts, or use --accept-new-host-keys",
 		},
 		{"Permission denied (", errRefused, "; check --user, and that your key or agent works without a prompt"},
 		{
@@ -59,7 +59,7 @@ func loginError(lines []string) error {
 		},
 		{"Could not resolve hostname", errors.New("the host name does not resolve"), ""},
 		{"Name or service not known", errors.New("the host name does not resolve"), ""},
-		{"Connection refused", errors.New("the ssh connection is refused"), ""},
+		{"Connection refused", errors.New("the ssh connection was refused"), ""},
 		{"timed out", errors.New("the ssh connection timed out"), ""},
 		{"No route to host", errors.New("there is no route to the host"), ""},
 		{"Network is unreachable", errors.New("the network is unreachable"), ""},
@@ -75,7 +75,7 @@ func loginError(lines []string) error {
 	if dropped && !has(lines, "open failed") {
 		return errDropped
 	}
-	return errors.New("ssh ended: " + cmp.Or(lastLines(lines, 2), "the account has no shell"))
+	return errors.New("ssh exited: " + cmp.Or(lastLines(lines, 2), "the account has no shell"))
 }
 
 // sudoError says why sudo has failed.
@@ -84,12 +84,13 @@ func sudoError(lines []string) error {
 	case has(lines, "sudoers file"), has(lines, "not allowed to"), has(lines, "may not run"), has(lines, "I'm afraid"):
 		return sudoProblem("the user may not run sh with sudo; choose another with --user")
 	case has(lines, "must have a tty"):
-		return sudoProblem("sudoers has requiretty, and a terminal would show the token; add \"Defaults:USER !requiretty\" " +
-			"there, log in with --user root, or use the line from: dominion token create --install")
+		return sudoProblem("sudoers sets requiretty, and a terminal would expose the token; add \"Defaults:USER " +
+			"!requiretty\" there, log in with --user root, or use the install command from: dominion token create " +
+			"--install")
 	case has(lines, "try again"), has(lines, "incorrect password"), has(lines, "uthentication fail"):
 		return errWrongPassword
 	}
-	return sudoProblem("sudo fails: " + lastLines(lines, 1))
+	return sudoProblem("sudo failed: " + lastLines(lines, 1))
 }
 
 var (
@@ -114,5 +115,5 @@ func outcome(status int, lines []string) (changed bool, err error) {
 			return false, errors.New(truncate.Marked(text, maxReason))
 		}
 	}
-	return false, fmt.Errorf("the installation ended with exit status %d: %s", status, lastLines(lines, 1))
+	return false, fmt.Errorf("the installation failed with exit status %d: %s", status, lastLines(lines, 1))
 }

@@ -54,7 +54,7 @@ func TestDroppedLoginIsRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	in := &Installer{Program: program, ConnectTimeout: time.Hour}
-	if r := in.Install(t.Context(), Machine{Address: "web1"}); r.Status != call.Unreachable || !strings.Contains(r.Reason, "refuses the login") {
+	if r := in.Install(t.Context(), Machine{Address: "web1"}); r.Status != call.Unreachable || !strings.Contains(r.Reason, "login was refused") {
 		t.Errorf("Install() = %+v; want the reason of the second login", r)
 	}
 }

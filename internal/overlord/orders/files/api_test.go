@@ -36,7 +36,7 @@ func TestBadRequestLeavesTheUploadAlone(t *testing.T) {
 		{http.MethodPut, anUpload + "?offset=0", `{"have":4}`},
 		{http.MethodGet, "uploads/xyz", "hexadecimal"},
 		{http.MethodPost, "uploads/xyz?size=4&digest=" + digest, "hexadecimal"},
-		{http.MethodPost, anUpload + "?size=4&digest=x", "not a digest"},
+		{http.MethodPost, anUpload + "?size=4&digest=x", "not a valid digest"},
 		{http.MethodPost, anUpload + "?size=-4&digest=" + digest, "the size is not a number"},
 		{http.MethodPost, anUpload + "?size=4&digest=" + digest, `{"have":4,"all":true}`},
 	} {

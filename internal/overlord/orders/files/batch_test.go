@@ -26,7 +26,7 @@ func TestBatchStoresNoWrongBytes(t *testing.T) {
 	t.Parallel()
 	sv := newService(t)
 	batch := appendToBatch(appendToBatch(nil, digestOf("right"), "right"), digestOf("wrong"), "other")
-	if got := postBatch(t, sv, alice, batch); !strings.Contains(got, "what was sent has") {
+	if got := postBatch(t, sv, alice, batch); !strings.Contains(got, "the uploaded file has") {
 		t.Errorf("the answer is %s", got)
 	}
 

@@ -78,7 +78,7 @@ func TestRightWaitsAgainForAnotherApprover(t *testing.T) {
 		s.must(s.approve("bob", id))
 		s.change("teams", "{ops: [alice]}")
 		s.pass(time.Second)
-		s.wantState("without its approver", id, roster.Waiting, "wants 1 approval")
+		s.wantState("without its approver", id, roster.Waiting, "requires 1 approval")
 		s.must(s.approve("alice", id))
 		s.wantState("with another one", id, roster.Approved, "alice")
 	})
@@ -151,7 +151,7 @@ func TestRequestThatNoApprovalHelpsIsRefused(t *testing.T) {
 		altered.Call.Args = []byte(`{"more":1}`)
 
 		s.wantError("no line", s.tryAsk("bob", s.newOrder("bob")), call.Denied, "does not let bob")
-		s.wantError("a stranger", s.tryAsk("eve", s.newOrder("eve")), call.Denied, "lacks the key")
+		s.wantError("a stranger", s.tryAsk("eve", s.newOrder("eve")), call.Denied, "signed with is not in the roster")
 		s.wantError("another sender", s.tryAsk("bob", s.newOrder("alice")), call.Denied, "was sent by operator/bob")
 		s.wantError("other arguments", s.tryAsk("alice", altered), call.Invalid, "not the signed ones")
 		s.wantError("a useless right", s.tryAsk("alice", s.newRight("alice", "file.*")), call.Invalid, "no approval would")
@@ -244,7 +244,7 @@ func TestOrderIsAdmittedByTheRoster(t *testing.T) {
 		s.must(admit("eve", false, false)) // Machines with the roster refuse it themselves.
 		s.wantError("an unsigned flag", admit("alice", true, true), call.Denied, "not as they were signed")
 		s.wantError("no line", admit("carol", true, false), call.Denied, "does not let carol")
-		s.wantError("no approval", admit("bob", true, false), call.Denied, "wants 1 approval")
+		s.wantError("no approval", admit("bob", true, false), call.Denied, "requires 1 approval")
 		s.wantError("no signature, to avoid the approval", admit("bob", false, false), call.Denied, "personal signature")
 		s.wantEvent("without an emergency", alarmEvent, "")
 

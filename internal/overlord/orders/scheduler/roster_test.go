@@ -20,7 +20,7 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 		guarded  = "{operators: ann, methods: '*', targets: '*', approvals: 1}"
 		onMonday = `{operators: ann, methods: '*', targets: '*', when: 'now.getDayOfWeek("UTC") == 1'}`
 		stopped  = ": stopped by the roster: "
-		refusal  = "the roster wants the personal signature of one of its people"
+		refusal  = "the roster requires the personal signature of one of its people"
 		signAnew = "ann runs: dominion schedule sign ping"
 		setAnew  = "repeats its dominion schedule set"
 	)
@@ -40,12 +40,14 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 			lines: `{operators: ann, methods: '*', targets: '*', when: 'now < timestamp("1999-01-01T00:00:00Z")'}`,
 		},
 		{
-			name: "condition on the count", key: "ann", state: "blocked", says: []string{"roster line", "have no count"},
+			name: "condition on the count", key: "ann", state: "blocked", says: []string{"roster line",
+				"count is not available"},
 			lines: `{operators: ann, methods: '*', targets: '*', when: 'count <= 10'}`,
 		},
 		{name: "no approval", lines: guarded, key: "ann", state: "blocked", says: []string{"m[1,2]" + stopped, signAnew}},
 		{name: "approver gone", lines: guarded, key: "ann", approver: "gone", state: "blocked", says: []string{signAnew}},
-		{name: "signer gone", lines: open, key: "gone", state: "blocked", says: []string{"lacks the key", setAnew}},
+		{name: "signer gone", lines: open, key: "gone", state: "blocked", says: []string{"signed with is not in the " +
+			"roster", setAnew}},
 		{
 			name: "no line", lines: strings.Replace(open, "ann", "bob", 1), key: "ann", state: "blocked",
 			says: []string{"gives ann the right with: dominion roster edit"},

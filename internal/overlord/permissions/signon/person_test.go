@@ -55,7 +55,7 @@ func TestUserInfoSuppliesOnlyWhatTheTokenLacks(t *testing.T) {
 		{"no hash", on, `{"groups":null,"at_hash":null}`, bob, "see userinfo_any_client"},
 		{"no hash, for any client", anyClient, `{"groups":null,"at_hash":null}`, bob, "sso.ann [db]"},
 		{"another client's ID token", on, `{"groups":null,"aud":"wiki"}`, bob, "another audience"},
-		{"a huge access token", on, thin, strings.Repeat("x", openid.MaxToken+1), "more than 64 KiB"},
+		{"a huge access token", on, thin, strings.Repeat("x", openid.MaxToken+1), "larger than 64 KiB"},
 
 		{"verified at UserInfo", byAddress, address, `{"sub":"1","email":"a@x","email_verified":true}`, "sso.a.x [web]"},
 		{"unverified there", byAddress, address, `{"sub":"1","email":"a@x","email_verified":false}`, "not verified"},

@@ -185,7 +185,7 @@ func TestLateWitnessIsCoveredByAnotherConfirmation(t *testing.T) {
 			defer settle()
 			return o.RecoverLog(o.asRoot(), &apipb.AuditRecoverRequest{Confirm: confirm})
 		}
-		wantError(t, errorOf(recoverLog(true)), call.Conflict, "nothing to recover from")
+		wantError(t, errorOf(recoverLog(true)), call.Conflict, "nothing to recover")
 		o.showLostLog("web1", 100)
 		if out, err := recoverLog(true); err != nil || !out.Done || out.Epoch != 1 || out.AbandonedSize != 100 {
 			t.Errorf("RecoverLog = %v, %v", out, err)

@@ -144,7 +144,7 @@ func TestFailedRequestToAHostKeepsItsCause(t *testing.T) {
 	first := rootHost(t)
 	ask := func(h *testHost) error { return h.joinedTo.fetch(t.Context(), h.Dir, "") }
 	for name, spoil := range map[string]func(*testHost){
-		"not a pin":               func(h *testHost) { h.joinedTo.Pin = "x" },
+		"not a valid pin":         func(h *testHost) { h.joinedTo.Pin = "x" },
 		"invalid port":            func(h *testHost) { h.joinedTo.Address += "x" },
 		"tls.crt: is a directory": func(h *testHost) { h.block(statedir.TLSCert) },
 		"tls.key: is a directory": func(h *testHost) { h.block(statedir.TLSKey) },

@@ -152,7 +152,7 @@ func TestNewNamesKeepTheTLSKey(t *testing.T) {
 func TestInvalidNameGetsNoCertificate(t *testing.T) {
 	t.Parallel()
 	for want, dir := range map[string]*pki.Dir{
-		"make issuing CA": emptyDir(t), "sign certificate": loadKeys(t, emptyDir(t)).dir,
+		"create the issuing CA": emptyDir(t), "sign certificate": loadKeys(t, emptyDir(t)).dir,
 	} {
 		_, err := Load(dir, settings.Config{Name: "no name"}, time.Now())
 		wantError(t, err, want)

@@ -22,7 +22,7 @@ func TestSettleParent(t *testing.T) {
 		{Config{Parent: "a, b:7", Pin: noPin}, "a:51235,b:7"},
 		{Config{Parent: "a,,b", Pin: noPin}, `parent: "" is not host:port`},
 		{Config{Parent: "top"}, "the pin of the fleet's root is needed"},
-		{Config{Parent: "top", Pin: "x"}, "pin: not a pin"},
+		{Config{Parent: "top", Pin: "x"}, "pin: not a valid pin"},
 		{Config{Parent: "a b", Pin: noPin}, "is not host:port"},
 		{Config{Parent: ":7", Pin: noPin}, "is not host:port"},
 		{Config{Pin: noPin}, "give that address too"},

@@ -61,7 +61,7 @@ def explain(e: BaseException, place: str) -> str:
         return f"{at}Func's own module {e.name} is part of the agent, and cannot be imported; use sub_process.Popen"
     if isinstance(e, ModuleNotFoundError):
         return f"{at}{e}; install it for {sys.executable} and reload the agent, or use its name in Python 3"
-    return f"{at}{type(e).__name__}: {str(e)[:180]}; mend that, and reload the agent"
+    return f"{at}{type(e).__name__}: {str(e)[:180]}; fix that, and reload the agent"
 
 
 def main() -> None:
