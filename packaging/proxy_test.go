@@ -38,7 +38,7 @@ sudo xargs stat -c '%a %n'`
 		t.Errorf("the password is in %q", got)
 	}
 	web1.exits(1, "echo ann:wrong | sudo dominion setup minion --proxy 192.0.2.1:3128 --proxy-login-file /dev/stdin",
-		"refuses the login")
+		"rejected the credentials")
 	web1.run("sudo grep -q s3cret /etc/dominion/proxy.login")
 
 	// The service lacks the shell's environment, so setup keeps the proxy that it needed.

@@ -117,7 +117,7 @@ func (s settings) moduleNames(ctx context.Context) ([]string, error) {
 	all := (&daemon{site: own}).joinModules(nil, func() *module.Table { return table })
 	table, err := module.NewTable(append(all, own.Modules()...))
 	if err != nil {
-		return nil, fmt.Errorf("make table of modules: %w", err)
+		return nil, fmt.Errorf("build the list of modules: %w", err)
 	}
 	m, ok := table.Lookup(funcd.OrderName("system.list_modules"))
 	if !ok {
@@ -146,7 +146,7 @@ func readBounded(path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if int64(len(b)) > limit {
-		return nil, fmt.Errorf("%s has more than %d bytes", path, limit)
+		return nil, fmt.Errorf("%s is larger than %d bytes", path, limit)
 	}
 	return b, nil
 }

@@ -50,7 +50,7 @@ func TestDescribeReportsWhatItCannotRead(t *testing.T) {
 		"not a directory": func(file string) { PutFile(t, filepath.Dir(file), "") },
 		"is a directory":  func(file string) { PutFolder(t, file) },
 		"dc1.crt: ":       func(file string) { PutFile(t, file, "noise") },
-		"has more than":   func(file string) { PutFile(t, file, strings.Repeat("x", 1<<20+1)) },
+		"is larger than":  func(file string) { PutFile(t, file, strings.Repeat("x", 1<<20+1)) },
 		"no such file": func(file string) {
 			WantNil(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.Symlink("gone", file)))
 		},

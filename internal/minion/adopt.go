@@ -20,7 +20,7 @@ func (d *daemon) adopt(ctx context.Context, env *module.Env, in roster.AdoptIn) 
 // pinRoster writes the key roster into the configuration, which no released agent can read then.
 func (d *daemon) pinRoster() error {
 	if d.started.File == "" {
-		return errors.New("this one has no minion.yaml")
+		return errors.New("this agent was started without a minion.yaml")
 	}
 	file, err := setup.Configure[Config](d.started.File,
 		setup.Key{Name: "roster", Value: d.agent.RosterVersion().Digest, Replace: true})

@@ -107,14 +107,14 @@ type LogOut struct {
 	From      int64    `json:"from" doc:"index of this page's first record; later than requested if older records are gone"`
 	Before    string   `json:"before" doc:"the Merkle tree of the records before this page, in base64"`
 	Records   []string `json:"records" doc:"the encoded records, which are the leaves of the Merkle tree, in base64"`
-	Head      string   `json:"head" doc:"log id, number of records and root, as text"`
+	Head      string   `json:"head" doc:"the log's id, number of records and Merkle root, as a string"`
 	Signature string   `json:"signature" doc:"signature of head, made with this machine's key, in base64"`
 	First     int64    `json:"first" doc:"index of the oldest record that is kept"`
 }
 
 func (m *agentModule) log(_ context.Context, _ *module.Env, in logIn) (LogOut, error) {
 	if m.own == nil {
-		return LogOut{}, call.Errorf(call.Unavailable, "this agent keeps no log")
+		return LogOut{}, call.Errorf(call.Unavailable, "this agent has no audit log")
 	}
 	// Take the head first. Records that are appended later are cut off the page.
 	at := m.own.Checkpoint()

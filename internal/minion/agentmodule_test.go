@@ -23,7 +23,7 @@ func TestMethodsWithoutTheirPartsSaySo(t *testing.T) {
 	t.Parallel()
 	m, _ := Must[*module.Table](t)(module.NewTable(Modules(nil, nil))).Lookup(stream.MethodTerminal)
 	_, err := m.Run(t.Context(), new(module.Env), []byte(`{"argv":["true"]}`))
-	WantError(t, err, "needs a stream")
+	WantError(t, err, "cannot be called directly")
 	_, err = new(agentModule).log(t.Context(), nil, logIn{})
 	WantErrorCode(t, err, call.Unavailable)
 }

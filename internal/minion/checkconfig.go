@@ -29,7 +29,8 @@ type Checks struct {
 func (c Checks) Check() error {
 	for _, name := range c.Plugins {
 		if !check.NameShape().MatchString(name) {
-			return fmt.Errorf("checks: plugins: %q is not the name of a plugin; a line with arguments belongs in commands", name)
+			return fmt.Errorf("checks: plugins: %q is not a valid plugin name; list command lines with arguments "+
+				"under commands", name)
 		}
 	}
 	for _, line := range c.Commands {

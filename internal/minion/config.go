@@ -193,9 +193,10 @@ func (f Func) check(listen string) error {
 	case !f.Enabled:
 		return nil
 	case listen == "":
-		return errors.New("func: enabled: it is served on the port of listen, which is empty; give listen: :51234")
+		return errors.New("func: enabled: the Func interface requires the listen setting, which is empty; set " +
+			"listen: :51234")
 	case f.ACLDir == "":
-		return errors.New("func: acl_dir: it is empty, and without access lists nobody may call anything")
+		return errors.New("func: acl_dir: a directory is required; without access lists, all calls are denied")
 	case !filepath.IsAbs(f.ACLDir):
 		return fmt.Errorf("func: acl_dir: %q is not an absolute path", f.ACLDir)
 	}
@@ -301,7 +302,8 @@ func (c Config) check() (settings, error) {
 		s.funcACL, s.funcOverride = filepath.Clean(c.Func.ACLDir), c.Func.OverlordOverride
 	}
 	if len(s.Overlords) == 0 && s.listen == "" {
-		return settings{}, errors.New("overlords: none is named; give --overlord HOST:51235, or listen for one")
+		return settings{}, errors.New("overlords: no overlord is configured; specify --overlord HOST:51235, or set " +
+			"listen to accept connections from one")
 	}
 	if s.Pin != "" {
 		if err := pki.CheckPin(s.Pin); err != nil {
@@ -329,7 +331,8 @@ func (c Config) check() (settings, error) {
 
 func (s *settings) setRoster(c Config) error {
 	if s.roster = input.Lower(c.Roster); s.roster != "" && pki.CheckPin(s.roster) != nil {
-		return fmt.Errorf("roster: %.80q is not the whole digest that dominion roster status prints", c.Roster)
+		return fmt.Errorf("roster: %.80q is not a valid digest; use the full digest that dominion roster status "+
+			"prints", c.Roster)
 	}
 	return nil
 }
@@ -344,13 +347,13 @@ func (s *settings) setModules(c Config) error {
 	s.modulesDir, s.modulesPush = c.ModulesDir, c.ModulesPush
 	s.modulesDir = cmp.Or(s.modulesDir, site.DefaultDir)
 	if !filepath.IsAbs(s.modulesDir) {
-		return fmt.Errorf("modules_dir: %q is not absolute", s.modulesDir)
+		return fmt.Errorf("modules_dir: %q is not an absolute path", s.modulesDir)
 	}
 	if s.factsDir = cmp.Or(c.FactsDir, facts.DefaultDir); !filepath.IsAbs(s.factsDir) {
-		return fmt.Errorf("facts_dir: %q is not absolute", s.factsDir)
+		return fmt.Errorf("facts_dir: %q is not an absolute path", s.factsDir)
 	}
 	if s.checks = c.Checks.plugins(c.ChecksDir); !filepath.IsAbs(s.checks.Dir) {
-		return fmt.Errorf("checks_dir: %q is not absolute", s.checks.Dir)
+		return fmt.Errorf("checks_dir: %q is not an absolute path", s.checks.Dir)
 	}
 	mb, err := bound("modules_memory_mb", c.ModulesMemory, site.DefaultMemory>>20, 1<<20)
 	s.modulesMemory = uint64(mb) << 20
@@ -361,7 +364,7 @@ func (s *settings) setName(name string) error {
 	if name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return fmt.Errorf("name: it is not given and the host name is not known: %w", err)
+			return fmt.Errorf("name: not set, and the host name cannot be determined: %w", err)
 		}
 		name = host
 	}

@@ -100,7 +100,7 @@ func runOnce(ctx context.Context, cfg Config, log *slog.Logger) error {
 		return err
 	}
 	if _, err := process.Cgroup(); err != nil {
-		d.log.Debug("commands get no cgroup of their own", "error", err)
+		d.log.Debug("commands will not run in their own cgroups", "error", err)
 	}
 	return errors.Join(d.runUntilStopped(ctx, running), d.close())
 }
@@ -139,7 +139,7 @@ func (d *daemon) openIdentity() (err error) {
 
 	// This comes before the agent, which reports interrupted calls and runs their cleanup.
 	if d.programs, err = process.OpenTracker(d.dir.Root(), d.log); err != nil {
-		d.log.Warn("commands may outlive a crash of the agent", "error", err)
+		d.log.Warn("cannot track running commands; they may keep running if the agent crashes", "error", err)
 	}
 
 	opt := identity.Options{
@@ -175,7 +175,7 @@ func (d *daemon) openAgent() error {
 		return err
 	}
 	if err := d.own.Restore(d.jobs.Memo()); err != nil {
-		d.log.Error("audit log not restored from the journal", "error", err)
+		d.log.Error("cannot restore the audit log from the journal", "error", err)
 	}
 
 	d.openSite()

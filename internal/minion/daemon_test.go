@@ -221,7 +221,7 @@ func TestRunRefusesBadState(t *testing.T) {
 		says   string
 	}{
 		{"no pin and no root", func(c *Config) { c.State, c.Pin = filepath.Join(t.TempDir(), "new"), "" }, "pin"},
-		{"another pin", func(c *Config) { c.Pin = pki.Pin(NewFleet(t).Root.Cert) }, "another state directory"},
+		{"another pin", func(c *Config) { c.Pin = pki.Pin(NewFleet(t).Root.Cert) }, "a different state directory"},
 		{"no overlord", func(c *Config) { c.Overlords = nil }, "overlords"},
 		{"a policy that is not there", func(c *Config) { c.Policy = filepath.Join(t.TempDir(), "none.yaml") }, "none.yaml"},
 		{"a policy that does not hold", func(c *Config) { c.Policy = policy }, "policy"},
@@ -308,7 +308,7 @@ func TestExpiredCertificateIsAskedForAgain(t *testing.T) {
 	o := NewOverlord(t, f).ListenWith(of)
 	dir := filepath.Join(t.TempDir(), "s")
 	err := enrolAt(t, o, dir)
-	if err == nil || !strings.Contains(err.Error(), "is this clock right?") {
+	if err == nil || !strings.Contains(err.Error(), "; check the clock") {
 		t.Errorf("a certificate that has ended is taken with %v", err)
 	}
 	of.SetClock(time.Now)
@@ -359,7 +359,7 @@ func TestRoomIsReservedForTheNewestLog(t *testing.T) {
 	PutFile(t, s.path("log/z.log"), "")
 	PutFolder(t, s.path("journal/journal"))
 	s.reserveRoom()
-	s.book.Want(t, `"no space reserved" file=journal/journal`, 1)
+	s.book.Want(t, `"cannot reserve disk space" file=journal/journal`, 1)
 	var st syscall.Stat_t
 	WantNil(t, syscall.Stat(s.path("log/z.log"), &st))
 	if st.Size != 0 || st.Blocks == 0 && s.book.Count("file=log/z.log") == 0 { // Some file systems cannot reserve.

@@ -68,12 +68,12 @@ func NewEmbedded(e Embed) (*Embedded, error) {
 	}
 	s, err := c.check()
 	if err != nil {
-		return nil, fmt.Errorf("the overlord's own agent: %w", err)
+		return nil, fmt.Errorf("start the overlord's own agent: %w", err)
 	}
 	s.Dialer = e.Dialer
 	d, err := openDaemon(launch{cfg: s, embed: e, log: e.Log})
 	if err != nil {
-		return nil, fmt.Errorf("the overlord's own agent: %w", err)
+		return nil, fmt.Errorf("start the overlord's own agent: %w", err)
 	}
 	return &Embedded{d: d, parent: e.Parent}, nil
 }

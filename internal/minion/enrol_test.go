@@ -47,7 +47,7 @@ func TestEnrolLeavesAnotherIdentityAlone(t *testing.T) {
 	s := stoppedStation(t, "old")
 	of := NewOffice(s.f)
 	s.conf.Overlords = []string{NewOverlord(t, s.f).ListenWith(of).Addr}
-	WantError(t, Enrol(t.Context(), s.conf, nil), "they would be lost")
+	WantError(t, Enrol(t.Context(), s.conf, nil), "would overwrite them")
 	s.conf.Name = "old"
 	WantNil(t, s.restart())
 	if err := Enrol(t.Context(), s.conf, nil); !errors.Is(err, pki.ErrLocked) || of.Requests() != 0 {

@@ -25,7 +25,7 @@ func (d *daemon) reportMaintenance(ctx context.Context) {
 		if err := d.agent.CheckMaintenance(d.agent.Now()); err != nil {
 			events.Report(d.agent, eventMaintenance, event.Warning, call.DetailOf(err))
 		} else {
-			events.Report(d.agent, eventMaintenance, event.OK, "the machine takes changes again")
+			events.Report(d.agent, eventMaintenance, event.OK, "the machine accepts changes again")
 		}
 		if await.Sleep(ctx, maintenanceEvery) != nil {
 			return

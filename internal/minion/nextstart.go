@@ -74,7 +74,7 @@ func (d *daemon) watchNextStart(ctx context.Context) {
 	checked, problem := nextstart.ReadStamp(ctx), ""
 	for ctx.Err() == nil {
 		if problem == "" {
-			events.Report(d.agent, EventStart, event.OK, "the agent can start with its files")
+			events.Report(d.agent, EventStart, event.OK, "the agent can restart with its current configuration files")
 		} else {
 			events.Report(d.agent, EventStart, event.Warning, problem)
 		}
@@ -200,7 +200,7 @@ func CheckReach(ctx context.Context, key string, addresses []string, dialer dial
 		if err == nil {
 			return nil
 		}
-		failure = fmt.Errorf("%s: none answers with the new settings: %s: %w", key, address, err)
+		failure = fmt.Errorf("%s: no overlord is reachable with the new settings: %s: %w", key, address, err)
 	}
 	return failure
 }

@@ -18,16 +18,16 @@ func TestNextStartIsCheckedWithoutChanges(t *testing.T) {
 	missing := s.path("missing")
 
 	for says, change := range map[string]func(){
-		"enrol again as other":    func() { next.Name = "other" },
-		"max_running":             func() { next.MaxRunning = -1 },
-		"broken.yaml":             func() { next.Policy = s.path("broken.yaml") },
-		"does not exist":          func() { next.Policy = missing },
-		"enrolled under the root": func() { next.Pin = "sha256:" + strings.Repeat("0", 64) },
-		"lose its identity":       func() { next.State = missing },
-		"address already in use":  func() { next.Listen = s.addr },
-		"proxy_login_file":        func() { next.Proxy, next.ProxyLoginFile = "http://"+s.addr, missing },
-		"overlords: none answers": func() { next.Overlords = []string{DeadEnd(t)} },
-		"with the new settings":   func() { next.Proxy = "http://" + s.addr },
+		"enrol again as other":                func() { next.Name = "other" },
+		"max_running":                         func() { next.MaxRunning = -1 },
+		"broken.yaml":                         func() { next.Policy = s.path("broken.yaml") },
+		"does not exist":                      func() { next.Policy = missing },
+		"enrolled with the pin":               func() { next.Pin = "sha256:" + strings.Repeat("0", 64) },
+		"lose its identity":                   func() { next.State = missing },
+		"address already in use":              func() { next.Listen = s.addr },
+		"proxy_login_file":                    func() { next.Proxy, next.ProxyLoginFile = "http://"+s.addr, missing },
+		"overlords: no overlord is reachable": func() { next.Overlords = []string{DeadEnd(t)} },
+		"with the new settings":               func() { next.Proxy = "http://" + s.addr },
 	} {
 		next = s.conf
 		change()

@@ -74,7 +74,7 @@ func (d *daemon) offerModules(ctx context.Context) {
 	table, err := module.NewTable(append(d.listModules(d.agent), d.site.Modules()...))
 	if err != nil { // unexpected: each module was validated on its own
 		d.offering.Unlock()
-		d.log.Error("custom modules are not in use", "error", err)
+		d.log.Error("cannot load the custom modules", "error", err)
 		return
 	}
 	o := d.site.Offer()
@@ -87,7 +87,7 @@ func (d *daemon) offerModules(ctx context.Context) {
 		b, err = o.Encode()
 	}
 	if err != nil {
-		d.log.Error("custom modules are not offered", "error", err)
+		d.log.Error("cannot announce the custom modules to the overlord", "error", err)
 	}
 	d.agent.SetTable(table)
 	d.agent.SetOffer(b)

@@ -211,7 +211,7 @@ func TestModulesConfig(t *testing.T) {
 		cfg  Config
 		want string
 	}{
-		{Config{ModulesDir: "modules.d"}, `modules_dir: "modules.d" is not absolute`},
+		{Config{ModulesDir: "modules.d"}, `modules_dir: "modules.d" is not an absolute path`},
 		{Config{ModulesMemory: -1}, "modules_memory_mb: -1 is not between"},
 	} {
 		test.cfg.Name, test.cfg.Overlords = "web1", []string{"dc1"}

@@ -18,7 +18,7 @@ func RunAsInit() (int, error) {
 	self, err := os.Executable()
 	if err != nil { // no /proc
 		if self, err = exec.LookPath(os.Args[0]); err != nil {
-			return 0, fmt.Errorf("find this program: %w", err)
+			return 0, fmt.Errorf("find the path of this executable: %w", err)
 		}
 	}
 	signals := make(chan os.Signal, 8) // room for each signal below, and for a second SIGTERM
@@ -32,7 +32,7 @@ func RunAsInit() (int, error) {
 		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {
-		return 0, fmt.Errorf("start %s below process 1: %w", self, err)
+		return 0, fmt.Errorf("start %s as a child of PID 1: %w", self, err)
 	}
 	for {
 		select {

@@ -54,7 +54,7 @@ func (d *daemon) reload(s os.Signal) reload.Outcome {
 	d.reportFile(EventConfig, event.Warning, append(conf.Refused, conf.Warnings...))
 	out.Refused, out.Warnings = append(out.Refused, conf.Refused...), append(out.Warnings, conf.Warnings...)
 	for _, w := range out.Warnings {
-		d.log.Warn("the reload has a warning", "warning", w)
+		d.log.Warn("reloaded with a warning", "warning", w)
 	}
 	return out
 }
@@ -62,7 +62,7 @@ func (d *daemon) reload(s os.Signal) reload.Outcome {
 // reportFile opens an event for the first problem, or closes it if there is none.
 func (d *daemon) reportFile(name string, level event.Level, problems []string) {
 	if len(problems) == 0 {
-		events.Report(d.agent, name, event.OK, "the file is in force")
+		events.Report(d.agent, name, event.OK, "the file was loaded and is in effect")
 	} else {
 		events.Report(d.agent, name, level, problems[0])
 	}
@@ -108,8 +108,8 @@ func (d *daemon) reloadConfig() reload.Outcome {
 	}
 	// Only an enrolment reads token_file.
 	if keys := config.Changed(d.started, c, "log_level", "token_file"); len(keys) > 0 {
-		return reload.Outcome{Warnings: []string{"changes of " + strings.Join(keys,
-			", ") + " are not in force; restart the agent"}}
+		return reload.Outcome{Warnings: []string{"changes to " + strings.Join(keys,
+			", ") + " are not in force until you restart the agent"}}
 	}
 	return reload.Outcome{}
 }

@@ -36,15 +36,15 @@ func (d *daemon) reserveRoom() {
 	}
 	for _, name := range files {
 		if err := diskfree.Reserve(filepath.Join(d.cfg.State, name), min(roomAhead, total/4)); err != nil {
-			d.log.Debug("no space reserved", "file", name, "error", err)
+			d.log.Debug("cannot reserve disk space", "file", name, "error", err)
 		}
 	}
 	switch {
 	case free < fullBelow:
 		events.Report(d.agent, fullEvent, event.Critical,
-			"the disk of "+d.cfg.State+" is full; orders run until the agent's reserve is used up")
+			"the disk of "+d.cfg.State+" is full; orders can run only until the agent's reserved space is used up")
 	case free > 4*fullBelow:
-		events.Report(d.agent, fullEvent, event.OK, "the disk of "+d.cfg.State+" has room again")
+		events.Report(d.agent, fullEvent, event.OK, "the disk of "+d.cfg.State+" has free space again")
 	}
 }
 

@@ -55,7 +55,7 @@ func TestAgentDoesNotStartWithoutItsRoot(t *testing.T) {
 	}
 	WantNil(t, errors.Join(os.Remove(s.path("root.crt")), os.RemoveAll(s.path("certs"))))
 	PutFile(t, s.path("revoked"), string(s.f.Revoking(t, 1)))
-	WantError(t, s.restart(), "a root that is no longer known")
+	WantError(t, s.restart(), "a root certificate that this machine no longer has")
 	s.conf.Pin = ""
 	WantError(t, s.restart(), "has not enrolled yet")
 }
@@ -75,8 +75,8 @@ func TestAgentStartsDespiteFilesThatAnOverlordSuppliesAgain(t *testing.T) {
 	if got := s.read("later.damaged"); got != `{"a":{},"b":7}` {
 		t.Errorf("the copy of the notes is %q", got)
 	}
-	s.book.Want(t, "certificate not usable", 1)
-	s.book.Want(t, "rules are lost", 1)
+	s.book.Want(t, "certificate is not usable", 1)
+	s.book.Want(t, "cannot read the saved rules", 1)
 }
 
 func TestRenamedMachineHasAKeyForEachName(t *testing.T) {

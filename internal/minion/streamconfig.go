@@ -27,7 +27,7 @@ type Terminal struct {
 // Check validates the keys. The error names the key at fault.
 func (t Terminal) Check() error {
 	if p := t.settings().Policy; p != terminal.Always && p != terminal.Never && p != terminal.Choice {
-		return fmt.Errorf("terminal: record: %q is none of always, never, choice", t.Record)
+		return fmt.Errorf("terminal: record: %q is not valid; use always, never or choice", t.Record)
 	}
 	return nil
 }

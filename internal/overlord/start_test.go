@@ -192,7 +192,7 @@ func TestIssuingCAOfAnotherFleetEndsTheStart(t *testing.T) {
 	other, err := pki.NewRoot(o.Started)
 	must(t, err)
 	o.Keys.Issuing.Store(other)
-	wantError(t, o.prepare(t.Context()), "the issuing CA is not under the root")
+	wantError(t, o.prepare(t.Context()), "the issuing CA is not signed by the root key")
 }
 
 func TestSubOverlordsStartFailsOrWaits(t *testing.T) {

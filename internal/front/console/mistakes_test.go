@@ -29,7 +29,7 @@ func TestLikelyMistakeNeedsItsOwnTick(t *testing.T) {
 		t.Fatalf("the mistake leads to %q: %s", next, page)
 	}
 	_, page = v.post("/order", "target=*&method=service.stop&arg.name=dominion-minion")
-	if !strings.Contains(page, "this is the agent") {
+	if !strings.Contains(page, "this stops the agent") {
 		t.Errorf("the preview lacks the mistake in an argument: %s", page)
 	}
 	if next, _ := v.post("/order", form+"&exclude=wbe3&force="+tick[1]); next != "" {

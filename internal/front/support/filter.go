@@ -121,6 +121,7 @@ const knownPhrases = `the token is not known|the overlord has no program for|is 
 	there is no overlord's socket|no overlord answers|no operator's key on this host|may not call|may use|
 	until its policy is fixed|needs confirmation|has been silent for|connection to the overlord lost|
 	did not report the members of its groups|audit refused|the audit log is damaged|this machine's journal|
+	bytes of results on this machine are waiting|journal is full|has already finished|
 	bytes of results wait here|clock skew|expired|no answer|no session|session lost|does not run systemd|too young|
 	unknown name|not in the map|its clock is|ahead of this overlord's|behind|it does not accept the audit log|
 	is an older copy|something else was lost|the statements between are missing|

@@ -13,7 +13,7 @@ import (
 // AdoptOut is the output of agent.adopt.
 type AdoptOut struct {
 	Changed bool   `json:"changed" doc:"whether the machine had no roster before"`
-	Warning string `json:"warning,omitempty" doc:"set if the machine is not protected against starting an older agent, which would ignore the roster; it gives the reason"`
+	Warning string `json:"warning,omitempty" doc:"why the machine is not protected against starting an older agent, which would ignore the roster; omitted if it is protected"`
 }
 
 // Adopt takes the first roster, which a running job brings. pin must keep older agents from starting.
@@ -25,16 +25,16 @@ func (a *Agent) Adopt(ctx context.Context, job call.JobID, in roster.AdoptIn, pi
 	case err != nil:
 		return out, call.Errorf(call.Invalid, "%v", err)
 	case v.Digest != in.Digest || w == nil:
-		return out, call.Errorf(call.Invalid, "the roster is not the one that an order names by its digest")
+		return out, call.Errorf(call.Invalid, "the roster does not match the digest in the signed order")
 	case w.verdict.claim == roster.Claim{}:
-		return out, call.Errorf(call.Denied, "no personal signature came, so the roster would lock this machine out; "+
-			"a sub-overlord on the way may be too old")
+		return out, call.Errorf(call.Denied, "the order arrived without a personal signature, so the roster would "+
+			"lock this machine out; a sub-overlord on the route may be too old")
 	}
 	if out.Changed, err = a.adoptRoster(v, w, in.DryRun); err != nil || in.DryRun {
 		return out, err
 	}
 	if err := pin(); err != nil {
-		out.Warning = "nothing keeps an older agent from starting: " + err.Error()
+		out.Warning = "cannot prevent an older agent, which would ignore the roster, from starting: " + err.Error()
 	} else {
 		a.verifier.roster.isUnpinned.Store(false)
 	}
@@ -49,7 +49,7 @@ func (a *Agent) adoptRoster(v *roster.Version, w *Work, dryRun bool) (isFirst bo
 	h.changing.Lock()
 	defer h.changing.Unlock()
 	if now := h.now.Load(); now != nil && (now.Version == nil || now.Version.Fleet != v.Fleet) {
-		return false, errors.New("this machine has another roster, which only root on it can remove")
+		return false, errors.New("this machine already has a different roster; only root on the machine can remove it")
 	} else if now != nil {
 		return false, nil
 	}
@@ -58,7 +58,7 @@ func (a *Agent) adoptRoster(v *roster.Version, w *Work, dryRun bool) (isFirst bo
 		return err == nil, err
 	}
 	if err := FileRoster.Write(a.save, v.Encode()); err != nil {
-		return false, fmt.Errorf("keep the roster on the agent's disk: %w", fileop.Cause(err))
+		return false, fmt.Errorf("save the roster on the agent's disk: %w", fileop.Cause(err))
 	}
 	a.useRosterLocked(v, fileRosterDigest.Write(a.save, []byte(v.Digest)))
 	return true, nil

@@ -168,11 +168,11 @@ func New(opt Options) (*Agent, error) {
 	name, err := call.ParseName(opt.Name)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("make agent: %w", err)
+		return nil, fmt.Errorf("create the agent: %w", err)
 	case opt.Trust == nil:
-		return nil, errors.New("make agent: the root is not known")
+		return nil, errors.New("create the agent: the root certificate is missing")
 	case opt.Table == nil && opt.Modules == nil:
-		return nil, errors.New("make agent: there is no table of methods")
+		return nil, errors.New("create the agent: no modules were specified")
 	}
 
 	if opt.Dir != nil {
@@ -183,7 +183,7 @@ func New(opt Options) (*Agent, error) {
 	}
 	a := applyOptions(name, opt)
 	if err := cmp.Or(a.restore(opt), a.openDir(opt.Dir, opt.Key)); err != nil {
-		return nil, fmt.Errorf("make agent: %w", err)
+		return nil, fmt.Errorf("create the agent: %w", err)
 	}
 
 	if err := a.openParts(opt.Parts); err != nil {
@@ -191,7 +191,7 @@ func New(opt Options) (*Agent, error) {
 	}
 	if opt.Modules != nil {
 		if a.verifier.methods, err = module.NewTable(opt.Modules(a)); err != nil {
-			return nil, fmt.Errorf("make table of modules: %w", err)
+			return nil, fmt.Errorf("build the list of modules: %w", err)
 		}
 	}
 	a.recordLost(func(method string) bool { return method != steps.Method || a.dir == nil }) // See resumeSteps.
@@ -492,7 +492,7 @@ func (a *Agent) Drain(ctx context.Context) {
 
 // Wait returns when no call is running, or an error when limit passes or ctx ends. Call it after Drain.
 func (a *Agent) Wait(ctx context.Context, limit time.Duration) error {
-	ctx, stop := context.WithTimeoutCause(ctx, limit, fmt.Errorf("calls still run after %s", limit))
+	ctx, stop := context.WithTimeoutCause(ctx, limit, fmt.Errorf("calls are still running after %s", limit))
 	defer stop()
 	return a.workers.wait(ctx)
 }
@@ -504,7 +504,8 @@ func (a *Agent) AdmitAny(certs []*x509.Certificate) (pki.Verified, error) {
 		return pki.Verified{}, err
 	}
 	if a.verifier.roster.now.Load() != nil {
-		return pki.Verified{}, call.Errorf(call.Denied, "this machine has a roster, and XML-RPC has no signatures")
+		return pki.Verified{}, call.Errorf(call.Denied, "this machine has a roster, so it refuses XML-RPC calls, "+
+			"which are not signed")
 	}
 	if a.listLost.Load() {
 		return pki.Verified{}, call.Errorf(call.Unavailable, "this machine's revocation list is damaged, and no overlord has sent a new one yet")

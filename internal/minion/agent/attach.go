@@ -41,7 +41,7 @@ func (l *Link) attach(ctx context.Context, id uint64, c *fleetpb.Call) error {
 		return err
 	}
 	if len(in.First) > stream.MaxFirst {
-		return call.Errorf(call.Invalid, "the first bytes of a stream are more than %d", stream.MaxFirst)
+		return call.Errorf(call.Invalid, "the initial data of the stream is larger than %d bytes", stream.MaxFirst)
 	}
 
 	accept := func() (*session.Duplex, error) { return l.session.AcceptAttach(ctx, id, in.Window) }
@@ -62,7 +62,7 @@ func (l *Link) attach(ctx context.Context, id uint64, c *fleetpb.Call) error {
 		case <-ctx.Done():
 		}
 	}
-	return call.Errorf(call.Denied, "no call of that job waits for a stream on this machine")
+	return call.Errorf(call.Denied, "that job is not waiting for a terminal or tunnel connection on this machine")
 }
 
 // awaitRequests is requestsOf for a call that may not have passed its checks yet. It returns nil when ctx ends.

@@ -29,7 +29,7 @@ func (a *Agent) blob(ctx context.Context, w *Work, digest string, offset int64, 
 	job := w.verdict.order.Job.String()
 	args, err := json.Marshal(session.BlobArgs{Digest: digest, Offset: offset, Job: job, More: more})
 	if err != nil {
-		return nil, fmt.Errorf("encode the question: %w", err)
+		return nil, fmt.Errorf("encode the file request: %w", err)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, blobTime, fmt.Errorf("the overlord did not start sending the file within %s", blobTime))
 	defer cancel()

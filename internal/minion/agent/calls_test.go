@@ -189,7 +189,7 @@ func TestTroubleWithTheOwnLogIsLoggedOnce(t *testing.T) {
 	a.FlushRecords()
 	disk.Set(true)
 	a.FlushRecords()
-	for _, text := range []string{"calls are refused until", "calls that ran are lost", "is writable again"} {
+	for _, text := range []string{"refusing calls until", "completed calls; they are lost", "is writable again"} {
 		log.Want(t, text, 1)
 	}
 }
@@ -209,8 +209,8 @@ func TestResultThatTheJournalLosesIsStillSent(t *testing.T) {
 	WantNil(t, j.Close())
 	close(l.hold)
 	WantCode(t, answer.Wait(), call.OK)
-	log.Want(t, "will not survive a crash", 1)
-	log.Want(t, "result not kept on disk", 1)
+	log.Want(t, "would be lost in a crash", 1)
+	log.Want(t, "cannot save the result to disk", 1)
 }
 
 func TestRecordOfALostJobVouchesOnlyForAResultWithANote(t *testing.T) {
@@ -230,14 +230,14 @@ func TestRecordOfALostJobVouchesOnlyForAResultWithANote(t *testing.T) {
 		if r := own.records[0]; call.Code(r.Code) != tt.code || (r.OutputSha256 != nil) != (tt.code == call.OK) {
 			t.Errorf("%s: record %v; want %s", tt.method, r, tt.code)
 		}
-		log.Want(t, "notes of calls that ended are not removed", 1)
+		log.Want(t, "cannot remove the saved state of finished calls", 1)
 	}
 	dir := t.TempDir()
 	LoseJob(t, dir, "test.touch")
 	j := openJournal(t, dir)
 	WantNil(t, j.Close())
 	_, log := loggedAgent(t, NewFleet(t), func(o *Options) { o.Journal = j })
-	log.Want(t, "end of a lost job not kept", 1)
+	log.Want(t, "cannot save the outcome of an interrupted job", 1)
 }
 
 func TestNotesAreBoundedAndKeptOnlyOnDisk(t *testing.T) {
@@ -262,10 +262,10 @@ func TestNotesAreBoundedAndKeptOnlyOnDisk(t *testing.T) {
 	}
 	WantErrorCode(t, keep(maxNotes), call.Busy)
 	a.later.notes["one more"] = note{}
-	WantError(t, new(later).restore(savedFiles{fileLater.Name: ToJSON(t, a.later.notes)}), "more than 16")
+	WantError(t, new(later).restore(savedFiles{fileLater.Name: ToJSON(t, a.later.notes)}), "the limit is 16")
 	x.kept = ErrFault
 	a.dropNote(call.JobID{1})
-	log.Want(t, "is not removed", 1)
+	log.Want(t, "cannot remove the saved state of a finished call", 1)
 }
 
 func TestTunnelsLeaveAPlaceForTerminals(t *testing.T) {
@@ -306,9 +306,9 @@ func TestTerminalFailsWithoutItsStream(t *testing.T) {
 		}
 		fails(p.Start(x.order(Draft{})), ErrFault.Error())
 		noCert = nil
-		fails(p.Start(x.order(Draft{})), "no stream came within")
+		fails(p.Start(x.order(Draft{})), "did not connect within")
 
-		for _, says := range []string{"did not open its half", "the stream was cut: the operator left"} {
+		for _, says := range []string{"did not open its half", "the stream was interrupted: the operator left"} {
 			job := call.NewJobID(time.Now())
 			c := p.Start(x.order(Draft{Job: job}))
 			args := session.AttachArgs{Job: job.String(), Window: session.MaxWindow}

@@ -51,7 +51,8 @@ func (a *Agent) work(ctx context.Context, w *Work) {
 	}
 	if r == nil { // the call ends after a restart of the agent
 		w.link.forget(w.id)
-		a.log.Info("call ends after a restart", "job", w.verdict.order.Job, "method", w.verdict.order.Method)
+		a.log.Info("the call will finish after the agent restarts", "job", w.verdict.order.Job, "method",
+			w.verdict.order.Method)
 		return
 	}
 	if r.Code == 0 {
@@ -62,7 +63,7 @@ func (a *Agent) work(ctx context.Context, w *Work) {
 		writeRecord = a.own.ranWithJournal
 	}
 	if err := writeRecord(record(a.now(), w.verdict, w.overlord, r)); err != nil {
-		a.log.Error("call not recorded", "job", w.verdict.order.Job, "error", err)
+		a.log.Error("cannot record the call in the audit log", "job", w.verdict.order.Job, "error", err)
 	}
 	a.finish(w, r)
 }
@@ -77,7 +78,7 @@ func (a *Agent) begin(ctx context.Context, w *Work) error {
 	}
 	o := w.verdict.order
 	if late := a.now().Sub(o.Expiry); late > call.Tolerance {
-		return call.Errorf(call.Expired, "the order expired at %s while it waited on this machine", stamp(o.Expiry))
+		return call.Errorf(call.Expired, "the order expired at %s while it was queued on this machine", stamp(o.Expiry))
 	}
 	if err := a.mayStart(w); err != nil {
 		return err
@@ -121,7 +122,7 @@ func (a *Agent) finish(w *Work, r *fleetpb.Result) {
 	o := w.verdict.order
 	a.schedule.discard(w)
 	if err := w.states.Finish(o.Job, r); err != nil {
-		a.log.Error("result not kept on disk", "job", o.Job, "error", err)
+		a.log.Error("cannot save the result to disk", "job", o.Job, "error", err)
 		a.own.syncCarried()
 	}
 	if s := w.verdict.steps; s != nil {
@@ -138,7 +139,7 @@ func (a *Agent) finish(w *Work, r *fleetpb.Result) {
 	if err == nil {
 		return
 	}
-	a.log.Info("result not delivered", "job", o.Job, "overlord", w.overlord, "error", err)
+	a.log.Info("cannot deliver the result to the overlord", "job", o.Job, "overlord", w.overlord, "error", err)
 	if l := a.FindLink(w.overlord); l != nil && l != w.link {
 		l.announce([]call.JobID{o.Job})
 	}

@@ -114,7 +114,7 @@ func ReadIfPresent(dir *pki.Dir, file statefile.File[[]byte]) []byte {
 // setAside reports a damaged file of the state directory, and keeps its content for a look.
 func (a *Agent) setAside(name string, saved savedFiles, why error) {
 	kept := filesDamaged.For(name)
-	a.log.Error("a file of the state directory is damaged; going on without it", "file", name, "copy", kept.Name,
+	a.log.Error("a file in the state directory is damaged; continuing without it", "file", name, "copy", kept.Name,
 		"error", why)
 	keepFile(a, kept, saved[name])
 }
@@ -122,6 +122,7 @@ func (a *Agent) setAside(name string, saved savedFiles, why error) {
 // keepFile saves one file. A failure is only logged, and the state in memory stays in force.
 func keepFile[T any](a *Agent, file statefile.File[T], value T) {
 	if err := file.Write(a.save, value); err != nil {
-		a.log.Error("state not saved; after a restart the older one counts", "file", file.Name, "error", err)
+		a.log.Error("cannot save a state file; its previous version will be used after a restart", "file",
+			file.Name, "error", err)
 	}
 }

@@ -109,7 +109,8 @@ func (l *Link) delegate(id uint64, c *fleetpb.Call) {
 	l.mu.Unlock()
 	if full {
 		withdraw(nil)
-		_ = s.Reply(id, Failure(call.Errorf(call.Busy, "%d orders of this overlord, or %d bytes of them, are under way here", maxDelegations, maxDelegated))) // fails only if the session is over
+		_ = s.Reply(id, Failure(call.Errorf(call.Busy, "too many orders from this overlord are in progress here "+
+			"(the limit is %d orders or %d bytes)", maxDelegations, maxDelegated))) // fails only if the session is over
 		return
 	}
 	l.wg.Go(func() {

@@ -16,7 +16,8 @@ import (
 
 const idleEvery = 100 * time.Millisecond
 
-var errUpgrading = &call.Error{Code: call.Unavailable, Detail: "this machine's agent restarts for an upgrade or rename"}
+var errUpgrading = &call.Error{Code: call.Unavailable, Detail: "this machine's agent is restarting for an upgrade " +
+	"or rename"}
 
 // StopIfIdle refuses further calls unless another job than the given one blocks a restart, and returns those that
 // do. When it is late, calls that only read do not.

@@ -243,7 +243,7 @@ func TestWipedBetweenOrderAndRestart(t *testing.T) {
 	for _, c := range []*fleetpb.Call{c, late} {
 		r := m.peer.Do(c)
 		WantCode(t, r, call.OrderTooOld)
-		if !strings.Contains(r.Detail, "order it again") {
+		if !strings.Contains(r.Detail, "send the order again") {
 			t.Errorf("detail = %q; want the next step", r.Detail)
 		}
 	}

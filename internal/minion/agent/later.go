@@ -45,7 +45,8 @@ func (l *later) restore(saved savedFiles) (err error) {
 		return err
 	}
 	if len(l.notes) > maxNotes {
-		return fmt.Errorf("it has %d notes, more than %d", len(l.notes), maxNotes)
+		return fmt.Errorf("the file lists %d calls that are waiting for a restart; the limit is %d",
+			len(l.notes), maxNotes)
 	}
 	return nil
 }
@@ -57,14 +58,16 @@ func (a *Agent) keeper(w *Work) func([]byte) error {
 	}
 	return func(b []byte) error {
 		if len(b) > module.MaxNote {
-			return call.Errorf(call.Internal, "a note of %d bytes", len(b))
+			return call.Errorf(call.Internal, "the call's state is too large to save for after the restart (%d "+
+				"bytes)", len(b))
 		}
 		job := w.verdict.order.Job.String()
 		l := &a.later
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if _, again := l.notes[job]; !again && len(l.notes) >= maxNotes {
-			return call.Errorf(call.Busy, "%d calls wait for a restart of this machine, or of its agent", len(l.notes))
+			return call.Errorf(call.Busy, "%d calls are already waiting for this machine or its agent to restart",
+				len(l.notes))
 		}
 		if l.notes == nil {
 			l.notes = make(map[string]note)
@@ -86,7 +89,7 @@ func (a *Agent) saveNotes() error {
 	a.saving.Lock()
 	defer a.saving.Unlock()
 	if err := fileLater.Write(a.save, a.later.notes); err != nil {
-		return call.Errorf(call.Failed, "keep a note for after the restart: %v", err)
+		return call.Errorf(call.Failed, "save the call's state before the restart: %v", err)
 	}
 	return nil
 }
@@ -163,7 +166,7 @@ func (a *Agent) failReboot(w *Work, why error) {
 
 	r := Failure(why)
 	if err := a.own.ran(record(a.now(), w.verdict, w.overlord, r)); err != nil {
-		a.log.Error("call not recorded", "job", w.verdict.order.Job, "error", err)
+		a.log.Error("cannot record the call in the audit log", "job", w.verdict.order.Job, "error", err)
 	}
 	a.finish(w, r)
 	a.dropNote(w.verdict.order.Job)
@@ -183,7 +186,7 @@ func (a *Agent) cancelRestartOf(job call.JobID) {
 	ctx = a.workers.turns.Enter(ctx, c)
 	defer c.Leave()
 	if _, err := method.Run(ctx, &module.Env{Machine: a.name, Job: job}, []byte("{}")); err != nil {
-		a.log.Error("the restart of a cancelled job stays planned", "job", job, "error", err)
+		a.log.Error("the job was cancelled, but its planned restart could not be cancelled", "job", job, "error", err)
 	}
 }
 
@@ -197,7 +200,7 @@ func (a *Agent) dropNote(job call.JobID) {
 	}
 	delete(l.notes, job.String())
 	if err := a.saveNotes(); err != nil {
-		a.log.Error("the note of a call that ended is not removed", "error", err)
+		a.log.Error("cannot remove the saved state of a finished call", "error", err)
 	}
 }
 
@@ -216,6 +219,6 @@ func (a *Agent) forgetNotes() {
 		return
 	}
 	if err := a.saveNotes(); err != nil {
-		a.log.Error("notes of calls that ended are not removed", "error", err)
+		a.log.Error("cannot remove the saved state of finished calls", "error", err)
 	}
 }

@@ -187,13 +187,14 @@ func TestNotKept(t *testing.T) {
 	if got := do("phoenix.never", "x"); !strings.HasPrefix(got, "failed: the call will finish after") {
 		t.Errorf("a method without Resume: %s", got)
 	}
-	if got := do("phoenix.burn", strings.Repeat("x", module.MaxNote+1)); !strings.HasPrefix(got, "internal: a note of 4097 bytes") {
+	if got := do("phoenix.burn", strings.Repeat("x", module.MaxNote+1)); !strings.HasPrefix(got, "internal: the "+
+		"call's state is too large to save for after the restart (4097 bytes)") {
 		t.Errorf("a large note: %s", got)
 	}
 	x.mu.Lock()
 	x.kept = errors.New("no space left")
 	x.mu.Unlock()
-	if got := do("phoenix.burn", "x"); got != "failed: keep a note for after the restart: no space left" {
+	if got := do("phoenix.burn", "x"); got != "failed: save the call's state before the restart: no space left" {
 		t.Errorf("a full disk: %s", got)
 	}
 }

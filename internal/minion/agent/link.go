@@ -94,7 +94,8 @@ func (l *Link) hello(s *session.Session, peer *fleetpb.Hello) (*fleetpb.Hello, e
 	if peer.TimeMs > 0 {
 		l.skew = skew{theirs: time.UnixMilli(peer.TimeMs), at: time.Now()}
 		if d := l.skew.of(l.agent.now()); skewed(d) {
-			l.agent.log.Warn("clocks differ: orders will be refused", "overlord", l.peer, "ahead", d.Round(time.Second).String())
+			l.agent.log.Warn("this machine's clock differs from the overlord's; orders will be refused", "overlord",
+				l.peer, "ahead", d.Round(time.Second).String())
 		}
 	}
 	if len(peer.Revocations) > 0 {
@@ -167,9 +168,10 @@ func (l *Link) takeHead(head *fleetpb.LogHead) error {
 	l.mu.Unlock()
 	switch {
 	case err != nil:
-		l.agent.log.Error("audit log of the overlord refused: no order of it runs here", "overlord", l.peer, "error", err)
+		l.agent.log.Error("the overlord's audit log was refused; its orders will not run on this machine", "overlord",
+			l.peer, "error", err)
 	case before != nil:
-		l.agent.log.Info("audit log of the overlord accepted again", "overlord", l.peer)
+		l.agent.log.Info("the overlord's audit log is accepted again", "overlord", l.peer)
 	}
 	return err
 }
@@ -191,7 +193,7 @@ func (a *Agent) sendRefusal(ctx context.Context, l *Link) error {
 	}
 	err := l.Ask(ctx, session.MethodRefused, nil, nil)
 	if err != nil && ctx.Err() == nil {
-		a.log.Debug("the overlord does not know that its orders are refused", "overlord", l.peer, "error", err)
+		a.log.Debug("cannot notify the overlord that its orders are refused", "overlord", l.peer, "error", err)
 	}
 	return err
 }
@@ -289,7 +291,7 @@ func (l *Link) refuse(s *session.Session, id uint64, d verdict, err error, now t
 	}
 	l.wg.Go(func() { // the record waits for the disk; the reader must not
 		if err := a.own.refused(record(now, d, l.peer, r), before); err != nil {
-			a.log.Error("refusal not recorded", "error", err)
+			a.log.Error("cannot record the refused call in the audit log", "error", err)
 		}
 		_ = s.Reply(id, r)
 	})

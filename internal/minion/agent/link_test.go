@@ -72,7 +72,7 @@ func TestDoubtsAboutAHelloAreLoggedOnce(t *testing.T) {
 	}
 	p := Piped(t, a, o)
 	WantCode(t, p.Do(f.Call(t, Draft{Method: "test.ping"})), call.OK)
-	for _, text := range []string{"clocks differ", "revocation list refused", "journal not trusted"} {
+	for _, text := range []string{"clock differs", "revocation list refused", "journal start time from the overlord"} {
 		log.Want(t, text, 1)
 	}
 	old := f.Call(t, Draft{Method: "test.ping", Issued: time.Now().Add(-30 * time.Minute)})
@@ -88,7 +88,7 @@ func TestDoubtsAboutAHelloAreLoggedOnce(t *testing.T) {
 	o = NewOverlord(t, f)
 	o.Hello = func(_, h *fleetpb.Hello) { h.TimeMs, h.JournalBirthMs = 0, 0 }
 	WantCode(t, Piped(t, a, o).Do(old), call.OK)
-	log.Want(t, "journal not trusted", 1)
+	log.Want(t, "journal start time from the overlord", 1)
 }
 
 func TestBirthIsTakenOnceTheClockIsRight(t *testing.T) {
@@ -130,8 +130,8 @@ func TestOverlordLearnsThatTheJournalIsBroken(t *testing.T) {
 		if string(p.Session.PeerHello().JournalId) != string(j.ID()) {
 			t.Error("HELLO has another id than the journal")
 		}
-		log.Want(t, "journal not saved yet", 1)
-		log.Want(t, "does not know that its orders are refused", 1)
+		log.Want(t, "cannot save the start time of the journal", 1)
+		log.Want(t, "cannot notify the overlord that its orders are refused", 1)
 	})
 }
 
@@ -201,7 +201,7 @@ func TestReplacedSessionStartsNothing(t *testing.T) {
 			t.Error("it is connected without a session")
 		}
 		log.Want(t, "call refused", 1)
-		log.Want(t, "result not delivered", 0)
+		log.Want(t, "cannot deliver the result", 0)
 	})
 }
 
@@ -284,7 +284,7 @@ func TestStateThatCannotBeSavedStaysInForce(t *testing.T) {
 	f := NewFleet(t)
 	a, log := loggedAgent(t, f, func(o *Options) { o.save = func(string, []byte) error { return ErrFault } })
 	Must[uint64](t)(a.TakeRevocations(f.Revoking(t, 1, f.Alice.Cert)))
-	log.Want(t, "state not saved", 1)
+	log.Want(t, "cannot save a state file", 1)
 	WantCode(t, Piped(t, a, NewOverlord(t, f)).Do(f.Call(t, Draft{Method: "test.ping"})), call.Revoked)
 }
 

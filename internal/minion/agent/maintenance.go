@@ -21,7 +21,7 @@ type OwnMaintenance struct{ *pki.Dir }
 // OpenMaintenance opens the state directory of an agent. The caller closes it.
 func OpenMaintenance(state string) (OwnMaintenance, error) {
 	if _, err := os.Stat(filepath.Join(state, FileKey.Name)); err != nil {
-		return OwnMaintenance{}, fmt.Errorf("found no agent in %s; use sudo, or give --state", state)
+		return OwnMaintenance{}, fmt.Errorf("no agent state found in %s; use sudo, or specify --state", state)
 	}
 	dir, err := pki.OpenDir(state)
 	return OwnMaintenance{dir}, err
@@ -30,7 +30,7 @@ func OpenMaintenance(state string) (OwnMaintenance, error) {
 // Read returns the period, and whether it is in force.
 func (m OwnMaintenance) Read(now time.Time) (p maintenance.Period, inForce bool, err error) {
 	if p, err = fileMaintenance.Read(m); err != nil {
-		return p, false, fmt.Errorf("the machine's own maintenance cannot be read (%w); "+
+		return p, false, fmt.Errorf("the machine's local maintenance setting cannot be read (%w); "+
 			"on that machine, run: dominion maintenance remove --here", err)
 	}
 	return p, p.Until.After(now), nil

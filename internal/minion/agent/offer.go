@@ -52,7 +52,7 @@ func (a *Agent) sendOffer(ctx context.Context, l *Link) error {
 	}
 	err := l.Ask(ctx, session.MethodOffer, newest, nil)
 	if err != nil && call.CodeOf(err) != call.NotFound { // an overlord of an earlier version cannot use offers
-		a.log.Warn("custom modules are not known to the overlord", "overlord", l.peer, "error", err)
+		a.log.Warn("cannot report the custom modules to the overlord", "overlord", l.peer, "error", err)
 		return err
 	}
 	l.offered = string(digest)

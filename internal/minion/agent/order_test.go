@@ -57,7 +57,8 @@ func wrongOrders(t *testing.T, f *Fleet, revoked OperatorKey) []wrongOrder {
 	return []wrongOrder{
 		{name: "no order", change: func(c *fleetpb.Call) { c.Order = nil }, code: call.BadOrder},
 		{name: "garbage for an order", change: func(c *fleetpb.Call) { c.Order = []byte("garbage") }, code: call.BadOrder},
-		{name: "another method in the call", change: func(c *fleetpb.Call) { c.Method = "test.fail" }, code: call.BadOrder, says: "another method"},
+		{name: "another method in the call",
+			change: func(c *fleetpb.Call) { c.Method = "test.fail" }, code: call.BadOrder, says: "method differs"},
 		{name: "no salt", change: func(c *fleetpb.Call) { c.Salt = nil }, code: call.BadOrder, says: "salt"},
 		{name: "no certificate", change: func(c *fleetpb.Call) { c.OperatorCert = nil }, code: call.BadOrder, says: "certificate"},
 		{name: "garbage for a certificate", change: func(c *fleetpb.Call) { c.OperatorCert = []byte("garbage") }, code: call.BadOrder, says: "certificate"},

@@ -81,7 +81,8 @@ func (c *workerPool) roomLocked(operator string) error {
 
 func (c *workerPool) checkQueueLocked(operator string) error {
 	if !hasPlace(slices.Values(c.waiting), len(c.waiting), c.queued, operator) {
-		return call.Errorf(call.Busy, "%d calls run and %d wait on this machine", len(c.active), len(c.waiting))
+		return call.Errorf(call.Busy, "this machine has too many calls: %d running and %d queued",
+			len(c.active), len(c.waiting))
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ func (a *Agent) label(w *Work) {
 	}
 	d := w.verdict
 	if err := a.states.disk.Label(d.order.Job, d.operator+"\n"+audit.MinionDetail(d.line, d.comment, "")); err != nil {
-		a.log.Warn("the order's line will not survive a crash", "job", d.order.Job, "error", err)
+		a.log.Warn("cannot save the order's description; it would be lost in a crash", "job", d.order.Job, "error", err)
 	}
 }
 
@@ -112,7 +112,7 @@ func (a *Agent) recordLost(wanted func(method string) bool) {
 			}
 		}
 		if err := a.states.disk.Conclude(lost.Job, r); err != nil {
-			a.log.Error("end of a lost job not kept on disk", "job", lost.Job, "error", err)
+			a.log.Error("cannot save the outcome of an interrupted job to disk", "job", lost.Job, "error", err)
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (k *recorder) ready() error {
 		late++
 	}
 	if late > 0 {
-		k.tell.Info("own audit log is writable again: calls run again", "late_records", late)
+		k.tell.Info("this machine's own audit log is writable again; accepting calls", "late_records", late)
 	}
 	return nil
 }
@@ -179,7 +179,7 @@ func (k *recorder) syncCarried() {
 func (k *recorder) keepIfUnwritten(m *auditpb.MinionRecord, err error) error {
 	switch {
 	case errors.Is(err, audit.ErrRecord):
-		return fmt.Errorf("record call in this machine's log: %w", err)
+		return fmt.Errorf("record the call in this machine's audit log: %w", err)
 	case err != nil:
 		k.keep(m, true, err)
 	}
@@ -195,7 +195,8 @@ func (k *recorder) keep(m *auditpb.MinionRecord, must bool, cause error) (kept b
 	}
 	k.mu.Unlock()
 	if first {
-		k.tell.Error("own audit log cannot be written: calls are refused until it can", "error", cause)
+		k.tell.Error("this machine's own audit log cannot be written; refusing calls until it is writable", "error",
+			cause)
 	}
 	return kept
 }
@@ -232,7 +233,7 @@ func (k *recorder) refused(m *auditpb.MinionRecord, before uint64) error {
 	_, err := k.log.Append(m)
 	switch {
 	case errors.Is(err, audit.ErrRecord):
-		return fmt.Errorf("record refusal in this machine's log: %w", err)
+		return fmt.Errorf("record the refusal in this machine's audit log: %w", err)
 	case err != nil && !k.keep(m, false, err):
 		k.skip(before + 1)
 	}
@@ -244,14 +245,14 @@ func codeText(r *fleetpb.Result) string { return call.Code(r.Code).String() }
 // FlushRecords writes the records that the own log could not take before. Call it before that log is closed.
 func (a *Agent) FlushRecords() {
 	if err := a.own.ready(); err != nil {
-		a.log.Error("records of calls that ran are lost", "error", err)
+		a.log.Error("cannot write the audit records of completed calls; they are lost", "error", err)
 	}
 }
 
 // RecordStart records a call that a part runs without an order. After an error the call must not run.
 func (a *Agent) RecordStart(m *auditpb.MinionRecord, yieldsToMaintenance bool) error {
 	if a.own.log == nil {
-		return call.Errorf(call.Unavailable, "this machine keeps no log; nothing was run")
+		return call.Errorf(call.Unavailable, "this machine has no audit log; nothing was run")
 	}
 	if err := a.own.ready(); err != nil {
 		return err
@@ -279,7 +280,7 @@ func (a *Agent) RecordRefusal(m *auditpb.MinionRecord) (skipped uint64, isRecord
 		return 0, false
 	}
 	if err := a.own.refused(m, skipped); err != nil {
-		a.log.Error("refusal not recorded", "error", err)
+		a.log.Error("cannot record the refused call in the audit log", "error", err)
 	}
 	return skipped, true
 }

@@ -64,11 +64,12 @@ func NewQueueReport(method, what string, begin func(l *Link) Step) *Report {
 			again, err := step(ctx)
 			switch {
 			case call.CodeOf(err) == call.NotFound:
-				l.agent.log.Info("the overlord does not accept what this machine forwards", "what", what, "overlord", l.peer)
+				l.agent.log.Info("the overlord does not support this kind of report", "what", what, "overlord", l.peer)
 				isUnsupported = true
 				return WaitForNews, nil
 			case err != nil && ctx.Err() == nil:
-				l.agent.log.Warn("not forwarded; trying again", "what", what, "overlord", l.peer, "error", err)
+				l.agent.log.Warn("cannot send a report to the overlord; retrying", "what", what, "overlord",
+					l.peer, "error", err)
 			}
 			return again, err
 		}

@@ -43,7 +43,7 @@ func TestChangedOfferIsRepeatedOnlyToABusyOverlord(t *testing.T) {
 					time.Since(began) > time.Second {
 					t.Errorf("%d calls in %s; want %d with pauses", n, time.Since(began), tt.calls)
 				}
-				log.Want(t, "not known to the overlord", tt.warns)
+				log.Want(t, "cannot report the custom modules", tt.warns)
 			})
 		})
 	}

@@ -30,7 +30,8 @@ func (a *Agent) announceRestart(
 
 	err = retry.Policy{First: time.Second, Most: 4 * time.Second}.Do(ctx, IsPassingFailure, ask)
 	if err != nil && call.CodeOf(err) != call.NotFound { // A released overlord lacks the method.
-		return out, call.Errorf(call.Failed, "this node does not restart without its overlord: %v", err)
+		return out, call.Errorf(call.Failed, "not restarting, because this node needs its overlord to boot and "+
+			"could not notify it: %v", err)
 	}
 	return out, nil
 }

@@ -39,14 +39,15 @@ func (l *Link) takeBirth() {
 	now := a.now()
 	if at := now.Add(-time.Since(l.since)); skewed(at.Sub(l.birth)) {
 		if !l.doubted {
-			a.log.Warn("start time of the journal not trusted: orders that change something are refused", "overlord", l.peer,
+			a.log.Warn("the journal start time from the overlord does not match this machine's clock; refusing "+
+				"orders that make changes", "overlord", l.peer,
 				"told", stamp(l.birth), "clock", stamp(at))
 		}
 		l.doubted = true
 		return
 	}
 	if err := a.states.setBirth(l.birth); err != nil {
-		a.log.Error("start time of the journal not saved yet", "error", err)
+		a.log.Error("cannot save the start time of the journal yet", "error", err)
 		return
 	}
 	a.log.Info("journal begun", "birth", stamp(l.birth), "overlord", l.peer)

@@ -28,7 +28,8 @@ func (a *Agent) restoreRevocations(saved savedFiles) error {
 		return nil
 	}
 	if a.trust.Root() == nil {
-		return fmt.Errorf("read %s: it belongs to a root that is no longer known here; remove it to enrol again",
+		return fmt.Errorf("read %s: the file belongs to a root certificate that this machine no longer has; remove "+
+			"the file to enrol again",
 			FileRevocations.Name)
 	}
 	held, _, err := pki.HeldLists(nil).With(a.trust.Root(), saved[FileRevocations.Name])
@@ -66,7 +67,8 @@ func (a *Agent) TakeRevocations(signed []byte) (uint64, error) {
 	if !bytes.Equal(newest.Signed, signed) {
 		got, _ := pki.ParseRevocations(a.trust.Root(), signed) // With has verified it
 		if got.Number() < newest.List.Number() {
-			return newest.List.Number(), call.Errorf(call.Conflict, "%v: number %d arrived, and the current one is %d",
+			return newest.List.Number(), call.Errorf(call.Conflict, "%v: received list number %d, but the current "+
+				"number is %d",
 				pki.ErrOlder, got.Number(), newest.List.Number())
 		}
 	}
@@ -81,7 +83,7 @@ func (a *Agent) enforceLists(before, held pki.HeldLists) {
 	a.Review()
 	for _, l := range a.allLinks() {
 		if reason, revoked := list.Revoked(l.session.PeerCert()); revoked {
-			a.log.Warn("session cut: the overlord's certificate was revoked", "overlord", l.peer, "reason", reason)
+			a.log.Warn("session closed: the overlord's certificate was revoked", "overlord", l.peer, "reason", reason)
 			l.session.Close(call.Revoked, "your certificate was revoked: "+reason)
 		}
 	}

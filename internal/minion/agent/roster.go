@@ -101,7 +101,7 @@ func (d *verdict) bindEvidence(c *fleetpb.Call) {
 	case len(c.Comment) == 0: // That is what audit redact leaves.
 		d.comment = "(the signed comment was removed)"
 	default:
-		d.claim = roster.Claim{Invalid: fmt.Errorf("%w: it is for another comment", roster.ErrEvidence)}
+		d.claim = roster.Claim{Invalid: fmt.Errorf("%w: the signature is for a different comment", roster.ErrEvidence)}
 	}
 }
 
@@ -159,7 +159,7 @@ func (a *Agent) TakeRoster(encoded []byte) (isNew bool, _ error) {
 		err = cmp.Or(v.CheckPlace(old), v.CheckQuorums(old))
 	}
 	if errors.Is(err, roster.ErrFork) && now.Fork == "" {
-		a.log.Error("the roster has a fork", "error", err)
+		a.log.Error("received conflicting versions of the roster (a fork)", "error", err)
 		h.now.Store(&RosterView{Version: now.Version, Problem: now.Problem, Fork: err.Error()})
 		await.Notify(h.changed)
 	}
@@ -185,7 +185,7 @@ func (a *Agent) useRosterLocked(v *roster.Version, unsaved error) {
 			fileop.Cause(unsaved))
 	}
 	a.verifier.roster.now.Store(next)
-	a.log.Info("roster in force", "serial", v.Serial, "digest", v.Digest, "saved", unsaved == nil)
+	a.log.Info("new roster applied", "serial", v.Serial, "digest", v.Digest, "saved", unsaved == nil)
 	await.Notify(a.verifier.roster.changed)
 }
 

@@ -53,7 +53,8 @@ func (l *Link) dispatch(id uint64, c *fleetpb.Call) {
 
 	l.startAnswer(id, c, nil, func() (any, error) {
 		if !isKnown {
-			return nil, call.Errorf(call.NotFound, "a minion has no method %q", truncate.Marked(c.Method, call.MaxMethod))
+			return nil, call.Errorf(call.NotFound, "the agent does not support the method %q",
+				truncate.Marked(c.Method, call.MaxMethod))
 		}
 		if c.TimeoutMs == 0 {
 			return route.Answer(l.ctx, l.session, c.Args)
@@ -97,7 +98,8 @@ func (l *Link) startAnswer(id uint64, c *fleetpb.Call, first func(), answer func
 	}
 	l.mu.Unlock()
 	if full {
-		_ = l.session.Reply(id, Failure(call.Errorf(call.Busy, "calls of this session with %d bytes are being answered", maxAsked))) // fails only if the session is over
+		_ = l.session.Reply(id, Failure(call.Errorf(call.Busy, "too many requests are in progress in this session "+
+			"(the limit is %d bytes)", maxAsked))) // fails only if the session is over
 		return false
 	}
 	l.wg.Go(func() {

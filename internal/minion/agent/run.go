@@ -225,7 +225,7 @@ func (l *liveWriter) Write(p []byte) (int, error) {
 func (l *liveWriter) markLostLocked() {
 	l.lost = true
 	if l.stopCall != nil {
-		l.stopCall(call.Errorf(call.Failed, "the log is no longer followed, because a connection broke; "+
+		l.stopCall(call.Errorf(call.Failed, "stopped following the log because a connection was lost; "+
 			"run the command again"))
 	}
 }
@@ -246,7 +246,7 @@ func (a *Agent) stopOnDrain(ctx context.Context, stop context.CancelCauseFunc) {
 	select {
 	case <-ctx.Done():
 	case <-a.draining:
-		stop(call.Errorf(call.Failed, "the log is no longer followed, because the agent stops; run the command again"))
+		stop(call.Errorf(call.Failed, "stopped following the log because the agent is stopping; run the command again"))
 	}
 }
 

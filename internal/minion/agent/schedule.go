@@ -71,7 +71,7 @@ func (s *schedule) accept(l *Link, id uint64, c *fleetpb.Call, d verdict) error 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !hasPlace(maps.Values(s.waiting), len(s.waiting), maxTimed, d.operator) {
-		return call.Errorf(call.Busy, "%d orders wait for their time on this machine", len(s.waiting))
+		return call.Errorf(call.Busy, "too many timed orders are pending on this machine (%d)", len(s.waiting))
 	}
 	plain, err := proto.MarshalOptions{}.MarshalAppend([]byte(l.peer+"\n"), c)
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *schedule) accept(l *Link, id uint64, c *fleetpb.Call, d verdict) error 
 	file := timedFile(d.order.Job)
 	if err := file.Write(s.dir, s.key.Seal([]byte(file.Name), plain)); err != nil {
 		w.states.Withdraw(d.order.Job)
-		return call.Errorf(call.Unavailable, "keep the order until its time: %v", err)
+		return call.Errorf(call.Unavailable, "save the timed order: %v", err)
 	}
 	w.link, w.id, w.stream = l, id, c.Stream
 	l.remember(w)
@@ -98,7 +98,7 @@ func (s *schedule) accept(l *Link, id uint64, c *fleetpb.Call, d verdict) error 
 func (s *schedule) load() {
 	names, err := s.dir.List(dirTimed.Name)
 	if err != nil {
-		s.agent.log.Error("timed orders not read", "error", err)
+		s.agent.log.Error("cannot read the saved timed orders", "error", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,7 +106,8 @@ func (s *schedule) load() {
 		if id, err := call.ParseJobID(name); err == nil && s.waiting[id] == nil {
 			w, err := s.read(id)
 			if err != nil {
-				s.agent.log.Warn("timed order dropped", "job", name, "error", errors.Join(err, s.dir.Remove(timedFile(id).Name)))
+				s.agent.log.Warn("timed order dropped because it could not be loaded", "job", name, "error",
+					errors.Join(err, s.dir.Remove(timedFile(id).Name)))
 				continue
 			}
 			s.waiting[id] = w
@@ -240,6 +241,6 @@ func (s *schedule) discard(w *Work) {
 		return
 	}
 	if err := s.dir.Remove(timedFile(w.verdict.order.Job).Name); err != nil {
-		s.agent.log.Error("file of a timed order not removed", "error", err)
+		s.agent.log.Error("cannot remove the file of a timed order", "error", err)
 	}
 }

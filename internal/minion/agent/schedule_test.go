@@ -182,14 +182,14 @@ func TestTimedOrderThatCannotBeKeptMayComeAgain(t *testing.T) {
 	withTimetable(t, func(t *testing.T, x *timedStation) {
 		PutFile(t, x.path(dirTimed.Name), "")
 		x.reboot(0)
-		x.book.Want(t, "timed orders not read", 1)
+		x.book.Want(t, "cannot read the saved timed orders", 1)
 		job, c := x.order(time.Minute)
 		WantCode(t, x.peer.Do(c), call.Unavailable)
 		WantNil(t, os.Remove(x.path(dirTimed.Name)))
 		answer := x.peer.Start(c)
 		Pass(0)
 		PutFolder(t, x.path(timedFile(job).Name))
-		if Pass(time.Minute); x.book.Count("file of a timed order not removed") == 0 {
+		if Pass(time.Minute); x.book.Count("cannot remove the file of a timed order") == 0 {
 			t.Error("the file that is left is not reported")
 		}
 		WantCode(t, answer.Wait(), call.OK)

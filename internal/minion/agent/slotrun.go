@@ -59,7 +59,8 @@ func (a *Agent) DropQueuedRun(w *Work) bool {
 	if w.waitedFor == "" || !slices.Contains(c.waiting, w) {
 		return false
 	}
-	c.failUnstartedLocked(w, call.Errorf(call.Expired, "it still waited for %s when the next run was due", w.waitedFor))
+	c.failUnstartedLocked(w, call.Errorf(call.Expired, "this run was still waiting for %s when the next run "+
+		"became due", w.waitedFor))
 	return true
 }
 

@@ -230,7 +230,8 @@ func (b *memoryStates) Receive(job call.JobID, expiry time.Time, overlord, _ str
 		return err
 	}
 	if len(b.jobs) >= b.limit() {
-		return call.Errorf(call.Busy, "this machine remembers %d jobs and takes no more until the oldest expires", len(b.jobs))
+		return call.Errorf(call.Busy, "this machine has reached its limit of %d recorded jobs, and accepts no more "+
+			"until the oldest expires", len(b.jobs))
 	}
 	if b.jobs == nil {
 		b.jobs = make(map[call.JobID]memoryJob)
@@ -252,13 +253,14 @@ func (b *memoryStates) forgetAt(job call.JobID, end int64) {
 
 func (b *memoryStates) check(job call.JobID, expiry time.Time) error {
 	if j, ok := b.jobs[job]; ok {
-		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, journal.StateText(j.state))
+		return call.Errorf(call.Repeated, "this machine has already received job %s (%s)",
+			job, journal.StateText(j.state))
 	}
 	if !b.floor.IsZero() && !expiry.After(b.floor) {
 		// Only a clock that was set back leads here: forgotten jobs, and all older ones, had expired by
 		// more than the tolerance.
-		return call.Errorf(call.Expired, "the order expired at %s, and this machine has already forgotten jobs that "+
-			"expired later; was this clock set back?",
+		return call.Errorf(call.Expired, "the order expired at %s, and this machine no longer has records of jobs "+
+			"that old; check whether its clock was set back",
 			expiry.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -390,7 +392,7 @@ func (b *memoryStates) Find(job call.JobID) (call.State, *fleetpb.Result, error)
 	defer b.mu.Unlock()
 	j, r := b.jobs[job], b.results[job]
 	if j.state == call.Finished && r == nil {
-		r = Failure(call.Errorf(call.Unknown, "it has finished, and this machine no longer keeps its result"))
+		r = Failure(call.Errorf(call.Unknown, "the job has finished, but this machine no longer has its result"))
 	}
 	return j.state, r, nil
 }

@@ -133,7 +133,8 @@ func (t *trail) fetch(ctx context.Context, source *download.Source, files ...dow
 	}
 	free, _, ok := diskfree.Of(t.root.Name())
 	if room := max(free-download.Reserve, free/2); ok && need > room {
-		return fmt.Errorf("no space left in %s: they need %d bytes, and may take %d", t.root.Name(), need, room)
+		return fmt.Errorf("no space left in %s: the files need %d bytes, but only %d may be used",
+			t.root.Name(), need, room)
 	}
 
 	for _, f := range files {
@@ -166,7 +167,7 @@ func (a *Agent) openStepFile(ctx context.Context, w *Work, text string, offset i
 	digest, _ := blob.ParseDigest(text) // No file has the zero digest.
 	f, err := s.trail.root.Open(s.trail.pathOf(digest))
 	if err != nil {
-		return nil, call.Errorf(call.NotFound, "the steps have no file %s", text)
+		return nil, call.Errorf(call.NotFound, "file %s is not among the files of the steps", text)
 	}
 	if info, err := f.Stat(); err == nil && info.Size() == 0 {
 		f.Close()

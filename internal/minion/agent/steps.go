@@ -183,7 +183,7 @@ func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
 		Call: func(ctx context.Context, method string, args []byte, keep func([]byte) error) ([]byte, error) {
 			m, ok := table.Lookup(method)
 			if !ok {
-				return nil, call.Errorf(call.NotFound, "this machine has no method %s any more", method)
+				return nil, call.Errorf(call.NotFound, "method %s is no longer available on this machine", method)
 			}
 			return m.Run(ctx, newEnv(keep), args)
 		},
@@ -221,6 +221,6 @@ func (a *Agent) recordStep(w *Work, heading string, o steps.Outcome) {
 		Detail: audit.MinionDetail(heading, d.comment, o.Reason),
 	})
 	if err != nil {
-		a.log.Error("step not recorded", "job", d.order.Job, "error", err)
+		a.log.Error("cannot record the step in the audit log", "job", d.order.Job, "error", err)
 	}
 }

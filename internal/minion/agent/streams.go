@@ -25,7 +25,8 @@ const (
 )
 
 // ErrNeedsStream is the error of a terminal or tunnel that was called as a plain method.
-var ErrNeedsStream = &call.Error{Code: call.Invalid, Detail: "this method needs a stream: use dominion shell, connect, forward or job replay"}
+var ErrNeedsStream = &call.Error{Code: call.Invalid, Detail: "this method cannot be called directly; use dominion " +
+	"shell, connect, forward or job replay"}
 
 // streams holds the calls that have a terminal or tunnel, or wait for their operator.
 type streams struct {
@@ -54,8 +55,8 @@ func (s *streams) add(w *Work, share int) (<-chan attachRequest, error) {
 	}
 	if method := w.verdict.order.Method; method != stream.MethodTerminal {
 		if most := stream.Places(method, min(s.max, share)); len(s.open) >= most {
-			return nil, call.Errorf(call.Busy, "this machine has %d terminals and tunnels, and keeps the rest of its "+
-				"limit of %d for terminals (max_streams)", len(s.open), s.max)
+			return nil, call.Errorf(call.Busy, "this machine has %d open terminals and tunnels; the rest of its "+
+				"limit of %d is reserved for terminals (max_streams)", len(s.open), s.max)
 		}
 	}
 	if s.open == nil {
@@ -134,7 +135,7 @@ func (a *Agent) ServeStream(ctx context.Context, env *module.Env, to stream.Targ
 	defer stop()
 	err = stream.Serve(carried, stream.Prepend(first, carrier), env.Job, *cert, w.verdict.cert, to)
 	if e, ok := errors.AsType[*session.StreamError](carrier.Err()); ok && (errors.Is(err, stream.ErrCut) || errors.Is(err, e)) {
-		return call.Errorf(call.Failed, "the stream was cut: %s", e.Reason)
+		return call.Errorf(call.Failed, "the stream was interrupted: %s", e.Reason)
 	}
 	if err != nil { // the code of a lost session would say that the call never ran
 		return call.Errorf(call.Failed, "%s", call.DetailOf(err))
@@ -169,7 +170,7 @@ func awaitOperator(ctx context.Context, requests <-chan attachRequest) (_ *sessi
 		return carrier, r.first, nil
 	case <-late.C:
 		return nil, nil, call.Errorf(call.Failed,
-			"no stream came within %s; use dominion shell, connect, forward or job replay", attachTime)
+			"the operator did not connect within %s; use dominion shell, connect, forward or job replay", attachTime)
 	case <-ctx.Done():
 		return nil, nil, context.Cause(ctx)
 	}
@@ -181,7 +182,7 @@ func (a *Agent) endStreams() {
 	leaving := a.leaving
 	a.mu.Unlock()
 	if leaving {
-		a.CutStreams(call.Errorf(call.Cancelled, "this machine's agent shuts down"))
+		a.CutStreams(call.Errorf(call.Cancelled, "this machine's agent is shutting down"))
 	}
 }
 

@@ -82,7 +82,7 @@ func (s *schedule) beginTrail(w *Work) (*trail, error) {
 		}))
 	}
 	if err != nil {
-		return t, fmt.Errorf("keep the steps on the agent's disk: %w", fileop.Cause(err))
+		return t, fmt.Errorf("save the steps on the agent's disk: %w", fileop.Cause(err))
 	}
 	_ = diskfree.Reserve(filepath.Join(s.dir.Path(), t.name), trailRoom) // Some file systems cannot.
 	return t, nil
@@ -175,7 +175,7 @@ func endsInZeros(rest []byte, end int) bool {
 func (a *Agent) resumeSteps(ctx context.Context) {
 	names, err := a.schedule.dir.List(dirSteps.Name)
 	if err != nil {
-		a.log.Error("unfinished steps not read", "error", err)
+		a.log.Error("cannot read the saved state of unfinished steps", "error", err)
 	}
 	resumed := make(map[string]bool)
 	for _, name := range names { // A trail sorts before its files.
@@ -184,7 +184,7 @@ func (a *Agent) resumeSteps(ctx context.Context) {
 		}
 		t := a.schedule.newTrail(name)
 		if err := a.resumeTrail(ctx, t); err != nil {
-			a.log.Warn("steps do not go on", "job", name, "error", err)
+			a.log.Warn("cannot resume the job's steps", "job", name, "error", err)
 			a.reportLostSteps(name)
 			t.remove()
 		}
@@ -194,7 +194,7 @@ func (a *Agent) resumeSteps(ctx context.Context) {
 }
 
 // detailLostSteps ends the result of a list whose trail cannot be used.
-const detailLostSteps = "its progress cannot be read, so any cleanup is missing: the steps with always will not run"
+const detailLostSteps = "the job's saved progress cannot be read, so its cleanup steps (always: true) will not run"
 
 // reportLostSteps tells the parts of a trail that cannot be used. The journal concludes an order itself.
 func (a *Agent) reportLostSteps(job string) {
@@ -217,10 +217,10 @@ func (a *Agent) resumeTrail(ctx context.Context, t *trail) error {
 	if job := h.Order.Job; h.Slot == nil {
 		a.states.disk.Continue(job)
 		if state, _, _ := a.states.disk.Find(job); state != call.Started {
-			return errors.New("the job has ended")
+			return errors.New("the job has already finished")
 		}
 	} else if !a.findFinisher(w) {
-		return errors.New("the run has ended")
+		return errors.New("the run has already finished")
 	}
 	s := w.verdict.steps
 	s.trail, s.began, s.resumed = t, h.Began, true

@@ -93,7 +93,7 @@ func (w *Work) explainExpiry(waitsFor string) error {
 	if w.isLimitedByTimeout {
 		return turn.NewWaitError(waitsFor+advice, &call.Error{Code: call.Timeout})
 	}
-	return call.Errorf(call.Expired, "the order expired at %s while it waited for %s",
+	return call.Errorf(call.Expired, "the order expired at %s while it was waiting for %s",
 		stamp(w.verdict.order.Expiry), waitsFor+advice)
 }
 

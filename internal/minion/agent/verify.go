@@ -98,7 +98,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	// From here on the order is authenticated.
 	d.order, d.operator, d.cert = o, op.name, op.leaf
 	if call.Digest(c.Salt, c.Args) != o.ArgsDigest {
-		return d, call.Errorf(call.BadOrder, "the arguments are not those that operator/%s signed", op.name)
+		return d, call.Errorf(call.BadOrder, "the arguments differ from those that operator/%s signed", op.name)
 	}
 	if err := call.VerifyName(v.name, leafIndex(c.LeafIndex), o.Count, o.Root, c.Proof); err != nil {
 		return d, call.Errorf(call.BadOrder, "%v", err)
@@ -154,9 +154,11 @@ func (v *verifier) checkIssuedAfterBirth(m module.Method, o *call.Order) error {
 	}
 	switch birth := v.jobs.Birth(); {
 	case birth.IsZero():
-		return call.Errorf(call.Unavailable, "no overlord has told this machine yet when its journal began, so an older order could run twice")
+		return call.Errorf(call.Unavailable, "this machine has not yet received its journal's start time from an "+
+			"overlord, so it cannot rule out running the order twice")
 	case o.IssuedAt.Before(birth):
-		return call.Errorf(call.OrderTooOld, "this machine's journal began at %s and the order was issued at %s: it may have run under an earlier journal; order it again",
+		return call.Errorf(call.OrderTooOld, "this machine's journal began at %s, but the order was issued at %s, "+
+			"so it may already have run; send the order again",
 			birth.UTC().Format(time.RFC3339Nano), o.IssuedAt.UTC().Format(time.RFC3339Nano))
 	}
 	return nil
@@ -216,11 +218,14 @@ func checkEncoding(c *fleetpb.Call) (*call.Order, error) {
 	}
 	switch {
 	case c.Method != o.Method:
-		return nil, call.Errorf(call.BadOrder, "the call names another method than the order, %s", o.Method)
+		return nil, call.Errorf(call.BadOrder, "the call's method differs from the method in the signed order (%s)",
+			o.Method)
 	case len(c.Salt) != call.SaltSize:
-		return nil, call.Errorf(call.BadOrder, "a salt of %d bytes, not %d", len(c.Salt), call.SaltSize)
+		return nil, call.Errorf(call.BadOrder, "the order's salt is %d bytes long; expected %d",
+			len(c.Salt), call.SaltSize)
 	case len(c.Args) > call.MaxArgs:
-		return nil, call.Errorf(call.BadOrder, "%d bytes of arguments are more than %d", len(c.Args), call.MaxArgs)
+		return nil, call.Errorf(call.BadOrder, "the arguments are too large: %d bytes (the limit is %d)",
+			len(c.Args), call.MaxArgs)
 	}
 	return o, nil
 }
@@ -230,14 +235,15 @@ func checkEncoding(c *fleetpb.Call) (*call.Order, error) {
 func (v *verifier) checkOperator(der []byte, s sessionView, now time.Time) (*operator, error) {
 	op, err := v.operator(der)
 	if err != nil {
-		return nil, call.Errorf(call.BadOrder, "the operator's certificate does not verify: %v", err)
+		return nil, call.Errorf(call.BadOrder, "cannot verify the operator's certificate: %v", err)
 	}
 	// pki backdates the start; the tolerance covers the end.
 	if now.Before(op.leaf.NotBefore.Add(-call.Tolerance)) || now.After(op.leaf.NotAfter.Add(call.Tolerance)) {
 		if skewed(s.skew) {
 			return nil, skewError(s)
 		}
-		return nil, call.Errorf(call.BadOrder, "the certificate of operator/%s is valid from %s until %s, and this clock shows %s",
+		return nil, call.Errorf(call.BadOrder, "the certificate of operator/%s is valid from %s until %s, but this "+
+			"machine's clock shows %s",
 			op.name, stamp(op.leaf.NotBefore), stamp(op.leaf.NotAfter), stamp(now))
 	}
 	return op, nil
@@ -262,7 +268,7 @@ func (v *verifier) operator(der []byte) (*operator, error) {
 	}
 	key, ok := ver.Leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok {
-		return nil, call.Errorf(call.BadOrder, "its key is a %T", ver.Leaf.PublicKey)
+		return nil, call.Errorf(call.BadOrder, "the certificate has an unsupported key type (%T)", ver.Leaf.PublicKey)
 	}
 	op = &operator{name: ver.Identity.Name, leaf: ver.Leaf, key: key}
 	if revoked != nil {
@@ -348,7 +354,7 @@ func skewError(s sessionView) error {
 	if s.skew < 0 {
 		way = "behind"
 	}
-	return call.Errorf(call.ClockSkew, "this clock is %s %s that of overlord/%s; at most %s is allowed",
+	return call.Errorf(call.ClockSkew, "this machine's clock is %s %s that of overlord/%s; at most %s is allowed",
 		s.skew.Abs().Round(time.Second), way, s.peer, call.Tolerance)
 }
 

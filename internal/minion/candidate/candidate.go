@@ -284,10 +284,11 @@ func (c *Candidate) drop(header []byte, came *cluster.Signed) error {
 	c.setServer(nil, nil)
 	c.mu.Unlock()
 	if was {
-		c.log.Info("no longer a candidate: cluster data and key dropped", "serial", came.Serial, "overlord", came.Signer)
+		c.log.Info("this machine is no longer a master candidate; dropped the cluster data and key", "serial",
+			came.Serial, "overlord", came.Signer)
 	}
 	if err := c.clean(); err != nil {
-		c.log.Error("cluster data and key not removed from the disk; the next start tries again", "error", err)
+		c.log.Error("cannot remove the cluster data and key from disk; will retry at the next start", "error", err)
 	}
 	return nil
 }

@@ -128,7 +128,7 @@ func TestRefuses(t *testing.T) {
 			b = slices.Clone(b)
 			b[len(b)/2] ^= 1
 			return b, err
-		}, "do not have the digest"},
+		}, "does not match the digest"},
 		{"data that are cut", w.version(6), plain, short, "a piece of 0 bytes"},
 		{"more data than there should be", w.version(6), plain, func(context.Context, []byte, int64) ([]byte, error) {
 			return make([]byte, session.MaxClusterPiece), nil
@@ -140,7 +140,7 @@ func TestRefuses(t *testing.T) {
 			return nil, errors.New("no such data")
 		}, "get serial 6 of the cluster data: no such data"},
 		{"no gzip", packed([]byte("plain text, which is not compressed"), 5), plain, w.pull, "invalid header"},
-		{"a bomb", packed(zip(make([]byte, 16<<20)), 1000), plain, w.pull, "more than 1000 bytes"},
+		{"a bomb", packed(zip(make([]byte, 16<<20)), 1000), plain, w.pull, "longer than 1000 bytes"},
 		{"less than the header says", packed(zip([]byte("{}")), 3), plain, w.pull, "unexpected EOF"},
 		{"no configuration", w.of([]byte(`{"cluster": 7}`), 6, w.first.UUID()), plain, w.pull, "parsing configuration"},
 		{"another serial in the data", w.version(6).change(func(v *version) { v.Serial = 7 }), plain, w.pull, "the data have the serial 6, and the header says 7"},

@@ -70,7 +70,7 @@ func (c *Candidate) keep(header []byte, s *cluster.Signed, packed, key []byte) e
 		return err
 	}
 	if err := c.clean(dataName(&s.Header), keyName(&s.Header)); err != nil {
-		c.log.Warn("older cluster data not removed from the disk", "error", err)
+		c.log.Warn("cannot remove old cluster data from disk", "error", err)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (c *Candidate) load() {
 	header, err := c.opt.Dir.ReadFile(fileHeader)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := c.clean(); err != nil { // leftovers of an incomplete version
-			c.log.Warn("cluster data not cleaned up", "error", err)
+			c.log.Warn("cannot clean up incomplete cluster data", "error", err)
 		}
 		return
 	}
@@ -122,7 +122,7 @@ func (c *Candidate) load() {
 	c.header, c.signed = header, s
 	if !s.Candidate(c.opt.Name) || c.opt.Listen == Off {
 		if err := c.clean(); err != nil {
-			c.log.Warn("cluster data not removed from the disk", "error", err)
+			c.log.Warn("cannot remove the cluster data from disk", "error", err)
 		}
 		return
 	}
@@ -151,7 +151,8 @@ func (c *Candidate) load() {
 // would accept an answer.
 func (c *Candidate) unusable(what string, err error, key []byte) {
 	c.broken = fmt.Sprintf("the cluster data on the disk of this machine cannot be used (%s): %v", what, err)
-	c.log.Error("cluster data on the disk cannot be used; waiting for the overlord to send them again", "what", what, "error", err)
+	c.log.Error("cluster data on the disk cannot be used; waiting for the overlord to send it again", "what",
+		what, "error", err)
 	if key == nil || c.opt.Listen == Off {
 		return
 	}

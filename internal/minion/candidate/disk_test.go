@@ -80,8 +80,8 @@ func TestLeftoverThatCannotBeRemovedIsOnlyLogged(t *testing.T) {
 	}
 	m.restart()
 	for _, message := range []string{
-		`"cluster data not cleaned up`, `"older cluster data not removed`, `"no longer a candidate`,
-		`"cluster data and key not removed`, `"cluster data not removed`,
+		`"cannot clean up incomplete`, `"cannot remove old cluster data`, `"this machine is no longer a master`,
+		`"cannot remove the cluster data and key`, `"cannot remove the cluster data from`,
 	} {
 		if n := count(message); n != 1 {
 			t.Errorf("the log has %s %d times; want once", message, n)

@@ -24,7 +24,7 @@ func TestFailedPieceOfClusterDataIsAnError(t *testing.T) {
 	t.Parallel()
 	m := parttest.New(t)
 	m.Connect(session.MethodClusterData, ErrFault, "[]")
-	for _, says := range []string{ErrFault.Error(), "the answer to"} {
+	for _, says := range []string{ErrFault.Error(), "the response to"} {
 		_, err := newPull(m.FindLink("dc1"))(t.Context(), nil, 0)
 		WantError(t, err, says)
 	}

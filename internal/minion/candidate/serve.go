@@ -47,7 +47,7 @@ func (c *Candidate) Run(ctx context.Context) {
 		if why := err.Error(); why != said && wait > listenSoon {
 			said = why
 			c.note(func() { c.deaf = why })
-			c.log.Error("confd queries are not answered; trying again", "address", c.opt.Listen, "error", err)
+			c.log.Error("cannot serve confd queries; retrying", "address", c.opt.Listen, "error", err)
 		}
 		timer := time.NewTimer(wait)
 		select {
@@ -81,7 +81,7 @@ func (c *Candidate) serve(ctx context.Context, s *confd.Server) (served bool, er
 			}
 			stop()
 			if err := <-done; err != nil { // harmless: this server has stopped anyway
-				c.log.Debug("confd queries are answered by another server", "error", err)
+				c.log.Debug("the previous confd server stopped with an error", "error", err)
 			}
 			c.note(func() { c.bound = nil })
 			return true, nil

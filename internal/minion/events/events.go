@@ -116,7 +116,8 @@ func (f *forwarder) beginSession(l *agent.Link) agent.Step {
 			return 0, err
 		}
 		if last := events[len(events)-1].Index; next <= last {
-			return 0, call.Errorf(call.Internal, "the overlord has events up to %d after it was given %d", next, last)
+			return 0, call.Errorf(call.Internal, "the overlord acknowledged events only up to %d, but events up to "+
+				"%d were sent", next, last)
 		}
 		return agent.ForwardEvery, nil
 	}
@@ -147,7 +148,7 @@ func sendEvents(ctx context.Context, l *agent.Link, feed string, events []event.
 	}
 	var r session.EventsResult
 	if err := json.Unmarshal(out, &r); err != nil || r.Next < 0 {
-		return 0, call.Errorf(call.Invalid, "the overlord's answer cannot be read: %v", err)
+		return 0, call.Errorf(call.Invalid, "the overlord's response cannot be read: %v", err)
 	}
 	return r.Next, nil
 }

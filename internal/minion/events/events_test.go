@@ -34,7 +34,8 @@ func TestEventsAreForwardedFromTheOverlordsPosition(t *testing.T) {
 		{"an unreadable position", []any{"[]", Position(2), Position(3)}, "[  c]", "cannot be read", 1},
 		{"a refusal", []any{Position(0), ErrFault, Position(2), Position(3)}, "[ ab ab c]", ErrFault.Error(), 1},
 		{"a busy overlord", []any{Position(0), busy, Position(2), Position(3)}, "[ ab ab c]", "", 1},
-		{"a loss", []any{Position(0), Position(1), Position(2), Position(3)}, "[ ab b c]", "has events up to 1", 1},
+		{"a loss", []any{Position(0), Position(1), Position(2), Position(3)}, "[ ab b c]", "acknowledged events " +
+			"only up to 1", 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -56,7 +57,7 @@ func TestEventsAreForwardedFromTheOverlordsPosition(t *testing.T) {
 					}
 				}
 				if fmt.Sprint(sent) != tt.sent || len(feeds) != tt.feeds || log.Count(tt.warns) == 0 ||
-					(log.Count("not forwarded") == 0) != (tt.warns == "") {
+					(log.Count("cannot send a report") == 0) != (tt.warns == "") {
 					t.Errorf("sent %v of %d feeds; want %+v:\n%s", sent, len(feeds), tt, log)
 				}
 			})

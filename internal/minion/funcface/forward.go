@@ -74,7 +74,8 @@ func (f *forwarder) forwardOnce(ctx context.Context, from int64) (next int64, mo
 		return from, more, err
 	}
 	if next < args.Next {
-		return from, false, call.Errorf(call.Internal, "the overlord has records up to %d after it was given those up to %d", next, args.Next)
+		return from, false, call.Errorf(call.Internal, "the overlord acknowledged records only up to %d, but "+
+			"records up to %d were sent", next, args.Next)
 	}
 	return next, more, nil
 }
@@ -106,7 +107,7 @@ func collect(log forwardLog, from int64) (args session.RecordsArgs, end int64, e
 		args.Next++
 	}
 	if len(page.Leaves) == 0 {
-		return args, end, errors.New("read this machine's own log: it gives nothing")
+		return args, end, errors.New("read this machine's own log: no records were returned")
 	}
 	return args, end, nil
 }
@@ -121,7 +122,7 @@ func (f *forwarder) sendRecords(ctx context.Context, args session.RecordsArgs) (
 	}
 	var r session.RecordsResult
 	if err := json.Unmarshal(out, &r); err != nil || r.Next < 0 {
-		return 0, call.Errorf(call.Invalid, "the overlord's answer cannot be read: %v", err)
+		return 0, call.Errorf(call.Invalid, "the overlord's response cannot be read: %v", err)
 	}
 	return r.Next, nil
 }

@@ -58,7 +58,8 @@ func TestRecordsAreForwardedFromTheOverlordsPosition(t *testing.T) {
 		{"no position", "f", []any{ErrFault, Position(0), Position(1)}, "[[] [] [0]]", ErrFault.Error()},
 		{"an unreadable position", "f", []any{Position(-1), Position(0), Position(1)}, "[[] [] [0]]", "cannot be read"},
 		{"a refusal", "f", []any{Position(0), ErrFault, Position(1)}, "[[] [0] [0]]", ErrFault.Error()},
-		{"a loss", "ff", []any{Position(0), Position(1), Position(2)}, "[[] [0 1] [0 1]]", "has records up to 1"},
+		{"a loss", "ff", []any{Position(0), Position(1), Position(2)}, "[[] [0 1] [0 1]]", "acknowledged records " +
+			"only up to 1"},
 		{"a damaged log", "x", []any{Position(0)}, "[[]]", "read this machine's own log"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -77,7 +78,7 @@ func TestRecordsAreForwardedFromTheOverlordsPosition(t *testing.T) {
 					}
 				}
 				if fmt.Sprint(sent) != tt.sent || log.Count(tt.warns) == 0 ||
-					(log.Count("not forwarded") == 0) != (tt.warns == "") {
+					(log.Count("cannot send a report") == 0) != (tt.warns == "") {
 					t.Errorf("sent %v; want %s and the warning %q:\n%s", sent, tt.sent, tt.warns, log)
 				}
 			})
@@ -87,7 +88,7 @@ func TestRecordsAreForwardedFromTheOverlordsPosition(t *testing.T) {
 
 func TestLogThatCannotBeReadIsNotSkipped(t *testing.T) {
 	t.Parallel()
-	for says, log := range map[string]*leafLog{ErrFault.Error(): {size: 1, err: ErrFault}, "gives nothing": {size: 1}} {
+	for says, log := range map[string]*leafLog{ErrFault.Error(): {size: 1, err: ErrFault}, "no records were returned": {size: 1}} {
 		_, _, err := collect(log, 0)
 		WantError(t, err, says)
 	}

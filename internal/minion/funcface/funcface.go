@@ -101,7 +101,7 @@ func (k funcRecorder) Begin(r funcd.Record) error {
 // written.
 func (k funcRecorder) End(r funcd.Record) {
 	if err := k.a.RecordEnd(k.record(r, stageEnded)); err != nil {
-		k.a.Log().Error("end of a func call not recorded", "call_id", r.ID, "error", err)
+		k.a.Log().Error("cannot record the result of a Func call in the audit log", "call_id", r.ID, "error", err)
 	}
 	k.a.Send(k.report)
 }

@@ -48,7 +48,7 @@ func TestFuncCallThatCannotBeRecordedDoesNotBegin(t *testing.T) {
 	r := funcd.Record{Caller: "operator/alice", Method: "test.ping"}
 	without, _ := newRecorder(t, func(*agent.Options) {})
 	without.Refused(r)
-	WantError(t, without.Begin(r), "keeps no log")
+	WantError(t, without.Begin(r), "has no audit log")
 
 	k, _ := newRecorder(t, func(o *agent.Options) { o.Own = disk })
 	WantError(t, k.Begin(r), "disk full; nothing was run")
@@ -82,7 +82,7 @@ func TestInvalidRecordIsReportedAndStopsNothing(t *testing.T) {
 	p, c := Piped(t, a, NewOverlord(t, f)), f.Call(t, Draft{Method: "test.ping"})
 	WantCode(t, p.Do(c), call.OK)
 	WantCode(t, p.Do(c), call.Repeated)
-	log.Want(t, `"end of a func call not recorded"`, 1)
-	log.Want(t, `"call not recorded"`, 1)
-	log.Want(t, `"refusal not recorded"`, 2)
+	log.Want(t, `"cannot record the result of a Func call in the audit log"`, 1)
+	log.Want(t, `"cannot record the call in the audit log"`, 1)
+	log.Want(t, `"cannot record the refused call in the audit log"`, 2)
 }

@@ -68,7 +68,7 @@ func (g *Gatherer) run(ctx, _ context.Context) {
 	for ctx.Err() == nil {
 		g.before(ctx)
 		if _, err := g.Gather(ctx, g.agent.Version()); err != nil && ctx.Err() == nil {
-			g.agent.Log().Warn("facts not gathered", "error", err)
+			g.agent.Log().Warn("cannot gather facts", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -93,7 +93,7 @@ func (g *Gatherer) Gather(ctx context.Context, version string) (facts.Facts, err
 		return f, err
 	}
 	if len(problems) == 0 {
-		events.Report(g.agent, eventFacts, event.OK, "all files of "+g.site.Dir+" give their facts")
+		events.Report(g.agent, eventFacts, event.OK, "all fact files in "+g.site.Dir+" were read successfully")
 	} else {
 		events.Report(g.agent, eventFacts, event.Warning, strings.Join(problems, "; "))
 	}
@@ -139,7 +139,7 @@ func (g *Gatherer) send(ctx context.Context, l *agent.Link) error {
 		return doc
 	}
 	if err := l.Ask(ctx, session.MethodFacts, newest, nil); err != nil {
-		g.agent.Log().Warn("facts not accepted", "overlord", l.Peer(), "error", err)
+		g.agent.Log().Warn("cannot send the facts to the overlord", "overlord", l.Peer(), "error", err)
 		return err
 	}
 

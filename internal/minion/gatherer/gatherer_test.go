@@ -78,7 +78,7 @@ func TestFactsAreSentUntilTheOverlordHasThem(t *testing.T) {
 		Pass(0)
 		g.doc, g.digest = []byte("{}"), digest(1)
 		WantErrorCode(t, g.send(t.Context(), closed), call.NoSession)
-		log.Want(t, "facts not accepted", 1)
+		log.Want(t, "cannot send the facts", 1)
 		for range 2 {
 			if g.Set(t.Context(), []byte("{}"), digest(1)); len(o.Facts()) != 1 {
 				t.Errorf("the overlord got the facts %d times", len(o.Facts()))

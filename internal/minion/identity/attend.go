@@ -56,7 +56,7 @@ func (k *Keeper) serveAcrossRenewals(accept, work context.Context, addr, overlor
 			}
 			next, err := k.dialActive(accept, addr, overlord)
 			if err != nil {
-				k.log.Debug("session with the fresh certificate not begun yet", "address", addr, "error", err)
+				k.log.Debug("cannot connect with the renewed certificate yet", "address", addr, "error", err)
 				again.Reset(backoff.Next())
 				continue
 			}

@@ -174,7 +174,7 @@ func TestExpiredCertificateIsLoggedOnceAndNotShown(t *testing.T) {
 			t.Errorf("%d requests in a minute", asked())
 		}
 		s.book.Want(t, "certificate expired", 1)
-		s.book.Want(t, `level=WARN msg="trying again" what="no new certificate"`, 1)
+		s.book.Want(t, `level=WARN msg="trying again" what="cannot get a new certificate"`, 1)
 		s.book.Want(t, `what="no session"`, 0)
 	})
 }
@@ -202,7 +202,7 @@ func TestFreshCertificateWaitsForAQuietSession(t *testing.T) {
 		g, c := s.gateCall(o.Peer())
 		s.Reconnect(t.Context(), "dc1")
 		Pass(10 * time.Second)
-		const dialled = "fresh certificate not begun yet"
+		const dialled = "cannot connect with the renewed certificate"
 		s.book.Want(t, dialled, 0)
 		close(g.Open)
 		WantCode(t, c.Wait(), call.OK)
@@ -225,7 +225,7 @@ func TestFailedRenewalIsRepeatedAfterAPause(t *testing.T) {
 		desk := NewDesk(o, session.MethodRenew, ErrFault)
 		dueStation(t, s)
 		Pass(time.Minute)
-		s.book.Want(t, "not renewed", 0)
+		s.book.Want(t, "cannot renew", 0)
 		Piped(t, s.agent, o)
 		if Pass(renewRetry - time.Second); len(desk.Calls()) != 1 {
 			t.Errorf("%d attempts before the pause is over; want 1", len(desk.Calls()))
@@ -244,11 +244,11 @@ func TestRenewalAtABusyOverlordIsRepeatedSoon(t *testing.T) {
 		dueStation(t, s)
 		Pass(time.Minute)
 		Piped(t, s.agent, o)
-		if Pass(time.Minute); s.book.Count("not renewed") < 3 {
-			t.Errorf("%d attempts in a minute; want 3 or more", s.book.Count("not renewed"))
+		if Pass(time.Minute); s.book.Count("cannot renew") < 3 {
+			t.Errorf("%d attempts in a minute; want 3 or more", s.book.Count("cannot renew"))
 		}
-		if Pass(time.Hour); s.book.Count("not renewed") > 15 {
-			t.Errorf("%d attempts in an hour; want growing pauses", s.book.Count("not renewed"))
+		if Pass(time.Hour); s.book.Count("cannot renew") > 15 {
+			t.Errorf("%d attempts in an hour; want growing pauses", s.book.Count("cannot renew"))
 		}
 	})
 }
@@ -265,7 +265,7 @@ func TestUnansweredRenewalIsRepeatedSoon(t *testing.T) {
 		Pass(time.Minute)
 		Piped(t, s.agent, o)
 		Pass(3 * renewTime)
-		s.book.Want(t, "not renewed", 2)
+		s.book.Want(t, "cannot renew", 2)
 	})
 }
 
@@ -299,7 +299,7 @@ func TestRenewedCertificateIsNotUsedUnlessItIsSaved(t *testing.T) {
 	Piped(t, s.agent, o)
 	old := s.credentialAt(s.addr)
 	PutFolder(t, s.path("certs/dc1.crt"))
-	for _, says := range []string{"the answer to", "x509", "dc1.crt"} {
+	for _, says := range []string{"the response to", "x509", "dc1.crt"} {
 		WantError(t, s.renew(t.Context(), "dc1"), says)
 	}
 	if s.credentialAt(s.addr) != old {

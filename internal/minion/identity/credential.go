@@ -37,7 +37,7 @@ func LoadTrust(dir *pki.Dir, pin string) (*pki.Trust, error) {
 	case err != nil:
 		return nil, err
 	case b == nil && pin == "":
-		return nil, errors.New("pin: this machine has not enrolled yet; give the root's pin, as `dominion pin` prints it on the overlord")
+		return nil, errors.New("pin: this machine has not enrolled yet; specify the pin that `dominion pin` prints on the overlord")
 	case b == nil:
 		return pki.TrustPin(pin)
 	}
@@ -51,7 +51,8 @@ func LoadTrust(dir *pki.Dir, pin string) (*pki.Trust, error) {
 			filepath.Join(dir.Path(), FileRoot.Name), err)
 	}
 	if pin != "" && pin != trust.Pin() {
-		return nil, fmt.Errorf("pin: this machine enrolled under the root %s and the configuration says %s; to enrol with another fleet, use another state directory",
+		return nil, fmt.Errorf("pin: this machine enrolled with the pin %s, but the configuration has %s; to enrol "+
+			"with another fleet, use a different state directory",
 			trust.Pin(), pin)
 	}
 	return trust, nil
@@ -76,7 +77,7 @@ func (s *Store) loadCredentials() error {
 		}
 		c, err := s.credentialOf(overlord, b)
 		if err != nil {
-			s.log.Error("certificate not usable; asking for another", "file", file, "error", err)
+			s.log.Error("the certificate is not usable; requesting a new one", "file", file, "error", err)
 			continue
 		}
 		s.certs[overlord] = c
@@ -84,7 +85,7 @@ func (s *Store) loadCredentials() error {
 	saved, err := fileOverlords.Read(s.dir)
 	maps.Copy(s.overlords, saved)
 	if _, isDamaged := errors.AsType[statefile.DamageError](err); isDamaged {
-		s.log.Error("a file of the state directory is damaged; asking the overlords for their names again",
+		s.log.Error("a file in the state directory is damaged; asking the overlords for their names again",
 			"file", fileOverlords.Name, "error", err)
 		return nil
 	}
@@ -106,10 +107,10 @@ func (s *Store) credential(overlord string, certs []*x509.Certificate) (*credent
 		return nil, err
 	}
 	if want := (pki.Identity{Role: pki.Minion, Name: s.cfg.Name}); v.Identity != want {
-		return nil, fmt.Errorf("the certificate belongs to %s and this is %s", v.Identity, want)
+		return nil, fmt.Errorf("the certificate belongs to %s, but this machine is %s", v.Identity, want)
 	}
 	if !s.key.PublicKey.Equal(v.Leaf.PublicKey) {
-		return nil, errors.New("the certificate is for another key than minion.key")
+		return nil, errors.New("the certificate does not match minion.key")
 	}
 	c := &credential{overlord: overlord, chain: []*x509.Certificate{v.Leaf, v.Issuer, v.Root}}
 	c.tls = &tls.Certificate{PrivateKey: s.key, Leaf: v.Leaf}
@@ -183,7 +184,7 @@ func (s *Store) recogniseHost(ctx context.Context, addr string) bool {
 		return false
 	}
 	if err := s.keepAddress(addr, name); err != nil {
-		s.log.Warn("address not saved", "address", addr, "error", err)
+		s.log.Warn("cannot save the overlord's address", "address", addr, "error", err)
 	}
 	return true
 }

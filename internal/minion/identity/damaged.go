@@ -48,11 +48,11 @@ func (s *Settings) recoverMoves() {
 // start recovers the same.
 func (s *Store) repairFiles() {
 	if damage := s.cfg.renamedDamage; damage != nil {
-		s.log.Warn("a file of the state directory is damaged; using the name in the certificate", "name", s.cfg.Name,
+		s.log.Warn("a file in the state directory is damaged; using the name in the certificate", "name", s.cfg.Name,
 			"error", errors.Join(damage, fileRenamed.Write(s.dir, s.cfg.renamed)))
 	}
 	if damage := s.cfg.movedDamage; damage != nil {
-		s.log.Warn("a file of the state directory is damaged; dialling every known address",
+		s.log.Warn("a file in the state directory is damaged; trying every known overlord address",
 			"addresses", s.cfg.Overlords, "error", errors.Join(damage, fileMoved.Write(s.dir, s.cfg.moves)))
 	}
 }
@@ -63,6 +63,6 @@ func (s *Store) replaceLostRoot() {
 		return
 	}
 	if err := s.keepRoot(); err != nil {
-		s.log.Warn("root certificate not saved; the next start needs the pin too", "error", err)
+		s.log.Warn("cannot save the root certificate; the pin will be required again at the next start", "error", err)
 	}
 }

@@ -59,7 +59,7 @@ func (k *Keeper) keep(accept, work context.Context, addr string) {
 func (s *Store) enrolmentLacks(addr string) string {
 	switch {
 	case s.credentialAt(addr) != nil:
-		return "no new certificate"
+		return "cannot get a new certificate"
 	case len(s.enrolledWith()) > 0:
 		return "no session"
 	}
@@ -120,7 +120,8 @@ func (k *Keeper) replaceRejectedCert(ctx context.Context, addr string, t *tries)
 	}
 	t.asked = time.Now()
 	if err := k.enrol(ctx, addr, 1); err != nil {
-		t.why = k.logRetry(ctx, "the overlord refuses this machine's certificate and gives no other", addr, err, t.why)
+		t.why = k.logRetry(ctx, "the overlord rejected this machine's certificate and did not issue a new one",
+			addr, err, t.why)
 		return false
 	}
 	t.why = ""

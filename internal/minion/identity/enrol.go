@@ -25,10 +25,10 @@ import (
 )
 
 // errKnown ends a request to another host of an overlord that this machine already has a certificate from.
-var errKnown = errors.New("this machine has a certificate of that overlord")
+var errKnown = errors.New("this machine already has a certificate from that overlord")
 
 // errToken ends a request when a new token appears, so that it is repeated with that token.
-var errToken = errors.New("there is another token")
+var errToken = errors.New("the enrolment token has changed")
 
 // An asker asks one overlord for a certificate until it has one or a retry is pointless. enrol.Ask
 // implements it.
@@ -48,7 +48,7 @@ func (k *Keeper) Enrol(ctx context.Context) error {
 }
 
 // ErrWaiting is wrapped by the error of EnrolOnce when an operator has to sign the request.
-var ErrWaiting = errors.New("the request waits")
+var ErrWaiting = errors.New("the enrolment request is pending")
 
 // ErrKeepsAsking is wrapped by the error of EnrolOnce when the agent can go on by itself, with an ephemeral token.
 var ErrKeepsAsking = errors.New("not enrolled yet")
@@ -127,7 +127,8 @@ func (s *Store) validAt(ctx context.Context, addr string) bool {
 func (s *Store) CheckCertificates() error {
 	there, err := s.dir.List(DirCerts.Name)
 	if err == nil && len(there) > len(s.enrolledWith()) {
-		return fmt.Errorf("%s has certificates that are not for this key and the name %s; they would be lost",
+		return fmt.Errorf("%s contains certificates that do not match this key and the name %s; enrolling would "+
+			"overwrite them",
 			filepath.Join(s.cfg.State, DirCerts.Name), s.cfg.Name)
 	}
 	return err
@@ -165,7 +166,7 @@ func (k *Keeper) request(ctx context.Context, addr string, attempts int) (*enrol
 	isStored := k.cfg.Token == "" && k.cfg.TokenFile == ""
 	mayAskWithout := k.enrolledAt(addr) || isStored && len(k.enrolledWith()) > 0
 	if token != "" && call.CodeOf(err) == call.Denied && mayAskWithout {
-		k.log.Info("the overlord refuses the token; asking without it", "address", addr, "error", err)
+		k.log.Info("the overlord rejected the token; retrying without it", "address", addr, "error", err)
 		return k.askWith(ctx, addr, "", token, attempts)
 	}
 	return g, err
@@ -240,7 +241,8 @@ func (k *Keeper) take(addr string, g *enrol.Granted) error {
 	}
 	k.log.Info("enrolled", "overlord", g.Overlord, "name", k.cfg.Name, "until", stamp(c.leaf().NotAfter))
 	if k.cfg.Now().After(c.leaf().NotAfter) {
-		return fmt.Errorf("the certificate that overlord/%s grants ended at %s and this clock shows %s; is this clock right?",
+		return fmt.Errorf("the certificate from overlord/%s expired at %s, and this machine's clock shows %s; check "+
+			"the clock",
 			g.Overlord, stamp(c.leaf().NotAfter), stamp(k.cfg.Now()))
 	}
 	return nil
@@ -259,7 +261,7 @@ func (k *Keeper) takeList(overlord string, signed []byte) {
 func (s *Store) progress(addr string, p enrol.Progress, said string) string {
 	if p.Err != nil {
 		if text := p.Err.Error(); text != said {
-			s.log.Warn("overlord not reached; asking again", "address", addr, "error", p.Err)
+			s.log.Warn("cannot reach the overlord; retrying", "address", addr, "error", p.Err)
 			return text
 		}
 		return said

@@ -94,7 +94,7 @@ func TestRequestEndsAtAnotherHostOfAKnownOverlord(t *testing.T) {
 	if err := s.enrol(t.Context(), standby, 0); err != nil || s.credentialAt(standby) == nil {
 		t.Errorf("enrol = %v; want the certificate of the first host", err)
 	}
-	s.book.Want(t, "address not saved", 1)
+	s.book.Want(t, "cannot save the overlord's address", 1)
 	WantError(t, s.enrol(t.Context(), DeadEnd(t), 0), ErrFault.Error())
 }
 
@@ -108,7 +108,7 @@ func TestStepsOfAnEnrolmentAreLoggedOnce(t *testing.T) {
 		return s.grant(time.Now()), nil
 	}
 	WantNil(t, s.enrol(t.Context(), s.addr, 0))
-	for _, text := range []string{"asking for a certificate", "overlord not reached", "waiting for an operator"} {
+	for _, text := range []string{"asking for a certificate", "cannot reach the overlord", "waiting for an operator"} {
 		s.book.Want(t, text, 1)
 	}
 }
@@ -129,9 +129,9 @@ func TestDialledMachineAsksAgainWhenItsCertificateIsRefusedOrExpires(t *testing.
 				t.Fatalf("%d requests after %+v; want one a minute at most", asked(), step)
 			}
 		}
-		s.book.Want(t, `level=WARN msg="trying again" what="the overlord refuses`, 1)
+		s.book.Want(t, `level=WARN msg="trying again" what="the overlord rejected`, 1)
 		Pass(5 * time.Minute)
-		s.book.Want(t, `level=WARN msg="trying again" what="no new certificate"`, 1)
+		s.book.Want(t, `level=WARN msg="trying again" what="cannot get a new certificate"`, 1)
 	})
 }
 

@@ -131,7 +131,7 @@ func Open(opt Options) (_ *Store, err error) {
 	s := &Store{cfg: opt, log: opt.Log, dir: opt.Dir, moved: make(chan struct{}, 1)}
 	s.repairFiles()
 	if err := s.installRename(); err != nil {
-		return nil, fmt.Errorf("take the name %s: %w", opt.Name, err)
+		return nil, fmt.Errorf("rename this machine to %s: %w", opt.Name, err)
 	}
 	s.key, err = s.dir.LoadOrCreateKey(agent.FileKey.Name)
 	if errors.Is(err, pki.ErrKey) {
@@ -140,7 +140,7 @@ func Open(opt Options) (_ *Store, err error) {
 		return nil, err
 	}
 	if err := s.followNewRoot(); err != nil {
-		return nil, fmt.Errorf("follow the roster to its new root: %w", err)
+		return nil, fmt.Errorf("switch to the new root key that the roster specifies: %w", err)
 	}
 	if s.trust, err = LoadTrust(s.dir, s.cfg.Pin); err != nil {
 		return nil, err

@@ -104,14 +104,16 @@ func (s *Store) settleMove(overlord, address string) {
 	}
 	m.Fallback, m.Untried = nil, without(m.Untried, []string{address})
 	if err := s.saveMoveLocked(overlord, m); err != nil {
-		s.log.Warn("the overlord's old address stays in use too", "overlord", overlord, "error", err)
+		s.log.Warn("cannot save the address change; the overlord's old address remains in use too", "overlord",
+			overlord, "error", err)
 		return
 	}
-	s.log.Info("the overlord's new address has worked; the old one is given up", "overlord", overlord, "address", address)
+	s.log.Info("connected at the overlord's new address; the old address is no longer used", "overlord",
+		overlord, "address", address)
 }
 
 type moveIn struct {
-	Overlord  string   `json:"overlord" doc:"the name of the overlord that moves" required:"true" max:"253"`
+	Overlord  string   `json:"overlord" doc:"the name of the overlord whose addresses change" required:"true" max:"253"`
 	Addresses []string `json:"addresses" doc:"the new HOST:PORT of each host of that overlord" required:"true" min:"1" max:"16"`
 	DryRun    bool     `json:"dry_run" doc:"only test the addresses, and do not save them"`
 }
@@ -138,7 +140,7 @@ func (k *Keeper) move(ctx context.Context, env *module.Env, in moveIn) (out move
 		if there, err := Meet(ctx, k.cfg.Dialer, k.trust, in.Addresses[i]); err != nil {
 			out.Problem = err.Error()
 		} else if there != in.Overlord {
-			return moveOut{}, fmt.Errorf("another overlord, %s, answers at %s", there, in.Addresses[i])
+			return moveOut{}, fmt.Errorf("a different overlord (%s) is listening at %s", there, in.Addresses[i])
 		} else {
 			out.Reached = true
 		}
@@ -147,7 +149,8 @@ func (k *Keeper) move(ctx context.Context, env *module.Env, in moveIn) (out move
 	defer k.mu.Unlock()
 	// A machine that was away gets its waiting orders in any sequence.
 	if newer := k.cfg.moves[in.Overlord].Job; newer > env.Job.String() {
-		return moveOut{}, fmt.Errorf("a later job, %s, has already given this machine an address, which it keeps",
+		return moveOut{}, fmt.Errorf("a later job (%s) has already set the overlord's address on this machine, so "+
+			"it was not changed",
 			newer)
 	}
 	m, changed := k.planMoveLocked(in.Overlord, in.Addresses)

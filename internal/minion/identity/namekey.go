@@ -35,7 +35,7 @@ func (s *Store) useKeyOfName() error {
 		if err := dirKeys.In(name+".key").Write(s.dir, old); err != nil {
 			return err
 		}
-		s.log.Warn("this machine has a new name, and uses another key for it", "name", s.cfg.Name, "former", name)
+		s.log.Warn("this machine has a new name, so it uses a different key", "name", s.cfg.Name, "former", name)
 	}
 	text, err := pki.MarshalKey(key)
 	if err != nil {

@@ -91,7 +91,8 @@ func (s *Store) followNewRoot() error {
 		}
 	}
 	s.cfg.newRoot, s.cfg.Pin, s.cfg.Overlords, s.cfg.configured, s.cfg.moves = next, next.Pin, next.To, next.To, nil
-	s.log.Warn("the roster names a new root key; enrolling under it", "pin", next.Pin, "addresses", next.To)
+	s.log.Warn("the roster specifies a new root key; enrolling again under that key", "pin", next.Pin, "addresses",
+		next.To)
 	return nil
 }
 
@@ -132,7 +133,7 @@ func (k *Keeper) reviewRoster(ctx context.Context, now *agent.RosterView) {
 	case now.Fork != "" || now.Version == nil && agent.ReadIfPresent(k.dir, agent.FileRoster) != nil:
 		events.Report(a, eventRoster, event.Critical, cmp.Or(now.Fork, now.Problem))
 	case now.Problem == "":
-		events.Report(a, eventRoster, event.OK, "the roster is in force")
+		events.Report(a, eventRoster, event.OK, "the roster is in effect")
 	}
 	if now.Version != nil && now.Problem != "" {
 		a.SaveRosterAgain(ctx, now)

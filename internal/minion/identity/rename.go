@@ -20,7 +20,7 @@ import (
 )
 
 // ErrRestart stops the daemon, which minion.Run then starts again.
-var ErrRestart = errors.New("the agent restarts under its new name or root")
+var ErrRestart = errors.New("the agent is restarting with a new name or root key")
 
 // renamed is the name that an order has given this machine. One write of it decides the rename.
 type renamed struct {
@@ -75,7 +75,7 @@ type renameIn struct {
 
 // renameOut is the output of agent.rename.
 type renameOut struct {
-	Changed bool   `json:"changed" doc:"whether the name is a new one"`
+	Changed bool   `json:"changed" doc:"whether the name was changed"`
 	Name    string `json:"name" doc:"the name under which the agent connects from now on"`
 }
 
@@ -104,10 +104,11 @@ func (k *Keeper) rename(ctx context.Context, env *module.Env, in renameIn) (none
 		return none, upgrade.ErrBusy
 	}
 	if err := k.cfg.CheckStart(); err != nil {
-		return none, fmt.Errorf("the agent could not start again: %w", err)
+		return none, fmt.Errorf("the agent would fail to restart: %w", err)
 	}
 	if others := k.agent.StopIfIdle(env.Job, upgrade.Patience{}, true); len(others) > 0 {
-		return none, fmt.Errorf("job %s of %s still runs here; let it end, or cancel it", others[0].ID, others[0].Operator)
+		return none, fmt.Errorf("job %s of %s is still running on this machine; wait for it to finish, or cancel it",
+			others[0].ID, others[0].Operator)
 	}
 	if err := k.obtainName(ctx, overlord, name, env.Job); err != nil {
 		var kept renamed
@@ -127,7 +128,7 @@ func (k *Keeper) rename(ctx context.Context, env *module.Env, in renameIn) (none
 func (k *Keeper) obtainName(ctx context.Context, overlord, name string, job call.JobID) error {
 	const room = 256 << 10 // The restart writes a key, a certificate and a log.
 	if err := cmp.Or(fileProbe.Write(k.dir, make([]byte, room)), k.dir.Remove(fileProbe.Name)); err != nil {
-		return fmt.Errorf("the agent's disk has no room for a new name: %w", err)
+		return fmt.Errorf("not enough space on the agent's disk for the rename: %w", err)
 	}
 	id := pki.Identity{Role: pki.Minion, Name: name}
 	key, err := pki.NewKey()
@@ -147,10 +148,10 @@ func (k *Keeper) obtainName(ctx context.Context, overlord, name string, job call
 	}
 	v, err := k.trust.VerifyRaw(granted.Chain, k.cfg.Now())
 	if err != nil {
-		return fmt.Errorf("the new certificate: %w", err)
+		return fmt.Errorf("verify the new certificate: %w", err)
 	}
 	if v.Identity != id || !key.PublicKey.Equal(v.Leaf.PublicKey) {
-		return fmt.Errorf("the new certificate is not for %s and its key", name)
+		return fmt.Errorf("the new certificate does not match the name %s and its key", name)
 	}
 	r := renamed{
 		Name: name, Overlord: k.enrolledWith()[0], Chain: pki.MarshalCerts(v.Leaf, v.Issuer, v.Root),

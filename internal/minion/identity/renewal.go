@@ -40,7 +40,7 @@ func (k *Keeper) renewals(ctx context.Context) {
 		}
 		clock.Look()
 		if by := clock.Jumped(); by != 0 {
-			k.log.Info("the clock was set; checking the certificates", "by", by.Round(time.Second).String())
+			k.log.Info("the system clock changed; checking the certificates", "by", by.Round(time.Second).String())
 			clear(later)
 		}
 		for _, overlord := range k.enrolledWith() {
@@ -53,7 +53,7 @@ func (k *Keeper) renewals(ctx context.Context) {
 			if err := k.renew(ctx, overlord); err == nil {
 				delete(pauses, overlord)
 			} else if ctx.Err() == nil {
-				k.log.Warn("certificate not renewed; trying again", "overlord", overlord, "error", err)
+				k.log.Warn("cannot renew the certificate; retrying", "overlord", overlord, "error", err)
 				pause := renewRetry + rand.N(renewRetry)
 				if agent.IsPassingFailure(err) { // It is repeated soon: a jump of the clock may have ended the certificate.
 					pauses[overlord] = cmp.Or(pauses[overlord], &retry.Backoff{First: renewLook, Most: 2 * renewRetry})
@@ -126,7 +126,8 @@ func (k *Keeper) renew(ctx context.Context, overlord string) error {
 	}
 	// Do not compare end dates: the current certificate may come from a clock that was ahead.
 	if leaf, now := c.leaf(), k.cfg.Now(); pki.Due(leaf, now) {
-		return fmt.Errorf("renew with overlord/%s: the certificate that it gives is valid from %s until %s, so it is not fresh by this clock, which shows %s; is a clock wrong?",
+		return fmt.Errorf("renew with overlord/%s: the new certificate is valid from %s until %s, so it is already "+
+			"due for renewal by this machine's clock (%s); check both clocks",
 			overlord, stamp(leaf.NotBefore), stamp(leaf.NotAfter), stamp(now))
 	}
 	if err := k.keepCredential(c); err != nil {

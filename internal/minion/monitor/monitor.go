@@ -64,7 +64,7 @@ func Part(own rules.Set, plugins check.Plugins) agent.Part {
 func readGiven(a *agent.Agent) map[string][]rules.Signed {
 	given, err := fileRules.Read(a.Dir())
 	if err != nil {
-		a.Log().Warn("rules are lost until the next session", "error", err)
+		a.Log().Warn("cannot read the saved rules; they are inactive until the agent next connects", "error", err)
 	}
 	if given == nil {
 		given = make(map[string][]rules.Signed)
@@ -133,7 +133,7 @@ func (s *sharedRules) take(overlord string, args []byte) error {
 		return err
 	}
 	if len(list) > maxDocuments {
-		return call.Errorf(call.Invalid, "rules of %d groups; at most %d are allowed", len(list), maxDocuments)
+		return call.Errorf(call.Invalid, "received rules for %d groups; the limit is %d", len(list), maxDocuments)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,7 +172,7 @@ func (s *sharedRules) open(overlord string, signed rules.Signed) (rules.Opened, 
 // forget drops the rules of an overlord for good. A later session brings them again.
 func (s *sharedRules) forget(overlord string) {
 	if err := s.take(overlord, []byte("[]")); err != nil {
-		s.agent.Log().Error("rules not removed from the disk", "overlord", overlord, "error", err)
+		s.agent.Log().Error("cannot remove the rules from disk", "overlord", overlord, "error", err)
 	}
 }
 
@@ -210,12 +210,12 @@ func (s *sharedRules) watchRules(ctx, _ context.Context) {
 	for {
 		set, version, refused := s.inForce(s.own)
 		if refused != nil {
-			s.agent.Log().Warn("rules not used", "error", refused)
+			s.agent.Log().Warn("rules not used, because this machine refused them", "error", refused)
 		}
 		if s.needsEvent(refused) {
 			events.Report(s.agent, rules.OwnPrefix+"rules", event.Warning, refused.Error())
 		} else {
-			events.Report(s.agent, rules.OwnPrefix+"rules", event.OK, "all rules are in force")
+			events.Report(s.agent, rules.OwnPrefix+"rules", event.OK, "all rules are active")
 		}
 		if version != running {
 			stop()

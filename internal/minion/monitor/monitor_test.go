@@ -75,13 +75,13 @@ func TestSharedRulesLastUntilTheirOverlordIsDismissed(t *testing.T) {
 	good := signRules(t, s.Fleet, "web", "memory.percent > 200")
 	WantNil(t, give(ToJSON(t, []rules.Signed{good})))
 	WantErrorCode(t, give([]byte("{")), call.Invalid)
-	WantError(t, give(ToJSON(t, slices.Repeat([]rules.Signed{good}, maxDocuments+1))), "at most 256")
+	WantError(t, give(ToJSON(t, slices.Repeat([]rules.Signed{good}, maxDocuments+1))), "the limit is 256")
 	if s.Restart(); rulesInForce(s) != 1 {
 		t.Fatal("the rule is lost")
 	}
 	PutFolder(t, s.Path(fileRules.Name))
 	s.Agent.Dismiss("dc1", "stolen")
-	s.Book.Want(t, "rules not removed from the disk", 1)
+	s.Book.Want(t, "cannot remove the rules from disk", 1)
 	if Piped(t, s.Agent, NewOverlord(t, s.Fleet)); rulesInForce(s) != 0 {
 		t.Error("the next session brought the rule back")
 	}

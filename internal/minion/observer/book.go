@@ -42,7 +42,8 @@ func (b *book) load(saved []byte, log *slog.Logger) {
 		return
 	}
 	if len(saved) > 0 {
-		log.Warn("the inventory's file is damaged; changes since the last report get no cause", "error", err)
+		log.Warn("the inventory file is damaged; changes since the last report will be reported without their cause",
+			"error", err)
 	}
 	*b = book{Feed: rand.Text(), Sections: make(map[string]*section)}
 }

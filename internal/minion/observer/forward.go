@@ -59,7 +59,7 @@ func (o *Observer) Forward(ctx context.Context, overlord string, send Sender) {
 			return
 		case code != call.Busy && !hasWarned:
 			hasWarned = true
-			o.opt.Log.Warn("inventory not reported; trying again", "overlord", overlord, "error", err)
+			o.opt.Log.Warn("cannot report the inventory; retrying", "overlord", overlord, "error", err)
 		}
 		_ = backoff.Wait(ctx) // The loop checks ctx.
 		due.Reset(0)
@@ -103,7 +103,7 @@ func (o *Observer) AwaitStored(ctx context.Context, overlord string) error {
 		if t := o.told[overlord]; t != nil && t.version >= wanted {
 			return nil
 		} else if o.tooOld[overlord] {
-			return fmt.Errorf("the overlord %s is too old for an inventory", overlord)
+			return fmt.Errorf("the overlord %s is too old to store inventories", overlord)
 		}
 		news := o.news
 		o.mu.Unlock()

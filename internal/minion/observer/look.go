@@ -77,7 +77,7 @@ func (o *Observer) refreshStats(how reach) {
 	}
 }
 
-var errLate = fmt.Errorf("reading it takes more than %s", readTime)
+var errLate = fmt.Errorf("reading this inventory section timed out after %s", readTime)
 
 func (o *Observer) lookWhileAsked(ctx context.Context, s *source) {
 	o.mu.Lock()

@@ -109,7 +109,7 @@ func lookNow(ctx context.Context, a *agent.Agent, env *module.Env) (out inventor
 	}
 	o := agent.Find[Observer](a)
 	if o == nil {
-		return out, errors.New("this machine has inventory: off")
+		return out, errors.New("the inventory is disabled on this machine (inventory: off)")
 	}
 	out.Problems = o.LookNow(ctx)
 	ctx, stop := context.WithTimeout(ctx, time.Minute)

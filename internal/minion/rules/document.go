@@ -124,11 +124,11 @@ func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
 		return o, err
 	}
 	if o.Signer, err = trust.VerifyRaw([][]byte{s.Cert}, time.Time{}); err != nil {
-		return o, fmt.Errorf("the signer of the rules: %w", err)
+		return o, fmt.Errorf("verify the signer of the rules: %w", err)
 	}
 	key, ok := o.Signer.Leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok || o.Signer.Identity.Role != pki.Operator || !ecdsa.VerifyASN1(key, s.sum(), s.Signature) {
-		return o, errors.New("no operator has signed the rules")
+		return o, errors.New("the rules do not have a valid operator signature")
 	}
 	if o, err = OpenDraft(s.Body, o.Signer); err != nil {
 		return o, err
@@ -146,7 +146,7 @@ func OpenDraft(body []byte, signer pki.Verified) (o Opened, _ error) {
 		return o, fmt.Errorf("read the rules: %w", err)
 	}
 	if name, err := target.GroupName(o.Group); o.Group != Everybody && (err != nil || name != o.Group) {
-		return o, fmt.Errorf("%.80q is not a group", o.Group)
+		return o, fmt.Errorf("%.80q is not a valid group name", o.Group)
 	}
 	o.Signed.Body, o.Signer = body, signer
 	return o, nil
@@ -154,7 +154,7 @@ func OpenDraft(body []byte, signer pki.Verified) (o Opened, _ error) {
 
 func checkSize(body []byte) error {
 	if len(body) > maxDocument {
-		return fmt.Errorf("the rules have %d bytes; at most %d are allowed", len(body), maxDocument)
+		return fmt.Errorf("the rules are too large: %d bytes (the limit is %d)", len(body), maxDocument)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (c *Command) UnmarshalYAML(n *yaml.Node) error {
 		return n.Decode(&c.Words)
 	}
 	if strings.ContainsAny(n.Value, "\"'\\$`|&;<>") {
-		return errors.New("no shell reads it; write it as a list: [check_http, -H, localhost]")
+		return errors.New("shell syntax is not supported here; use a list, such as [check_http, -H, localhost]")
 	}
 	c.Words = strings.Fields(n.Value)
 	return nil
@@ -109,11 +109,11 @@ func Compile(list []Rule) (Set, error) {
 		return Set{}, nil
 	}
 	if len(list) > MaxRules {
-		return Set{}, fmt.Errorf("events: %d rules are more than %d", len(list), MaxRules)
+		return Set{}, fmt.Errorf("events: too many rules: %d (the limit is %d)", len(list), MaxRules)
 	}
 	table, err := module.NewTable([]module.Module{metric.Module})
 	if err != nil {
-		return Set{}, fmt.Errorf("make the language of conditions: %w", err)
+		return Set{}, fmt.Errorf("set up the condition evaluator: %w", err)
 	}
 	read, _ := table.Lookup("metric.read")
 	figures := where.NewFigures(read.Schema().Output)
@@ -122,7 +122,7 @@ func Compile(list []Rule) (Set, error) {
 	for i := range list {
 		r, err := list[i].compile(figures)
 		if err == nil && known[r.name] {
-			err = wrong(list[i].Name.Line, "name", fmt.Errorf("there are two rules %q", r.name))
+			err = wrong(list[i].Name.Line, "name", fmt.Errorf("duplicate rule name %q", r.name))
 		}
 		if err != nil {
 			return Set{}, err
@@ -147,13 +147,16 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 	case err != nil:
 		return nil, wrong(r.Name.Line, "outside", err)
 	case len(r.Outside) > 0 && (conditions || len(r.Check.Words) > 0 || r.For != 0):
-		return nil, wrong(r.Name.Line, "outside", fmt.Errorf("rule %s cannot also have a condition, check or for", out.name))
+		return nil, wrong(r.Name.Line, "outside", fmt.Errorf("rule %s cannot combine outside with when, critical, "+
+			"check or for", out.name))
 	case len(r.Outside) > 0:
 		out.outside = r.Outside
 	case conditions == (len(r.Check.Words) > 0):
-		return nil, wrong(r.Name.Line, "name", fmt.Errorf("rule %s wants either conditions, when or critical, or a check", out.name))
+		return nil, wrong(r.Name.Line, "name", fmt.Errorf("rule %s requires either a condition (when or critical) "+
+			"or a check, but not both", out.name))
 	case len(r.Check.Words) > 0 && !check.NameShape().MatchString(r.Check.Words[0]):
-		return nil, wrong(r.Check.Line, "check", fmt.Errorf("%q is not the name of a plugin; its directory is checks_dir", r.Check.Words[0]))
+		return nil, wrong(r.Check.Line, "check", fmt.Errorf("%q is not a valid plugin name; use the name of a file "+
+			"in checks_dir", r.Check.Words[0]))
 	}
 	out.check = r.Check.Words
 	for _, c := range []struct {
@@ -172,7 +175,8 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 	if r.Level.Value != "" {
 		l, err := event.ParseLevel(r.Level.Value)
 		if err != nil || l != event.Warning && l != event.Critical || r.When.Value == "" && out.outside == nil {
-			return nil, wrong(r.Level.Line, "level", fmt.Errorf("%q: use warning or critical; it applies only to when and outside", r.Level.Value))
+			return nil, wrong(r.Level.Line, "level", fmt.Errorf("%q is not allowed here; the level must be warning "+
+				"or critical, and applies only to rules with when or outside", r.Level.Value))
 		}
 		out.level = l
 	}
@@ -183,7 +187,8 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 		}
 	}
 	if out.every < leastEvery || out.every > mostEvery || out.hold > mostEvery {
-		return nil, wrong(r.Name.Line, "every", fmt.Errorf("rule %s: every must be %s to %s, and for at most %s", out.name, leastEvery, mostEvery, mostEvery))
+		return nil, wrong(r.Name.Line, "every", fmt.Errorf("rule %s: \"every\" must be between %s and %s, and "+
+			"\"for\" must be at most %s", out.name, leastEvery, mostEvery, mostEvery))
 	}
 	return out, nil
 }

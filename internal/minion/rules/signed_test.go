@@ -39,12 +39,12 @@ func TestOnlyAnOperatorsDocumentOpens(t *testing.T) {
 		signed Signed
 		want   string
 	}{
-		{changed, "no operator has signed"},
-		{sign(pki.Overlord, Document{Group: "web"}), "no operator has signed"},
+		{changed, "valid operator signature"},
+		{sign(pki.Overlord, Document{Group: "web"}), "valid operator signature"},
 		{unknown, "the signer of the rules"},
 		{noise, "read the rules"},
-		{sign(pki.Operator, Document{Group: "../web"}), "is not a group"},
-		{sign(pki.Operator, Document{Group: "web", Overlord: strings.Repeat("a", maxDocument)}), "are allowed"},
+		{sign(pki.Operator, Document{Group: "../web"}), "is not a valid group"},
+		{sign(pki.Operator, Document{Group: "web", Overlord: strings.Repeat("a", maxDocument)}), "are too large"},
 	} {
 		if _, err := tt.signed.Open(trust); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("Open(%.60s) = %v; want %q", tt.signed.Body, err, tt.want)

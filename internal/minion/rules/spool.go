@@ -54,7 +54,7 @@ func OpenSpool(saved []byte, save func([]byte) error, wake func(), log *slog.Log
 			}
 		}
 		if err != nil {
-			log.Warn("events that were kept are lost", "error", err)
+			log.Warn("cannot read the saved events; they are lost", "error", err)
 			s.book = book{}
 		}
 	}
@@ -133,7 +133,7 @@ func (s *Spool) retire(rules map[string]bool) {
 	for name, level := range last {
 		if level != event.OK && !rules[name] && !strings.HasPrefix(name, OwnPrefix) {
 			now := time.Now()
-			s.Raise(event.Event{Name: name, Text: "there is no such rule any more", Time: now, Since: now})
+			s.Raise(event.Event{Name: name, Text: "the rule no longer exists", Time: now, Since: now})
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (h *heldSchedule) checkDue(due, now time.Time) error {
 	case due.Before(h.findRestEnd(now)):
 		return call.Errorf(call.Stopped, "%s", schedules.InMaintenance)
 	case h.doc.Within > 0 && now.Sub(due) > h.doc.Within:
-		return call.Errorf(call.Expired, "it could not start within %s", phrase.Duration(h.doc.Within))
+		return call.Errorf(call.Expired, "the run could not start within %s", phrase.Duration(h.doc.Within))
 	}
 	return nil
 }

@@ -98,7 +98,8 @@ func (q *runQueue) addResult(via string, job call.JobID, run schedules.Run, resu
 	}
 	q.waiting = append(q.waiting, r)
 	if err := dirRuns.In(r.job).Write(q.dir, r); err != nil {
-		q.agent.Log().Error("result of a schedule waits only in memory", "job", job, "error", err)
+		q.agent.Log().Error("cannot save the result of a scheduled run to disk; keeping it in memory", "job",
+			job, "error", err)
 	}
 }
 

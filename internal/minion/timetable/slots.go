@@ -69,14 +69,14 @@ func (t *timetable) startDueLocked(ctx context.Context) time.Duration {
 	if !sure && len(t.saved.Held) > 0 {
 		t.sureSince = time.Time{}
 		events.Report(t.agent, eventClock, event.Warning,
-			"schedules wait: the clock has jumped, or differs from the overlord's")
+			"schedules are on hold because the clock has jumped, or differs from the overlord's")
 		if time.Since(t.askedTime) >= slotLook { // Each offer leads to another look.
 			t.askedTime = time.Now()
 			t.runs.askForOffer()
 		}
 		return slotLook
 	}
-	events.Report(t.agent, eventClock, event.OK, "no schedule waits for the clock")
+	events.Report(t.agent, eventClock, event.OK, "no schedule is on hold because of the clock")
 	if t.sureSince.IsZero() || t.sureSince.After(now) {
 		t.sureSince = now
 	}
@@ -88,7 +88,7 @@ func (t *timetable) startDueLocked(ctx context.Context) time.Duration {
 		slot, due := h.findDue(now, t.sureSince, h.doc.DelayOf(t.agent.Name()))
 		switch {
 		case h.doc.IsOver(now):
-			t.dropLocked(id, "it has ended")
+			t.dropLocked(id, "the schedule has expired")
 		case slot.IsZero(), h.awaitsSuccessor:
 		case due.After(now):
 			pause = min(pause, due.Sub(now))
@@ -176,7 +176,8 @@ func (t *timetable) useSlot(slot *agent.SlotRun) error {
 		}
 	}
 	if err := t.saveLocked(); err != nil { // With this code, the run counts as missed.
-		return call.Errorf(call.Expired, "keep the run on the agent's disk: %v; no step has run", fileop.Cause(err))
+		return call.Errorf(call.Expired, "cannot record the run on the agent's disk: %v; no step has run",
+			fileop.Cause(err))
 	}
 	return nil
 }

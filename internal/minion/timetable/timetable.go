@@ -103,7 +103,7 @@ type heldSchedule struct {
 func openTimetable(a *agent.Agent) *timetable {
 	saved, err := fileTimetable.Read(a.Dir())
 	if err != nil {
-		a.Log().Warn("schedules are lost until the next session", "error", err)
+		a.Log().Warn("cannot read the saved schedules; they will not run until the agent next connects", "error", err)
 	}
 	t := &timetable{agent: a, dir: a.Dir(), runs: openRunQueue(a), wake: make(chan struct{}, 1), saved: saved}
 	before := t.saved.Held
@@ -117,8 +117,8 @@ func openTimetable(a *agent.Agent) *timetable {
 			h.doc, err = signed.Open(a.Trust())
 		}
 		if t.saved.Held[id] = h; err != nil || h == nil {
-			dirSchedules.In(id).Warn(a.Log(), cmp.Or(err, errors.New("its state is lost")))
-			t.dropLocked(id, "it cannot be read")
+			dirSchedules.In(id).Warn(a.Log(), cmp.Or(err, errors.New("the schedule's saved state is missing")))
+			t.dropLocked(id, "the saved schedule cannot be read")
 		}
 	}
 	return t
@@ -151,7 +151,7 @@ func (t *timetable) dropLocked(id, why string) {
 	delete(t.saved.Held, id)
 	t.agent.Log().Info("schedule dropped", "id", id, "why", why)
 	if err := t.dir.Remove(dirSchedules.In(id).Name); err != nil {
-		t.agent.Log().Error("schedule not removed from the disk", "id", id, "error", err)
+		t.agent.Log().Error("cannot remove the schedule from disk", "id", id, "error", err)
 		t.leftovers = append(t.leftovers, id)
 	}
 }
@@ -277,11 +277,11 @@ func (t *timetable) updateHeld(
 		isWithdrawn := !granted[id] && (!offer.IsPartial || offer.Withdraws(id))
 		h.awaitsSuccessor = isWithdrawn && len(receipt.Lacks) > 0 && slices.Contains(offer.Finish, id)
 		if isWithdrawn && !h.awaitsSuccessor {
-			t.dropLocked(id, "the overlord has withdrawn it")
+			t.dropLocked(id, "the overlord withdrew the schedule")
 		}
 	}
 	if err := t.saveLocked(); err != nil {
-		a.Log().Error("state of the schedules not saved", "error", err)
+		a.Log().Error("cannot save the state of the schedules", "error", err)
 	}
 	return receipt, granted
 }
@@ -330,7 +330,7 @@ func (t *timetable) addLocked(via string, doc *schedules.Opened, signed schedule
 		}
 		h.Last, h.RestUntil = old.Last, old.RestUntil // The last slot may still be due, if the new version has it.
 		h.queued, h.Planned = old.queued, old.Planned
-		t.dropLocked(id, "it was replaced")
+		t.dropLocked(id, "the schedule was replaced")
 	}
 	text, err := json.Marshal(signed)
 	if err == nil {

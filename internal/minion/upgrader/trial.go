@@ -25,7 +25,7 @@ import (
 func (u *upgrader) endTrial() {
 	a := u.agent
 	if err := upgrade.ReportSession(); err != nil {
-		a.Log().Error("session not reported to the watchdog", "error", err)
+		a.Log().Error("cannot tell the upgrade watchdog that the agent has connected", "error", err)
 	}
 	if len(a.StopIfIdle(call.JobID{}, upgrade.Patience{Wait: upgrade.FinishTime}, true)) > 0 {
 		await.Notify(u.stopLater)

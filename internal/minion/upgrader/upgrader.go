@@ -68,7 +68,7 @@ func (u *upgrader) methods() []module.Method {
 	return []module.Method{
 		module.Func("program", "Describes the agent's program, and its last upgrade.", module.Read, u.program, module.MethodOptions{}),
 		module.Func("upgrade",
-			"Tests a new agent program, and installs it if it connects; dominion upgrade makes the arguments.",
+			"Tests a new agent program, and installs it if it connects; use it through dominion upgrade.",
 			module.Change, u.upgrade,
 			module.MethodOptions{Timeout: 30 * time.Minute, Resume: u.resume}),
 	}
@@ -94,7 +94,7 @@ func (u *upgrader) wanted(env *module.Env, in upgrade.Input) (blob.Digest, error
 	case u != nil && u.agent.IsEmbedded():
 		return blob.Digest{}, upgrade.ErrOverlord
 	case u == nil || !u.IsAllowed || env.Keep == nil:
-		return blob.Digest{}, errors.New("this agent runs inside another program, and cannot replace it")
+		return blob.Digest{}, errors.New("this agent is embedded in another program, so it cannot upgrade itself")
 	case u.Trial != "":
 		return blob.Digest{}, upgrade.ErrBusy
 	case in.Programs[runtime.GOARCH] == "":
@@ -134,7 +134,7 @@ func (u *upgrader) upgrade(ctx context.Context, env *module.Env, in upgrade.Inpu
 		trial.Discard()
 		return none, call.Errorf(call.Failed, "%v; nothing was changed", err)
 	}
-	why := call.Errorf(call.Cancelled, "operator/%s upgrades this machine's agent (job %s)", env.Operator, env.Job)
+	why := call.Errorf(call.Cancelled, "operator/%s is upgrading this machine's agent (job %s)", env.Operator, env.Job)
 	u.agent.CutStreams(why)
 	u.Stop(ErrUpgrade)
 	return none, module.ErrLater

@@ -120,7 +120,7 @@ func TestUpgradeChangesNothingUntilItsTrialCanBegin(t *testing.T) {
 		}
 	}
 	same := func(*module.Env, *upgrade.Input) {}
-	try(good, "inside another program", same)
+	try(good, "embedded in another program", same)
 	u.IsAllowed = true
 	try(good, "{Changed:true Version:1.0 Previous:} <nil>", func(_ *module.Env, in *upgrade.Input) { in.DryRun = true })
 	s.putOutcome(upgrade.Outcome{Installed: call.NewJobID(time.Now().Add(-time.Hour)).String()})

@@ -106,7 +106,7 @@ func TestNoWayOut(t *testing.T) {
 		t.Errorf("list: %s, %v", out, err)
 	}
 	must(t, os.Chmod(p.Dir, 0o777))
-	if _, err := ask(t, p, "check.run", `{"plugin":"check_it"}`); err == nil || !strings.Contains(err.Error(), "others can write") {
+	if _, err := ask(t, p, "check.run", `{"plugin":"check_it"}`); err == nil || !strings.Contains(err.Error(), "is writable by others") {
 		t.Errorf("a directory that everybody can write: %v", err)
 	}
 	p.Dir += "/none"

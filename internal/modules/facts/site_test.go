@@ -28,7 +28,7 @@ func TestBadFileCostsNoOtherFact(t *testing.T) {
 		{name: "hangs", text: "#!/bin/sh\nsleep 600", mode: 0o755, problem: "did not end within 3s"},
 		{name: "fails", text: "#!/bin/sh\necho ok; echo no card >&2; exit 3", mode: 0o755, problem: "exit 3: no card"},
 		{name: "source", text: "#!/bin/sh\necho ok", problem: "chmod +x"},
-		{name: "open", text: "#!/bin/sh\necho ok", mode: 0o777, problem: "others can write it"},
+		{name: "open", text: "#!/bin/sh\necho ok", mode: 0o777, problem: "the file is writable by others"},
 		{name: "large", text: strings.Repeat("x", maxFactBytes+1), problem: "more than 16 KiB"},
 		{name: "escaped", text: strings.Repeat("<", maxFactBytes), problem: "more than 64 KiB"},
 		{name: "cut", text: "{\n\"a\": }", problem: "line 2"},

@@ -175,7 +175,7 @@ func TestChanged(t *testing.T) {
 		t.Errorf("another method: %s, %v", out, err)
 	}
 	must(t, os.Chmod(filepath.Join(s.dir, "moving"), 0o777))
-	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "others can write it") {
+	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "the file is writable by others") {
 		t.Errorf("writable: %s, %v", out, err)
 	}
 	must(t, os.Remove(filepath.Join(s.dir, "moving")))

@@ -180,7 +180,7 @@ func TestFuncModulesHaveFuncsNames(t *testing.T) {
 	// A file that a module imports is checked at each call.
 	must(t, os.Chmod(filepath.Join(s.dir, "shop/common.py"), 0o666))
 	s.wantCall(t, "shop_till.total", "call it again")
-	if want := "shop/common.py: others can write it"; !strings.Contains(s.find("shop/till.py").reason, want) {
+	if want := "shop/common.py: the file is writable by others"; !strings.Contains(s.find("shop/till.py").reason, want) {
 		t.Errorf("the reasons are\n%swant %s", s.reasons(), want)
 	}
 }
@@ -196,8 +196,8 @@ func TestBrokenFuncModuleTellsNextStep(t *testing.T) {
 		{"user.py", class("add", "pass"), "built-in method user.add; rename"},
 		{"twin.py", class("do", "pass"), "twin and twin.py are both the module twin"},
 		{"cases.py", class("do", "pass") + "    Do = do\n", "cases.do appears twice"},
-		{"open.py", class("do", "pass"), "open.py: others can write it"},
-		{"wide/__init__.py", class("do", "pass"), "others can write in directory"},
+		{"open.py", class("do", "pass"), "open.py: the file is writable by others"},
+		{"wide/__init__.py", class("do", "pass"), "insecure directory"},
 	}
 	for _, test := range tests {
 		s.writeSource(t, test.file, test.text)
@@ -230,7 +230,7 @@ func TestFuncModuleWaitsForPythonAndPackage(t *testing.T) {
 	wantReason("rack: \n")
 	for _, dir := range []string{".venv/bin", ".venv/lib"} {
 		must(t, os.Chmod(filepath.Join(s.dir, dir), 0o777))
-		s.wantCall(t, "rack.do", dir+" (mode 0777): chmod go-w")
+		s.wantCall(t, "rack.do", dir+": it is writable by others (mode 0777); fix it with chmod go-w")
 		must(t, os.Chmod(filepath.Join(s.dir, dir), 0o755))
 	}
 }

@@ -124,8 +124,9 @@ func TestDisabled(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(s.dir, ".hidden"), nil, 0o600))
 	want := map[string]string{
 		"good": "", "linked": "",
-		"not_executable": "not executable", "open_to_others": "others can write it (mode 0775)", "ending.sh": "its name is not a module name",
-		"test": "the agent has a built-in module", "token": "reserved", "other_name": `it describes the module "another"`,
+		"not_executable": "not executable", "open_to_others": "the file is writable by others (mode 0775)",
+		"ending.sh": "its name is not a module name",
+		"test":      "the agent has a built-in module", "token": "reserved", "other_name": `it describes the module "another"`,
 		"garbage": "exec format error", "no_interpreter": `its interpreter "/no/such/program" is missing`, "prints_garbage": `it begins with "hello there"`,
 		"prints_nothing": "it printed nothing", "prints_much": "printed more than 65536 bytes",
 		"fails": "fails describe: exit 3: python is missing", "hangs": "did not end within 1s", "hangs_deaf": "did not end within 1s",
@@ -186,9 +187,11 @@ func TestDirectory(t *testing.T) {
 		reason string // empty: it is used
 	}{
 		{"plain", func(*testing.T, string) {}, ""},
-		{"writable", func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777)) }, "others can write in directory"},
-		{"sticky", func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777|os.ModeSticky)) }, "others can write in directory"},
-		{"below a writable one", func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777)) }, "others can write in directory"},
+		{"writable", func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777)) }, "insecure directory"},
+		{"sticky",
+			func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777|os.ModeSticky)) }, "insecure directory"},
+		{"below a writable one",
+			func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777)) }, "insecure directory"},
 		{"below a sticky one", func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777|os.ModeSticky)) }, ""},
 		{"of another", func(t *testing.T, dir string) { must(t, os.Chown(dir, 65534, 65534)) }, "belongs to uid 65534"},
 	} {

@@ -293,7 +293,7 @@ func TestRootRestored(t *testing.T) {
 		_, err := second.Conn.Admin.AddOperator(t.Context(), connect.NewRequest(&apipb.AddOperatorRequest{Name: "alice"}))
 		return err
 	}
-	if err := grant(); err == nil || !strings.Contains(err.Error(), "root's key is on the host that this one joined") {
+	if err := grant(); err == nil || !strings.Contains(err.Error(), "root key is on the host that this one joined") {
 		t.Errorf("without the root's key a token for an operator gives %v", err)
 	}
 	second.Down()
@@ -328,7 +328,7 @@ func TestRecoverWithoutRoot(t *testing.T) {
 	}
 	second := fleettest.Start(t, cfg)
 	_, err := second.Conn.Audit.Recover(t.Context(), connect.NewRequest(&apipb.AuditRecoverRequest{Confirm: true}))
-	if err == nil || !strings.Contains(err.Error(), "root's key is on the host that this one joined") {
+	if err == nil || !strings.Contains(err.Error(), "root key is on the host that this one joined") {
 		t.Errorf("Recover without the root's key = %v", err)
 	}
 }

@@ -206,7 +206,7 @@ func TestBootRolloutOutlastsTheOverlord(t *testing.T) {
 	l.says(0, "node set c* vnfs=v2")
 	job := l.startJob(fmt.Sprint("call c* reboot.now wait=true --canary 1 --batch ", night.Or(2, 10),
 		" --yes-count ", count))
-	l.awaitConsole(2, "call ends after a restart")
+	l.awaitConsole(2, "call will finish after the agent restarts")
 	l.killOverlord()
 	l.awaitConsole(2, "wget: ") // Its firmware finds no overlord.
 	l.overlord()

@@ -125,7 +125,8 @@ func (r *Runner) prepare(ctx context.Context, point string, env []string) (conte
 	if timeout <= 0 {
 		timeout = DefaultTimeout
 	}
-	late := &call.Error{Code: call.Timeout, Detail: fmt.Sprintf("the hooks of %s have %s", point, timeout)}
+	late := &call.Error{Code: call.Timeout, Detail: fmt.Sprintf("the %s hooks did not finish within %s",
+		point, timeout)}
 	ctx, stop := context.WithTimeoutCause(ctx, timeout, late)
 	return ctx, stop, process.Environment(slices.Concat([]string{"DOMINION_POINT=" + point}, r.Env, env)...)
 }
@@ -133,7 +134,7 @@ func (r *Runner) prepare(ctx context.Context, point string, env []string) (conte
 // programs returns the files of a point that may run, sorted by name.
 func (r *Runner) programs(point string) ([]string, error) {
 	if !filepath.IsLocal(point) {
-		return nil, fmt.Errorf("%q is not a hook point", point)
+		return nil, fmt.Errorf("%q is not a valid hook point", point)
 	}
 	dir := filepath.Join(r.dir, point)
 	if there, err := r.safe(dir); !there || err != nil {

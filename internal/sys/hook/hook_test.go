@@ -137,8 +137,9 @@ func TestCannotRun(t *testing.T) {
 	}{
 		{"no interpreter", `its interpreter "/no/such/program" is missing`, func(f string) error { return os.WriteFile(f, []byte("#!/no/such/program\n"), 0o755) }},
 		{"line ends of Windows", `its interpreter "/bin/sh\r" is missing`, func(f string) error { return os.WriteFile(f, []byte("#!/bin/sh\r\nexit 0\r\n"), 0o755) }},
-		{"no first line", "exec format error; a script begins with #! and its interpreter", func(f string) error { return os.WriteFile(f, []byte("exit 0\n"), 0o755) }},
-		{"writable by others", "others can write it", func(f string) error { return os.Chmod(f, 0o777) }},
+		{"no first line", "exec format error; a script must begin with #! and the path of its interpreter",
+			func(f string) error { return os.WriteFile(f, []byte("exit 0\n"), 0o755) }},
+		{"writable by others", "the file is writable by others", func(f string) error { return os.Chmod(f, 0o777) }},
 		{"foreign", "belongs to uid 12345", func(f string) error { return os.Chown(f, 12345, 12345) }},
 		{"link to nowhere", "no such file", func(f string) error {
 			if err := os.Remove(f); err != nil {
@@ -179,7 +180,7 @@ func TestCannotRun(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := New(dir, nil).Run(t.Context(), "x/pre", nil, nil, nil)
-			if open := mode == 0o777; open != (err != nil) || open && !strings.Contains(err.Error(), "others can write in directory") {
+			if open := mode == 0o777; open != (err != nil) || open && !strings.Contains(err.Error(), "insecure directory") {
 				t.Errorf("%s has mode %o: %v", d, mode, err)
 			}
 		}
@@ -226,7 +227,7 @@ func TestLate(t *testing.T) {
 	for _, point := range []string{"hang/pre", "slow/post"} {
 		begun := time.Now()
 		err := r.Run(t.Context(), point, nil, nil, nil)
-		if err == nil || !strings.Contains(err.Error(), "the hooks of "+point+" have 200ms") {
+		if err == nil || !strings.Contains(err.Error(), "the "+point+" hooks did not finish within 200ms") {
 			t.Errorf("%s: %v", point, err)
 		}
 		wait.Promise(t, "a late hook is ended", time.Since(begun), 10*time.Second)

@@ -24,7 +24,7 @@ func (r *Runner) Check(point, name string) error {
 		return errors.New(why)
 	}
 	if !Counts(name) || !runs(file) {
-		return fmt.Errorf("%s is switched off by its name or its mode", file)
+		return fmt.Errorf("%s is disabled by its file name, or is not executable", file)
 	}
 	return nil
 }

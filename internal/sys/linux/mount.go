@@ -25,7 +25,7 @@ func MountID(fd int) (uint64, error) {
 func readMountID(fd int) (uint64, error) {
 	text, err := os.ReadFile("/proc/self/fdinfo/" + strconv.Itoa(fd))
 	if err != nil {
-		return 0, fmt.Errorf("find the mount: %v", err) // It must not look as if the caller's file were missing.
+		return 0, fmt.Errorf("find the file's mount point: %v", err) // It must not look as if the caller's file were missing.
 	}
 	_, rest, _ := strings.Cut(string(text), "mnt_id:")
 	number, _, _ := strings.Cut(rest, "\n")

@@ -77,7 +77,7 @@ func readFile(root fs.FS, name string) (string, error) {
 		b, err = io.ReadAll(io.LimitReader(f, maxFile+1))
 	}
 	if err == nil && len(b) > maxFile {
-		err = fmt.Errorf("it has more than %d bytes", maxFile)
+		err = fmt.Errorf("the file is larger than %d bytes", maxFile)
 	}
 	if err != nil {
 		return "", fmt.Errorf("read /%s: %w", name, err)

@@ -66,7 +66,8 @@ func (s *Settings) Start(cmd *exec.Cmd) error {
 	}
 	if _, err := os.Stat(ownProgram); err != nil || !hasHelper.Load() {
 		if len(s.Limits) > 0 {
-			fmt.Fprintf(cmd.Stderr, "dominion: limits.conf is not applied, because the agent lacks %s\n", ownProgram)
+			fmt.Fprintf(cmd.Stderr, "dominion: limits.conf is not applied, because the agent cannot run %s\n",
+				ownProgram)
 		}
 		return cmd.Start()
 	}
@@ -154,7 +155,7 @@ func (r *request) execute() error {
 // warn tells the user of a setting that the kernel refuses. A shell with other limits is better than none.
 func warn(item string, err error) {
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "dominion: %s of limits.conf is not applied in full: %v\n", item, err)
+		fmt.Fprintf(os.Stderr, "dominion: cannot fully apply %s from limits.conf: %v\n", item, err)
 	}
 }
 

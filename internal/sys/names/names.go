@@ -37,7 +37,7 @@ func GID(ctx context.Context, env *module.Env, name string) (int, error) {
 func number(text string) (int, error) {
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || n > maxID {
-		return 0, call.Errorf(call.Failed, "%.40q is not a uid or gid", text)
+		return 0, call.Errorf(call.Failed, "%.40q is not a valid uid or gid", text)
 	}
 	return int(n), nil
 }

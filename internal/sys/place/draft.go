@@ -150,7 +150,7 @@ func (d *Draft) Commit(as As) error {
 		return p.fault("write", err)
 	}
 	if !d.at(d.Name, info) {
-		return call.Errorf(call.Conflict, "write %s: somebody moved the file while it was written", p.path)
+		return call.Errorf(call.Conflict, "write %s: another process moved the file while it was being written", p.path)
 	}
 	if err := d.rename(as.New); err != nil {
 		if isMounted, _ := p.IsMountPoint(); isMounted && errors.Is(err, unix.EBUSY) {
@@ -159,7 +159,7 @@ func (d *Draft) Commit(as As) error {
 		return err
 	}
 	if !d.at(p.Base, info) {
-		return call.Errorf(call.Conflict, "write %s: somebody put something else there at the same time", p.path)
+		return call.Errorf(call.Conflict, "write %s: another process replaced the file at the same time", p.path)
 	}
 	d.close()
 	return p.Sync()

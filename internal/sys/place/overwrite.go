@@ -18,8 +18,8 @@ func (d *Draft) overwrite(as As) error {
 	}
 	defer f.Close()
 	if isMounted, _ := d.place.IsMountPoint(); !isMounted && Links(old) > 1 {
-		return d.place.fault("write", errors.New("a new file cannot get its mode or owner, and it has other "+
-			"hard links, which would change too; remove it first"))
+		return d.place.fault("write", errors.New("cannot replace the file and keep its mode and owner, and "+
+			"overwriting it would change its other hard links too; remove it first"))
 	}
 
 	kept := Draft{File: f, place: d.place}

@@ -21,9 +21,10 @@ const (
 
 // Reasons for a refusal. Errors of this package are *fs.PathError or wrap one.
 var (
-	ErrLink = errors.New("a symbolic link that is not followed: it, or a directory above it, belongs to another user or can be written by others")
+	ErrLink = errors.New("refusing to follow a symbolic link: the link or a parent directory belongs to another " +
+		"user or is writable by others")
 	ErrKind = errors.New("not a regular file")
-	ErrPath = errors.New("not an absolute path of at most 4095 bytes, 255 in each name")
+	ErrPath = errors.New("not an absolute path, or too long (the limit is 4095 bytes, and 255 per component)")
 )
 
 // Place is a name in a directory that was reached safely. It keeps the directory open until Close.
@@ -240,7 +241,7 @@ func enter(dir *os.Root, name string, info fs.FileInfo) (*os.Root, error) {
 	return next, nil
 }
 
-var errChanged = errors.New("somebody replaced it meanwhile")
+var errChanged = errors.New("the file was replaced by another process")
 
 // link prepends the components of a symbolic link's target to the remaining ones.
 func (w *walk) link(name string, info fs.FileInfo) error {
@@ -250,7 +251,7 @@ func (w *walk) link(name string, info fs.FileInfo) error {
 		if !path.IsAbs(target) {
 			target = w.where(target)
 		}
-		return fmt.Errorf("%w; it leads to %.256q", ErrLink, target)
+		return fmt.Errorf("%w; the link points to %.256q", ErrLink, target)
 	}
 	if w.links++; w.links > maxLinks {
 		return syscall.ELOOP

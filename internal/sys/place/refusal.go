@@ -39,7 +39,7 @@ func SetMode(f *os.File, mode fs.FileMode, isDefault bool) error {
 	if has == mode || isGoodEnough {
 		return nil
 	}
-	return fmt.Errorf("%w: the mode would be %04o instead of %04o; if that will do, ask for that mode",
+	return fmt.Errorf("%w: the mode would be %04o instead of %04o; if that is acceptable, specify that mode",
 		errors.Unwrap(refusal), has.Perm(), mode.Perm())
 }
 

@@ -27,7 +27,7 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 		return nil, p.fault("read", err)
 	}
 	if int64(len(b)) > limit {
-		return nil, p.fault("read", fmt.Errorf("%w: it has more than %d bytes", ErrLarge, limit))
+		return nil, p.fault("read", fmt.Errorf("%w: the file has more than %d bytes", ErrLarge, limit))
 	}
 	return b, nil
 }

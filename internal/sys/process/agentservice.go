@@ -83,7 +83,7 @@ func moveOut(ctx context.Context, manager dbus.BusObject, service string, job ca
 	if refusal != nil {
 		return refusal
 	}
-	return fmt.Errorf("some are left after %d tries", scopeTries)
+	return fmt.Errorf("some processes remain after %d attempts", scopeTries)
 }
 
 // parentOf returns the parent of a process, or 0.

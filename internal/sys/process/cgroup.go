@@ -78,7 +78,7 @@ func ownCgroup(mounts, own []byte) (string, error) {
 		}
 	}
 	if !strings.HasPrefix(path, "/") || strings.Contains(path+"/", "/../") {
-		return "", fmt.Errorf("it is not in a version 2 hierarchy that can be seen from here (%q)", path)
+		return "", fmt.Errorf("the process is not in a visible cgroup v2 hierarchy (%q)", path)
 	}
 	sc := bufio.NewScanner(bytes.NewReader(mounts))
 	for sc.Scan() {
@@ -92,7 +92,7 @@ func ownCgroup(mounts, own []byte) (string, error) {
 			return filepath.Join(point, below), nil
 		}
 	}
-	return "", errors.New("no version 2 hierarchy is mounted")
+	return "", errors.New("no cgroup v2 hierarchy is mounted")
 }
 
 // unescape undoes the octal escapes of mountinfo.
@@ -132,7 +132,7 @@ func newGroup(home string, job call.JobID) (*group, error) {
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("make a cgroup below %s: another program keeps removing it", home)
+	return nil, fmt.Errorf("create a cgroup under %s: another program keeps removing it", home)
 }
 
 // lockDir opens and locks a directory. It fails if the directory is gone or already locked.

@@ -284,7 +284,7 @@ func (p *process) result(ctx context.Context, stopped bool) (*Result, error) {
 	r := &Result{Stdout: p.out, Stderr: p.err}
 	state := p.cmd.ProcessState
 	if state == nil {
-		return r, fmt.Errorf("wait for %s: its status is lost", p.cmd.Path)
+		return r, fmt.Errorf("wait for %s: the exit status is not available", p.cmd.Path)
 	}
 	r.Exit, r.Signal = exitOf(state)
 	switch {

@@ -136,7 +136,7 @@ func NotStarted(cause error) error { return fmt.Errorf("not started: %w", cause)
 func (t Runner) spawn(c *Command, tracker *Tracker) (*process, error) {
 	for _, s := range append([]string{c.Path, c.Dir}, c.Args...) {
 		if strings.ContainsRune(s, 0) {
-			return nil, call.Errorf(call.Invalid, "a zero byte in %.60q", s)
+			return nil, call.Errorf(call.Invalid, "%.60q contains a NUL byte", s)
 		}
 	}
 	p := &process{
@@ -165,7 +165,7 @@ func notStartable(file string, err error) string {
 	why := fileop.Cause(err).Error()
 	switch {
 	case errors.Is(err, unix.ENOEXEC):
-		return why + "; a script begins with #! and its interpreter"
+		return why + "; a script must begin with #! and the path of its interpreter"
 	case errors.Is(err, fs.ErrNotExist):
 		if name := interpreter(file); name != "" {
 			if _, err := os.Stat(name); errors.Is(err, fs.ErrNotExist) {

@@ -37,7 +37,8 @@ func Find(names ...string) (string, error) {
 			}
 		}
 	}
-	return "", call.Errorf(call.Failed, "this machine has no program %s (looked in %s)", strings.Join(names, " or "), strings.Join(toolDirs[:], ", "))
+	return "", call.Errorf(call.Failed, "program %s not found on this machine (looked in %s)",
+		strings.Join(names, " or "), strings.Join(toolDirs[:], ", "))
 }
 
 // Environment returns the minimal environment for a method's programs: the C locale, a PATH, and the

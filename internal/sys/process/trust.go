@@ -37,9 +37,9 @@ func SafeSource(path string) (fs.FileInfo, error) {
 	case !ok || !info.Mode().IsRegular():
 		return nil, errors.New("it is not a regular file")
 	case !trusted(st.Uid):
-		return nil, fmt.Errorf("it belongs to uid %d, and not to root or the user that runs it", st.Uid)
+		return nil, fmt.Errorf("the file belongs to uid %d, not to root or the user that runs it", st.Uid)
 	case info.Mode()&0o022 != 0:
-		return nil, fmt.Errorf("others can write it (mode %04o): chmod go-w", info.Mode().Perm())
+		return nil, fmt.Errorf("the file is writable by others (mode %04o); fix it with chmod go-w", info.Mode().Perm())
 	}
 	return info, nil
 }
@@ -67,9 +67,11 @@ func SafeDir(dir string) error {
 			case !ok || !info.IsDir():
 				return fmt.Errorf("%s is not a directory", at)
 			case !trusted(st.Uid):
-				return fmt.Errorf("directory %s belongs to uid %d, and not to root or the user that runs its programs", at, st.Uid)
+				return fmt.Errorf("directory %s belongs to uid %d, not to root or the user that runs its programs",
+					at, st.Uid)
 			case open && (at == real || info.Mode()&fs.ModeSticky == 0):
-				return fmt.Errorf("others can write in directory %s (mode %04o): chmod go-w", at, info.Mode().Perm())
+				return fmt.Errorf("insecure directory %s: it is writable by others (mode %04o); fix it with "+
+					"chmod go-w", at, info.Mode().Perm())
 			}
 			if at == "/" || at == "." {
 				break

@@ -119,7 +119,7 @@ func serveConn(ctx context.Context, conn net.Conn, daemon chan<- os.Signal) {
 }
 
 // ErrNoSocket means that a process takes no requests. It may be an older release, which only knows SIGHUP.
-var ErrNoSocket = errors.New("the process takes no requests to reload")
+var ErrNoSocket = errors.New("the process does not accept reload requests")
 
 // Ask makes the daemon with a process id reload, and waits for the outcome.
 func Ask(ctx context.Context, pid int, withoutPolicy bool) (o Outcome, err error) {
@@ -145,7 +145,7 @@ func Ask(ctx context.Context, pid int, withoutPolicy bool) (o Outcome, err error
 	case ctx.Err() != nil:
 		return Outcome{}, context.Cause(ctx)
 	}
-	return Outcome{}, fmt.Errorf("process %d gave no answer; it is stopping, or this command needs sudo", pid)
+	return Outcome{}, fmt.Errorf("process %d did not respond; either it is stopping, or this command needs sudo", pid)
 }
 
 // PeerPID returns the process at the other end of a Unix socket.

@@ -137,5 +137,5 @@ func (f File[T]) Restore(dir reader, log *slog.Logger) T {
 
 // Warn logs that the program starts afresh.
 func (e Entry) Warn(log *slog.Logger, why error) {
-	log.Warn("a file of the state directory is damaged; going on without it", "file", e.Name, "error", why)
+	log.Warn("a file in the state directory is damaged; continuing without it", "file", e.Name, "error", why)
 }

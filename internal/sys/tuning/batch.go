@@ -15,7 +15,7 @@ import (
 func UseBatchScheduling() error {
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
-		return fmt.Errorf("schedule in batches: %w", err)
+		return fmt.Errorf("set the SCHED_BATCH scheduling policy: %w", err)
 	}
 	for _, t := range tasks { // new threads inherit the policy
 		tid, err := strconv.Atoi(t.Name())
@@ -23,7 +23,7 @@ func UseBatchScheduling() error {
 			continue
 		}
 		if err := linux.ScheduleInBatches(tid); err != nil {
-			return fmt.Errorf("schedule in batches: %w", err)
+			return fmt.Errorf("set the SCHED_BATCH scheduling policy: %w", err)
 		}
 	}
 	return nil

@@ -116,7 +116,7 @@ func TestCanaryThatDiesWhileTheOverlordIsDownHasFailed(t *testing.T) {
 		s.Kill()
 		canary.Kill()
 		s.Up()
-		c.wait().exits(3).tells("1 failed and 1 skipped", "m01: ran, but then it did not repeat its result")
+		c.wait().exits(3).tells("1 failed and 1 skipped", "m01: ran, but the machine did not resend its result")
 		change.once(1)
 	})
 }

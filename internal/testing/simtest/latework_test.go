@@ -146,7 +146,7 @@ func TestLateWorkDelaysOthersOnlyWithinItsBounds(t *testing.T) {
 				t.Errorf("a new change has run %s after the return; want %s: %s", at, try.until, c)
 			}
 		}
-		s.root.ends(3, "job watch -o json "+expiring).prints("expired", "while it waited for "+blocker)
+		s.root.ends(3, "job watch -o json "+expiring).prints("expired", "while it was waiting for "+blocker)
 
 		s.bubble.Pass(time.Until(began.Add(9*time.Minute + 50*time.Second)))
 		next.once(0)

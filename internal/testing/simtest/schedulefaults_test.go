@@ -193,7 +193,7 @@ func TestRestoreStopsAndReturnsLaterSchedules(t *testing.T) {
 
 		f.root.sees("recover", "newer to be stopped").prints("old to be stopped", "bad to be stopped")
 		f.root.do("schedule stop bad")
-		f.awaitLogged("the overlord has withdrawn it", 1)
+		f.awaitLogged("the overlord withdrew the schedule", 1)
 		f.Kill()
 		f.Up()
 		f.Await(2)

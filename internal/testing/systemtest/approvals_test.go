@@ -81,7 +81,7 @@ func TestFleetRequestOutlastsItsAuthorAndTheOverlord(t *testing.T) {
 	s.approve(slow)
 	watch := s.alice.start("job", "watch", left.awaitRequest())
 	watch.awaitTells("is waiting")
-	s.approve(left, "also on machines in maintenance", "--batch 1")
+	s.approve(left, "also runs on machines in maintenance", "--batch 1")
 	s.until("both have started", func() bool {
 		return strings.Count(s.bob.do("approve --all").out.String(), "started") == 2
 	})

@@ -122,7 +122,7 @@ func testSubOverlordAway(t *testing.T) {
 	low.answers()
 	low.await(1) // by its rule
 	b, err := os.ReadFile(filepath.Join(low.dir, "low-1.log"))
-	if err != nil || strings.Contains(string(b), "is this clock right?") {
+	if err != nil || strings.Contains(string(b), "; check the clock") {
 		t.Errorf("the machine below was given a certificate that had ended; %v", err)
 	}
 	low.root.run("ping", "*").exits(0)

@@ -29,7 +29,8 @@ func TestFleetMachineKilledInTheMiddle(t *testing.T) {
 	m02.kill()
 	l.release()
 
-	alone.exits(3).tells("1 of 1 machine unreachable: m02: session lost: the connection ended before the answer")
+	alone.exits(3).tells("1 of 1 machine unreachable: m02: session lost: the connection closed before the result " +
+		"arrived")
 	if d := time.Since(began); d < timeout {
 		t.Errorf("the command ended %s after its start; want it to await the machine until the timeout", d)
 	}

@@ -161,7 +161,7 @@ func TestFleetDamagedTrailUndrainsOrOpensAnEvent(t *testing.T) {
 		}
 		s.minion(name)
 	}
-	s.root.ends(3, "job watch "+job).tells("cleanup is missing")
+	s.root.ends(3, "job watch "+job).tells("cleanup steps (always: true) will not run")
 	p.undrain.once(1)
 	s.awaitMissingCleanup("broken")
 	s.until("the run has an event too", func() bool {

@@ -92,21 +92,25 @@ func testEvilOrders(t *testing.T, binary string) {
 		why          string
 		change       func(name string, c *fleetpb.Call)
 	}{
-		{"argument", "evil-*", "the arguments are not those that operator/root signed", func(_ string, c *fleetpb.Call) {
-			c.Args = slices.Clone(c.Args)
-			c.Args[len(c.Args)-3] ^= 1
-		}},
-		{"salt", "evil-*", "the arguments are not those that operator/root signed", func(_ string, c *fleetpb.Call) {
-			c.Salt = slices.Clone(c.Salt)
-			c.Salt[0] ^= 1
-		}},
-		{"method", "evil-*", "the call names another method than the order", func(_ string, c *fleetpb.Call) { c.Method = "command.run" }},
+		{"argument", "evil-*", "the arguments differ from those that operator/root signed",
+			func(_ string, c *fleetpb.Call) {
+				c.Args = slices.Clone(c.Args)
+				c.Args[len(c.Args)-3] ^= 1
+			}},
+		{"salt", "evil-*", "the arguments differ from those that operator/root signed",
+			func(_ string, c *fleetpb.Call) {
+				c.Salt = slices.Clone(c.Salt)
+				c.Salt[0] ^= 1
+			}},
+		{"method", "evil-*", "the call's method differs from the method in the signed order",
+			func(_ string, c *fleetpb.Call) { c.Method = "command.run" }},
 		{"order", "evil-*", "bad order", func(_ string, c *fleetpb.Call) {
 			c.Order = slices.Clone(c.Order)
 			c.Order[len(c.Order)-1] ^= 1
 		}},
 		{"signature", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.Signature = c.Signature[:len(c.Signature)-1] }},
-		{"certificate", "evil-*", "the operator's certificate does not verify", func(_ string, c *fleetpb.Call) { c.OperatorCert = hop.cert.Certificate[0] }},
+		{"certificate", "evil-*", "cannot verify the operator's certificate",
+			func(_ string, c *fleetpb.Call) { c.OperatorCert = hop.cert.Certificate[0] }},
 		{"proof", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.Proof = nil }},
 		{"place", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.LeafIndex ^= 1 }},
 	} {
@@ -193,7 +197,7 @@ func othersAnswer(c *command) account {
 // and the hop is named.
 func testEvilLies(t *testing.T, binary string) {
 	top, hop := evilFleet(t, binary)
-	foreign := "overlord/evil answered for machines that it was not sent"
+	foreign := "overlord/evil returned results for machines that were not in its order"
 	lie := []*apipb.CallEvent{
 		fine("good-1,top-1,nobody-7,evil,top"), results(&apipb.ResultGroup{Names: "top-1", Code: uint32(call.Failed), Detail: "a lie"}), fine("evil-[1,2]"),
 	}
@@ -210,7 +214,7 @@ func testEvilLies(t *testing.T, binary string) {
 	}
 	hop.does(func(o evilOrder) { o.answer(lie...) })
 	top.root.run("call", "--delegate", "*-*", "test.ping", "-o", "jsonl").exits(0).tells(foreign)
-	top.overlord.awaitSaid("dropped a sub-overlord's answers", `"hop":"evil"`)
+	top.overlord.awaitSaid("dropped a sub-overlord's results", `"hop":"evil"`)
 
 	// What is no JSON is shown as it is, and breaks no document.
 	hop.does(func(o evilOrder) {
@@ -228,7 +232,8 @@ func testEvilLies(t *testing.T, binary string) {
 	hop.does(nil)
 	id := strings.TrimSpace(top.root.run("call", "--delegate", "*-*", "test.ping", "--timeout", "0", "--async").exits(0).out.String())
 	top.root.run("job", "cancel", id).within(12 * time.Second)
-	top.root.run("job", "watch", id).exits(3).within(12 * time.Second).tells("unreachable behind evil: cancelled, and it did not confirm")
+	top.root.run("job", "watch", id).exits(3).within(12 * time.Second).tells("unreachable behind evil: cancelled, " +
+		"but it did not confirm")
 }
 
 // No answer of a hop is taken for one that is none, takes much memory, or keeps
@@ -257,9 +262,13 @@ func testEvilAnswers(t *testing.T, binary string) {
 		why  string
 		most time.Duration
 	}{
-		{"a result at once", func(o evilOrder) { o.reply(call.OK, "") }, "unreachable behind evil: it gave no result", 8 * time.Second},
-		{"half of the results", func(o evilOrder) { o.answer(fine("evil-1")) }, "unreachable behind evil: it gave no result", 8 * time.Second},
-		{"half of the results with the answer", func(o evilOrder) { o.answerWith(eventBytes(t, fine("evil-1"))) }, "unreachable behind evil: it gave no result", 8 * time.Second},
+		{"a result at once", func(o evilOrder) { o.reply(call.OK, "") }, "unreachable behind evil: it returned no " +
+			"result", 8 * time.Second},
+		{"half of the results", func(o evilOrder) { o.answer(fine("evil-1")) }, "unreachable behind evil: it " +
+			"returned no result", 8 * time.Second},
+		{"half of the results with the answer",
+			func(o evilOrder) { o.answerWith(eventBytes(t, fine("evil-1"))) }, "unreachable behind evil: it " +
+				"returned no result", 8 * time.Second},
 		{"garbage with the answer", func(o evilOrder) { o.answerWith([]byte("\x10what is this, an event?")) }, "unreachable behind evil: its answer cannot be read", 8 * time.Second},
 		{"less than it says with the answer", func(o evilOrder) { o.answerWith(framed(19<<20, make([]byte, 1<<10))) }, "unreachable behind evil: its answer cannot be read", 8 * time.Second},
 		{"a million names with the answer", func(o evilOrder) { o.answerWith(eventBytes(t, fine("x[000000-999999]"))) }, "unreachable behind evil: its answer cannot be read", 8 * time.Second},

@@ -254,7 +254,7 @@ func TestFleetEvilCarrierImpersonates(t *testing.T) {
 		})
 	}
 	for range 2 { // at first contact, and when the operator knows the real key
-		refused(&other, nil, "minion/m02 answers in place of the machine m01")
+		refused(&other, nil, "minion/m02 responded instead of the machine m01")
 		refused(&own, nil, "has no record of this certificate")
 		refused(&own, func(*stream.EnrolmentResult) {}, "does not refer to this certificate")
 		refused(&own, func(p *stream.EnrolmentResult) { p.Leaf = leaf }, "does not contain this record")

@@ -32,7 +32,7 @@ func testEvilOutput(t *testing.T, binary string) {
 	})
 	began := time.Now()
 	c := top.root.run("run", "--fold=false", "--delegate", "*-*", "--", "echo", "hello").exits(0)
-	c.tells("overlord/evil answered for machines that it was not sent").prints("good-1", "top-1")
+	c.tells("overlord/evil returned results for machines that were not in its order").prints("good-1", "top-1")
 	if o := c.out.String() + c.err.String(); strings.Contains(o, "pwned") || strings.Contains(o, "\x1b") {
 		t.Errorf("output for foreign machines is shown: %.300q", o)
 	}

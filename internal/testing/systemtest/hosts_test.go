@@ -145,7 +145,7 @@ func TestFleetTwoHosts(t *testing.T) {
 	wait.Promise(t, "a job ends after the active host was killed", took[len(took)-1], 15*time.Second)
 
 	if p.active == 1 { // what needs the root's key waits for its host
-		const there = "the root's key is on the host that this one joined"
+		const there = "the root key is on the host that this one joined"
 		p.alice.run("operator", "add", "bob").exits(1).tells(there)
 		p.alice.run("status").prints("root key", "on the host that this one joined")
 	}

@@ -102,7 +102,7 @@ func TestFleetOwnFactsReachTheOverlord(t *testing.T) {
 	s.write("facts.d/raid.json", `"ok"`)
 	s.root.do("call m02 facts.all")
 	s.root.do("ping * --where", `facts.site.raid == "ok" && facts.site.shop.version == 7`).prints("m02").tells("m01")
-	s.root.sees("events", "give their facts")
+	s.root.sees("events", "were read successfully")
 
 	s.write("facts.d/raid.json", `"degraded"`)
 	s.reload(agent).exits(0)

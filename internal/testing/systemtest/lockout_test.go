@@ -39,7 +39,8 @@ func TestFleetStatusNamesAMachineThatMissedAMove(t *testing.T) {
 	s.overlord.stop()
 	s.address = next
 	s.up()
-	s.agent("m02", "--overlord", old).awaitSaid("dialling every known address", "using the name in the certificate")
+	s.agent("m02", "--overlord", old).awaitSaid("trying every known overlord address", "using the name in the "+
+		"certificate")
 	s.root.sees("call m03 test.ping", "ok")
 }
 

@@ -76,7 +76,7 @@ func TestFleetLoginHasLimitsAndEnvironment(t *testing.T) {
 	s.root.run("run", "m01", "--login", "--shell", "--", "echo $(ulimit -Sn) $(ulimit -Hn)").exits(0).
 		prints("1024 1999")
 	s.root.run("run", "m01", "--login", "--raw", "--", "ls", "-m", "/proc/self/fd").exits(0).prints("0, 1, 2, 3\n")
-	s.root.run("run", "m01", "--login", "--", "/run/text").exits(3).tells("a script begins with #!")
+	s.root.run("run", "m01", "--login", "--", "/run/text").exits(3).tells("a script must begin with #!")
 	if _, err := os.Stat("/proc/self/loginuid"); err == nil {
 		s.root.run("run", "-t", "m01", "--user", "ann", "--", "cat", "/proc/self/loginuid").exits(0).prints("54321")
 	}

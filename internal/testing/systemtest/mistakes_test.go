@@ -21,10 +21,10 @@ func TestFleetFollowedLogNamesAMachineThatWasRestarted(t *testing.T) {
 	c.awaitPrints("m03: first")
 
 	stopped.stop()
-	c.awaitTells("m03: the log is no longer followed, because the agent stops")
+	c.awaitTells("m03: stopped following the log because the agent is stopping")
 	killed.kill()
 	s.minion("m02")
-	c.awaitTells("m02: the log is no longer followed")
+	c.awaitTells("m02: stopped following the log")
 	c.signal(syscall.SIGINT)
 	<-c.done
 }

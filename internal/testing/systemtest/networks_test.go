@@ -187,11 +187,11 @@ func TestFleetProxyMistakes(t *testing.T) {
 	noError(t, os.Chmod(open, 0o644))
 	secret := strings.Replace(url, "//", "//ann:"+proxyPassword+"@", 1)
 	for i, c := range []struct{ flags, want string }{
-		{"--overlord " + top, "wants a login (407"},
-		{"--overlord " + top + " --proxy-login-file " + s.write("wrong", "ann:wrong"), "refuses the login"},
-		{"--overlord top.test:22 --proxy-login-file " + right, "refuses a connection to top.test:22 (403"},
-		{"--overlord " + top + " --proxy-login-file " + open, "everybody can read"},
-		{"--overlord " + top + " --proxy " + secret, "other users could read a login in the URL"},
+		{"--overlord " + top, "requires authentication (407"},
+		{"--overlord " + top + " --proxy-login-file " + s.write("wrong", "ann:wrong"), "rejected the credentials"},
+		{"--overlord top.test:22 --proxy-login-file " + right, "refused to connect to top.test:22 (403"},
+		{"--overlord " + top + " --proxy-login-file " + open, "is readable by all users"},
+		{"--overlord " + top + " --proxy " + secret, "credentials in the URL could be read by other users"},
 	} {
 		name := "m" + strconv.Itoa(i)
 		d := s.process(name, append([]string{
@@ -264,7 +264,7 @@ backend web
 			t.Errorf("%s has the address %s; want its own, 127.0.0.1", name, got)
 		}
 	}
-	agent("m03", "unlisted.test").awaitSaid("see its log and the overlord's")
+	agent("m03", "unlisted.test").awaitSaid("check its log and the overlord's")
 	s.overlord.awaitSaid("proxy_protocol_from does not list its address", "127.0.0.6")
 	agent("m04", "bare.test")
 	s.overlord.awaitSaid("so it needs a PROXY header")

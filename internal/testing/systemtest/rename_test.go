@@ -108,7 +108,7 @@ func TestFleetFollowsItsOverlordToANewAddress(t *testing.T) {
 	s.overlord.stop()
 	s.address = next
 	s.up()
-	agent.awaitSaid("the old one is given up")
+	agent.awaitSaid("the old address is no longer used")
 	agent.kill()
 	s.agent("m01", "--overlord", old)
 	alice.sees("call * test.ping", "dc2,m01 (2): ok")
@@ -137,7 +137,7 @@ func TestFleetRevocationReachesAnUnfinishedRename(t *testing.T) {
 	agent := s.minion("m01", "--config", s.write("m01.yaml", "policy: "+policy))
 	s.await(1)
 	noError(t, os.Rename(policy, policy+".away"))
-	s.root.ends(3, "minions rename m01 m02").tells("could not start again")
+	s.root.ends(3, "minions rename m01 m02").tells("would fail to restart")
 	noError(t, os.Rename(policy+".away", policy))
 	damaged := s.write("m01/new-root", "{") // So the agent ends before it connects under its new name.
 	s.root.do("minions rename m01 m02 --async")

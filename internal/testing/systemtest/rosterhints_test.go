@@ -41,7 +41,7 @@ func TestFleetWorkingRulesAndSchedulesOutlastAnOutsidersChange(t *testing.T) {
 	s.root.do("rule remove * second")
 
 	carol.do("schedule set hers web1 --every 300d -- true")
-	const takeover = "repeats its dominion schedule set"
+	const takeover = "repeat its dominion schedule set"
 	s.root.do("operator remove carol --dry-run").prints(takeover)
 	s.root.do("operator remove carol").prints(takeover)
 	s.root.sees("status", takeover).lacks("schedule sign")

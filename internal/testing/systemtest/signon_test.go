@@ -220,7 +220,7 @@ func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {
 	key, _ := pki.NewKey()
 	csr, _ := pki.NewRequest(pki.Identity{Role: pki.Operator, Name: "sso.ann"}, key)
 	_, err = conn.Admin.RenewOperator(t.Context(), connect.NewRequest(&apipb.RenewOperatorRequest{Csr: csr}))
-	if !strings.Contains(fmt.Sprint(err), "is not renewed") {
+	if !strings.Contains(fmt.Sprint(err), "cannot be renewed") {
 		t.Errorf("a renewal gives %v", err)
 	}
 

@@ -82,7 +82,7 @@ func TestFleetSubOverlords(t *testing.T) {
 		t.Errorf("the request is held where it came in, too: %s", c.out)
 	}
 	top.root.run("cert", "sign", "*").exits(1)
-	top.root.run("cert", "sign", "overlord/hand").exits(2).tells("give the fingerprint too")
+	top.root.run("cert", "sign", "overlord/hand").exits(2).tells("specify the fingerprint too")
 	low.root.run("cert", "sign", "overlord/hand", "--fingerprint", fingerprint).exits(1)
 	hand.overlord.stop() // while it waits, and it goes on with the same key
 	top.root.run("cert", "sign", "overlord/hand", "--fingerprint", fingerprint).exits(0).prints("signed hand")
@@ -147,7 +147,7 @@ func TestFleetRevocationGoesDown(t *testing.T) {
 	}
 	top.until("the list has both", func() bool { return top.status().RevocationNumber == 2 })
 	for _, words := range [][]string{{"cert", "revoke", "--role", "operator", "alice"}, {"operator", "add", "bob"}} {
-		low.root.run(words...).exits(1).tells("the root's key is on overlord/top")
+		low.root.run(words...).exits(1).tells("the root key is on overlord/top")
 	}
 
 	began := time.Now()
@@ -192,11 +192,13 @@ func TestFleetSubOverlordRefused(t *testing.T) {
 	mid.up("--name", "mid", "--autosign", "*")
 
 	// Neither operators nor overlords are made by anybody but the top.
-	mid.root.run("operator", "add", "bob").exits(1).silent().tells("the root's key is on overlord/top")
-	mid.root.run("token", "create", "--role", "overlord", "--name", "x").exits(1).silent().tells("the root's key is on overlord/top")
+	mid.root.run("operator", "add", "bob").exits(1).silent().tells("the root key is on overlord/top")
+	mid.root.run("token", "create", "--role", "overlord", "--name", "x").exits(1).silent().tells("the root key is " +
+		"on overlord/top")
 	_, wrong := top.token("wrong", "--name", "*", "--uses", "9")
 	bob := top.user("bob")
-	bob.run("login", "--overlord", mid.address, "--pin", mid.pin, "--token-file", wrong, "bob").exits(1).within(5*time.Second).tells("the root's key is on overlord/top", "log in there")
+	bob.run("login", "--overlord", mid.address, "--pin", mid.pin, "--token-file",
+		wrong, "bob").exits(1).within(5*time.Second).tells("the root key is on overlord/top", "log in there")
 
 	// By the right token only, and never by a rule.
 	x, flags := mid.below("x", "--token-file", wrong)

@@ -174,9 +174,9 @@ func TestFleetThiefCannotReuseSignatures(t *testing.T) {
 	})
 	changed := proto.CloneOf(good)
 	changed.Comment = []byte("ticket 2")
-	x.want("another comment", changed, seen)
+	x.want("a different comment", changed, seen)
 	changed.Args = evil.Args
-	x.want("arguments are not those", changed, seen)
+	x.want("arguments differ from those", changed, seen)
 	x.want("<ok>", good, seen)
 	x.want("<repeated>", good, seen)
 	if answer := x.server.send("web1", good).wait(t); answer.code != call.BadOrder {
@@ -202,7 +202,7 @@ func TestFleetThiefCannotReuseSignatures(t *testing.T) {
 	x.offer("<denied>", rt.Next(fork, "exempt", "b"))
 	x.offer("needs 2 more", rt.Seal(second.Succeed(roster.SetKey(v.Text, "quorum", "1")), "alice", "eve"))
 	x.agents["db1"].stop()
-	x.startConfigured("db1").awaitSaid("the roster has a fork")
+	x.startConfigured("db1").awaitSaid("conflicting versions of the roster")
 	x.want("signed with is not in the roster", evil, rt.Vouch(forged, "alice").Signed)
 	x.want("<repeated>", good, seen)
 	x.want("<ok>", later, knows)

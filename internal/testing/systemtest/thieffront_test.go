@@ -62,7 +62,7 @@ func TestFleetThiefCannotMisleadThoseWhoSign(t *testing.T) {
 	id := s.alice.do("copy --async --comment truth " + s.write("a", "harmful") + " web1:" + s.dir + "/shadow").
 		awaitRequest()
 	for _, lie := range [][2]string{{"shadow", "shells"}, {"web1", "web2"}, {"truth", "false"}, {"harmful", "helpful"}} {
-		try(s.bob, "approve --yes "+id, lie[0], lie[1]).tells("not the signed one")
+		try(s.bob, "approve --yes "+id, lie[0], lie[1]).tells("not match the signature")
 	}
 	try(s.bob, "approve --yes "+id, "copy.put", "copy.get").exits(2).tells("does not verify")
 	s.bob.do("approve --show " + id).lacks("approved by")

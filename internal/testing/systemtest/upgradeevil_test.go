@@ -72,7 +72,8 @@ func TestFleetUpgradeEvilOverlord(t *testing.T) {
 	thief := s.possess("overlord")
 	altered := callOf(t, fresh, upgrade.MethodUpgrade, "m01")
 	altered.Args = []byte(order(evil))
-	if v := thief.send("m01", altered).wait(t); !strings.Contains(v.detail, "not those that operator/root signed") {
+	if v := thief.send("m01", altered).wait(t); !strings.Contains(v.detail, "differ from those that operator/root "+
+		"signed") {
 		t.Errorf("an order with another digest: %v; want it refused", v)
 	}
 	for _, want := range []call.Code{call.OK, call.Repeated} {

@@ -49,7 +49,7 @@ func TestFleetUpgradeEndsStreams(t *testing.T) {
 			ending := s.upgrade("*", "--program", next, "--wait-idle", "0s", "--end-streams")
 			s.all(ending.exits(0), "answered", `"changed":true`)
 			if tunnel.exits(1); agent == s.binary {
-				tunnel.tells("upgrades this machine's agent")
+				tunnel.tells("is upgrading this machine's agent")
 			}
 			if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("the tunnel's server reads %v; want a reset", err)

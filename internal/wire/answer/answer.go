@@ -22,7 +22,7 @@ import (
 	"dominion/call"
 )
 
-const unreadable = "the overlord's answer cannot be read"
+const unreadable = "the overlord's response cannot be read"
 
 // Checker validates answers. It is a connect.Interceptor for clients. The zero value works, and it is safe for
 // concurrent use.
@@ -72,9 +72,10 @@ func (c *Checker) Check(m proto.Message) error {
 	switch {
 	case c.Report == nil:
 	case w.omitted == 1:
-		c.Report(fmt.Sprintf("left out an invalid entry of the overlord's answer: %s", w.first))
+		c.Report(fmt.Sprintf("left out an invalid entry in the overlord's response: %s", w.first))
 	case w.omitted > 1:
-		c.Report(fmt.Sprintf("left out %d invalid entries of the overlord's answer; the first: %s", w.omitted, w.first))
+		c.Report(fmt.Sprintf("left out %d invalid entries in the overlord's response; the first: %s",
+			w.omitted, w.first))
 	}
 	return nil
 }

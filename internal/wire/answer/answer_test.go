@@ -206,8 +206,8 @@ func TestOnlyTheInvalidPartIsLeftOut(t *testing.T) {
 				{Name: "{{a}}"}, {Name: "b"}, {Name: "c", Labels: map[string]string{"$x": "y"}}, {Name: "d"},
 			}},
 			want: &apipb.MinionsResponse{Minions: []*apipb.Minion{{Name: "b"}, {Name: "d"}}},
-			report: `left out 2 invalid entries of the overlord's answer; the first: ` +
-				`"{{a}}" in Minion.name is not a machine's name`,
+			report: `left out 2 invalid entries in the overlord's response; the first: ` +
+				`"{{a}}" in Minion.name is not a valid machine name`,
 		},
 		{
 			name:   "an entry in a row",

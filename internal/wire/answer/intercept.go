@@ -40,7 +40,7 @@ func (c *Checker) WrapStreamingHandler(next connect.StreamingHandlerFunc) connec
 func (c *Checker) checkAny(received any) error {
 	m, ok := received.(proto.Message)
 	if !ok {
-		return fmt.Errorf("check an answer: %T is no protobuf message", received)
+		return fmt.Errorf("check the response: %T is not a protobuf message", received)
 	}
 	if err := c.Check(m); err != nil {
 		proto.Reset(m)

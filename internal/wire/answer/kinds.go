@@ -30,16 +30,16 @@ var (
 	// hostPath is a path or a file's name on another computer, where the administrator may choose any.
 	hostPath = ruleOf("a printable path", func(s string) bool { return !strings.ContainsFunc(s, unicode.IsControl) })
 
-	name     = ruleOf("a machine's name", isName)
+	name     = ruleOf("a valid machine name", isName)
 	folded   = ruleOf("a list of machines", isFolded)
-	route    = ruleOf("a path of overlords", func(s string) bool { return allParts(s, isName) })
-	group    = ruleOf("a group's name", isGroup)
+	route    = ruleOf("a valid route of overlord names", func(s string) bool { return allParts(s, isName) })
+	group    = ruleOf("a valid group name", isGroup)
 	method   = ruleOf("a method", func(s string) bool { return call.CheckMethod(s) == nil })
-	jobID    = ruleOf("a job's id", isJobID)
-	labelKey = ruleOf("a label's key", func(s string) bool { return label.CheckKey(s) == nil })
+	jobID    = ruleOf("a valid job id", isJobID)
+	labelKey = ruleOf("a valid label key", func(s string) bool { return label.CheckKey(s) == nil })
 
 	// groupOrAll is what rules are set for.
-	groupOrAll = ruleOf("a group's name or *", func(s string) bool { return s == "*" || isGroup(s) })
+	groupOrAll = ruleOf("a valid group name or *", func(s string) bool { return s == "*" || isGroup(s) })
 	// word is an id, or the name of a rule, a schedule, a team, a capsule, or a part of a Ganeti cluster.
 	word = ruleOf("a name or an id", isWord)
 	// actor is an operator's name, or an identity with its role, such as "operator/alice" or "local/root".
@@ -51,12 +51,12 @@ var (
 	// address is a host, an IP or MAC address or a network, perhaps with a port or a zone, or a list of these.
 	address = ruleOf("an address", func(s string) bool { return consistsOf(s, ".:-_[]%/=,") })
 	// pattern is a list of globs for names, as a person has typed it. Blanks may surround its commas.
-	pattern = ruleOf("a pattern of names", func(s string) bool { return onlyLettersAnd(s, ".-_*?[]!, \t\r\n") })
+	pattern = ruleOf("a valid name pattern", func(s string) bool { return onlyLettersAnd(s, ".-_*?[]!, \t\r\n") })
 
 	// rows marks a list of messages whose invalid rows are left out.
 	rows = rule{omittable: true}
 	// undeclared is the rule of a field that the table lacks.
-	undeclared = ruleOf("of a declared kind", func(string) bool { return false })
+	undeclared = ruleOf("of a known type", func(string) bool { return false })
 )
 
 func ruleOf(name string, accepts func(string) bool) rule {

@@ -22,7 +22,7 @@ const (
 )
 
 // ErrMalformed is wrapped by every error about a file's content.
-var ErrMalformed = errors.New("not a recording in asciicast v2")
+var ErrMalformed = errors.New("not a valid asciicast v2 recording")
 
 // Header returns the first line of a recording.
 func Header(columns, rows uint16, started time.Time, term string) []byte {
@@ -84,14 +84,14 @@ func Read(r io.Reader) iter.Seq2[Output, error] {
 		lines.Buffer(nil, maxLine)
 		var header struct{ Version int }
 		if !lines.Scan() || json.Unmarshal(lines.Bytes(), &header) != nil || header.Version != 2 {
-			yield(Output{}, fmt.Errorf("%w: line 1 is no header", ErrMalformed))
+			yield(Output{}, fmt.Errorf("%w: line 1 is not a valid header", ErrMalformed))
 			return
 		}
 		for number := 2; lines.Scan(); number++ {
 			var seconds float64
 			var code, text string
 			if err := json.Unmarshal(lines.Bytes(), &[]any{&seconds, &code, &text}); err != nil || code == "" || seconds < 0 || seconds > maxSeconds {
-				yield(Output{}, fmt.Errorf("%w: line %d is no event", ErrMalformed, number))
+				yield(Output{}, fmt.Errorf("%w: line %d is not a valid event", ErrMalformed, number))
 				return
 			}
 			if code == "o" && !yield(Output{At: time.Duration(seconds * float64(time.Second)), Text: text}, nil) {
@@ -99,7 +99,7 @@ func Read(r io.Reader) iter.Seq2[Output, error] {
 			}
 		}
 		if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
-			yield(Output{}, fmt.Errorf("%w: a line has more than %d bytes", ErrMalformed, maxLine))
+			yield(Output{}, fmt.Errorf("%w: a line is longer than %d bytes", ErrMalformed, maxLine))
 		} else if err != nil {
 			yield(Output{}, err)
 		}

@@ -48,12 +48,12 @@ func readMarked(r io.Reader, entry []byte) (flag bool, d blob.Digest, err error)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errCut
 	} else if err == nil && entry[0] > 1 {
-		err = fmt.Errorf("%w: an entry of the kind %d", ErrMalformed, entry[0])
+		err = fmt.Errorf("%w: unknown entry type %d", ErrMalformed, entry[0])
 	}
 	return entry[0] == 1, blob.Digest(entry[1:]), err
 }
 
-var errCut = fmt.Errorf("%w: it ends too early", ErrMalformed)
+var errCut = fmt.Errorf("%w: unexpected end of data", ErrMalformed)
 
 // AppendQuestion asks whether a file is missing. isPacked marks a file of the last pack that was asked for.
 func AppendQuestion(question []byte, d blob.Digest, isPacked bool) []byte {

@@ -33,7 +33,7 @@ func (d *Document) check() error {
 				return fmt.Errorf("%s: %.60s: %w", c.name, e.name, err)
 			}
 			if id := e.obj.text("uuid"); id != e.name {
-				return fmt.Errorf("%s: %.60s: its uuid is %.60q", c.name, e.name, id)
+				return fmt.Errorf("%s: the entry %.60s has a different uuid, %.60q", c.name, e.name, id)
 			}
 		}
 	}

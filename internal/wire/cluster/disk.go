@@ -38,7 +38,8 @@ func drbdOf(o *object) (*drbd, error) {
 	}
 	list, err := elements(o.get("logical_id"))
 	if err != nil || len(list) != 6 {
-		return nil, fmt.Errorf("logical_id: %.60s is not DRBD's list of six values", o.get("logical_id"))
+		return nil, fmt.Errorf("logical_id: %.60s is not valid for DRBD; expected a list of six values",
+			o.get("logical_id"))
 	}
 	var d drbd
 	for i, to := range []any{&d.A, &d.B, &d.Port, &d.MinorA, &d.MinorB, &d.Secret} {
@@ -93,7 +94,8 @@ func (e *edit) place(o *object, c InstanceChange) error {
 	if c.Disks != nil {
 		sizes = *c.Disks
 	} else if len(sizes) != len(keys) {
-		return call.Errorf(call.Conflict, "a disk of instance %s is missing in the cluster's data; give all of them again with --disk", o.text("name"))
+		return call.Errorf(call.Conflict, "a disk of instance %s is missing from the cluster data; specify all its "+
+			"disks again with --disk", o.text("name"))
 	}
 	return e.setDisks(o, keys, primary, secondary, sizes)
 }
@@ -113,12 +115,12 @@ func (d *Document) secondary(o *object) string {
 // setDisks sets an instance's disks. It keeps the disks that already match.
 func (e *edit) setDisks(o *object, keys []string, primary, secondary string, sizes []uint64) error {
 	if len(sizes) > MaxDisks {
-		return call.Errorf(call.Invalid, "%d disks are more than %d", len(sizes), MaxDisks)
+		return call.Errorf(call.Invalid, "too many disks: %d (the limit is %d)", len(sizes), MaxDisks)
 	}
 	out, gone := make([]string, len(sizes)), keys[min(len(sizes), len(keys)):]
 	for i, size := range sizes {
 		if size == 0 || size > maxDisk {
-			return call.Errorf(call.Invalid, "a disk of %d MiB", size)
+			return call.Errorf(call.Invalid, "%d MiB is not a valid disk size", size)
 		}
 		key := ""
 		if i < len(keys) {
@@ -268,7 +270,7 @@ func (e *edit) newPort() (int64, error) {
 	}
 	port := max(c.integer("highest_used_port")+1, firstPort)
 	if port > lastPort {
-		return 0, call.Errorf(call.TooMany, "all ports of DRBD up to %d are used", lastPort)
+		return 0, call.Errorf(call.TooMany, "all DRBD ports up to %d are in use", lastPort)
 	}
 	c.set("highest_used_port", encode(port))
 	return port, nil
@@ -315,7 +317,8 @@ func (d *Document) usedNodes() map[string]bool {
 func ParseSize(s string) (uint64, error) {
 	n, err := input.MiB(s)
 	if err != nil || n == 0 || uint64(n) > maxDisk {
-		return 0, call.Errorf(call.Invalid, "size %.30q: give a number of MiB, or a size such as 20G or 1T", s)
+		return 0, call.Errorf(call.Invalid, "%.30q is not a valid size; use a number of MiB, or a size such as 20G "+
+			"or 1T", s)
 	}
 	return uint64(n), nil
 }

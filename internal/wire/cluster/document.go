@@ -19,7 +19,7 @@ import (
 const MaxDocument = 64 << 20
 
 // ErrDocument is wrapped by every error about an invalid document.
-var ErrDocument = errors.New("not a configuration of a cluster")
+var ErrDocument = errors.New("not a valid cluster configuration")
 
 // Document is one version of the cluster data. It is immutable and safe for concurrent use.
 type Document struct {
@@ -42,10 +42,10 @@ func (d *Document) parts() map[string]**table {
 // members and serials that are not written as integers. Every error wraps ErrDocument.
 func Parse(data []byte) (*Document, error) {
 	if len(data) > MaxDocument {
-		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrDocument, len(data), MaxDocument)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrDocument, len(data), MaxDocument)
 	}
 	if !utf8.Valid(data) {
-		return nil, fmt.Errorf("%w: it is not UTF-8", ErrDocument)
+		return nil, fmt.Errorf("%w: it is not valid UTF-8", ErrDocument)
 	}
 	if err := confd.CheckConfig(data); err != nil { // also limits the depth
 		return nil, fmt.Errorf("%w: %w", ErrDocument, err)
@@ -115,7 +115,7 @@ func (d *Document) Apply(now time.Time, changes ...Change) (*Document, error) {
 	}
 	serial := max(d.Serial(), e.above)
 	if serial >= MaxSerial {
-		return nil, call.Errorf(call.TooMany, "there is no serial after %d", serial)
+		return nil, call.Errorf(call.TooMany, "the serial number has reached its maximum (%d)", serial)
 	}
 	n := e.next
 	n.cluster.set("serial_no", encode(serial+1))
@@ -124,7 +124,8 @@ func (d *Document) Apply(now time.Time, changes ...Change) (*Document, error) {
 	n.top.set("mtime", e.now)
 	n.data = n.render()
 	if len(n.data) > MaxDocument {
-		return nil, fmt.Errorf("%w: it would have %d bytes, more than %d", ErrDocument, len(n.data), MaxDocument)
+		return nil, fmt.Errorf("%w: the change would make it too large: %d bytes (the limit is %d)",
+			ErrDocument, len(n.data), MaxDocument)
 	}
 	if err := confd.CheckConfig(n.data); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDocument, err)

@@ -131,7 +131,7 @@ func AddInstance(name string, c InstanceChange) Change {
 		}
 		for _, x := range e.next.instances.order {
 			if strings.EqualFold(x.obj.text("name"), n) {
-				return call.Errorf(call.Conflict, "the cluster has an instance %q already", n)
+				return call.Errorf(call.Conflict, "instance %q already exists in the cluster", n)
 			}
 		}
 		if c.Primary == nil {
@@ -203,7 +203,7 @@ func RemoveInstance(name string) Change {
 func (e *edit) setInstance(o *object, c InstanceChange) error {
 	if c.State != nil {
 		if !slices.Contains([]string{"up", "down", "offline"}, *c.State) {
-			return call.Errorf(call.Invalid, "state %.30q: use up, down or offline", *c.State)
+			return call.Errorf(call.Invalid, "%.30q is not a valid state; use up, down or offline", *c.State)
 		}
 		o.set("admin_state", encode(*c.State))
 		o.set("admin_state_source", encode("admin"))
@@ -219,14 +219,15 @@ func (e *edit) setInstance(o *object, c InstanceChange) error {
 
 func (e *edit) setNICs(o *object, nics []NIC) error {
 	if len(nics) > MaxNICs {
-		return call.Errorf(call.Invalid, "%d interfaces are more than %d", len(nics), MaxNICs)
+		return call.Errorf(call.Invalid, "too many network interfaces: %d (the limit is %d)", len(nics), MaxNICs)
 	}
 	taken, macs := e.next.addresses(o)
 	fallback := e.next.defaultLink()
 	out := make([]nic, len(nics))
 	for i, n := range nics {
 		if len(n.Link) > 64 || strings.ContainsFunc(n.Link, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return call.Errorf(call.Invalid, "link %.80q: a name of at most 64 letters", n.Link)
+			return call.Errorf(call.Invalid, "%.80q is not a valid link name; use at most 64 ASCII characters, "+
+				"without spaces", n.Link)
 		}
 		out[i] = nic{MAC: e.newMAC(macs), IP: n.IP, Params: nicParams{n.Link}, UUID: newUUID()}
 		if n.IP == "" {

@@ -139,7 +139,8 @@ func find(t *table, kind, name string) (string, error) {
 	case name == "" || len(whole) == 0:
 		return "", call.Errorf(call.NotFound, "the cluster has no %s %.260q", kind, name)
 	case len(whole) > 1:
-		return "", call.Errorf(call.Invalid, "%.260q may be any of %d %ss of the cluster; give the whole name", name, len(whole), kind)
+		return "", call.Errorf(call.Invalid, "%.260q matches %d %ss in the cluster; specify the full name",
+			name, len(whole), kind)
 	}
 	return whole[0], nil
 }
@@ -202,7 +203,8 @@ func (e *edit) promote(key string) error {
 	o := e.next.nodes.get(key)
 	for _, flag := range []string{"offline", "drained"} {
 		if o.flag(flag) {
-			return call.Errorf(call.Conflict, "node %s is %s; first: dominion cluster node set %[1]s --role regular", o.text("name"), flag)
+			return call.Errorf(call.Conflict, "node %s is %s; first run: dominion cluster node set %[1]s --role "+
+				"regular", o.text("name"), flag)
 		}
 	}
 	switch {
@@ -224,7 +226,8 @@ func RemoveCandidates(names ...string) Change {
 				return err
 			}
 			if key == e.next.master() {
-				return call.Errorf(call.Conflict, "node %s is the master, and stays a candidate; make another the master first: dominion cluster set-master NODE", e.next.Master())
+				return call.Errorf(call.Conflict, "node %s is the master, so it must remain a candidate; make "+
+					"another node the master first: dominion cluster set-master NODE", e.next.Master())
 			}
 			if e.next.nodes.get(key).flag("master_candidate") {
 				e.own(e.next.nodes, key).set("master_candidate", encode(false))
@@ -250,7 +253,7 @@ func ParseAddress(s string) (string, error) {
 	a, err := netip.ParseAddr(s)
 	a = a.Unmap()
 	if err != nil || a.Zone() != "" || a.IsUnspecified() || a.IsMulticast() {
-		return "", call.Errorf(call.Invalid, "%.100q is not the address of a machine", s)
+		return "", call.Errorf(call.Invalid, "%.100q is not a valid unicast IP address", s)
 	}
 	return a.String(), nil
 }
@@ -322,9 +325,11 @@ func (e *edit) setRole(key string, r Role) error {
 	o := e.next.nodes.get(key)
 	switch {
 	case r != Regular && r != Drained && r != Offline:
-		return call.Errorf(call.Invalid, "role %.30q: use regular, drained or offline; for the others: dominion cluster set-master, dominion cluster candidate", r)
+		return call.Errorf(call.Invalid, "role %.30q cannot be set here; use regular, drained or offline; for the "+
+			"other roles, use: dominion cluster set-master, dominion cluster candidate", r)
 	case key == e.next.master():
-		return call.Errorf(call.Conflict, "node %s is the master; make another the master first: dominion cluster set-master NODE", o.text("name"))
+		return call.Errorf(call.Conflict, "node %s is the master; make another node the master first: dominion "+
+			"cluster set-master NODE", o.text("name"))
 	}
 	for name, want := range map[string]bool{"master_candidate": false, "drained": r == Drained, "offline": r == Offline} {
 		if o.flag(name) != want {
@@ -345,7 +350,8 @@ func RemoveNode(name string) Change {
 		full := e.next.nodes.get(key).text("name")
 		switch {
 		case key == e.next.master():
-			return call.Errorf(call.Conflict, "node %s is the master; make another the master first: dominion cluster set-master NODE", full)
+			return call.Errorf(call.Conflict, "node %s is the master; make another node the master first: dominion "+
+				"cluster set-master NODE", full)
 		case e.next.usedNodes()[key]:
 			return call.Errorf(call.Conflict, "node %s has instances or disks; move them first: dominion cluster instance set", full)
 		}

@@ -78,15 +78,15 @@ func (h *Header) check() error {
 	case h.Cluster == "" || len(h.Cluster) > maxCluster || strings.Trim(h.Cluster, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_.") != "":
 		return fmt.Errorf("cluster %.80q", h.Cluster)
 	case h.Serial == 0 || h.Serial > MaxSerial:
-		return fmt.Errorf("serial %d is not from 1 to %d", h.Serial, uint64(MaxSerial))
+		return fmt.Errorf("serial %d is not between 1 and %d", h.Serial, uint64(MaxSerial))
 	case h.Made.UnixMilli() <= 0:
-		return errors.New("it has no creation time")
+		return errors.New("the creation time is missing")
 	case h.Packed <= 0 || h.Packed > MaxPacked:
-		return fmt.Errorf("%d bytes compressed are not from 1 to %d", h.Packed, MaxPacked)
+		return fmt.Errorf("the compressed size of %d bytes is not between 1 and %d", h.Packed, MaxPacked)
 	case h.Size <= 0 || h.Size > confd.MaxConfig:
-		return fmt.Errorf("%d bytes are not from 1 to %d", h.Size, confd.MaxConfig)
+		return fmt.Errorf("the size of %d bytes is not between 1 and %d", h.Size, confd.MaxConfig)
 	case len(h.Candidates) > MaxCandidates:
-		return fmt.Errorf("%d candidates are more than %d", len(h.Candidates), MaxCandidates)
+		return fmt.Errorf("too many candidates: %d (the limit is %d)", len(h.Candidates), MaxCandidates)
 	}
 	for i, n := range h.Candidates {
 		if name, err := call.ParseName(n); err != nil {
@@ -114,7 +114,8 @@ func parseHeader(b []byte) (Header, error) {
 		return Header{}, err
 	}
 	if len(p.Digest) != sha256.Size || len(p.KeyDigest) != sha256.Size {
-		return Header{}, fmt.Errorf("digests of %d and %d bytes", len(p.Digest), len(p.KeyDigest))
+		return Header{}, fmt.Errorf("the digests have the wrong length (%d and %d bytes)",
+			len(p.Digest), len(p.KeyDigest))
 	}
 	h := Header{
 		Cluster: p.Cluster, Serial: p.Serial, Made: time.UnixMilli(p.MadeMs), Digest: [sha256.Size]byte(p.Digest), Packed: p.Packed,
@@ -142,7 +143,7 @@ func Sign(h Header, key crypto.Signer, leaf *x509.Certificate) ([]byte, error) {
 	}
 	b, err := canonical.Marshal(p)
 	if err == nil && len(b) > MaxSigned {
-		err = fmt.Errorf("%w: %d bytes are more than %d", ErrSnapshot, len(b), MaxSigned)
+		err = fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrSnapshot, len(b), MaxSigned)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sign cluster snapshot: %w", err)
@@ -155,7 +156,7 @@ func Sign(h Header, key crypto.Signer, leaf *x509.Certificate) ([]byte, error) {
 // on arrival. The caller checks revocation and this overlord's authority. Errors wrap ErrSnapshot.
 func Verify(t *pki.Trust, signed []byte, now time.Time) (*Signed, error) {
 	if len(signed) > MaxSigned {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrSnapshot, len(signed), MaxSigned)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrSnapshot, len(signed), MaxSigned)
 	}
 	var p fleetpb.ClusterSigned
 	if err := canonical.Unmarshal(signed, &p); err != nil {
@@ -171,7 +172,7 @@ func Verify(t *pki.Trust, signed []byte, now time.Time) (*Signed, error) {
 	pub, ok := v.Leaf.PublicKey.(*ecdsa.PublicKey)
 	sum := headerSum(p.Header)
 	if !ok || len(p.Signature) > maxSignature || !ecdsa.VerifyASN1(pub, sum[:], p.Signature) {
-		return nil, fmt.Errorf("%w: the signature is not that of %s", ErrSnapshot, v.Identity)
+		return nil, fmt.Errorf("%w: the signature does not match the certificate of %s", ErrSnapshot, v.Identity)
 	}
 	h, err := parseHeader(p.Header)
 	if err != nil {

@@ -19,7 +19,8 @@ const deflateRatio = 1100
 // error wraps ErrSnapshot.
 func Pack(document []byte) ([]byte, error) {
 	if len(document) == 0 || len(document) > confd.MaxConfig {
-		return nil, fmt.Errorf("%w: a document of %d bytes; from 1 to %d are allowed", ErrSnapshot, len(document), confd.MaxConfig)
+		return nil, fmt.Errorf("%w: the document is %d bytes long; expected 1 to %d",
+			ErrSnapshot, len(document), confd.MaxConfig)
 	}
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
@@ -30,7 +31,8 @@ func Pack(document []byte) ([]byte, error) {
 		return nil, fmt.Errorf("compress cluster document: %w", err)
 	}
 	if b.Len() > MaxPacked {
-		return nil, fmt.Errorf("%w: a document of %d bytes compressed; at most %d are allowed", ErrSnapshot, b.Len(), MaxPacked)
+		return nil, fmt.Errorf("%w: the compressed document is too large: %d bytes (the limit is %d)",
+			ErrSnapshot, b.Len(), MaxPacked)
 	}
 	return b.Bytes(), nil
 }
@@ -44,9 +46,9 @@ func (h *Header) SetData(document, packed []byte) {
 func (h *Header) CheckPacked(packed []byte) error {
 	switch {
 	case int64(len(packed)) != h.Packed:
-		return fmt.Errorf("%w: the data have %d bytes, and the header says %d", ErrSnapshot, len(packed), h.Packed)
+		return fmt.Errorf("%w: the data is %d bytes long, but the header says %d", ErrSnapshot, len(packed), h.Packed)
 	case sha256.Sum256(packed) != h.Digest:
-		return fmt.Errorf("%w: the data do not have the digest %.16x… of the header", ErrSnapshot, h.Digest)
+		return fmt.Errorf("%w: the data does not match the digest %.16x… in the header", ErrSnapshot, h.Digest)
 	}
 	return nil
 }
@@ -58,7 +60,8 @@ func (h *Header) Unpack(packed []byte) ([]byte, error) {
 		return nil, err
 	}
 	if h.Size <= 0 || h.Size > confd.MaxConfig || h.Size > h.Packed*deflateRatio {
-		return nil, fmt.Errorf("%w: %d bytes cannot be %d compressed", ErrSnapshot, h.Packed, h.Size)
+		return nil, fmt.Errorf("%w: %d compressed bytes cannot expand to the declared size of %d bytes",
+			ErrSnapshot, h.Packed, h.Size)
 	}
 	r, err := gzip.NewReader(bytes.NewReader(packed))
 	if err != nil {
@@ -70,7 +73,8 @@ func (h *Header) Unpack(packed []byte) ([]byte, error) {
 	}
 	// The stream must end here. Reading its end also verifies the checksum.
 	if n, err := r.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: there are more than %d bytes, or their end is damaged: %v", ErrSnapshot, h.Size, err)
+		return nil, fmt.Errorf("%w: the data is longer than %d bytes, or its end is damaged: %v",
+			ErrSnapshot, h.Size, err)
 	}
 	return out, nil
 }

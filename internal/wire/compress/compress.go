@@ -38,7 +38,7 @@ var (
 
 func mustAccept[T any](codec T, err error) T {
 	if err != nil {
-		panic("zstd refuses our options: " + err.Error())
+		panic("invalid zstd options: " + err.Error())
 	}
 	return codec
 }
@@ -78,7 +78,7 @@ func Expand(buf, compressed []byte) (int, error) {
 		return 0, fmt.Errorf("%w: %v", ErrMalformed, err) // The cause may be io.EOF.
 	}
 	if len(block) == 0 || len(block) > limit {
-		return 0, fmt.Errorf("%w: it has %d bytes", ErrMalformed, len(block))
+		return 0, fmt.Errorf("%w: the block size is %d bytes", ErrMalformed, len(block))
 	}
 	if &block[0] != &buf[0] { // The decoder has moved to a buffer of its own.
 		copy(buf, block)

@@ -105,7 +105,7 @@ func (r *MessageReader) readBlock() ([]byte, error) {
 	header := binary.BigEndian.Uint32(head[:])
 	size := int(header &^ packedBit)
 	if size == 0 || int64(size) > min(MaxBlock, r.Limit) {
-		return nil, fmt.Errorf("%w: it has %d bytes", ErrMalformed, size)
+		return nil, fmt.Errorf("%w: the block size is %d bytes", ErrMalformed, size)
 	}
 
 	r.wire = slices.Grow(r.wire[:0], size)[:size]
@@ -127,7 +127,7 @@ func (r *MessageReader) readBlock() ([]byte, error) {
 
 	r.expanded += int64(len(block))
 	if r.expanded > r.Limit {
-		return nil, fmt.Errorf("%w: the message has more than %d bytes", ErrMalformed, r.Limit)
+		return nil, fmt.Errorf("%w: the message is larger than %d bytes", ErrMalformed, r.Limit)
 	}
 	return block, nil
 }
@@ -138,7 +138,7 @@ func (*MessageReader) Close() error { return nil }
 // explainCut keeps an end inside a block from passing for the end of the message.
 func explainCut(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it ends too early", ErrMalformed)
+		return fmt.Errorf("%w: unexpected end of data", ErrMalformed)
 	}
 	return err
 }

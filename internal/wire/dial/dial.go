@@ -203,7 +203,7 @@ func explainStrangers(cfg *tls.Config) *tls.Config {
 			return err
 		}
 		return fmt.Errorf("%w; the certificate is not Dominion's, and was issued by %.100q: "+
-			"a proxy, firewall or balancer that opens TLS must pass these connections unchanged",
+			"a proxy, firewall or load balancer that intercepts TLS must pass these connections unchanged",
 			err, cs.PeerCertificates[0].Issuer.String())
 	}
 	return cfg
@@ -212,7 +212,8 @@ func explainStrangers(cfg *tls.Config) *tls.Config {
 func explainHandshake(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) {
 		// Connect would drop the whole text of an error that wraps io.EOF.
-		return fmt.Errorf("%v; if a balancer is in between, see its log and the overlord's", err)
+		return fmt.Errorf("%v; if the connection goes through a load balancer, check its log and the overlord's log",
+			err)
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "remote error" {
 		// In TLS 1.3 the server has not seen our certificate yet, so nobody may take this alert for its refusal.

@@ -239,18 +239,20 @@ func TestFailuresAreExplained(t *testing.T) {
 	for _, c := range []struct{ hosts, environment, answer, want string }{
 		{"drops refuses", "", "", "connection refused; dial tcp 192.0.2.1:51235: no answer within 10s"},
 		{"hangs", "", "", "TLS handshake with 192.0.2.1:51235: no answer within 10s"},
-		{"closes", "", "", "if a balancer is in between"},
+		{"closes", "", "", "goes through a load balancer"},
 		{"refuses stranger", "", "", "a stranger"},
-		{"", "socks5://ann:s3cret@192.0.2.99", "", "no such host; https_proxy is ignored: only HTTP proxies work"},
+		{"", "socks5://ann:s3cret@192.0.2.99", "", "no such host; https_proxy is ignored: only HTTP proxies are " +
+			"supported"},
 		{"", theProxy, "", "environment's proxy http://192.0.2.99:3128 for a connection to top.test:51235: no answer"},
-		{"closes", "http://192.0.2.1", "", "EOF; if the proxy wants TLS, write https://"},
-		{"hangs", "https://192.0.2.1", "", "no answer within 5s; if the proxy does not speak TLS, write http://"},
+		{"closes", "http://192.0.2.1", "", "EOF; if the proxy requires TLS, use https://"},
+		{"hangs", "https://192.0.2.1", "", "no answer within 5s; if the proxy does not support TLS, use http://"},
 		{"", "http://ann:1#s3cret@192.0.2.99", "", "percent-encode"},
-		{"", theProxy, "SSH-2.0-OpenSSH\r\n", "its answer is not HTTP"},
-		{"", theProxy, wantsLogin + "Basic realm=x\r\n\r\n", "refuses the login (407 Proxy Authentication Required)"},
-		{"", "http://192.0.2.99", wantsLogin + "Basic realm=x\r\n\r\n", "wants a login (407"},
-		{"", theProxy, wantsLogin + "NTLM\r\n\r\n", `wants a login by "NTLM"`},
-		{"", theProxy, "HTTP/1.0 403 No\r\n\r\n", "allowed there, or let the overlord listen on port 443"},
+		{"", theProxy, "SSH-2.0-OpenSSH\r\n", "response is not valid HTTP"},
+		{"", theProxy, wantsLogin + "Basic realm=x\r\n\r\n", "rejected the credentials (407 Proxy Authentication " +
+			"Required)"},
+		{"", "http://192.0.2.99", wantsLogin + "Basic realm=x\r\n\r\n", "requires authentication (407"},
+		{"", theProxy, wantsLogin + "NTLM\r\n\r\n", `requires "NTLM" authentication`},
+		{"", theProxy, "HTTP/1.0 403 No\r\n\r\n", "on the proxy, or let the overlord listen on port 443"},
 		{"", theProxy, "HTTP/1.1 503 No\r\n\r\n", "cannot reach top.test:51235 (503"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -43,9 +43,9 @@ func ParseProxy(text string) (Proxy, error) {
 	if text = strings.TrimSpace(text); !strings.Contains(text, "://") {
 		text = "http://" + text
 	}
-	malformed := errors.New("write the proxy as http://HOST:PORT")
+	malformed := errors.New("specify the proxy as http://HOST:PORT")
 	if strings.Contains(text, "@") {
-		malformed = fmt.Errorf(`%w, and percent-encode its login: # as %%23, / as %%2F, \ as %%5C`, malformed)
+		malformed = fmt.Errorf(`%w, and percent-encode the credentials: # as %%23, / as %%2F, \ as %%5C`, malformed)
 	}
 	u, err := url.Parse(text)
 	if err != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
@@ -53,7 +53,7 @@ func ParseProxy(text string) (Proxy, error) {
 	}
 	port, known := map[string]string{"http": "80", "https": "443"}[u.Scheme]
 	if !known {
-		return Proxy{}, errors.New("only HTTP proxies work; write the proxy as http://HOST:PORT")
+		return Proxy{}, errors.New("only HTTP proxies are supported; specify the proxy as http://HOST:PORT")
 	}
 	addr, err := input.Dial(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), port)
 	if err != nil || strings.Contains(addr, "%") {
@@ -68,13 +68,13 @@ func ParseProxy(text string) (Proxy, error) {
 }
 
 // ErrLoginInURL refuses a password in an argument or a configuration file, which other users can read.
-var ErrLoginInURL = errors.New("other users could read a login in the URL")
+var ErrLoginInURL = errors.New("credentials in the URL could be read by other users")
 
 // NewProxy checks the keys that configure a proxy: key itself, and key_login_file. Both may be empty. The error
 // names the key at fault.
 func NewProxy(key, address, loginFile string) (Proxy, error) {
 	if address == "" && loginFile != "" {
-		return Proxy{}, fmt.Errorf("%s_login_file: it needs %[1]s; give that URL too", key)
+		return Proxy{}, fmt.Errorf("%s_login_file: requires %[1]s; specify the proxy URL too", key)
 	} else if address == "" {
 		return Proxy{}, nil
 	}
@@ -83,7 +83,7 @@ func NewProxy(key, address, loginFile string) (Proxy, error) {
 		return Proxy{}, fmt.Errorf("%s: %w", key, err)
 	}
 	if p.login != "" {
-		return Proxy{}, fmt.Errorf("%s: %w; put USER:PASSWORD into a file, and name it in %[1]s_login_file",
+		return Proxy{}, fmt.Errorf("%s: %w; put USER:PASSWORD in a file, and specify its path in %[1]s_login_file",
 			key, ErrLoginInURL)
 	}
 	p.LoginFile = loginFile
@@ -113,7 +113,7 @@ func (p Proxy) Login() (string, error) {
 	}
 	login, err := readLogin(p.LoginFile)
 	if err != nil {
-		return "", fmt.Errorf("read the proxy's login: %w", err)
+		return "", fmt.Errorf("read the proxy credentials: %w", err)
 	}
 	return login, nil
 }
@@ -125,7 +125,7 @@ func readLogin(path string) (string, error) {
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Mode()&0o004 != 0 {
-		return "", fmt.Errorf("everybody can read %s; run: chmod 600 %[1]s", path)
+		return "", fmt.Errorf("%s is readable by all users; run: chmod 600 %[1]s", path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxLogin+1))
 	if err != nil {
@@ -134,7 +134,7 @@ func readLogin(path string) (string, error) {
 	text, err := input.Text(b)
 	login := strings.TrimRight(string(text), "\r\n")
 	if err != nil || len(b) > maxLogin || !strings.Contains(login, ":") || strings.ContainsAny(login, "\r\n") {
-		return "", fmt.Errorf("%s does not hold USER:PASSWORD on one line", path)
+		return "", fmt.Errorf("%s must contain USER:PASSWORD on one line", path)
 	}
 	return login, nil
 }
@@ -172,7 +172,7 @@ func connectThrough(ctx context.Context, r route, tcp net.Conn) (net.Conn, error
 	case !open || err != nil:
 		hint := ""
 		if open && !secure {
-			hint = "; if the proxy wants TLS, write https://"
+			hint = "; if the proxy requires TLS, use https://"
 		}
 		return nil, fmt.Errorf("ask %s for a connection to %s: %v%s",
 			p.describe(), r.addr, await.OrCause(ctx, err), hint)
@@ -198,9 +198,9 @@ func (p Proxy) handshake(ctx context.Context, tcp net.Conn) (net.Conn, error) {
 	if err == nil {
 		return conn, nil
 	}
-	hint := "if the proxy does not speak TLS, write http://"
+	hint := "if the proxy does not support TLS, use http://"
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		hint = "if it has a private CA, name the CA's file in SSL_CERT_FILE"
+		hint = "if the proxy uses a private CA, set SSL_CERT_FILE to the CA's certificate file"
 	}
 	return nil, fmt.Errorf("TLS handshake with %s: %v; %s", p.describe(), await.OrCause(ctx, err), hint)
 }
@@ -222,7 +222,7 @@ func askForTunnel(conn io.ReadWriter, addr, login string) (answer, error) {
 	return readAnswer(conn)
 }
 
-var errNotHTTP = errors.New("its answer is not HTTP")
+var errNotHTTP = errors.New("the proxy's response is not valid HTTP")
 
 // readAnswer reads up to the end of the final answer's headers, past interim ones such as 100 Continue. Its buffer
 // loses nothing, because a TLS client speaks first.
@@ -267,16 +267,18 @@ func (a answer) explain(addr string, withLogin bool) string {
 	wantsLogin := a.status == http.StatusProxyAuthRequired || a.status == http.StatusUnauthorized
 	switch {
 	case wantsLogin && schemes != "" && !strings.Contains(strings.ToLower(schemes), "basic"):
-		return fmt.Sprintf("wants a login by %.60q, and Dominion knows only Basic (%s)", schemes, status)
+		return fmt.Sprintf("requires %.60q authentication, but Dominion supports only Basic (%s)", schemes, status)
 	case wantsLogin && withLogin:
-		return fmt.Sprintf("refuses the login (%s); check the user and the password", status)
+		return fmt.Sprintf("rejected the credentials (%s); check the user name and password", status)
 	case wantsLogin:
-		return fmt.Sprintf("wants a login (%s); give it with --proxy-login-file, or the key proxy_login_file", status)
+		return fmt.Sprintf("requires authentication (%s); use --proxy-login-file or the proxy_login_file setting",
+			status)
 	case a.status >= http.StatusInternalServerError:
 		return fmt.Sprintf("cannot reach %s (%s)", addr, status)
 	case strings.HasSuffix(addr, ":443"):
-		return fmt.Sprintf("refuses a connection to %s (%s); have it allowed there", addr, status)
+		return fmt.Sprintf("refused to connect to %s (%s); allow that address on the proxy", addr, status)
 	}
-	return fmt.Sprintf("refuses a connection to %s (%s); have it allowed there, or let the overlord listen on port 443",
+	return fmt.Sprintf("refused to connect to %s (%s); allow that address on the proxy, or let the overlord listen "+
+		"on port 443",
 		addr, status)
 }

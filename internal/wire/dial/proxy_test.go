@@ -45,7 +45,7 @@ func TestProxyReachedByTLS(t *testing.T) {
 	for url, want := range map[string]string{
 		trusted.URL:  "<nil>",
 		stranger.URL: "SSL_CERT_FILE",
-		"http://" + trusted.Listener.Addr().String(): "write https://",
+		"http://" + trusted.Listener.Addr().String(): "use https://",
 	} {
 		conn, err := Dialer{Proxy: Proxy{URL: url}}.TLS(t.Context(), "top.test:443", clientTLS())
 		if err == nil {
@@ -79,13 +79,13 @@ func TestProxyKeys(t *testing.T) {
 		{"proxy:3128", "", "http://proxy:3128"},
 		{" HTTP://proxy/ ", "", "http://proxy:80"},
 		{"https://[::1]", "/login", "https://[::1]:443"},
-		{"socks5://proxy:1080", "", "proxy: only HTTP proxies work"},
-		{"http://proxy/proxy.pac", "", "proxy: write the proxy as"},
-		{"http://proxy:99999", "", "proxy: write the proxy as"},
-		{"http://ann:s3cret/@proxy", "", "proxy: write the proxy as"},
-		{"http://ann:s3cret@proxy", "", "name it in proxy_login_file"},
+		{"socks5://proxy:1080", "", "proxy: only HTTP proxies are supported"},
+		{"http://proxy/proxy.pac", "", "proxy: specify the proxy as"},
+		{"http://proxy:99999", "", "proxy: specify the proxy as"},
+		{"http://ann:s3cret/@proxy", "", "proxy: specify the proxy as"},
+		{"http://ann:s3cret@proxy", "", "specify its path in proxy_login_file"},
 		{`http://DOM\ann:s3cret@proxy`, "", "percent-encode"},
-		{"", "/login", "proxy_login_file: it needs proxy"},
+		{"", "/login", "proxy_login_file: requires proxy"},
 	} {
 		p, err := NewProxy("proxy", c.address, c.loginFile)
 		got := p.URL

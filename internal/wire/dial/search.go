@@ -232,7 +232,7 @@ func (d Dialer) attempt(ctx context.Context, r route) outcome {
 	switch tcp := o.conn; {
 	case r.proxy.URL == "":
 	case o.err != nil:
-		o.err = fmt.Errorf("%s does not answer: %v", r.proxy.describe(), o.err)
+		o.err = fmt.Errorf("%s is not responding: %v", r.proxy.describe(), o.err)
 	case tcp != nil:
 		if o.conn, o.err = connectThrough(ctx, r, tcp); o.err != nil {
 			tcp.Close()

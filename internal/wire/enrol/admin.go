@@ -57,10 +57,12 @@ func (r *Registrar) Sign(ctx context.Context, actor, name, fingerprint string, r
 	s.role, s.bare = CutRole(name)
 	s.exact = isName(s.bare)
 	if !s.exact && (replace || s.role != pki.Minion) {
-		return Signed{}, call.Errorf(call.Invalid, "to sign an operator or overlord, or to replace a certificate, give one name, not the pattern %.80q", name)
+		return Signed{}, call.Errorf(call.Invalid, "to sign an operator or overlord, or to replace a certificate, "+
+			"specify a single name, not the pattern %.80q", name)
 	}
 	if s.role != pki.Minion && fingerprint == "" {
-		return Signed{}, call.Errorf(call.Invalid, "to sign %.80q give the fingerprint too; dominion cert pending shows it", name)
+		return Signed{}, call.Errorf(call.Invalid, "to sign %.80q, specify the fingerprint too; dominion cert "+
+			"pending shows it", name)
 	}
 	v, err := r.vetSign(ctx, s)
 	if err != nil {
@@ -194,7 +196,7 @@ func (r *Registrar) signable(tx Tx, s signing) (ready []*asking, held []Pending,
 func (r *Registrar) askingOfPending(tx Tx, p Pending) (*asking, error) {
 	csr, err := pki.ParseRequest(p.CSR)
 	if err != nil {
-		return nil, fmt.Errorf("stored request of %s: %w", p.Identity, err)
+		return nil, fmt.Errorf("read the stored request of %s: %w", p.Identity, err)
 	}
 	a := &asking{Request: csr, fingerprint: p.Fingerprint, source: p.Source}
 	return a, r.loadNameState(tx, a)
@@ -250,7 +252,8 @@ func (r *Registrar) choose(tx Tx, role pki.Role, name, fingerprint string) (chos
 	if len(wanted) == 0 {
 		if len(others) > 0 && exact {
 			p := others[0]
-			return nil, nil, call.Errorf(call.Invalid, "%s asks to be an %s; to allow that: dominion cert sign %s --fingerprint %s",
+			return nil, nil, call.Errorf(call.Invalid, "%s requested an %s certificate; to allow that, run: "+
+				"dominion cert sign %s --fingerprint %s",
 				p.Identity.Name, p.Identity.Role, p.Identity, p.Fingerprint)
 		}
 		if role != pki.Minion {
@@ -265,7 +268,8 @@ func (r *Registrar) choose(tx Tx, role pki.Role, name, fingerprint string) (chos
 	for _, p := range wanted {
 		switch n := keys[p.Identity.Name]; {
 		case n > 1 && exact:
-			return nil, nil, call.Errorf(call.Invalid, "%d keys ask for the name %s; choose one by its fingerprint", n, p.Identity.Name)
+			return nil, nil, call.Errorf(call.Invalid, "%d requests with different keys are pending for the name "+
+				"%s; choose one by its fingerprint", n, p.Identity.Name)
 		case !exact && (n > 1 || p.Rejected):
 			held = append(held, p)
 		default:

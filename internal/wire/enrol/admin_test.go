@@ -174,13 +174,13 @@ func TestSignPatterns(t *testing.T) {
 		has               string
 	}{
 		{"web*", bossPrint, false, call.NotFound, `"web*" with the key "` + bossPrint + `" is waiting`},
-		{"operator/web*", bossPrint, false, call.Invalid, "one name"},
+		{"operator/web*", bossPrint, false, call.Invalid, "a single name"},
 		{"operator/webmaster", "", false, call.Invalid, "fingerprint"},
 		{"operator/webmaster", pki.Fingerprint(keyA.Public()), false, call.NotFound, `"operator/webmaster" with the key`},
 		{"webmaster", "", false, call.Invalid, "operator/webmaster --fingerprint " + bossPrint},
-		{"webmaster", bossPrint, false, call.Invalid, "asks to be an operator"},
-		{"web3", "", false, call.Invalid, "2 keys ask"},
-		{"web*", "", true, call.Invalid, "one name"},
+		{"webmaster", bossPrint, false, call.Invalid, "requested an operator certificate"},
+		{"web3", "", false, call.Invalid, "2 requests with different keys"},
+		{"web*", "", true, call.Invalid, "a single name"},
 		{"nobody", "", false, call.NotFound, `no request for "nobody" is waiting; list the requests with: dominion cert pending`},
 		{"king/web3", "", false, call.NotFound, "no request"},
 		{"[", "", false, call.Invalid, "pattern"},
@@ -373,15 +373,15 @@ func TestStandby(t *testing.T) {
 	key := newKey(t)
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, w.token(enrol.TokenSpec{Name: "*", Uses: 9, Replace: true})))
 	_, _, err := w.AddOperator(t.Context(), "operator/alice", "bob", 0)
-	wantCode(t, err, call.Unavailable, "root's key")
+	wantCode(t, err, call.Unavailable, "root key")
 	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "")
-	wantCode(t, err, call.Unavailable, "root's key")
+	wantCode(t, err, call.Unavailable, "root key")
 	bob := newKey(t)
 	w.must(enrol.StateWaiting)(w.ask("operator/bob", bob, ""))
 	_, err = w.Sign(t.Context(), "operator/alice", "operator/bob", pki.Fingerprint(bob.Public()), false)
-	wantCode(t, err, call.Unavailable, "root's key")
+	wantCode(t, err, call.Unavailable, "root key")
 	_, err = w.ask("minion/web1", newKey(t), w.token(enrol.TokenSpec{Name: "*", Replace: true}))
-	wantCode(t, err, call.Unavailable, "root's key")
+	wantCode(t, err, call.Unavailable, "root key")
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, ""))
 }
 

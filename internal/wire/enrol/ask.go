@@ -257,17 +257,18 @@ func (a *asker) finish(resp *apipb.EnrolResponse) (*Granted, error) {
 		return nil, fmt.Errorf("%w: %s", ErrRejected, truncate.Marked(resp.Detail, maxDetail))
 	case apipb.EnrolResponse_GRANTED:
 	default:
-		return nil, fmt.Errorf("the overlord answered with state %d, which this version does not know", resp.State)
+		return nil, fmt.Errorf("the overlord responded with state %d, which this version does not support", resp.State)
 	}
 	v, err := a.trust.VerifyRaw(resp.Chain, time.Time{})
 	if err != nil {
-		return nil, fmt.Errorf("verify what was granted: %w", err)
+		return nil, fmt.Errorf("verify the issued certificate: %w", err)
 	}
 	if v.Identity != a.Identity {
-		return nil, fmt.Errorf("%w: it was granted to %s, not to %s", pki.ErrUntrusted, v.Identity, a.Identity)
+		return nil, fmt.Errorf("%w: the certificate was issued to %s, not to %s",
+			pki.ErrUntrusted, v.Identity, a.Identity)
 	}
 	if pki.FingerprintOf(v.Leaf) != a.fingerprint {
-		return nil, fmt.Errorf("%w: it was granted to another key", pki.ErrUntrusted)
+		return nil, fmt.Errorf("%w: the certificate was issued for a different key", pki.ErrUntrusted)
 	}
 	g := &Granted{Chain: []*x509.Certificate{v.Leaf}, Root: v.Root, Overlord: *a.overlord.Load(), Revocations: resp.Revocations}
 	if v.Issuer != v.Root {
@@ -277,7 +278,7 @@ func (a *asker) finish(resp *apipb.EnrolResponse) (*Granted, error) {
 	if a.Overlord != nil {
 		og, err := a.Overlord.VerifyGrant(a.trust, resp.Chain, resp.Issuing, resp.LogKey, time.Time{})
 		if err != nil {
-			return nil, fmt.Errorf("verify what was granted: %w", err)
+			return nil, fmt.Errorf("verify the issued certificate: %w", err)
 		}
 		g.Issuing, g.LogKey = og.Issuing, og.LogKey
 		if name, err := call.ParseName(resp.RootHost); err == nil {
@@ -286,7 +287,7 @@ func (a *asker) finish(resp *apipb.EnrolResponse) (*Granted, error) {
 	}
 	if len(resp.Revocations) > 0 {
 		if _, err := pki.ParseRevocations(v.Root, resp.Revocations); err != nil {
-			return nil, fmt.Errorf("verify what was granted: %w", err)
+			return nil, fmt.Errorf("verify the issued certificate: %w", err)
 		}
 	}
 	return g, nil
@@ -301,7 +302,7 @@ func (a *asker) tlsConfig() *tls.Config {
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			v, err := a.trust.Verify(cs.PeerCertificates, time.Time{})
 			if err == nil && v.Identity.Role != pki.Overlord {
-				err = fmt.Errorf("%w: the server shows the certificate of %s", pki.ErrUntrusted, v.Identity)
+				err = fmt.Errorf("%w: the server presented the certificate of %s", pki.ErrUntrusted, v.Identity)
 			}
 			if err != nil {
 				return fmt.Errorf("the server is not an overlord of this fleet: %w", err)

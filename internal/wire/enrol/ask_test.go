@@ -282,7 +282,7 @@ func TestAskChecksWhatIsGranted(t *testing.T) {
 		err  error
 		has  string
 	}{
-		{"another key", grant(w, "minion/web1", newKey(t).Public()), nil, "another key"},
+		{"another key", grant(w, "minion/web1", newKey(t).Public()), nil, "a different key"},
 		{"another name", grant(w, "minion/web2", key.Public()), nil, "minion/web2"},
 		{"another role", grant(w, "operator/web1", key.Public()), nil, "operator/web1"},
 		{"another fleet", grant(other, "minion/web1", key.Public()), nil, "pinned"},
@@ -433,7 +433,7 @@ func TestHandler(t *testing.T) {
 	}
 	body, err := io.ReadAll(resp.Body)
 	resp.Body.Close()
-	if err != nil || resp.StatusCode != http.StatusBadRequest || resp.Header.Get(apierr.Header) != "2" || !strings.Contains(string(body), "not a role") {
+	if err != nil || resp.StatusCode != http.StatusBadRequest || resp.Header.Get(apierr.Header) != "2" || !strings.Contains(string(body), "not a valid role") {
 		t.Errorf("JSON: %s %v %s, %v", resp.Status, resp.Header, body, err)
 	}
 }

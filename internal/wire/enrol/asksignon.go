@@ -33,7 +33,7 @@ func AskBySignOn(ctx context.Context, o Options, life time.Duration, source Toke
 	hc.Timeout = askTime
 	host, provider, err := findProvider(ctx, hc, o.Address)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s for its provider: %w", o.Address, err)
+		return nil, fmt.Errorf("ask %s for its single sign-on provider: %w", o.Address, err)
 	}
 	token, accessToken, err := source(ctx, provider, a.request.Csr)
 	if err != nil {

@@ -65,7 +65,7 @@ func TestManyAfterALongAbsence(t *testing.T) {
 		w.must(enrol.StateWaiting)(w.ask(fmt.Sprintf("minion/m%d", i), key, token))
 	}
 	_, err := w.ask("minion/stranger", newKey(t), "")
-	wantCode(t, err, call.Busy, "wait already")
+	wantCode(t, err, call.Busy, "already pending")
 }
 
 func TestRequestAfterALongAbsenceByRule(t *testing.T) {

@@ -94,7 +94,7 @@ func (r *Registrar) Relist(ctx context.Context) error {
 		err = r.relistAbove(ctx, above)
 	}
 	if err != nil {
-		return fmt.Errorf("complete the revocation list: %w", err)
+		return fmt.Errorf("add missing entries to the revocation list: %w", err)
 	}
 	r.announce(rev)
 	return nil

@@ -167,7 +167,7 @@ func (r *Registrar) AdmitEphemeral(ctx context.Context, leaf *x509.Certificate) 
 		wasGranted := slices.ContainsFunc(certs, func(c Cert) bool { return c.Fingerprint == key && c.GrantedBy != unrecorded })
 		switch {
 		case hasFormer && (wasGranted || former.Since.After(mark.Since)):
-			return call.Errorf(call.Denied, "the name %s has gone to another machine", id.Name)
+			return call.Errorf(call.Denied, "the name %s now belongs to another machine", id.Name)
 		case !hasFormer && slices.ContainsFunc(membershipCerts(certs), func(c Cert) bool { return c.Fingerprint != key }):
 			return nil // A permanent machine has the name, so an operator must decide.
 		}
@@ -221,7 +221,7 @@ func (r *Registrar) DeleteObsoleteCerts(tx Tx, name string) (isLeft bool, _ erro
 func refuseEphemeralRename(tx Tx, name string) error {
 	_, isEphemeral, err := tx.EphemeralMachine(name)
 	if isEphemeral {
-		return call.Errorf(call.Conflict, "%s is ephemeral and keeps its name; replace the machine instead", name)
+		return call.Errorf(call.Conflict, "%s is ephemeral and cannot be renamed; replace the machine instead", name)
 	}
 	if err != nil {
 		return fmt.Errorf("read the record of %s: %w", name, err)

@@ -82,7 +82,7 @@ func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, 
 	}
 	switch {
 	case strings.HasPrefix(p.Conflict, errtext.Vetoed):
-		detail = "a hook of the overlord refuses this; for the reason, run there: dominion cert pending"
+		detail = "a hook on the overlord refused this request; to see why, run there: dominion cert pending"
 	case a.twin != nil:
 		detail = a.taken
 	case p.Conflict == takenBelow:
@@ -113,7 +113,8 @@ func (r *Registrar) makeRoom(tx Tx, a *asking) (refusal, err error) {
 	case len(mine) >= MaxSource && !a.belongs(): // a whole site may have been without power
 		gone, _ := split(mine, rejected)
 		if len(gone) == 0 {
-			return call.Errorf(call.Busy, "%d requests from %s wait already; sign or reject some: dominion cert pending", len(mine), bucketName(source)), dropAll(tx, drop)
+			return call.Errorf(call.Busy, "%d requests from %s are already pending; sign or reject some: dominion "+
+				"cert pending", len(mine), bucketName(source)), dropAll(tx, drop)
 		}
 		drop = append(drop, oldest(gone))
 	case len(rest) >= MaxPending:
@@ -122,7 +123,8 @@ func (r *Registrar) makeRoom(tx Tx, a *asking) (refusal, err error) {
 			gone = largest(rest)
 		}
 		if len(gone) <= len(mine) && !gone[0].Rejected {
-			return call.Errorf(call.Busy, "%d requests wait already; sign or reject some: dominion cert pending", len(rest)), dropAll(tx, drop)
+			return call.Errorf(call.Busy, "%d requests are already pending; sign or reject some: dominion cert "+
+				"pending", len(rest)), dropAll(tx, drop)
 		}
 		drop = append(drop, oldest(gone))
 	}

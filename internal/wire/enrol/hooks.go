@@ -97,7 +97,7 @@ func (r *Registrar) after(ctx context.Context, what string, s hookSubject) {
 type hookNeededError struct{ what, by string }
 
 // Error implements error.
-func (u *hookNeededError) Error() string { return "hooks have to be asked first" }
+func (u *hookNeededError) Error() string { return "the enrolment hooks must run first" }
 
 // hookAnswers holds the hooks' answers about one request.
 type hookAnswers struct {
@@ -151,13 +151,15 @@ func (r *Registrar) settle(ctx context.Context, a *asking) (outcome, error) {
 			return o, err
 		}
 		if a.hooks.leave == nil && !r.acquireHookSlot(a) {
-			return outcome{decision: Decision{State: StateWaiting, Detail: "the hooks of the overlord are busy", Retry: r.cfg.Retry}}, nil
+			return outcome{decision: Decision{State: StateWaiting, Detail: "the overlord's enrolment hooks are busy",
+				Retry: r.cfg.Retry}}, nil
 		}
 		// Finish even if the client has gone, so that its retry finds the decision.
 		ctx = context.WithoutCancel(ctx)
 		a.hooks.said[*u] = r.before(ctx, u.what, a.subject(u.what, u.by))
 	}
-	return outcome{}, call.Errorf(call.Busy, "the conditions that admit %s keep changing", a.Identity)
+	return outcome{}, call.Errorf(call.Busy, "the enrolment conditions for %s changed repeatedly while the hooks "+
+		"were running", a.Identity)
 }
 
 func (a *asking) subject(what, by string) hookSubject {
@@ -201,7 +203,8 @@ func (r *Registrar) mayAsk(tx Tx, a *asking) (refusal, err error) {
 	if veto == "" || err != nil {
 		return nil, err
 	}
-	return call.Errorf(call.Denied, "a hook of the overlord refuses requests of %s", a.Identity.Name), r.deny(tx, a, "vetoed", veto)
+	return call.Errorf(call.Denied, "a hook on the overlord refused the request from %s",
+		a.Identity.Name), r.deny(tx, a, "vetoed", veto)
 }
 
 // admit grants a request that a token or rule allows, unless a hook vetoes it. A vetoed request is held,

@@ -71,7 +71,7 @@ func TestHookVetoesSign(t *testing.T) {
 	key := newKey(t)
 	for range 3 {
 		d := w.must(enrol.StateWaiting)(w.ask("minion/bad1", key, ""))
-		if !strings.Contains(d.Detail, "a hook of the overlord refuses this") || strings.Contains(d.Detail, "inventory") {
+		if !strings.Contains(d.Detail, "a hook on the overlord refused this") || strings.Contains(d.Detail, "inventory") {
 			t.Errorf("the machine is told %q", d.Detail)
 		}
 	}
@@ -124,7 +124,7 @@ func TestHookVetoesSign(t *testing.T) {
 func TestHookVetoesOthers(t *testing.T) {
 	w, dir, log := hooked(t, map[string]string{"request/pre": veto, "remove/pre": `case $1 in keep*) exit 1;; esac`})
 	_, err := w.ask("minion/bad1", newKey(t), "")
-	wantCode(t, err, call.Denied, "a hook of the overlord refuses requests of bad1")
+	wantCode(t, err, call.Denied, "a hook on the overlord refused the request from bad1")
 	if all, err := w.PendingAll(t.Context()); err != nil || len(all) != 0 {
 		t.Errorf("pending: %+v, %v; want none", all, err)
 	}

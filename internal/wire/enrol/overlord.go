@@ -47,11 +47,13 @@ func checkOverlord(req Request) (*asking, error) {
 	o := &overlordAsk{request: *req.Overlord, via: req.Via, from: req.From, renew: req.Renew}
 	o.request.CSR = req.CSR
 	if len(o.request.IssuingCSR) > pki.MaxRequest || len(o.via) > maxPassed || len(o.from) > maxFrom {
-		return nil, call.Errorf(call.Invalid, "the request of an overlord is too large, or was passed on more than %d times", maxPassed)
+		return nil, call.Errorf(call.Invalid, "the overlord's enrolment request is too large, or was forwarded more "+
+			"than %d times", maxPassed)
 	}
 	for _, name := range o.via {
 		if _, err := call.ParseName(name); err != nil {
-			return nil, call.Errorf(call.Invalid, "passed on by: %v", err)
+			return nil, call.Errorf(call.Invalid, "the request was forwarded by an overlord with an invalid name: %v",
+				err)
 		}
 	}
 	csr, issuing, err := o.request.Check()
@@ -118,7 +120,8 @@ func (r *Registrar) renewOverlord(tx Tx, a *asking) (Decision, error) {
 	if known {
 		return r.grantReplacement(tx, a)
 	}
-	return Decision{}, call.Errorf(call.Denied, "%s has no valid certificate for this key; it requests a new one after some minutes without a session; sign that request", a.Identity)
+	return Decision{}, call.Errorf(call.Denied, "%s has no valid certificate for this key; it will request a new "+
+		"one after a few minutes offline; sign that request", a.Identity)
 }
 
 // complete adds an overlord's issuing CA and the statement about its log key to a granted leaf. It reuses
@@ -158,10 +161,12 @@ func (r *Registrar) bind(tx Tx, a *asking) error {
 	case !ok:
 		return tx.PutBound(a.fingerprint, Bound{LogID: a.over.request.LogID, Via: a.over.via})
 	case b.LogID != a.over.request.LogID:
-		return call.Errorf(call.Conflict, "%s has the audit log %.64q and asks for another, %.64q; restore its store, or start it on a fresh state directory",
+		return call.Errorf(call.Conflict, "%s is registered with the audit log %.64q, but now reports %.64q; "+
+			"restore its store, or start it on a fresh state directory",
 			a.Identity, b.LogID, a.over.request.LogID)
 	case !a.over.renew && !slices.Equal(b.Via, a.over.via):
-		return call.Errorf(call.Conflict, "%s was admitted %s and now asks %s; to move it, start it on a fresh state directory", a.Identity, place(b.Via), place(a.over.via))
+		return call.Errorf(call.Conflict, "%s was enrolled %s, but now requests enrolment %s; to move it, start it "+
+			"on a fresh state directory", a.Identity, place(b.Via), place(a.over.via))
 	}
 	return nil
 }
@@ -169,7 +174,7 @@ func (r *Registrar) bind(tx Tx, a *asking) error {
 // place describes an overlord's position in the fleet from the path of its request.
 func place(via []string) string {
 	if len(via) == 0 {
-		return "below the host of the root's key"
+		return "below the overlord with the root key"
 	}
 	return "below overlord/" + via[0]
 }
@@ -225,7 +230,7 @@ func (r *Registrar) issuingOf(tx Tx, a *asking) ([]byte, error) {
 // here directly, relay records it as a machine of this overlord.
 func (r *Registrar) relay(ctx context.Context, a *asking, req Request) (Decision, error) {
 	if r.cfg.Relay == nil {
-		return Decision{}, r.noRoot("only it can grant a certificate to an overlord")
+		return Decision{}, r.noRoot("issue an overlord certificate")
 	}
 	if len(a.over.via) == 0 && !a.over.renew {
 		d, held, err := r.heldHere(ctx, a)
@@ -235,7 +240,7 @@ func (r *Registrar) relay(ctx context.Context, a *asking, req Request) (Decision
 	}
 	d, err := r.cfg.Relay(ctx, req)
 	if err != nil {
-		return Decision{}, fmt.Errorf("pass the request of %s on: %w", a.Identity, err)
+		return Decision{}, fmt.Errorf("forward the request of %s: %w", a.Identity, err)
 	}
 	d.Identity, d.Fingerprint = a.Identity, a.fingerprint
 	if d.State != StateGranted {
@@ -247,13 +252,14 @@ func (r *Registrar) relay(ctx context.Context, a *asking, req Request) (Decision
 	}
 	g, err := a.over.request.VerifyGrant(trust, d.Chain, d.Issuing, d.LogKey, time.Time{})
 	if err != nil {
-		return Decision{}, fmt.Errorf("what the overlord above grants to %s: %w", a.Identity, err)
+		return Decision{}, fmt.Errorf("verify the certificate that the parent overlord issued to %s: %w",
+			a.Identity, err)
 	}
 	if len(a.over.via) > 0 {
 		return d, nil
 	}
 	if err := r.keepRelayed(ctx, a, g.Leaf); err != nil {
-		return Decision{}, fmt.Errorf("keep the certificate of %s: %w", a.Identity, err)
+		return Decision{}, fmt.Errorf("save the certificate of %s: %w", a.Identity, err)
 	}
 	r.notifyGranted(a.Identity)
 	return d, nil

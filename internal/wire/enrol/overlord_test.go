@@ -239,7 +239,7 @@ func TestOverlordRelayed(t *testing.T) {
 	r := n.asks("")
 	r.Via = make([]string, 17)
 	_, err = top.Request(t.Context(), r)
-	wantCode(t, err, call.Invalid, "passed on more than")
+	wantCode(t, err, call.Invalid, "forwarded more than")
 }
 
 // An overlord above that answers falsely.

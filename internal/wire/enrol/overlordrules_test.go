@@ -118,14 +118,15 @@ func TestOverlordIsBound(t *testing.T) {
 	}
 	for _, r := range []enrol.Request{forked.asks(""), forked.renews()} {
 		_, err = mid.Request(t.Context(), r)
-		wantCode(t, err, call.Conflict, `has the audit log "0123" and asks for another, "4567"`)
+		wantCode(t, err, call.Conflict, `with the audit log "0123", but now reports "4567"`)
 	}
 	if len(top.store.data.logs) != 2 {
 		t.Errorf("logs %v; want one for each overlord", top.store.data.logs)
 	}
 
 	_, err = top.Request(t.Context(), n.asks(""))
-	wantCode(t, err, call.Conflict, "was admitted below overlord/mid and now asks below the host of the root's key")
+	wantCode(t, err, call.Conflict, "was enrolled below overlord/mid, but now requests enrolment below the overlord "+
+		"with the root key")
 	r := n.asks("")
 	r.Via = []string{"other"}
 	_, err = top.Request(t.Context(), r)

@@ -27,17 +27,17 @@ const (
 func (s *TokenSpec) checkEphemeral() error {
 	switch {
 	case s.Ephemeral == 0 && s.Succeeds != "":
-		return call.Errorf(call.Invalid, "only an ephemeral token succeeds another; add --ephemeral DURATION")
+		return call.Errorf(call.Invalid, "only an ephemeral token can succeed another token; add --ephemeral DURATION")
 	case s.Ephemeral == 0:
 		return nil
 	case s.Ephemeral < MinEphemeral || s.Ephemeral > MaxEphemeral:
-		return call.Errorf(call.Invalid, "--ephemeral %s: give a duration from %s to %s",
+		return call.Errorf(call.Invalid, "--ephemeral %s: the duration must be between %s and %s",
 			phrase.Duration(s.Ephemeral), phrase.Duration(MinEphemeral), phrase.Duration(MaxEphemeral))
 	case s.Role != pki.Minion:
 		return call.Errorf(call.Invalid, "only machines can be ephemeral, not overlords")
 	case s.Replace:
-		return call.Errorf(call.Invalid, "an ephemeral token takes the names of its own machines when they are gone, "+
-			"and no others; leave out --replace")
+		return call.Errorf(call.Invalid, "an ephemeral token can reuse only the names of its own machines, once "+
+			"they are gone; omit --replace")
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func findEphemeralToken(tx Tx, id pki.Identity, key, by string) (t Token, err er
 }
 
 // errMayVacate ends a transaction whose request gets its name if Config.Vacate retires the machine that has it.
-var errMayVacate = errors.New("the name may become free")
+var errMayVacate = errors.New("the name is in use, but may become available")
 
 // claimName decides whether a token may take a name that has a conflict. If so, it sets a.takesName. Otherwise it
 // returns the conflict for the operator.
@@ -156,7 +156,7 @@ func (r *Registrar) returnIfRetired(tx Tx, a *asking) error {
 func dismissToken(tx Tx, id string) error {
 	ok, err := tx.DismissToken(id)
 	if err == nil && !ok {
-		return call.Errorf(call.NotFound, "no token has the id %.20q; dominion token list shows all", id)
+		return call.Errorf(call.NotFound, "no token has the id %.20q; dominion token list shows all tokens", id)
 	}
 	return err
 }

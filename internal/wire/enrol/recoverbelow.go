@@ -23,7 +23,7 @@ import (
 // Unavailable.
 func (r *Registrar) RecoverBelow(ctx context.Context, req pki.RecoverRequest, source netip.Addr) (statement []byte, err error) {
 	if r.cfg.Root == nil {
-		return nil, r.noRoot("only it can explain a restored audit log")
+		return nil, r.noRoot("confirm a restored audit log")
 	}
 	id := pki.Identity{Role: pki.Overlord, Name: req.Overlord}
 	if err := id.Check(); err != nil {
@@ -67,7 +67,8 @@ func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest,
 		statement, err = tx.Recovered(want.LogId)
 		return statement, nil, err
 	case last != nil && want.Epoch < last.Epoch && !req.Amends:
-		return nil, nil, call.Errorf(call.Conflict, "this log has reached epoch %d already; connect a machine that remembers it, so that the log continues from there", last.Epoch)
+		return nil, nil, call.Errorf(call.Conflict, "this audit log has already reached epoch %d; connect a machine "+
+			"that has seen that epoch, so that the log can continue from there", last.Epoch)
 	}
 	token, refusal, err := r.takeToken(tx, id, req.Token, source, "recovery of its audit log")
 	if refusal != nil || err != nil {
@@ -108,7 +109,8 @@ func sameRecovery(want, signed *fleetpb.Recovery) bool {
 // takeToken spends one use of a token on something other than a certificate.
 func (r *Registrar) takeToken(tx Tx, id pki.Identity, text string, source netip.Addr, what string) (t Token, refusal, err error) {
 	if text == "" {
-		return t, call.Errorf(call.Denied, "this needs a token for this overlord, from overlord/%s: dominion token create --role overlord --name %s", r.rootHost(), id.Name), nil
+		return t, call.Errorf(call.Denied, "a token for this overlord is required, from overlord/%s: dominion token "+
+			"create --role overlord --name %s", r.rootHost(), id.Name), nil
 	}
 	deny := func(why string) error {
 		more, ok := r.denials.Take()

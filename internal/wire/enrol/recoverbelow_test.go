@@ -83,7 +83,7 @@ func TestRecoverBelow(t *testing.T) {
 		}
 	}
 	_, err = ask("low", what(1, 10), top.token(enrol.TokenSpec{Name: "low", Role: pki.Overlord}), n.key)
-	wantCode(t, err, call.Conflict, "has reached epoch 2")
+	wantCode(t, err, call.Conflict, "has already reached epoch 2")
 	if _, err := top.Revoke(t.Context(), "local/root", ident(t, "overlord/low"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}

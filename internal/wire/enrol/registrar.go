@@ -147,12 +147,12 @@ type rule struct {
 func New(cfg Config) (*Registrar, error) {
 	switch {
 	case cfg.Store == nil || cfg.RootCert == nil || cfg.Issuing == nil || cfg.Glob == nil:
-		return nil, errors.New("make registrar: store, root, issuing CA and glob are required")
+		return nil, errors.New("set up enrolment: store, root, issuing CA and glob are required")
 	case cfg.Root != nil && pki.Pin(cfg.Root.Cert) != pki.Pin(cfg.RootCert):
-		return nil, errors.New("make registrar: the root's key belongs to another root")
+		return nil, errors.New("set up enrolment: the root key does not match the root certificate")
 	}
 	if err := cfg.Issuing.Cert.CheckSignatureFrom(cfg.RootCert); err != nil {
-		return nil, fmt.Errorf("make registrar: the issuing CA is not under the root: %w", err)
+		return nil, fmt.Errorf("set up enrolment: the issuing CA is not signed by the root key: %w", err)
 	}
 	cfg.Retry = cmp.Or(cfg.Retry, DefaultRetry)
 	if cfg.Now == nil {
@@ -203,13 +203,14 @@ func (r *Registrar) SetAutosign(rules []Rule) error {
 
 func (r *Registrar) compile(pattern string, networks []netip.Prefix) (func(string) bool, error) {
 	if pattern == "" || len(pattern) > maxPattern {
-		return nil, call.Errorf(call.Invalid, "a pattern of %d bytes; give 1 to %d", len(pattern), maxPattern)
+		return nil, call.Errorf(call.Invalid, "the pattern is %d bytes long; expected 1 to %d",
+			len(pattern), maxPattern)
 	}
 	if len(networks) > maxNetworks {
-		return nil, call.Errorf(call.Invalid, "%d networks are more than %d", len(networks), maxNetworks)
+		return nil, call.Errorf(call.Invalid, "too many networks: %d (the limit is %d)", len(networks), maxNetworks)
 	}
 	if !utf8.ValidString(pattern) {
-		return nil, call.Errorf(call.Invalid, "pattern %q is not UTF-8", pattern)
+		return nil, call.Errorf(call.Invalid, "pattern %q is not valid UTF-8", pattern)
 	}
 	match, err := r.cfg.Glob(pattern)
 	if err != nil {
@@ -257,13 +258,13 @@ func (r *Registrar) authority(role pki.Role) (*pki.Authority, error) {
 		a := r.issuing.Load()
 		if r.cfg.Now().After(a.Cert.NotAfter) { // for example, a sub-overlord that was offline for years
 			return nil, call.Errorf(call.Unavailable, "the issuing CA of this overlord expired on %s; "+
-				"it requests a new one; on the host with the root key, see: dominion cert pending",
+				"it is requesting a new one; on the host with the root key, see: dominion cert pending",
 				day(a.Cert.NotAfter))
 		}
 		return a, nil
 	}
 	if r.cfg.Root == nil {
-		return nil, r.noRoot("only it can grant a certificate to an " + string(role))
+		return nil, r.noRoot("issue a certificate to an " + string(role))
 	}
 	return r.rootAuthority(), nil
 }
@@ -271,12 +272,12 @@ func (r *Registrar) authority(role pki.Role) (*pki.Authority, error) {
 // noRoot returns an error that tells the user where the root's key is.
 func (r *Registrar) noRoot(why string) error {
 	if r.cfg.RootAway != "" {
-		return call.Errorf(call.Unavailable, "the root's key is on %s, and %s", r.cfg.RootAway, why)
+		return call.Errorf(call.Unavailable, "cannot %s here: the root key is on %s", why, r.cfg.RootAway)
 	}
 	if host := r.rootHost(); host != "" {
-		return call.Errorf(call.Unavailable, "the root's key is on overlord/%s, and %s; do it there", host, why)
+		return call.Errorf(call.Unavailable, "cannot %s here: the root key is on overlord/%s; do it there", why, host)
 	}
-	return call.Errorf(call.Unavailable, "the root's key is not on this overlord, and %s", why)
+	return call.Errorf(call.Unavailable, "cannot %s: the root key is not on this overlord", why)
 }
 
 // rootHost names the overlord that holds the root's key, or returns "" if that is not known.

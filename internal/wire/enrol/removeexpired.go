@@ -71,12 +71,12 @@ func noneToRevoke(id pki.Identity, serial string, certs []Cert) string {
 	case len(certs) == 0:
 		return why + "; see dominion cert list for certificates, and dominion cert pending for requests"
 	case len(left) == 0:
-		return why + "; dominion cert list shows all"
+		return why + "; dominion cert list shows all certificates"
 	case id.Role == pki.Operator:
 		return fmt.Sprintf("%s: the last one expired on %s, so there is nothing to revoke; "+
-			"dominion cert list shows all", why, day(lastOf(left).NotAfter))
+			"dominion cert list shows all certificates", why, day(lastOf(left).NotAfter))
 	case serial != "":
-		return why + "; dominion cert list shows all; leave out the serial number to revoke every certificate"
+		return why + "; dominion cert list shows all certificates; omit the serial number to revoke every certificate"
 	}
-	return why + "; dominion cert list shows all"
+	return why + "; dominion cert list shows all certificates"
 }

@@ -52,7 +52,7 @@ func (r *Registrar) checkRename(tx Tx, a *asking) error {
 	case err != nil:
 		return err
 	case a.banned != nil || a.twin != nil:
-		return call.Errorf(call.Conflict, "a new name needs a new key")
+		return call.Errorf(call.Conflict, "a new key is required to rename a machine")
 	case a.taken != "":
 		return call.Errorf(call.Conflict, "%s", a.taken)
 	case a.owner() != nil:

@@ -29,7 +29,7 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	if req.Identity != peer.Identity || req.Identity.Role == pki.Overlord {
-		return nil, call.Errorf(call.Denied, "%s may not ask for a certificate of %s", peer.Identity, req.Identity)
+		return nil, call.Errorf(call.Denied, "%s may not request a certificate for %s", peer.Identity, req.Identity)
 	}
 	if pki.IsSignOn(peer.Cert) {
 		return nil, errNoRenewal
@@ -67,7 +67,7 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 const unrecorded = errtext.Unrecorded
 
 // errAway means that a renewal is due and only another host can sign it.
-var errAway = errors.New("the root's key is on another host")
+var errAway = errors.New("the root key is on another host")
 
 // renewAway asks the host of the root's key to sign, and verifies the result.
 func (r *Registrar) renewAway(ctx context.Context, a *asking, peer Peer, csr []byte) (*x509.Certificate, error) {
@@ -84,7 +84,8 @@ func (r *Registrar) renewAway(ctx context.Context, a *asking, peer Peer, csr []b
 		return nil, err
 	}
 	if v.Identity != a.Identity || !a.PublicKey.Equal(v.Leaf.PublicKey) {
-		return nil, fmt.Errorf("the host of the root's key gave a certificate of %s, or of another key", v.Identity)
+		return nil, fmt.Errorf("the host with the root key returned a certificate (for %s) that does not match the "+
+			"requested name or key", v.Identity)
 	}
 	return v.Leaf, nil
 }
@@ -110,9 +111,10 @@ func SignRenewal(root *pki.Authority, revoked *pki.RevocationList, cert, csr []b
 	case pki.IsSignOn(v.Leaf):
 		return nil, errNoRenewal
 	case req.Identity != v.Identity:
-		return nil, call.Errorf(call.Denied, "%s may not ask for a certificate of %s", v.Identity, req.Identity)
+		return nil, call.Errorf(call.Denied, "%s may not request a certificate for %s", v.Identity, req.Identity)
 	case !req.PublicKey.Equal(v.Leaf.PublicKey):
-		return nil, call.Errorf(call.Denied, "a certificate for another key of %s is given only while the host of the root's key is the active one", v.Identity)
+		return nil, call.Errorf(call.Denied, "cannot certify a new key for %s: the active host does not have the "+
+			"root key", v.Identity)
 	}
 	if why, yes := revoked.Revoked(v.Leaf); yes {
 		return nil, call.Errorf(call.Revoked, "the certificate was revoked: %s", why)
@@ -170,7 +172,8 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 			return Cert{}, err
 		}
 		if a.twin != nil || a.banned != nil {
-			return Cert{}, call.Errorf(call.Denied, "the new key of %s has or had another name", a.Identity)
+			return Cert{}, call.Errorf(call.Denied, "the new key of %s is or was in use under a different name",
+				a.Identity)
 		}
 	}
 	// A session may outlive its certificate. A certificate made while the clock was behind expires once
@@ -188,7 +191,8 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 		}
 	}
 	if !keys[a.fingerprint] && len(keys) >= maxLive {
-		return Cert{}, call.Errorf(call.Busy, "%s has %d keys with valid certificates; those of one must expire or be revoked first", a.Identity, len(keys))
+		return Cert{}, call.Errorf(call.Busy, "%s has %d keys with valid certificates; the certificates of one key "+
+			"must expire or be revoked first", a.Identity, len(keys))
 	}
 	return grant(tx)
 }

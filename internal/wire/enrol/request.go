@@ -102,11 +102,12 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 	switch {
 	case r.cfg.Root != nil || a.Identity.Role == pki.Minion:
 	case r.cfg.RootAway != "":
-		return Decision{}, r.noRoot("only it can grant a certificate to an " + string(a.Identity.Role))
+		return Decision{}, r.noRoot("issue a certificate to an " + string(a.Identity.Role))
 	case a.over != nil:
 		return r.relay(ctx, a, req)
 	case r.cfg.Relay != nil: // a sub-overlord must not see a token that makes an operator
-		return Decision{}, call.Errorf(call.Denied, "operators do not log in at a sub-overlord: the root's key is on overlord/%s; log in there, and the certificate is valid here too", r.rootHost())
+		return Decision{}, call.Errorf(call.Denied, "operators cannot log in at a sub-overlord: the root key is on "+
+			"overlord/%s; log in there, and the certificate will be valid here too", r.rootHost())
 	}
 	defer func() {
 		if a.hooks.leave != nil {
@@ -204,11 +205,13 @@ func (r *Registrar) loadNameState(tx Tx, a *asking) (err error) {
 func (r *Registrar) check(req Request) (*asking, error) {
 	switch role := pki.Role(req.Role); {
 	case len(req.CSR) == 0 || len(req.CSR) > pki.MaxRequest:
-		return nil, call.Errorf(call.Invalid, "a certificate request of %d bytes; send 1 to %d", len(req.CSR), pki.MaxRequest)
+		return nil, call.Errorf(call.Invalid, "the certificate request is %d bytes long; expected 1 to %d",
+			len(req.CSR), pki.MaxRequest)
 	case !role.Valid():
-		return nil, call.Errorf(call.Invalid, "%.40q is not a role; send minion, operator or overlord", req.Role)
+		return nil, call.Errorf(call.Invalid, "%.40q is not a valid role; use minion, operator or overlord", req.Role)
 	case (role == pki.Overlord) != (req.Overlord != nil):
-		return nil, call.Errorf(call.Invalid, "only an overlord asks for an issuing CA and a log key, and it must ask for both")
+		return nil, call.Errorf(call.Invalid, "only an overlord may request an issuing CA and a log key, and it "+
+			"must request both")
 	case req.Token != "" && len(req.Token) != tokenLen:
 		return nil, errToken
 	}
@@ -220,7 +223,8 @@ func (r *Registrar) check(req Request) (*asking, error) {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	if string(csr.Identity.Role) != req.Role {
-		return nil, call.Errorf(call.Invalid, "the request says %s and its certificate request %s", req.Role, csr.Identity.Role)
+		return nil, call.Errorf(call.Invalid, "the request is for the role %s, but its certificate request is for "+
+			"the role %s", req.Role, csr.Identity.Role)
 	}
 	return &asking{Request: csr, fingerprint: pki.Fingerprint(csr.PublicKey), token: req.Token, source: req.Source.Unmap().WithZone("")}, nil
 }
@@ -229,7 +233,8 @@ func (r *Registrar) check(req Request) (*asking, error) {
 // transaction commits. An error rolls it back.
 func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, refusal, err error) {
 	if _, isBound, err := findBinding(tx, a.Identity); err != nil || isBound {
-		return Decision{State: StateRejected, Detail: "this name logs in with: dominion login --sso"}, nil, nil, err
+		return Decision{State: StateRejected, Detail: "this operator must use single sign-on; run: dominion login " +
+			"--sso"}, nil, nil, err
 	}
 	if a.banned != nil {
 		d, err = r.rejectRevoked(tx, a, *a.banned)

@@ -71,8 +71,8 @@ func TestRequestRefusesMalformed(t *testing.T) {
 		{"no CSR", enrol.Request{Role: "minion"}, call.Invalid, "0 bytes"},
 		{"a large CSR", enrol.Request{CSR: make([]byte, 9000), Role: "minion"}, call.Invalid, "9000 bytes"},
 		{"noise", enrol.Request{CSR: []byte("noise"), Role: "minion"}, call.Invalid, "bad certificate request"},
-		{"no role", enrol.Request{CSR: good}, call.Invalid, "not a role"},
-		{"an unknown role", enrol.Request{CSR: good, Role: "king"}, call.Invalid, "not a role"},
+		{"no role", enrol.Request{CSR: good}, call.Invalid, "not a valid role"},
+		{"an unknown role", enrol.Request{CSR: good, Role: "king"}, call.Invalid, "not a valid role"},
 		{"an overlord", enrol.Request{CSR: csr(t, "overlord/dc2", newKey(t)), Role: "overlord"}, call.Invalid, "issuing CA and a log key"},
 		{"a minion with what overlords ask", enrol.Request{CSR: good, Role: "minion", Overlord: &pki.OverlordRequest{}}, call.Invalid, "only an overlord"},
 		{"an overlord as minion", enrol.Request{CSR: csr(t, "overlord/dc2", newKey(t)), Role: "minion"}, call.Invalid, "says minion"},
@@ -200,17 +200,17 @@ func TestTokenManagement(t *testing.T) {
 		spec enrol.TokenSpec
 		has  string
 	}{
-		{"no name", enrol.TokenSpec{}, "pattern of 0 bytes"},
+		{"no name", enrol.TokenSpec{}, "pattern is 0 bytes"},
 		{"a bad pattern", enrol.TokenSpec{Name: "[a"}, `"[a"`},
 		{"a pattern that is no text", enrol.TokenSpec{Name: "\xff"}, "UTF-8"},
-		{"a long pattern", enrol.TokenSpec{Name: strings.Repeat("a", 40_000)}, "pattern of 40000"},
+		{"a long pattern", enrol.TokenSpec{Name: strings.Repeat("a", 40_000)}, "pattern is 40000"},
 		{"an operator", enrol.TokenSpec{Name: "bob", Role: pki.Operator}, "operator add"},
-		{"overlords by a pattern", enrol.TokenSpec{Name: "dc*", Role: pki.Overlord}, "for one name"},
-		{"an overlord twice", enrol.TokenSpec{Name: "dc2", Role: pki.Overlord, Uses: 2}, "one use"},
-		{"a king", enrol.TokenSpec{Name: "x", Role: "king"}, "not a role"},
-		{"a life too long", enrol.TokenSpec{Name: "x", Life: enrol.MaxTokenLife + 1}, "at most"},
-		{"a negative life", enrol.TokenSpec{Name: "x", Life: -1}, "at most"},
-		{"too many uses", enrol.TokenSpec{Name: "x", Uses: enrol.MaxTokenUses + 1}, "at most"},
+		{"overlords by a pattern", enrol.TokenSpec{Name: "dc*", Role: pki.Overlord}, "a single valid name"},
+		{"an overlord twice", enrol.TokenSpec{Name: "dc2", Role: pki.Overlord, Uses: 2}, "only once"},
+		{"a king", enrol.TokenSpec{Name: "x", Role: "king"}, "not a valid role"},
+		{"a life too long", enrol.TokenSpec{Name: "x", Life: enrol.MaxTokenLife + 1}, "the limits are"},
+		{"a negative life", enrol.TokenSpec{Name: "x", Life: -1}, "the limits are"},
+		{"too many uses", enrol.TokenSpec{Name: "x", Uses: enrol.MaxTokenUses + 1}, "the limits are"},
 		{"too many networks", enrol.TokenSpec{Name: "x", Networks: make([]netip.Prefix, 65)}, "networks"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

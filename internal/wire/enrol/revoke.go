@@ -54,7 +54,7 @@ func (r *Registrar) IsRevocable(id pki.Identity, reason string) bool {
 // checkReason returns the reason to record for an operator's revocation.
 func checkReason(actor, reason string) (string, error) {
 	if len(reason) > pki.MaxReason || !utf8.ValidString(reason) {
-		return "", call.Errorf(call.Invalid, "a reason of %d bytes; give at most %d, in UTF-8",
+		return "", call.Errorf(call.Invalid, "the reason (%d bytes) must be valid UTF-8 and at most %d bytes long",
 			len(reason), pki.MaxReason)
 	}
 	if reason == "" || sparesKey(reason) {
@@ -146,7 +146,7 @@ func (r *Registrar) revokeNames(tx Tx, actor string, all []revokedName, more ...
 	for _, name := range all {
 		mayRelay := r.cfg.RelayRevoke != nil && name.id.Role == pki.Minion
 		if r.cfg.Root == nil && r.cfg.ListAway == nil && !mayRelay {
-			return nil, r.noRoot("only it can revoke")
+			return nil, r.noRoot("revoke certificates")
 		}
 		own, err := entriesOf(name.certs, name.reason)
 		if err != nil {

@@ -49,7 +49,7 @@ func (r *Registrar) update(ctx context.Context, fn func(tx Tx) error) error {
 // returns a list that names them all. Codes: Invalid, Denied, Busy, Unavailable.
 func (r *Registrar) RevokeBelow(ctx context.Context, req pki.RevokeRequest) (number uint64, signed []byte, err error) {
 	if r.cfg.Root == nil {
-		return 0, nil, r.noRoot("only it can revoke")
+		return 0, nil, r.noRoot("revoke certificates")
 	}
 	id := pki.Identity{Role: pki.Overlord, Name: req.Overlord}
 	if err := id.Check(); err != nil {
@@ -203,7 +203,8 @@ func (r *Registrar) signedBelow(tx Tx, id pki.Identity, raw [][]byte) ([]*x509.C
 			from = leaf.NotBefore // the sub-overlord's clock was ahead
 		}
 		if leaf.NotAfter.After(from.Add(pki.MinionLife + 48*time.Hour)) {
-			return nil, call.Errorf(call.Denied, "the certificate %s expires later than any machine's",
+			return nil, call.Errorf(call.Denied, "the certificate %s is valid for longer than a machine certificate "+
+				"can be",
 				leaf.SerialNumber.Text(16))
 		}
 	}

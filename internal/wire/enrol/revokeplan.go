@@ -51,7 +51,7 @@ func (r *Registrar) planRevoke(tx Tx, id pki.Identity, serial string) (v Revocat
 		v.Certs, _ = split(certs, func(c Cert) bool { return c.Revoked.IsZero() })
 	}
 	if r.cfg.RelayRevoke != nil && id.Role != pki.Minion && !v.Removed {
-		return v, r.noRoot("only it can revoke the certificate of an " + string(id.Role))
+		return v, r.noRoot("revoke the certificate of an " + string(id.Role))
 	}
 	if v.Withdrawn, err = r.waysBack(tx, id); err != nil {
 		return v, err

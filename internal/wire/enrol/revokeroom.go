@@ -78,10 +78,10 @@ func describeReturn(listed []pki.Revoked, size, limit listSize) string {
 		size.add(&e, -1)
 		if size.fits(limit) {
 			at := e.NotAfter.Add(pki.RevokedKept + time.Minute)
-			return "there is room again at " + at.UTC().Format("2006-01-02 15:04 MST")
+			return "there will be enough space at " + at.UTC().Format("2006-01-02 15:04 MST")
 		}
 	}
-	return "even an empty list has no room for so many"
+	return "that many entries exceed the limit even if the list is empty"
 }
 
 // CheckRoom returns an error with code Busy if the routine removal of a machine would use the part of the list that is

@@ -103,7 +103,7 @@ func TestRoutineRemovalsStopAtHalfOfTheList(t *testing.T) {
 	returns := top.now().Add(48*time.Hour + time.Minute).UTC().Format("2006-01-02 15:04")
 	for _, w := range []*world{top, mid, top.standBy()} {
 		_, err := w.removeAll("web1", "web2")
-		wantCode(t, err, call.Busy, "there is room again at "+returns)
+		wantCode(t, err, call.Busy, "there will be enough space at "+returns)
 		wantCode(t, w.CheckRoom(t.Context(), "web1", "removed"), call.Busy, "dominion cert revoke NAME")
 	}
 
@@ -187,7 +187,7 @@ func TestFullShareOfRemovalsLeavesRoomForShortLivedMachines(t *testing.T) {
 
 	fill(t, 50, 15.1, top, mid)
 	_, err := mid.ask("minion/web1", newKey(t), mid.token(enrol.TokenSpec{Name: "*", Replace: true}))
-	wantCode(t, err, call.Busy, "there is room again at")
+	wantCode(t, err, call.Busy, "there will be enough space at")
 	mid.wantListed("minion/web2")
 }
 

@@ -29,12 +29,13 @@ func whyRevoked(id pki.Identity, c Cert) string {
 // rejectRevoked answers a request whose key was revoked with the certificate c, and names the cure.
 func (r *Registrar) rejectRevoked(tx Tx, a *asking, c Cert) (Decision, error) {
 	var kind errkind.Kind
-	cure := "; ask with a new one"
+	cure := "; enrol with a new key"
 	if a.ephemeral.After > 0 {
 		cure += ": replace this machine, with user data from: dominion token create --cloud-init --succeeds " +
 			a.ephemeral.Token
 	} else if a.Identity.Role == pki.Minion {
-		cure += ": paste on this machine the line from: dominion token create --install --replace --name " + a.Identity.Name
+		cure += ": on this machine, paste the command printed by: dominion token create --install --replace --name " +
+			a.Identity.Name
 	}
 	if a.token != "" {
 		t, unfit, err := r.fitting(tx, a)

@@ -55,7 +55,7 @@ func TestKeyGetsNoSecondNameUnnoticed(t *testing.T) {
 	peer := w.must(enrol.StateGranted)(w.ask("minion/db3", other, ""))
 	leaf := w.verify(peer.Chain, "minion/db3")
 	_, err := w.Renew(t.Context(), enrol.Peer{Identity: peer.Identity, Cert: leaf}, csr(t, "minion/db3", key))
-	wantCode(t, err, call.Denied, "another name")
+	wantCode(t, err, call.Denied, "a different name")
 }
 
 func TestRevokingOneNameOfAKeyLeavesTheOther(t *testing.T) {

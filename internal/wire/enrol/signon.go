@@ -55,7 +55,7 @@ type BindingTx interface {
 	NameOfAccount(account string) (string, error)
 }
 
-var errNoRenewal = call.Errorf(call.Denied, "a login by single sign-on is not renewed; run: dominion login --sso")
+var errNoRenewal = call.Errorf(call.Denied, "a single sign-on login cannot be renewed; run: dominion login --sso")
 
 // SignOn grants a certificate for a login, and returns its chain. Codes: Invalid, Denied, Busy, Unavailable.
 func (r *Registrar) SignOn(ctx context.Context, l Login) (chain [][]byte, _ error) {
@@ -149,7 +149,7 @@ func (r *Registrar) checkNotRevoked(tx Tx, id pki.Identity, b Binding, fingerpri
 	case isKeyRevoked || len(revoked) > 0:
 		return call.Errorf(call.Denied, "this key was revoked; log in with a new one")
 	case len(held) > 0:
-		return call.Errorf(call.Denied, "this key already has the name %s; %s needs a key of its own", held[0].Identity, id)
+		return call.Errorf(call.Denied, "this key already has the name %s; %s needs its own key", held[0].Identity, id)
 	}
 	return err
 }

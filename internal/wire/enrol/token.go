@@ -45,19 +45,21 @@ func (r *Registrar) CreateToken(ctx context.Context, actor string, spec TokenSpe
 	case "", pki.Minion:
 		spec.Role = pki.Minion
 	case pki.Operator:
-		return "", Token{}, call.Errorf(call.Invalid, "a token for an operator is made by dominion operator add NAME")
+		return "", Token{}, call.Errorf(call.Invalid, "to create a token for an operator, use: dominion operator "+
+			"add NAME")
 	case pki.Overlord:
 		if err := r.overlordToken(&spec); err != nil {
 			return "", Token{}, err
 		}
 	default:
-		return "", Token{}, call.Errorf(call.Invalid, "%.40q is not a role", string(spec.Role))
+		return "", Token{}, call.Errorf(call.Invalid, "%.40q is not a valid role", string(spec.Role))
 	}
 	if err := spec.Labels.Check(); err != nil {
 		return "", Token{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	if len(spec.Labels) > 0 && spec.Role != pki.Minion {
-		return "", Token{}, call.Errorf(call.Invalid, "only a token for machines has labels; use: dominion label set")
+		return "", Token{}, call.Errorf(call.Invalid, "only a token for machines can have labels; use: dominion "+
+			"label set")
 	}
 	if err := spec.checkEphemeral(); err != nil {
 		return "", Token{}, err
@@ -81,10 +83,10 @@ func (r *Registrar) AddOperator(ctx context.Context, actor, name string, life ti
 func (r *Registrar) overlordToken(spec *TokenSpec) error {
 	name, err := input.Name(spec.Name)
 	if err != nil {
-		return call.Errorf(call.Invalid, "a token for an overlord is for one name, not for %.80q", spec.Name)
+		return call.Errorf(call.Invalid, "a token for an overlord requires a single valid name, not %.80q", spec.Name)
 	}
 	if spec.Uses > 1 {
-		return call.Errorf(call.Invalid, "a token for an overlord has one use, not %d", spec.Uses)
+		return call.Errorf(call.Invalid, "a token for an overlord can be used only once, not %d times", spec.Uses)
 	}
 	spec.Name = name
 	_, err = r.authority(pki.Overlord)
@@ -98,8 +100,9 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 	spec.Uses = cmp.Or(spec.Uses, 1)
 	spec.Life = cmp.Or(spec.Life, DefaultTokenLife)
 	if spec.Uses > MaxTokenUses || spec.Life < 0 || spec.Life > MaxTokenLife {
-		return "", Token{}, call.Errorf(call.Invalid, "a token for %d uses and %s is asked for; at most %d uses and %s "+
-			"are allowed", spec.Uses, phrase.Duration(spec.Life), MaxTokenUses, phrase.Duration(MaxTokenLife))
+		return "", Token{}, call.Errorf(call.Invalid, "cannot create a token with %d uses and a lifetime of %s; the "+
+			"limits are %d uses and %s",
+			spec.Uses, phrase.Duration(spec.Life), MaxTokenUses, phrase.Duration(MaxTokenLife))
 	}
 	now := r.cfg.Now()
 	text, hash := newToken()
@@ -113,7 +116,7 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 			return err
 		}
 		if _, taken, err := tx.Token(t.ID); err != nil || taken {
-			return cmp.Or[error](err, call.Errorf(call.Busy, "the id of the new token is taken; ask again"))
+			return cmp.Or[error](err, call.Errorf(call.Busy, "the id of the new token is already in use; try again"))
 		}
 		if err := joinPool(tx, &t, spec.Succeeds); err != nil {
 			return err
@@ -153,7 +156,7 @@ func (r *Registrar) tokenRoom(tx Tx) error {
 		}
 	}
 	if left >= MaxTokens {
-		return call.Errorf(call.Busy, "%d tokens are valid already; revoke some: dominion token list", left)
+		return call.Errorf(call.Busy, "there are already %d valid tokens; revoke some: dominion token list", left)
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ func (r *Registrar) listNow(ctx context.Context, actor string, names []revokedNa
 		number, err = r.listAbove(ctx, actor, names)
 	}
 	if err != nil {
-		r.cfg.Log.Warn("revoked here, but not on the revocation list yet", "names", len(names), "error", err)
+		r.cfg.Log.Warn("certificates were revoked on this overlord, but are not on the revocation list yet", "names",
+			len(names), "error", err)
 	}
 	return number, err == nil
 }
@@ -126,7 +127,8 @@ func SignList(root *pki.Authority, list *pki.RevocationList, entries []pki.Revok
 		signed, err = pki.SignRevocations(root, list.Add(now, keyed...))
 	}
 	if errors.Is(err, pki.ErrFull) || len(signed) > limit {
-		return nil, call.Errorf(call.Busy, "the revocation list is nearly full; let the host of the root's key take over")
+		return nil, call.Errorf(call.Busy, "the revocation list is nearly full; make the host with the root key the "+
+			"active one")
 	}
 	if err == nil {
 		_, err = pki.ParseRevocations(root.Cert, signed)

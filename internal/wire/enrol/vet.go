@@ -114,7 +114,7 @@ func (r *Registrar) vetOrFail(ctx context.Context, what string, about []hookSubj
 func (r *Registrar) overrule(ctx context.Context, s hookSubject, veto string) error {
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error { return r.recordVeto(tx, s, veto) })
 	if err != nil {
-		return fmt.Errorf("record the veto of a hook: %w", err)
+		return fmt.Errorf("record the hook's refusal: %w", err)
 	}
 	return errVeto(veto)
 }

@@ -17,7 +17,7 @@ const (
 )
 
 // ErrMalformed marks a text that is no report.
-var ErrMalformed = errors.New("malformed report of an arrival")
+var ErrMalformed = errors.New("malformed acknowledgement of received data")
 
 // FormatArrival returns the value of ArrivalHeader: the bytes read so far, and a steady clock in microseconds.
 func FormatArrival(offset int64, clock time.Duration) string {

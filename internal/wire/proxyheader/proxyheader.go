@@ -62,7 +62,7 @@ func readVersion1(r io.Reader) (netip.AddrPort, error) {
 	line := append(make([]byte, 0, maxLine), signature1...)
 	for line[len(line)-1] != '\n' {
 		if len(line) == maxLine {
-			return netip.AddrPort{}, fmt.Errorf("%w: its line is too long", ErrMalformed)
+			return netip.AddrPort{}, fmt.Errorf("%w: the line is too long", ErrMalformed)
 		}
 		line = append(line, 0)
 		if _, err := io.ReadFull(r, line[len(line)-1:]); err != nil {
@@ -97,7 +97,7 @@ func readVersion2(r io.Reader, read int) (netip.AddrPort, error) {
 	}
 	command, family, length := fixed[12], fixed[13], int(binary.BigEndian.Uint16(fixed[14:]))
 	if string(fixed[read:12]) != signature2[read:] || command != 0x20 && command != 0x21 {
-		return netip.AddrPort{}, fmt.Errorf("%w: its signature, version or command is unknown", ErrMalformed)
+		return netip.AddrPort{}, fmt.Errorf("%w: unknown signature, version or command", ErrMalformed)
 	}
 	var ends []byte // It stays empty for a connection that has no TCP client.
 	switch {
@@ -107,7 +107,7 @@ func readVersion2(r io.Reader, read int) (netip.AddrPort, error) {
 		ends = make([]byte, 2*16+4)
 	}
 	if length < len(ends) {
-		return netip.AddrPort{}, fmt.Errorf("%w: it is too short for its addresses", ErrMalformed)
+		return netip.AddrPort{}, fmt.Errorf("%w: the header is too short to contain the addresses", ErrMalformed)
 	}
 	if _, err := io.ReadFull(r, ends); err != nil {
 		return netip.AddrPort{}, err

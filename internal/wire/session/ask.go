@@ -33,7 +33,7 @@ func (s *Session) Ask(ctx context.Context, method string, args, result any) erro
 	if raw, ok := result.(*[]byte); ok {
 		*raw = answer
 	} else if err := json.Unmarshal(answer, result); err != nil {
-		return call.Errorf(call.Invalid, "the answer to %s: %v", method, err)
+		return call.Errorf(call.Invalid, "cannot decode the response to %s: %v", method, err)
 	}
 	return nil
 }

@@ -39,10 +39,11 @@ func decodeCall(body []byte) (*fleetpb.Call, error) {
 			}
 			rest = rest[n:]
 			if num == 9 && len(c.Proof) == maxProof {
-				return nil, fmt.Errorf("%w: %s: a proof of more than %d nodes", ErrProtocol, TypeCall, maxProof)
+				return nil, fmt.Errorf("%w: %s: the Merkle proof has more than %d nodes",
+					ErrProtocol, TypeCall, maxProof)
 			}
 			if !callBytes(c, num, b[:len(b):len(b)]) {
-				return nil, fmt.Errorf("%w: %s: the method is not UTF-8", ErrProtocol, TypeCall)
+				return nil, fmt.Errorf("%w: %s: the method name is not valid UTF-8", ErrProtocol, TypeCall)
 			}
 		case protowire.VarintType:
 			v, n := protowire.ConsumeVarint(rest)

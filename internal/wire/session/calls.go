@@ -77,7 +77,8 @@ func (s *Session) wait(id uint64, w waiting) error {
 		return err
 	}
 	if len(s.waiters) >= s.limits.Calls {
-		return &call.Error{Code: call.Busy, Node: s.peer.Name, Detail: fmt.Sprintf("%d calls of this session are unanswered", s.limits.Calls)}
+		return &call.Error{Code: call.Busy, Node: s.peer.Name, Detail: fmt.Sprintf("too many pending calls in this "+
+			"session (the limit is %d)", s.limits.Calls)}
 	}
 	if _, used := s.waiters[id]; used {
 		return call.Errorf(call.Invalid, "call id %d is in use", id)
@@ -128,14 +129,15 @@ func (s *Session) Reply(id uint64, r *fleetpb.Result) error {
 	case over:
 		return &call.Error{Code: call.NoSession, Node: s.peer.Name, Detail: err.Error()}
 	case !ok:
-		return call.Errorf(call.NotFound, "no call %d waits for an answer", id)
+		return call.Errorf(call.NotFound, "call %d is not waiting for a response", id)
 	}
 	out := &fleetpb.Result{Code: r.Code, Detail: truncate.Bytes(r.Detail, MaxDetail), Output: r.Output, TookUs: r.TookUs}
 	if len(r.Output) > MaxOutput {
 		stream, err := s.sendOutput(id, r.Output)
 		out.Output, out.OutputStream = nil, stream
 		if err != nil && r.Code == 0 {
-			out.Code, out.Detail = uint32(call.Failed), truncate.Bytes("the method succeeded, but its output was not taken: "+err.Error(), MaxDetail)
+			out.Code, out.Detail = uint32(call.Failed), truncate.Bytes("the method succeeded, but its output could "+
+				"not be delivered: "+err.Error(), MaxDetail)
 		}
 	}
 	s.mu.Lock()
@@ -230,7 +232,7 @@ func (w *callWaiter) open(st *Stream) {
 	}
 }
 
-const notWaiting = "the caller does not wait any longer"
+const notWaiting = "the caller is no longer waiting"
 
 func (w *callWaiter) wait(ctx context.Context, s *Session, id uint64) ([]byte, error) {
 	stop := context.AfterFunc(ctx, func() {
@@ -299,7 +301,8 @@ func (o *output) finish(ctx context.Context, s *Session, a answer) ([]byte, erro
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case o.stream == nil || o.stream.ID() != a.result.OutputStream:
-		return nil, &call.Error{Code: call.Internal, Node: s.peer.Name, Detail: "the output's stream is missing"}
+		return nil, &call.Error{Code: call.Internal, Node: s.peer.Name, Detail: "the stream with the call's output " +
+			"is missing"}
 	case o.err != nil:
 		return nil, o.err
 	}

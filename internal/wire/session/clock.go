@@ -13,7 +13,7 @@ import (
 )
 
 // ErrDead ends a session whose peer has been silent for too long.
-var ErrDead = errors.New("the peer was silent for too long")
+var ErrDead = errors.New("timed out waiting for data from the peer")
 
 // Default times of the heartbeat.
 const (

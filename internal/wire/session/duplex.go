@@ -107,7 +107,7 @@ func (s *Session) AcceptAttach(ctx context.Context, id uint64, window int) (*Dup
 		case <-ctx.Done():
 		}
 		out.Close()
-		err = call.Errorf(call.Unavailable, "the overlord did not open its half of the stream")
+		err = call.Errorf(call.Unavailable, "the overlord did not open its half of the two-way stream")
 	}
 	if s.takeAttaching(id) == nil { // the reader is handing the stream over
 		(<-down).Close()

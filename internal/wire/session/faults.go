@@ -107,7 +107,7 @@ func newFaults(getenv func(string) string) (*faults, error) {
 		}
 		p, err := strconv.ParseFloat(s, 64)
 		if err != nil || !(p >= 0 && p <= 1) {
-			return nil, fmt.Errorf("%s=%q: want a number from 0 to 1", v.name, s)
+			return nil, fmt.Errorf("%s=%q: expected a number from 0 to 1", v.name, s)
 		}
 		*v.to = p
 	}

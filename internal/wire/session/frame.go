@@ -117,7 +117,7 @@ type Header struct {
 // the same bytes.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
-		return Header{}, fmt.Errorf("%w: header of %d bytes", ErrProtocol, len(b))
+		return Header{}, fmt.Errorf("%w: the frame header is too short (%d bytes)", ErrProtocol, len(b))
 	}
 	n := binary.BigEndian.Uint32(b)
 	h := Header{Type: Type(b[4]), ID: binary.BigEndian.Uint64(b[5:])}
@@ -126,7 +126,8 @@ func ParseHeader(b []byte) (Header, error) {
 		return Header{}, fmt.Errorf("%w: unknown frame type %d", ErrProtocol, b[4])
 	}
 	if n > uint32(limit) {
-		return Header{}, fmt.Errorf("%w: %s of %d bytes, more than %d", ErrProtocol, h.Type, n, limit)
+		return Header{}, fmt.Errorf("%w: the %s frame is too large: %d bytes (the limit is %d)",
+			ErrProtocol, h.Type, n, limit)
 	}
 	if !h.Type.idRule(h.ID) {
 		return Header{}, fmt.Errorf("%w: %s with id %d", ErrProtocol, h.Type, h.ID)

@@ -26,7 +26,7 @@ const stormFrom = 256
 
 var (
 	errLargeHandshake = errors.New("the handshake is too large")
-	errPeerGaveUp     = errors.New("the peer gave up before its turn")
+	errPeerGaveUp     = errors.New("the peer disconnected while its handshake was queued")
 )
 
 // handshakeQueue decides which unfinished handshakes compute. When more peers dial than can be served before they give

@@ -43,7 +43,7 @@ func decodeHello(body []byte) (*fleetpb.Hello, error) {
 		}
 	}
 	if !ok {
-		return nil, fmt.Errorf("%w: HELLO with a field over its limit", ErrProtocol)
+		return nil, fmt.Errorf("%w: a field in the HELLO frame exceeds its size limit", ErrProtocol)
 	}
 	return h, nil
 }

@@ -92,7 +92,7 @@ func (s *Session) onArrival(body []byte) error {
 	}
 	p := s.pacer.Load()
 	if p == nil || !p.Confirm(int64(m.Offset), time.Duration(m.ClockUs)*time.Microsecond) {
-		return fmt.Errorf("%w: ARRIVAL of %d bytes, which were not sent", ErrProtocol, m.Offset)
+		return fmt.Errorf("%w: an ARRIVAL frame acknowledges %d bytes that were not sent", ErrProtocol, m.Offset)
 	}
 	return nil
 }

@@ -330,10 +330,10 @@ func TestPacedProtocolErrors(t *testing.T) {
 		want   string
 	}{
 		"PACKED beyond a frame":    {[][]byte{open, frame(TypePacked, 1, packZeros(MaxData+1))}, "PACKED for stream 1"},
-		"PACKED beyond the credit": {[][]byte{open, packed, packed}, "with credit for 0"},
+		"PACKED beyond the credit": {[][]byte{open, packed, packed}, "has 0 bytes of credit"},
 		"PACKED that is no zstd":   {[][]byte{open, frame(TypePacked, 1, []byte("text"))}, "PACKED for stream 1"},
 		"PACKED without a stream":  {[][]byte{packed}, "never opened"},
-		"RETURN of the last bytes": {[][]byte{open, giveBack}, "RETURN of 1"},
+		"RETURN of the last bytes": {[][]byte{open, giveBack}, "RETURN frame of 1"},
 		"ARRIVAL without data":     {[][]byte{frame(TypeArrival, 0, encode(&fleetpb.Arrival{Offset: 1}))}, "not sent"},
 		"MARK that is no protobuf": {[][]byte{frame(TypeMark, 0, []byte{0xff})}, "MARK"},
 	} {

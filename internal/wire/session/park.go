@@ -77,7 +77,7 @@ func Await(ctx context.Context, conn *tls.Conn) error {
 // error if the machine leaves or sends data before that.
 func Hold(conn *tls.Conn, active <-chan struct{}) error {
 	if !Parked(conn) {
-		return errors.New("the machine wants a session at once")
+		return errors.New("the machine requested an active session, not a standby connection")
 	}
 	left := make(chan struct{})
 	var waker sync.WaitGroup
@@ -92,7 +92,7 @@ func Hold(conn *tls.Conn, active <-chan struct{}) error {
 	close(left)
 	waker.Wait()
 	if err == nil {
-		return fmt.Errorf("%w: a parked machine speaks", ErrProtocol)
+		return fmt.Errorf("%w: the machine sent unexpected data on a standby connection", ErrProtocol)
 	} else if !errors.Is(err, errActive) {
 		return err
 	}
@@ -130,7 +130,7 @@ func awaitGoOn(conn *tls.Conn, active <-chan struct{}) error {
 		case err == nil && b[0] == parkPing && pings:
 			unanswered = 0
 		case err == nil:
-			return fmt.Errorf("%w: %#x on a parked connection", ErrProtocol, b[0])
+			return fmt.Errorf("%w: unexpected byte %#x on a standby connection", ErrProtocol, b[0])
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
 		case !await.Closed(active):

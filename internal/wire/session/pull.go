@@ -82,7 +82,8 @@ func (s *Session) pullOnce(ctx context.Context, method string, args []byte, name
 		if err := p.failure(a); err != nil {
 			return nil, err
 		}
-		return nil, &call.Error{Code: call.Internal, Node: s.peer.Name, Detail: "it answered without a stream"}
+		return nil, &call.Error{Code: call.Internal, Node: s.peer.Name, Detail: "the peer responded without opening " +
+			"a stream"}
 	case <-ctx.Done():
 		p.Close()
 		return nil, context.Cause(ctx)
@@ -137,7 +138,8 @@ func (p *Pulled) Read(b []byte) (int, error) {
 	case <-p.closed:
 		return 0, ErrStreamClosed
 	case <-late.C:
-		return 0, &call.Error{Code: call.NoAnswer, Node: p.s.peer.Name, Detail: "its stream ended, and no answer came"}
+		return 0, &call.Error{Code: call.NoAnswer, Node: p.s.peer.Name, Detail: "the peer closed its stream without " +
+			"sending a response"}
 	}
 }
 

@@ -142,7 +142,7 @@ func (s *Session) onCall(id uint64, body []byte) error {
 	s.mu.Lock()
 	if _, dup := s.inbound[id]; dup {
 		s.mu.Unlock()
-		return fmt.Errorf("%w: CALL with the id of an unanswered one, %d", ErrProtocol, id)
+		return fmt.Errorf("%w: a CALL frame reuses the id %d of a pending call", ErrProtocol, id)
 	}
 	refusal := call.OK
 	switch {
@@ -162,7 +162,7 @@ func (s *Session) onCall(id uint64, body []byte) error {
 		s.opt.Handler.Call(s, id, c)
 	case call.Busy:
 		s.stats.Busy.Add(1)
-		_ = s.write(TypeResult, id, encode(&fleetpb.Result{Code: uint32(refusal), Detail: fmt.Sprintf("%d calls of this session are unanswered", s.limits.Calls)}))
+		_ = s.write(TypeResult, id, encode(&fleetpb.Result{Code: uint32(refusal), Detail: fmt.Sprintf("too many pending calls in this session (the limit is %d)", s.limits.Calls)}))
 	default:
 		_ = s.write(TypeResult, id, encode(&fleetpb.Result{Code: uint32(refusal), Detail: "the session is ending"}))
 	}
@@ -213,7 +213,8 @@ func DecodeResult(body []byte) (*fleetpb.Result, error) {
 		return nil, err
 	}
 	if len(r.Output) > MaxOutput || len(r.Detail) > MaxDetail {
-		return nil, fmt.Errorf("%w: RESULT with %d bytes of output and %d of detail", ErrProtocol, len(r.Output), len(r.Detail))
+		return nil, fmt.Errorf("%w: the RESULT frame is too large: %d bytes of output and %d bytes of detail",
+			ErrProtocol, len(r.Output), len(r.Detail))
 	}
 	return r, nil
 }

@@ -58,10 +58,10 @@ func NewRoutes(direction Direction, list ...Route) Routes {
 	for _, route := range list {
 		method, ok := FindMethod(direction, route.Name)
 		if !ok {
-			panic(fmt.Sprintf("the table of session methods lacks %s in this direction", route.Name))
+			panic(fmt.Sprintf("session method %s is not defined for this direction", route.Name))
 		}
 		if _, taken := routes[route.Name]; taken {
-			panic(fmt.Sprintf("two parts answer %s", route.Name))
+			panic(fmt.Sprintf("duplicate handler for %s", route.Name))
 		}
 
 		route.Method = method

@@ -155,11 +155,12 @@ type waiting struct {
 func New(conn *tls.Conn, opt *Options) (*Session, error) {
 	w, ok := conn.NetConn().(*wire)
 	if !ok {
-		return nil, errors.New("make session: the connection under TLS was not made by session.Wrap")
+		return nil, errors.New("create the session: the underlying connection was not created by session.Wrap")
 	}
 	state := conn.ConnectionState()
 	if !state.HandshakeComplete || !speaksFleet(state.NegotiatedProtocol) || len(state.PeerCertificates) == 0 {
-		return nil, fmt.Errorf("make session: the connection is not one of %s with a peer's certificate", ALPN)
+		return nil, fmt.Errorf("create the session: expected a TLS connection with the protocol %s and a peer "+
+			"certificate", ALPN)
 	}
 	cert := state.PeerCertificates[0]
 	id, err := pki.IdentityOf(cert)
@@ -232,7 +233,7 @@ type Goaway struct {
 }
 
 // Error implements error.
-func (g *Goaway) Error() string { return "the peer ended the session: " + g.Unwrap().Error() }
+func (g *Goaway) Error() string { return "the peer closed the session: " + g.Unwrap().Error() }
 
 // Unwrap returns a *call.Error with the peer's code.
 func (g *Goaway) Unwrap() error { return &call.Error{Code: g.Code, Detail: g.Reason} }
@@ -254,7 +255,7 @@ func (s *Session) Goaway(code call.Code, reason string, retryAfter time.Duration
 // Close ends the session. The peer gets GOAWAY with the code and reason, and unanswered calls are lost.
 // Close does not wait for Serve.
 func (s *Session) Close(code call.Code, reason string) {
-	s.end(fmt.Errorf("we ended the session: %w", &call.Error{Code: code, Detail: reason}), code, reason)
+	s.end(fmt.Errorf("the session was closed locally: %w", &call.Error{Code: code, Detail: reason}), code, reason)
 }
 
 // end sends GOAWAY and closes our side. The reader returns when the peer closes, or after Linger.
@@ -303,7 +304,7 @@ func (s *Session) usable() error {
 	case s.leaving || s.over || s.closing.Load():
 		return &call.Error{Code: call.NoSession, Node: s.peer.Name, Detail: "the session is ending"}
 	case !s.ready:
-		return &call.Error{Code: call.NoSession, Node: s.peer.Name, Detail: "the session has not begun"}
+		return &call.Error{Code: call.NoSession, Node: s.peer.Name, Detail: "the session is not established yet"}
 	}
 	return nil
 }
@@ -315,7 +316,7 @@ func (s *Session) Serve(ctx context.Context) error {
 	s.wire.running.Add(1)
 	stop := context.AfterFunc(ctx, func() {
 		defer s.wire.running.Done()
-		s.Close(call.Unavailable, "this side is shutting down")
+		s.Close(call.Unavailable, "the process is shutting down")
 	})
 	// HELLO needs a deep stack for decoders and callbacks. It runs on its own goroutine, so that this one,
 	// which lives as long as the session, keeps a small stack.
@@ -413,7 +414,7 @@ func (s *Session) send(t Type, id uint64, parts ...[]byte) error {
 		n += len(p)
 	}
 	if limit, _ := t.limit(); n > limit {
-		return fmt.Errorf("%w: %s of %d bytes, more than %d", errTooLarge, t, n, limit)
+		return fmt.Errorf("%w: %s of %d bytes (the limit is %d)", errTooLarge, t, n, limit)
 	}
 	var frame []byte
 	if n <= MaxData {

@@ -101,11 +101,12 @@ func (s *Session) Open(ctx context.Context, callID uint64, name string) (*Stream
 	s.mu.Lock()
 	if s.over || !s.ready || s.closing.Load() {
 		s.mu.Unlock()
-		return nil, &call.Error{Code: call.NoSession, Node: s.peer.Name, Detail: "the session is over"}
+		return nil, &call.Error{Code: call.NoSession, Node: s.peer.Name, Detail: "the session is closed"}
 	}
 	if s.streamsOut.Load() >= int32(s.limits.Streams) {
 		s.mu.Unlock()
-		return nil, &call.Error{Code: call.Busy, Node: s.peer.Name, Detail: fmt.Sprintf("%d streams are open", s.limits.Streams)}
+		return nil, &call.Error{Code: call.Busy, Node: s.peer.Name, Detail: fmt.Sprintf("too many open streams (the "+
+			"limit is %d)", s.limits.Streams)}
 	}
 	st := newStream(s, s.nextStream, callID, name, true)
 	st.credit = s.takeAdvance(callID, name)
@@ -171,12 +172,12 @@ func (s *Session) onOpen(id uint64, body []byte) error {
 		return err
 	}
 	if m.Name == "" || len(m.Name) > MaxName {
-		return fmt.Errorf("%w: OPEN with a name of %d bytes", ErrProtocol, len(m.Name))
+		return fmt.Errorf("%w: the OPEN frame has an invalid name length (%d bytes)", ErrProtocol, len(m.Name))
 	}
 	s.mu.Lock()
 	if id&1 == s.nextStream&1 || id <= s.lastStream {
 		s.mu.Unlock()
-		return fmt.Errorf("%w: OPEN with the id %d", ErrProtocol, id)
+		return fmt.Errorf("%w: the OPEN frame has an invalid stream id (%d)", ErrProtocol, id)
 	}
 	s.lastStream = id
 	full := s.streamsIn.Load() >= int32(s.limits.Streams)
@@ -194,7 +195,8 @@ func (s *Session) onOpen(id uint64, body []byte) error {
 	s.mu.Unlock()
 	if full {
 		s.stats.Busy.Add(1)
-		reason := fmt.Sprintf("busy: %d streams are open, or no memory is free", s.limits.Streams)
+		reason := fmt.Sprintf("busy: too many open streams (the limit is %d), or no buffer memory is free",
+			s.limits.Streams)
 		_ = s.write(TypeClose, id, encode(&fleetpb.Close{Reason: reason}))
 		return nil
 	}
@@ -257,7 +259,7 @@ func (s *Session) onCredit(id uint64, body []byte) error {
 		most = st.maxLongWindow
 	}
 	if !st.sender || m.Bytes == 0 || m.Bytes > MaxDuplexWindow || st.credit+int(m.Bytes) > most {
-		return fmt.Errorf("%w: CREDIT of %d bytes for stream %d", ErrProtocol, m.Bytes, id)
+		return fmt.Errorf("%w: invalid CREDIT frame of %d bytes for stream %d", ErrProtocol, m.Bytes, id)
 	}
 	st.credit += int(m.Bytes)
 	st.watchQuiet()
@@ -285,7 +287,8 @@ func (s *Session) onData(id uint64, body []byte, pooled *[bufSize]byte) (kept bo
 		return false, nil // the stream has just ended
 	}
 	if st.sender || len(body) == 0 || len(body) > st.credit {
-		return false, fmt.Errorf("%w: DATA of %d bytes for stream %d with credit for %d", ErrProtocol, len(body), id, st.credit)
+		return false, fmt.Errorf("%w: unexpected DATA frame of %d bytes for stream %d, which has %d bytes of credit",
+			ErrProtocol, len(body), id, st.credit)
 	}
 	st.credit -= len(body)
 	defer st.signal()
@@ -310,7 +313,7 @@ func (st *Stream) signal() {
 // ended. Reading grants the sender more credit.
 func (st *Stream) Read(p []byte) (int, error) {
 	if st.sender {
-		return 0, errors.New("read from a stream that this side opened")
+		return 0, errors.New("cannot read from an outgoing stream")
 	}
 	for len(p) > 0 {
 		st.mu.Lock()
@@ -393,7 +396,7 @@ func (st *Stream) release(held int) {
 // *call.Error if the session ended.
 func (st *Stream) Write(p []byte) (int, error) {
 	if !st.sender {
-		return 0, errors.New("write to a stream that the peer opened")
+		return 0, errors.New("cannot write to an incoming stream")
 	}
 	written := 0
 	for written < len(p) {
@@ -565,7 +568,7 @@ func (s *Session) onClose(id uint64, body []byte) error {
 	case m.Reason != "":
 		st.fail(&StreamError{Reason: truncate.Bytes(m.Reason, MaxReason)})
 	case st.sender:
-		st.fail(&StreamError{Reason: "it wants no more"})
+		st.fail(&StreamError{Reason: "no more data is needed"})
 	default:
 		st.fail(io.EOF)
 	}

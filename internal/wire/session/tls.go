@@ -22,7 +22,7 @@ type TLSOptions struct {
 }
 
 // ErrALPN refuses a peer that does not speak fleet/1.
-var ErrALPN = errors.New("the peer does not speak " + ALPN)
+var ErrALPN = errors.New("the peer does not support the protocol " + ALPN)
 
 // ServerTLS is the configuration of the side that is dialled, for connections
 // that offer fleet/1: TLS 1.3, a client certificate, no session tickets.

@@ -99,7 +99,8 @@ func (st *Stream) takeCreditBack(n uint32) (freed int, err error) {
 		return 0, nil // The stream has just ended.
 	}
 	if st.sender || int64(n) > int64(st.credit-MinWindow) {
-		return 0, fmt.Errorf("%w: RETURN of %d bytes for stream %d, which has %d", ErrProtocol, n, st.id, st.credit)
+		return 0, fmt.Errorf("%w: invalid RETURN frame of %d bytes for stream %d, which has %d bytes of credit",
+			ErrProtocol, n, st.id, st.credit)
 	}
 	st.credit -= int(n)
 	st.window -= int(n)

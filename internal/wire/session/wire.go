@@ -16,9 +16,9 @@ import (
 // Errors that end a session because the peer does not read.
 var (
 	// ErrSlow ends a session whose peer reads so slowly that the write queue overflows.
-	ErrSlow = errors.New("the peer does not read: too much waits to be sent to it")
+	ErrSlow = errors.New("the peer is reading too slowly: the send queue is full")
 	// ErrStalled ends a session whose peer accepted no byte for Limits.Stall.
-	ErrStalled = errors.New("the peer does not read: nothing could be sent to it")
+	ErrStalled = errors.New("the peer has stopped reading: sending timed out")
 )
 
 const (

@@ -30,7 +30,7 @@ func tlsConfig(job call.JobID, own tls.Certificate, verify func(tls.ConnectionSt
 		InsecureSkipVerify: true, //nolint:gosec // names are URIs here; verify checks them
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			if !slices.Contains(alpn, cs.NegotiatedProtocol) || len(cs.PeerCertificates) == 0 {
-				return fmt.Errorf("the peer does not speak %q with a certificate", alpn[1])
+				return fmt.Errorf("the peer does not support the protocol %q, or sent no certificate", alpn[1])
 			}
 			return verify(cs)
 		},

@@ -24,7 +24,7 @@ func DecodeFirst(value string) ([]byte, error) {
 			return first, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: %s must have up to %d bytes in base64", ErrProtocol, FirstHeader, MaxFirst)
+	return nil, fmt.Errorf("%w: %s must be at most %d bytes, encoded in base64", ErrProtocol, FirstHeader, MaxFirst)
 }
 
 // Prepend returns a carrier from which first is read before the bytes of rw.

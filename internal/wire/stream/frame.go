@@ -53,8 +53,8 @@ const maxModes = 2 * 256
 // Errors of a stream that does not end in order.
 var (
 	ErrCut      = errors.New("the connection was lost")
-	ErrChanged  = errors.New("the stream was changed on its way")
-	ErrProtocol = errors.New("the peer breaks the stream protocol")
+	ErrChanged  = errors.New("the stream was modified in transit")
+	ErrProtocol = errors.New("the peer violated the stream protocol")
 )
 
 // fits reports whether a frame of this type may have a body of n bytes.
@@ -85,7 +85,7 @@ func readFrame(r io.Reader, buf *[MaxData]byte) (t frameType, body []byte, err e
 	if _, err = io.ReadFull(r, buf[:headerSize]); err == nil {
 		n := int(binary.BigEndian.Uint32(buf[:]) & (1<<24 - 1))
 		if t = frameType(buf[0]); !t.fits(n) {
-			return 0, nil, fmt.Errorf("%w: a frame of type %d with %d bytes", ErrProtocol, t, n)
+			return 0, nil, fmt.Errorf("%w: invalid frame of type %d and length %d", ErrProtocol, t, n)
 		}
 		body = buf[:n]
 		_, err = io.ReadFull(r, body)

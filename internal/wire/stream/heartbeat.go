@@ -18,7 +18,7 @@ const (
 	lengthSize     = 4
 )
 
-var errSilent = errors.New("the connection between operator and overlord was silent for 45s")
+var errSilent = errors.New("the connection between operator and overlord timed out after 45s without data")
 
 // heartbeats keep proxies and balancers from closing a quiet stream. Once the outer TLS has ended, a Link that has
 // them sends pieces: a length, and as many bytes. An empty piece is a heartbeat. No reader above the Link sees it,

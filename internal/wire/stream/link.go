@@ -61,7 +61,7 @@ func (l *Link) endOuter() error {
 		err = l.tcp.SetWriteDeadline(time.Time{}) // CloseWrite has set one, to fail all later writes
 	}
 	if err != nil {
-		return fmt.Errorf("end the outer TLS: %w", err)
+		return fmt.Errorf("shut down the outer TLS connection: %w", err)
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ type Target struct {
 type Server func(ctx context.Context, env *module.Env, to Target) error
 
 // errLeft is the orderly end of a stream.
-var errLeft = errors.New("the operator has left")
+var errLeft = errors.New("the operator has disconnected")
 
 // Serve is the machine's end of a stream. It accepts only the key of signer, the certificate that signed
 // the order. It closes rw and the endpoint, and returns nil if the operator left in order.
@@ -64,7 +64,10 @@ func Serve(ctx context.Context, rw io.ReadWriteCloser, job call.JobID, own tls.C
 		}
 		return nil
 	})
-	late := time.AfterFunc(startTime, func() { end(fmt.Errorf("the operator did not start within %s", startTime)) })
+	late := time.AfterFunc(startTime, func() {
+		end(fmt.Errorf("the operator did not start the stream within %s",
+			startTime))
+	})
 	setup, credit, err := c.awaitStart(ctx, rw, cfg)
 	late.Stop()
 	var e Endpoint

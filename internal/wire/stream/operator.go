@@ -42,7 +42,7 @@ func Dial(ctx context.Context, rw io.ReadWriteCloser, job call.JobID, own tls.Ce
 	cfg := tlsConfig(job, own, func(cs tls.ConnectionState) error {
 		v, err := trust.Verify(cs.PeerCertificates, time.Now())
 		if err == nil && (v.Identity.Name != machine || v.Identity.Role == pki.Operator) { // a sub-overlord is a machine too
-			err = fmt.Errorf("%s answers in place of the machine %s", v.Identity, machine)
+			err = fmt.Errorf("%s responded instead of the machine %s", v.Identity, machine)
 		}
 		return err
 	})

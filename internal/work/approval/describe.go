@@ -71,7 +71,7 @@ func (r *Request) Describe(fetch Fetch) (*Description, error) {
 		d.add("timeout", map[bool]string{true: "none", false: limit}[r.TimeoutMs == 0])
 		d.add("stages", r.Stages)
 		if r.DuringMaintenance {
-			d.add("maintenance", "it runs also on machines in maintenance")
+			d.add("maintenance", "it also runs on machines in maintenance")
 		}
 	}
 	list := r.parseSteps()

@@ -41,10 +41,10 @@ func Open(m *apipb.ApprovalRequest, trust *pki.Trust) (*Request, error) {
 	case e.Kind == roster.Schedule && m.Call == nil:
 		salt, err = r.openSchedule(m.Schedule, trust)
 	case e.Kind != roster.Right || m.Call != nil || m.Schedule != nil:
-		err = errors.New("it has no order, schedule or right")
+		err = errors.New("it contains no order, schedule or right")
 	}
 	if err == nil && (len(r.Comment) > call.MaxComment || e.Comment != roster.HideComment(salt, r.Comment)) {
-		err = errors.New("its comment is not the signed one")
+		err = errors.New("its comment does not match the signature")
 	}
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the request does not verify: %v", err)
@@ -61,10 +61,10 @@ func (r *Request) openOrder(c *apipb.CallRequest, trust *pki.Trust) error {
 	}
 	slices.Sort(names)
 	if tree, err := call.NewNames(names); err != nil || tree.Root() != order.Root || tree.Len() != order.Count {
-		return errors.New("its machines are not the signed ones")
+		return errors.New("its list of machines does not match the signature")
 	}
 	if len(c.Salt) != call.SaltSize || len(c.Args) > call.MaxArgs || call.Digest(c.Salt, c.Args) != order.ArgsDigest {
-		return errors.New("its arguments are not the signed ones")
+		return errors.New("its arguments do not match the signature")
 	}
 	r.Order, r.Names, r.Method, r.Args = order, names, order.Method, c.Args
 	return roster.Bind(r.Encoded, roster.Order, c.Order, signer.Leaf).Invalid

@@ -36,7 +36,7 @@ func TestDigestCoversTheScriptWithUnixLineEnds(t *testing.T) {
 }
 
 func TestEmptyFileAndProgramAreNoScripts(t *testing.T) {
-	for content, want := range map[string]string{"": "is empty", "\x7fELF\x00": "is not text"} {
+	for content, want := range map[string]string{"": "is empty", "\x7fELF\x00": "is not a text file"} {
 		if _, err := PrepareScript("a", []byte(content), ""); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("PrepareScript(%q) = %v; want %q", content, err, want)
 		}

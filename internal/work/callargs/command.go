@@ -46,7 +46,7 @@ func PrepareScript(file string, content []byte, interpreter string) (*ScriptIn, 
 	case len(content) == 0:
 		return nil, errors.New("is empty")
 	case bytes.IndexByte(first, 0) >= 0:
-		return nil, errors.New("is not text; for a program use dominion copy, then dominion run")
+		return nil, errors.New("is not a text file; to run a binary, use dominion copy, then dominion run")
 	case bytes.HasSuffix(first, []byte("\r")):
 		content = bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
 	}

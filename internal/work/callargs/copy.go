@@ -28,7 +28,7 @@ type PutIn struct {
 	// Releases up to 0.3.0 refuse the following fields, and so change nothing.
 
 	Delete bool     `json:"delete,omitempty" doc:"once everything is copied, delete the files at the destination that are not in the manifest; the caller also needs the right to call file.remove"`
-	Spare  []string `json:"spare,omitempty" doc:"patterns of paths that delete leaves alone, as for rsync --exclude" max:"1000"`
+	Spare  []string `json:"spare,omitempty" doc:"patterns of paths to protect from deletion, as for rsync --exclude" max:"1000"`
 
 	// Releases up to 0.4.0 refuse the following field. It is a string, because the limit 0 differs from no limit.
 

@@ -16,7 +16,7 @@ import (
 
 // ErrOtherName says that a copy would delete without a limit in a directory that is not named like its source. Users of
 // rsync expect the files of "site" to go into /var/www/site, not to replace all sites in /var/www.
-var ErrOtherName = errors.New("has another name than the source")
+var ErrOtherName = errors.New("has a different name than the source")
 
 // Resolve returns the path of a copy on the machine. in has the path as it was typed, and the patterns in Spare.
 // If the error wraps ErrOtherName, all else is in order, and the caller may go on with the operator's consent.
@@ -34,13 +34,13 @@ func Resolve(from string, in callargs.PutIn) (to string, _ error) {
 	}
 
 	if info, err := os.Stat(from); err == nil && !info.IsDir() { // Walk reports a source that is missing.
-		return "", fmt.Errorf("deleting needs a directory as the source, but %s is not a directory", from)
+		return "", fmt.Errorf("deleting requires a directory as the source, but %s is not a directory", from)
 	}
 	if err := filepattern.CheckSpared(in.Spare, whole, to); err != nil {
 		return "", fmt.Errorf("the pattern %w", err)
 	}
 	if in.MaxDelete == "" && name != path.Base(path.Clean(to)) {
-		return to, fmt.Errorf("this deletes all that %s lacks in %s, which %w", from, to, ErrOtherName)
+		return to, fmt.Errorf("this deletes everything that is not in %s from %s, which %w", from, to, ErrOtherName)
 	}
 	return to, nil
 }

@@ -26,7 +26,7 @@ const AskEvery = 10 * time.Second
 
 // Details of the results that the overlord gives in place of a machine.
 const (
-	detailLost       = "the connection ended before the answer; whether the call ran is not known"
+	detailLost       = "the connection closed before the result arrived; whether the call ran is not known"
 	detailNeverSent  = errtext.CancelledBefore + "it was sent"
 	detailMayHaveRun = "the call may have run through a route that failed; the second route reported: "
 )

@@ -204,12 +204,13 @@ func (r *Run) retryWrite(ctx context.Context, what string, do func() error) erro
 		}
 		r.mu.Unlock()
 		if logNow {
-			r.log.Error("not stored, trying again", "job", r.Plan.ID.String(), "what", what, "error", err)
+			r.log.Error("cannot write job data to the store; retrying", "job", r.Plan.ID.String(), "what",
+				what, "error", err)
 		}
 		pause(ctx, retryStore, nil)
 	}
 	if logged {
-		r.log.Info("stored after all", "job", r.Plan.ID.String(), "what", what)
+		r.log.Info("job data was stored after retrying", "job", r.Plan.ID.String(), "what", what)
 	}
 	return nil
 }
@@ -226,7 +227,8 @@ func (r *Run) reason(dropped int64) string {
 		parts = append(parts, lost)
 	}
 	if dropped > 0 {
-		parts = append(parts, fmt.Sprintf("%d bytes of output were not kept: the overlord's disk had no room", dropped))
+		parts = append(parts, fmt.Sprintf("%d bytes of output were not saved because the overlord's disk was full",
+			dropped))
 	}
 	return strings.Join(r.Routes.appendForeignLocked(parts), "; ")
 }

@@ -34,7 +34,7 @@ func (h Health) findBefore(machine string) probe.Report {
 func (p *Plan) checksHealth() bool { return p.Rollout != nil && p.Rollout.Rules.HealthyFor > 0 }
 
 const detailNoCanary = "stopped after stage 1, because no canary was reachable; " +
-	"to choose among the connected machines, give --connected"
+	"to choose among the connected machines, use --connected"
 
 // lacksCanary reports whether a check of health has had nothing to check in the stage of the canaries.
 func (r *Run) lacksCanary() bool {
@@ -96,7 +96,7 @@ func (r *Run) recallSuccessLocked(at int32, res call.Result) call.Result {
 		return res
 	}
 
-	res.Detail = errtext.RanBut + "then it did not repeat its result after the overlord's restart: " + res.Detail
+	res.Detail = errtext.RanBut + "the machine did not resend its result after the overlord restarted: " + res.Detail
 	res.Code = call.Failed
 	return res
 }
@@ -133,7 +133,7 @@ func (r *Run) watchStage(life context.Context, p prober, k keeper, stage int) {
 
 	if life.Err() == nil {
 		for _, machine := range r.listHeld() {
-			verdicts[machine] = probe.Verdict{Failure: "the job was cancelled before the check of its health"}
+			verdicts[machine] = probe.Verdict{Failure: "the job was cancelled before the machine's health check"}
 		}
 		r.releaseHeld(verdicts)
 	}

@@ -116,7 +116,7 @@ func TestCancellationEndsTheWaitWithoutASuccess(t *testing.T) {
 		s.answer(time.Second, "a")
 		s.cancelAfter(5 * time.Second)
 		got := s.play(t, "0s probe a, 0s send a, 5s end")
-		wantCode(t, got, call.Failed, "ran, but the job was cancelled before the check", "a")
+		wantCode(t, got, call.Failed, "ran, but the job was cancelled before the machine's health check", "a")
 		wantCode(t, got, call.Cancelled, "", "b")
 	})
 }

@@ -241,7 +241,7 @@ func TestForeignAnswersFillNeitherTheLogNorTheReason(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := strings.Count(log.String(), "\n")
-		if n != 10 || !strings.HasSuffix(s.reason, "x[1,2]; and so did 2 more") {
+		if n != 10 || !strings.HasSuffix(s.reason, "x[1,2]; 2 more sub-overlords did the same") {
 			t.Errorf("%d lines are logged, and the reason is %q", n, s.reason)
 		}
 	})

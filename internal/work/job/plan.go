@@ -75,11 +75,12 @@ func NewPlan(r Request) (*Plan, error) {
 		return nil, call.Errorf(call.BadOrder, "%v", err)
 	}
 	if len(r.Salt) != call.SaltSize || len(r.Args) > call.MaxArgs {
-		return nil, call.Errorf(call.Invalid, "salt of %d and arguments of %d bytes; want %d and at most %d",
+		return nil, call.Errorf(call.Invalid, "the salt is %d bytes and the arguments are %d bytes; expected %d and "+
+			"at most %d",
 			len(r.Salt), len(r.Args), call.SaltSize, call.MaxArgs)
 	}
 	if call.Digest(r.Salt, r.Args) != o.ArgsDigest {
-		return nil, call.Errorf(call.BadOrder, "the arguments are not those of the order")
+		return nil, call.Errorf(call.BadOrder, "the arguments do not match the signed order")
 	}
 	scope := r.Scope
 	if scope == nil {
@@ -88,11 +89,13 @@ func NewPlan(r Request) (*Plan, error) {
 		}
 	}
 	if scope.Tree.Len() != o.Count || scope.Tree.Root() != o.Root {
-		return nil, call.Errorf(call.BadOrder, "the %d machines sent are not the %d of the order", scope.Tree.Len(), o.Count)
+		return nil, call.Errorf(call.BadOrder, "the %d machines in the request do not match the %d in the signed "+
+			"order", scope.Tree.Len(), o.Count)
 	}
 	for _, n := range r.Unknown {
 		if _, dup := scope.Tree.Index(n); dup {
-			return nil, call.Errorf(call.Invalid, "%q is both a machine of the order and unknown", n)
+			return nil, call.Errorf(call.Invalid, "%q is listed both as a machine of the order and as an "+
+				"unknown name", n)
 		}
 	}
 	if r.Created.IsZero() {

@@ -55,7 +55,8 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 		moved[x] = append(moved[x], i)
 	}
 	for x, at := range moved {
-		r.log.Info("machines are reached another way", "job", r.Plan.ID.String(), "hop", b.name, "through", r.Plan.ways.hops[x.hop].name, "machines", len(at))
+		r.log.Info("using another route to reach the machines", "job", r.Plan.ID.String(), "hop", b.name, "through",
+			r.Plan.ways.hops[x.hop].name, "machines", len(at))
 		r.Routes.carryBatch(ctx, b.w, x.hop, at, b.deadline, x.sent)
 	}
 	return left

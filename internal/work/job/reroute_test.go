@@ -48,7 +48,8 @@ func TestDelegatedOtherWayFails(t *testing.T) {
 		code call.Code
 		why  string
 	}{
-		{"away", false, call.SessionLost, "unreachable behind dc1: the connection ended before the answer; whether the call ran is not known"},
+		{"away", false, call.SessionLost, "unreachable behind dc1: the connection closed before the result arrived; " +
+			"whether the call ran is not known"},
 		{"back", true, call.OK, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -188,12 +188,12 @@ func (d *driver) handleUnknownCall(i int, l *retryState, birth time.Time) {
 	switch {
 	case !p.Read && birth.After(p.Created):
 		res.Code = call.Unknown
-		res.Detail = "its journal was lost and began again after the order; whether the call ran is not known"
+		res.Detail = "the machine's journal was lost after the order was issued; whether the call ran is not known"
 		if d.r.restored != nil {
 			res = asUnknown(res)
 		}
 	case !d.cancelled.IsZero():
-		res.Code, res.Detail = call.Cancelled, errtext.CancelledBefore+"it had the call"
+		res.Code, res.Detail = call.Cancelled, errtext.CancelledBefore+"the machine received the call"
 	case !now.Before(d.r.expiry):
 		res.Code, res.Detail = call.Expired, d.expired(l)
 	case now.Sub(l.sent) < retryEvery:
@@ -250,7 +250,7 @@ func (d *driver) lookLate(now time.Time) {
 func (d *driver) end(i int, l *retryState) {
 	res := call.Result{Machine: d.r.name(i), Code: call.SessionLost, Detail: detailLost}
 	if !l.away {
-		res.Code, res.Detail = call.NoAnswer, "cancelled, and it did not confirm within "+confirmTime.String()
+		res.Code, res.Detail = call.NoAnswer, "cancelled, but the machine did not confirm within "+confirmTime.String()
 	}
 	if d.r.finish(i, d.r.findOverdue(res)) && !l.away {
 		d.w.Cancel(res.Machine)

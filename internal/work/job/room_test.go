@@ -47,7 +47,7 @@ func TestOutputWaitsForRoom(t *testing.T) {
 				if len(large.Output)+int(large.Cut) != size || (large.Cut == 0) != c.kept || small.Cut != 0 {
 					t.Errorf("%d bytes kept, %d and %d cut", len(large.Output), large.Cut, small.Cut)
 				}
-				if told := strings.Contains(snap.Reason, "131072 bytes of output were not kept"); told == c.kept {
+				if told := strings.Contains(snap.Reason, "131072 bytes of output were not saved"); told == c.kept {
 					t.Errorf("the reason is %q", snap.Reason)
 				}
 			})

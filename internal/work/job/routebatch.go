@@ -14,8 +14,8 @@ import (
 )
 
 var (
-	errDeadline    = fmt.Errorf("%w: the timeout is over", ErrGivenUp)
-	errUnconfirmed = fmt.Errorf("%w: it was not confirmed", ErrGivenUp)
+	errDeadline    = fmt.Errorf("%w: the timeout has expired", ErrGivenUp)
+	errUnconfirmed = fmt.Errorf("%w: the cancellation was not confirmed", ErrGivenUp)
 )
 
 // batch is a set of machines whose order goes through one sub-overlord. One goroutine owns it.
@@ -101,20 +101,20 @@ func (b *batch) run(ctx context.Context) {
 		case err == nil && b.skipped && !b.resent: // the sub-overlord's store was replaced
 			b.resent, b.seen = true, 0
 		case err == nil:
-			b.end(rest, call.NoAnswer, behind(b.name, "it gave no result"))
+			b.end(rest, call.NoAnswer, behind(b.name, "it returned no result"))
 			return
 		case errors.Is(err, errDeadline):
 			b.late(rest)
 			return
 		case errors.Is(err, errUnconfirmed):
-			b.end(rest, call.NoAnswer, behind(b.name, "cancelled, and it did not confirm"))
+			b.end(rest, call.NoAnswer, behind(b.name, "cancelled, but it did not confirm"))
 			return
 		case code == call.Cancelled && !b.r.Cancelled():
-			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" had the order: "+why)
+			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" received the order: "+why)
 			return
 		case code == call.Cancelled:
 			b.r.vouch(rest...)
-			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" had the order")
+			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" received the order")
 			return
 		case code == call.NoAnswer:
 			b.end(rest, code, behind(b.name, why))

@@ -193,7 +193,7 @@ func TestDelegatedLiars(t *testing.T) {
 		{"answers for a machine that it was not sent", func(g job.Group) []job.Group {
 			g.Names = append(slices.Clone(g.Names), "m1", "z9")
 			return []job.Group{g}
-		}, call.OK, "overlord/dc1 answered for machines that it was not sent, which was dropped: m1,z9"},
+		}, call.OK, "overlord/dc1 returned results for machines that were not in its order; they were dropped: m1,z9"},
 		{"drops results", func(job.Group) []job.Group { return nil }, call.NoAnswer, ""},
 		{"repeats results", func(g job.Group) []job.Group { return []job.Group{g, g, g} }, call.OK, ""},
 	} {
@@ -210,7 +210,7 @@ func TestDelegatedLiars(t *testing.T) {
 				}
 				wantCode(t, got, test.code, "", "a1", "a2", "b1")
 				if test.code != call.OK {
-					wantCode(t, got, test.code, "unreachable behind dc1: it gave no result", "a1", "a2", "b1")
+					wantCode(t, got, test.code, "unreachable behind dc1: it returned no result", "a1", "a2", "b1")
 				}
 				if snap := r.Watch(0); snap.Reason != test.why {
 					t.Errorf("closed with %q; want %q", snap.Reason, test.why)

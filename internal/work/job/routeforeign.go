@@ -57,7 +57,8 @@ func (rt *Routes) note(hop string, names []string) {
 		rt.foreign = make(map[string][]string)
 	}
 	if rt.foreign[hop] == nil {
-		r.log.Warn("dropped a sub-overlord's answers for machines that were not in its order", "job", r.Plan.ID.String(), "hop", hop, "machines", strings.Join(names[:min(len(names), 3)], ","))
+		r.log.Warn("dropped a sub-overlord's results for machines that were not in its order", "job",
+			r.Plan.ID.String(), "hop", hop, "machines", strings.Join(names[:min(len(names), 3)], ","))
 	}
 	for _, n := range names {
 		if known := rt.foreign[hop]; len(known) < maxNoted && !slices.Contains(known, n) {
@@ -73,10 +74,11 @@ const maxTold = 8
 func (rt *Routes) appendForeignLocked(parts []string) []string {
 	for i, hop := range slices.Sorted(maps.Keys(rt.foreign)) {
 		if len(parts) >= maxTold {
-			parts = append(parts, fmt.Sprintf("and so did %d more", len(rt.foreign)-i))
+			parts = append(parts, fmt.Sprintf("%d more sub-overlords did the same", len(rt.foreign)-i))
 			break
 		}
-		parts = append(parts, fmt.Sprintf("overlord/%s answered for machines that it was not sent, which was dropped: %s", hop, target.Fold(rt.foreign[hop])))
+		parts = append(parts, fmt.Sprintf("overlord/%s returned results for machines that were not in its order; "+
+			"they were dropped: %s", hop, target.Fold(rt.foreign[hop])))
 	}
 	return parts
 }

@@ -67,7 +67,7 @@ func (s *Scope) readReach(w Whom) error {
 	}
 	below := slices.SortedFunc(slices.Values(b.GetBelow()), func(a, b *fleetpb.Branch) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	if len(below) > maxHops {
-		return call.Errorf(call.Invalid, "more than %d sub-overlords below one", maxHops)
+		return call.Errorf(call.Invalid, "more than %d sub-overlords are directly below one overlord", maxHops)
 	}
 	for i, h := range below {
 		if i > 0 && below[i-1].GetName() == h.GetName() {
@@ -92,7 +92,7 @@ func (s *Scope) readReach(w Whom) error {
 		}
 	}
 	if len(s.machines) == 0 {
-		return call.Errorf(call.Invalid, "there is no machine to be reached")
+		return call.Errorf(call.Invalid, "the routes contain no machines")
 	}
 	s.own = nil
 	for i, name := range s.machines {
@@ -106,15 +106,16 @@ func (s *Scope) readReach(w Whom) error {
 // walk adds the machines of a branch whose overlord is at depth, and returns the greatest depth in it.
 func (rd *reader) walk(hop int16, b *fleetpb.Branch, depth int) (deepest int, err error) {
 	if name, err := call.ParseName(b.GetName()); err != nil || name != b.GetName() {
-		return 0, call.Errorf(call.Invalid, "%.80q is not an overlord's name", b.GetName())
+		return 0, call.Errorf(call.Invalid, "%.80q is not a valid overlord name", b.GetName())
 	}
 	// No more branches than this can lie on the usable routes to the order's machines.
 	most := min(MaxBranches, call.MaxHops*maxWays*len(rd.names))
 	if rd.branches++; rd.branches > most || depth > call.MaxHops {
-		return 0, call.Errorf(call.Invalid, "more than %d sub-overlords, or %d on one way", most, call.MaxHops)
+		return 0, call.Errorf(call.Invalid, "the routes contain more than %d sub-overlords, or more than %d on a "+
+			"single route", most, call.MaxHops)
 	}
 	if slices.Contains(rd.path, b.GetName()) {
-		return 0, call.Errorf(call.Invalid, "a route through overlord/%s leads to it again", b.GetName())
+		return 0, call.Errorf(call.Invalid, "a route through overlord/%s contains a loop", b.GetName())
 	}
 	if err := rd.add(hop, depth, b.GetMachines()); err != nil {
 		return 0, err
@@ -139,15 +140,15 @@ func (rd *reader) add(hop int16, depth int, folded string) error {
 	}
 	list, err := target.Expand(folded)
 	if err != nil {
-		return call.Errorf(call.Invalid, "machines to be reached: %v", err)
+		return call.Errorf(call.Invalid, "cannot parse the machines of a route: %v", err)
 	}
 	if rd.reached += len(list); rd.reached > maxReached {
-		return call.Errorf(call.Invalid, "more than %d machines to be reached", maxReached)
+		return call.Errorf(call.Invalid, "the routes contain more than %d machines", maxReached)
 	}
 	w := rd.ways
 	for _, at := range locate(rd.names, list) {
 		if at < 0 {
-			return call.Errorf(call.BadOrder, "machines are to be reached that are not in the order")
+			return call.Errorf(call.BadOrder, "the routes contain machines that are not in the order")
 		}
 		if w.best[at] == nowhere {
 			w.best[at], rd.depth[at] = hop, uint8(depth)

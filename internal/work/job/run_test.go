@@ -338,7 +338,8 @@ func TestStoreThatRefusesIsToldOnceAMinute(t *testing.T) {
 		if n := strings.Count(log.String(), "level=ERROR"); n != 3 {
 			t.Errorf("%d complaints in 150 s; want 3:\n%s", n, log.String())
 		}
-		if n := strings.Count(log.String(), "level=INFO"); n != 1 || !strings.Contains(log.String(), "stored after all") {
+		if n := strings.Count(log.String(), "level=INFO"); n != 1 || !strings.Contains(log.String(), "stored after "+
+			"retrying") {
 			t.Errorf("%d words of its end; want 1:\n%s", n, log.String())
 		}
 	})

@@ -19,11 +19,11 @@ func TestMalformedMapIsRefused(t *testing.T) {
 	t.Parallel()
 	for want, reach := range map[string]*fleetpb.Branch{
 		"not in the order":          hop("top", "a,stranger"),
-		"machines to be reached: ":  hop("top", "a", hop("dc1", "a[")),
+		"machines of a route: ":     hop("top", "a", hop("dc1", "a[")),
 		"appears twice":             hop("top", "", hop("dc1", "a"), hop("dc1", "b")),
-		"is not an overlord's name": hop("top", "", hop("DC1", "a")),
-		"no machine to be reached":  hop("top", ""),
-		"sub-overlords below one":   hop("top", "a", make([]*fleetpb.Branch, 30_001)...),
+		"not a valid overlord name": hop("top", "", hop("DC1", "a")),
+		"contain no machines":       hop("top", ""),
+		"directly below one":        hop("top", "a", make([]*fleetpb.Branch, 30_001)...),
 	} {
 		_, err := job.NewScope(job.Whom{Names: []string{"a", "b"}, Reach: reach, Part: true})
 		if err == nil || !strings.Contains(err.Error(), want) {

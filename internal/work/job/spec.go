@@ -55,7 +55,8 @@ func SpecFromClient(req *apipb.CallRequest) (Spec, error) {
 		return Spec{}, call.Errorf(call.Invalid, "a timeout of %d ms is too long", req.TimeoutMs)
 	}
 	if len(req.Evidence) > roster.MaxEvidence {
-		return Spec{}, call.Errorf(call.Invalid, "the evidence has more than %d bytes", roster.MaxEvidence)
+		return Spec{}, call.Errorf(call.Invalid, "the order's roster signatures are larger than %d bytes",
+			roster.MaxEvidence)
 	}
 	return Spec{
 		Signed:  call.Signed{Order: req.Order, Signature: req.Signature, Cert: req.OperatorCert},

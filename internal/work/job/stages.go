@@ -39,19 +39,20 @@ func (p *Plan) divide() error {
 	}
 	for k, stage := range p.Rollout.Stages {
 		if len(stage.Names) == 0 {
-			return call.Errorf(call.Invalid, "stage %d has no machine", k+1)
+			return call.Errorf(call.Invalid, "stage %d has no machines", k+1)
 		}
 		for _, name := range stage.Names {
 			i, ok := p.index(name)
 			if !ok || p.stageOf[i] >= 0 {
-				return call.Errorf(call.Invalid, "%q of stage %d is in an earlier stage, or not in the order", name, k+1)
+				return call.Errorf(call.Invalid, "machine %q in stage %d is already in an earlier stage, or is not "+
+					"in the order", name, k+1)
 			}
 			p.stageOf[i] = int32(k)
 			left--
 		}
 	}
 	if left > 0 {
-		return call.Errorf(call.Invalid, "%d machines of the order are in no stage", left)
+		return call.Errorf(call.Invalid, "%d machines of the order are not assigned to a stage", left)
 	}
 	for i, k := range p.stageOf {
 		p.stages[k] = append(p.stages[k], int32(i))

@@ -7,7 +7,7 @@ import (
 )
 
 // ErrHeld is the error of a wire that holds a timed order back until it is due.
-var ErrHeld = call.Errorf(call.Unavailable, "the overlord holds the order until its time")
+var ErrHeld = call.Errorf(call.Unavailable, "the overlord is holding the order until it is due")
 
 // NextLook returns when to check whether a timed order is due: within a minute, as the clock may jump.
 func (p *Plan) NextLook() time.Time {

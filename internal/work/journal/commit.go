@@ -68,7 +68,7 @@ func (j *Journal) write(r record) error {
 		j.unwritten = append(j.unwritten, r)
 		j.mu.Unlock()
 		if first {
-			j.opt.Log.Error("journal cannot be written: calls are refused until it can", "error", err)
+			j.opt.Log.Error("the journal cannot be written; refusing calls until it is writable", "error", err)
 		}
 	}
 	return err
@@ -92,7 +92,7 @@ func (j *Journal) Ready() error {
 		late++
 	}
 	if late > 0 {
-		j.opt.Log.Info("journal is writable again: calls run again", "late_records", late)
+		j.opt.Log.Info("the journal is writable again; accepting calls", "late_records", late)
 	}
 	return nil
 }

@@ -172,7 +172,7 @@ func TestCompactionDropsStoredResultsAndRevivesNoJob(t *testing.T) {
 	j.sync = func(*os.File) error { j.Withdraw(withdrawn); return nil }
 	ok(t, j.rewrite())
 	wantResult(t, j, job, &fleetpb.Result{
-		Code: result(1).Code, Detail: "the result was stored by an overlord and is not kept here any more",
+		Code: result(1).Code, Detail: "the result was stored by an overlord and is no longer kept on this machine",
 	})
 	if j.Len() != 1 {
 		t.Errorf("%d jobs are known; want the withdrawn one forgotten", j.Len())

@@ -44,7 +44,7 @@ func TestNoJobStartsUntilAnEarlierResultIsWritten(t *testing.T) {
 	free()
 	ok(t, j.Start(waits))
 	wantLogged(t, log, "journal cannot be written", 1)
-	wantLogged(t, log, `journal is writable again: calls run again" late_records=2`, 1)
+	wantLogged(t, log, `journal is writable again; accepting calls" late_records=2`, 1)
 	j = reopenWithSameCounts(t, j, dir)
 	wantResult(t, j, first, big)
 }

@@ -121,8 +121,8 @@ func TestSyncHoldsASlotOfTheLimiter(t *testing.T) {
 func TestResultThatChangedOnDiskIsNotReported(t *testing.T) {
 	t.Parallel()
 	for words, other := range map[string][]byte{
-		"record of kind":              []byte("F" + strings.Repeat("noise", 5)),
-		"another record in its place": endOf(call.NewJobID(now), result(1))[4:],
+		"record of type":           []byte("F" + strings.Repeat("noise", 5)),
+		"found a different record": endOf(call.NewJobID(now), result(1))[4:],
 	} {
 		j := open(t, t.TempDir(), Options{})
 		job := run(t, j, result(1))

@@ -48,13 +48,13 @@ func parseHeader(b []byte) (header, error) {
 		return header{}, fmt.Errorf("%w: no header", ErrFile)
 	}
 	if binary.BigEndian.Uint32(b[headerSize-4:]) != crc32.Checksum(b[:headerSize-4], castagnoli()) {
-		return header{}, fmt.Errorf("%w: checksum of the header", ErrFile)
+		return header{}, fmt.Errorf("%w: header checksum mismatch", ErrFile)
 	}
 	h := header{
 		id: [16]byte(b[8:]), birth: int64(binary.BigEndian.Uint64(b[24:])), floor: int64(binary.BigEndian.Uint64(b[32:])),
 	}
 	if h.birth < 0 || h.floor < 0 {
-		return header{}, fmt.Errorf("%w: a time before 1970", ErrFile)
+		return header{}, fmt.Errorf("%w: the header contains a time before 1970", ErrFile)
 	}
 	return h, nil
 }
@@ -84,11 +84,11 @@ func parseFrame(b []byte, id [16]byte, offset int64) ([]byte, error) {
 	}
 	n := int64(binary.BigEndian.Uint32(b[4:]))
 	if n == 0 || n > maxFrame-frameHeader || n > int64(len(b)-frameHeader) {
-		return nil, fmt.Errorf("%w: frame of %d bytes", ErrFile, n)
+		return nil, fmt.Errorf("%w: invalid frame size (%d bytes)", ErrFile, n)
 	}
 	payload := b[frameHeader : frameHeader+n]
 	if binary.BigEndian.Uint32(b[8:]) != frameSum(id, offset, b[4:8], payload) {
-		return nil, fmt.Errorf("%w: checksum of a frame", ErrFile)
+		return nil, fmt.Errorf("%w: frame checksum mismatch", ErrFile)
 	}
 	return payload, nil
 }
@@ -165,7 +165,7 @@ func (r record) size() int64 {
 func parseRecord(b []byte) (record, error) {
 	var r record
 	if len(b) == 0 {
-		return r, fmt.Errorf("%w: an empty record", ErrFile)
+		return r, fmt.Errorf("%w: a record is empty", ErrFile)
 	}
 	r.kind = b[0]
 	if r.kind == kindBirth {
@@ -176,7 +176,7 @@ func parseRecord(b []byte) (record, error) {
 		return r, nil
 	}
 	if len(b) < 17 {
-		return r, fmt.Errorf("%w: record of %d bytes", ErrFile, len(b))
+		return r, fmt.Errorf("%w: a record is too short (%d bytes)", ErrFile, len(b))
 	}
 	copy(r.job[:], b[1:])
 	rest := b[17:]
@@ -195,7 +195,7 @@ func parseRecord(b []byte) (record, error) {
 		}
 	}
 	if !ok {
-		return r, fmt.Errorf("%w: record of kind %q", ErrFile, r.kind)
+		return r, fmt.Errorf("%w: invalid record of type %q", ErrFile, r.kind)
 	}
 	return r, nil
 }
@@ -233,7 +233,7 @@ func records(payload []byte, visit func(r record, at, size int64) error) error {
 	for at := int64(0); at < int64(len(payload)); {
 		rest := payload[at:]
 		if len(rest) < 4 || int64(binary.BigEndian.Uint32(rest)) > int64(len(rest)-4) {
-			return fmt.Errorf("%w: record in a frame", ErrFile)
+			return fmt.Errorf("%w: a record extends beyond its frame", ErrFile)
 		}
 		n := int64(binary.BigEndian.Uint32(rest))
 		r, err := parseRecord(rest[4 : 4+n])

@@ -181,11 +181,12 @@ func (j *Journal) check(job call.JobID, expiry time.Time) error {
 		return call.Errorf(call.Invalid, "the order has no job id")
 	}
 	if e, ok := j.entries[job]; ok {
-		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, StateText(call.State(e.state)))
+		return call.Errorf(call.Repeated, "this machine has already received job %s (%s)",
+			job, StateText(call.State(e.state)))
 	}
 	if expiry.UnixMilli() <= j.floor {
-		return call.Errorf(call.Expired, "the order expired at %s, and this machine has already forgotten jobs that "+
-			"expired later; was this clock set back?",
+		return call.Errorf(call.Expired, "the order expired at %s, and this machine no longer has records of jobs "+
+			"that old; check whether its clock was set back",
 			expiry.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -209,7 +210,7 @@ func (j *Journal) Receive(job call.JobID, expiry time.Time, overlord, method str
 		e.method, too = j.intern(method)
 	}
 	if !too {
-		return call.Errorf(call.Busy, "this machine's journal holds jobs of too many overlords and methods")
+		return call.Errorf(call.Busy, "this machine's journal has reached its limit of different overlords and methods")
 	}
 	if j.entries == nil {
 		j.entries = make(map[call.JobID]entry)
@@ -223,9 +224,11 @@ func (j *Journal) room() error {
 	case j.broken != nil:
 		return j.broken
 	case len(j.entries) >= j.opt.Entries:
-		return call.Errorf(call.Busy, "this machine's journal holds %d jobs and takes no more until the oldest expires", len(j.entries))
+		return call.Errorf(call.Busy, "this machine's journal is full (%d jobs), and accepts no more until the "+
+			"oldest expires", len(j.entries))
 	case j.unheard >= j.opt.Results:
-		return call.Errorf(call.Busy, "%d bytes of results wait here for an overlord to store them", j.unheard)
+		return call.Errorf(call.Busy, "%d bytes of results on this machine are waiting for an overlord to store them",
+			j.unheard)
 	}
 	return nil
 }
@@ -318,7 +321,8 @@ func fit(r *fleetpb.Result) *fleetpb.Result {
 	out := &fleetpb.Result{Code: r.Code, Detail: r.Detail[:min(len(r.Detail), maxDetail)], Output: r.Output, TookUs: r.TookUs}
 	if len(r.Output) > maxOutput {
 		out.Code, out.Output = uint32(call.Internal), nil
-		out.Detail = fmt.Sprintf("the method ran, and its output of %d bytes is larger than %d", len(r.Output), maxOutput)
+		out.Detail = fmt.Sprintf("the method ran, but its output is too large: %d bytes (the limit is %d)",
+			len(r.Output), maxOutput)
 	}
 	return out
 }
@@ -407,7 +411,8 @@ func (j *Journal) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 	case e.is(cut):
 		return call.Finished, unknownEnd(method), nil
 	case e.offset == 0:
-		return call.Finished, &fleetpb.Result{Code: e.code, Detail: "the result was stored by an overlord and is not kept here any more"}, nil
+		return call.Finished, &fleetpb.Result{Code: e.code, Detail: "the result was stored by an overlord and is no " +
+			"longer kept on this machine"}, nil
 	}
 	b := make([]byte, e.size)
 	_, err := j.file.ReadAt(b, e.offset)
@@ -416,7 +421,7 @@ func (j *Journal) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 		rec, err = parseRecord(b)
 	}
 	if err == nil && (rec.kind != kindFinished || rec.job != job) {
-		err = fmt.Errorf("%w: another record in its place", ErrFile)
+		err = fmt.Errorf("%w: found a different record than expected", ErrFile)
 	}
 	if err != nil {
 		return call.Finished, nil, call.Errorf(call.Unavailable, "read the result of job %s from this machine's journal: %v", job, err)
@@ -480,5 +485,6 @@ func (j *Journal) Close() error {
 
 // StateText describes the state of a job in a message.
 func StateText(s call.State) string {
-	return cmp.Or(map[call.State]string{call.Received: "it waits", call.Started: "it runs", call.Finished: "it has ended"}[s], "it is unknown")
+	return cmp.Or(map[call.State]string{call.Received: "it is pending", call.Started: "it is running",
+		call.Finished: "it has finished"}[s], "it is unknown")
 }

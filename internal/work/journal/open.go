@@ -256,7 +256,8 @@ func (j *Journal) setAside(damage *damageError) error {
 	if err := j.dir.Rename(fileName, name); err != nil {
 		return err
 	}
-	j.opt.Log.Error("journal damaged and set aside: what ran here before is not known", "error", damage, "file", name)
+	j.opt.Log.Error("the journal is damaged and was moved aside; the record of earlier jobs on this machine is lost",
+		"error", damage, "file", name)
 	j.notes = append(j.notes, fmt.Sprintf("%v; it is kept as %s, and a new journal was started", damage, name))
 	return j.begin()
 }

@@ -31,9 +31,9 @@ type Period struct {
 func Begin(now time.Time, length time.Duration, by, reason string) (Period, error) {
 	switch {
 	case length < time.Second || length > Longest:
-		return Period{}, errors.New("a maintenance lasts from 1s to 90d")
+		return Period{}, errors.New("the maintenance duration must be between 1s and 90d")
 	case len(reason) > MaxReason:
-		return Period{}, fmt.Errorf("the reason has %d bytes; at most %d are allowed", len(reason), MaxReason)
+		return Period{}, fmt.Errorf("the reason is too long: %d bytes (the limit is %d)", len(reason), MaxReason)
 	}
 	now = now.UTC().Truncate(time.Millisecond)
 	reason = truncate.Line(mask.Text(reason), MaxReason)

@@ -159,7 +159,8 @@ func (t Table) MakeRoom(machines []string, next Period) (Table, error) {
 	})
 	for _, name := range machines {
 		if len(t[name])-len(renewed[name]) >= maxPeriods {
-			return nil, fmt.Errorf("%s has %d maintenances already; remove or cancel one first", name, len(t[name]))
+			return nil, fmt.Errorf("%s already has %d maintenance periods; remove or cancel one first",
+				name, len(t[name]))
 		}
 	}
 	return renewed, nil

@@ -110,7 +110,7 @@ func explainIdle(ctx context.Context, terms []term, candidates []string, lookup 
 	}
 
 	for _, name := range names[:min(len(names), maxExplained)] {
-		fix := "correct the name, or leave it out"
+		fix := "correct the name, or remove it"
 		if meant := guessMeant(ctx, strings.ToLower(name), candidates, lookup); meant != "" {
 			fix = "did you mean " + meant + "?"
 		}

@@ -58,7 +58,8 @@ func findNumberAsClass(expr string, find nameFinder) (texts []string) {
 		digits := digitClass().ReplaceAllStringFunc(term, func(class string) string {
 			return "[" + strings.Join(strings.Split(strings.Trim(class, "[]"), ""), ",") + "]"
 		})
-		const text = "%s takes each digit by itself, and does not match %s; write '%s', or else '%s'"
+		const text = "%s matches each digit separately, so it does not match %s; use '%s', or '%s' for the separate " +
+			"digits"
 		texts = append(texts, fmt.Sprintf(text, term, number, number, digits))
 	}
 	return texts
@@ -100,6 +101,6 @@ func findListAfterNot(expr string, find nameFinder) []string {
 	if len(kept) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s includes %s, because ! applies only up to the next comma; write '%s'",
+	return []string{fmt.Sprintf("%s includes %s, because ! applies only up to the next comma; use '%s'",
 		expr, strings.Join(kept, ","), fixed)}
 }

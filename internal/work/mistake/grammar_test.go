@@ -22,7 +22,7 @@ func TestMisreadTargetGetsItsCorrection(t *testing.T) {
 	}
 
 	for expr, want := range map[string]string{
-		"web[10]":        "write 'web10', or else 'web[1,0]'",
+		"web[10]":        "use 'web10', or 'web[1,0]'",
 		"*!n[05]":        "write 'n05'",
 		"*!db1,db2":      "write '*!db1!db2'",
 		"*!db1;db2,web*": "write '*!db1!db2!web*'",

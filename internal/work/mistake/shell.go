@@ -53,7 +53,7 @@ func FindShellSyntax(argv []string) []string {
 		return nil
 	}
 	return []string{"the command runs without a shell, so " + what +
-		"; give it as one text to --shell, to command.shell, or to run in a file of steps"}
+		"; pass it as a single string to --shell, to command.shell, or to run in a steps file"}
 }
 
 func describeProgramSyntax(program string) string {
@@ -63,13 +63,13 @@ func describeProgramSyntax(program string) string {
 
 	switch syntax := programSyntax().FindString(program); {
 	case syntax != "":
-		return fmt.Sprintf("%q is taken for a part of the program's name", syntax)
+		return fmt.Sprintf("%q is treated as part of the program name", syntax)
 	case assignment().MatchString(program):
-		return "the variable before it is taken for the program's name"
+		return "the variable assignment is treated as the program name"
 	case slices.Contains(strings.Fields(shellBuiltins), program):
-		return fmt.Sprintf("there is no %q", program)
+		return fmt.Sprintf("the shell builtin %q is not available", program)
 	case hasArguments:
-		return "all of its words are taken for the program's name"
+		return "the whole string is treated as the program name"
 	}
 	return ""
 }
@@ -111,5 +111,5 @@ func FindCrontabEscapes(script string) []string {
 	if !quotedPercent().MatchString(script) {
 		return nil
 	}
-	return []string{`date will print the backslash of \%, which only a crontab needs; write % alone`}
+	return []string{`date will print the backslash of \%, which only a crontab needs; use % without the backslash`}
 }

@@ -23,7 +23,7 @@ const (
 
 const (
 	maxCron    = 512 // maxCron counts bytes. A text may grow, and agents read 1024.
-	cronAdvice = "write minute, hour, day, month and weekday, as in '0 3 * * sun'"
+	cronAdvice = "specify minute, hour, day, month and weekday, as in '0 3 * * sun'"
 )
 
 // cronField describes the values of one field.
@@ -38,13 +38,14 @@ type cronField struct {
 var cronFields = [fieldCount]cronField{
 	{name: "minute", high: 59, unit: "m", examples: "5, 0,30, 10-20 or */15"},
 	{name: "hour", high: 23, unit: "h", examples: "0, 6,18, 9-17 or */4"},
-	{name: "day", low: 1, high: 31, unit: "d", examples: "1, 1,15, 1-7, or L for the last"},
+	{name: "day", low: 1, high: 31, unit: "d", examples: "1, 1,15, 1-7, or L for the last day"},
 	{
 		name: "month", low: 1, high: 12, examples: "1, jan,jul, mar-oct or */3",
 		names: "january february march april may june july august september october november december",
 	},
 	{
-		name: "weekday", high: 7, examples: "sun, mon-fri, thu#1 for a month's first, or thu#L for its last",
+		name: "weekday", high: 7, examples: "sun, mon-fri, thu#1 for a month's first Thursday, or thu#L for its " +
+			"last Thursday",
 		names: "sunday monday tuesday wednesday thursday friday saturday",
 	},
 }
@@ -80,18 +81,19 @@ func rewriteCron(text string) (string, error) {
 	case len(fields) == 0 || len(text) > maxCron:
 		return "", errors.New(cronAdvice)
 	case input.Pasted(text) != "":
-		return "", fmt.Errorf("it has %s; type it again", input.Pasted(text))
+		return "", fmt.Errorf("it contains %s; type it again", input.Pasted(text))
 	case strings.Contains(fields[0], "="), len(fields) > 1 && fields[1][0] == '=':
-		return "", errors.New("give a time zone with --zone, RANDOM_DELAY with --spread, and a variable with --env")
+		return "", errors.New("crontab variables are not supported; use --zone for a time zone, --spread for " +
+			"RANDOM_DELAY, and --env for other variables")
 	case fields[0][0] == '-':
-		return "", errors.New("leave out the first dash, with which cron keeps a job out of its log")
+		return "", errors.New("omit the leading dash, which cron uses to turn off logging for a job")
 	case fields[0][0] == '@':
 		return rewriteNickname(fields)
 	case len(fields) < fieldCount:
 		return "", errors.New("it has fewer than five fields; " + cronAdvice)
 	case len(fields) > fieldCount:
 		return "", errors.New("it has more than five fields; " + cronAdvice +
-			", without seconds or a year. Give the user with --user, and the command after --shell --")
+			", without seconds or a year. Specify the user with --user, and the command after --shell --")
 	}
 
 	neededBoth := needsDayAndWeekday(fields)
@@ -110,7 +112,7 @@ func rewriteCron(text string) (string, error) {
 
 	isEitherOpen := fields[dayField] == "*" || fields[weekdayField] == "*"
 	if neededBoth && !isEitherOpen && !needsDayAndWeekday(fields) {
-		return "", errors.New("a schedule cannot tie these days to a weekday; write * as the day, " +
+		return "", errors.New("a schedule cannot combine these days of the month with a weekday; use * as the day, " +
 			"and a weekday such as mon#1 for the first Monday of a month")
 	}
 	if problems != nil {
@@ -127,13 +129,14 @@ func needsDayAndWeekday(fields []string) bool {
 func rewriteNickname(fields []string) (string, error) {
 	switch {
 	case fields[0] == "@reboot":
-		return "", errors.New("a schedule runs by the clock; for work at each boot, enable a systemd unit")
+		return "", errors.New("a schedule cannot run at boot; to run something at each boot, enable a systemd unit")
 	case strings.HasPrefix(fields[0], "@every"):
-		return "", errors.New("give an interval with --every")
+		return "", errors.New("specify an interval with --every")
 	case !isValidCron(fields[0]):
-		return "", errors.New("give @hourly, @daily, @weekly, @monthly or @yearly, or " + cronAdvice)
+		return "", errors.New("use @hourly, @daily, @weekly, @monthly or @yearly, or " + cronAdvice)
 	case len(fields) > 1:
-		return "", fmt.Errorf("write only %s; give the user with --user, and the command after --shell --", fields[0])
+		return "", fmt.Errorf("use %s on its own; specify the user with --user, and the command after --shell --",
+			fields[0])
 	}
 	return fields[0], nil
 }
@@ -158,20 +161,23 @@ func rewriteItem(at int, typed string) (string, error) {
 	case item == "" || isValidItem(at, item):
 		return strings.Replace(item, "#l", "#L", 1), nil
 	case strings.Contains(item, "~"), item == "h", strings.HasPrefix(item, "h/"), strings.HasPrefix(item, "h("):
-		return typed, fmt.Errorf("the %s %.20q is random; write the earliest one, and give each machine "+
+		return typed, fmt.Errorf("the %s %.20q is random, which is not supported; specify the earliest value, and "+
+			"give each machine "+
 			"its own delay with --spread", f.name, typed)
 	}
 
 	m := steppedItem().FindStringSubmatch(item)
 	if m == nil || !isValidItem(at, m[1]) || !isValidItem(at, m[2]) {
-		return typed, fmt.Errorf("%.20q is no %s from %d to %d; write it like %s", typed, f.name, f.low, f.high, f.examples)
+		return typed, fmt.Errorf("%.20q is not a valid %s (%d to %d); examples: %s",
+			typed, f.name, f.low, f.high, f.examples)
 	}
 
 	// The step is longer than its range, so cron takes only the first value.
 	first := strings.Replace(m[2], "*", strconv.Itoa(f.low), 1)
 	step, _ := strconv.Atoi(m[3]) // The pattern admits only a number.
 	if f.unit != "" && step > f.high-f.low+1 {
-		return first, fmt.Errorf("cron reads %.20q as only the %s %s; write that, or replace --cron with --every %d%s",
+		return first, fmt.Errorf("cron reads %.20q as only the %s %s; use that value, or replace --cron with "+
+			"--every %d%s",
 			typed, f.name, first, step, f.unit)
 	}
 	return first, nil
@@ -201,12 +207,12 @@ func FindCronMistakes(text string) []string {
 		return nil
 	}
 
-	advice := "write * for one of them, or * and a weekday such as thu#1 for the first Thursday of a month"
+	advice := "use * for one of them, or * and a weekday such as thu#1 for the first Thursday of a month"
 	both := joinWeeksAndWeekdays(spec.Dom, spec.Dow)
 	if both != "" && len(spec.DomConstraints)+len(spec.DowConstraints) == 0 {
 		fields[dayField] = "*"
 		fields[weekdayField] = both
-		advice = fmt.Sprintf("for the days that match both, write --cron '%s'", strings.Join(fields, " "))
+		advice = fmt.Sprintf("for the days that match both, use --cron '%s'", strings.Join(fields, " "))
 	}
 	return []string{fmt.Sprintf("as in cron, it runs when the day or weekday matches: on day %s, and also on every "+
 		"weekday %s; %s", days, weekdays, advice)}

@@ -97,11 +97,11 @@ func (s Signed) Open(trust *pki.Trust) (o *Opened, err error) {
 	id := sha256.Sum256(slices.Concat(s.sum(), s.Cert))
 	o = &Opened{ID: hex.EncodeToString(id[:])}
 	if o.Signer, err = trust.VerifyRaw([][]byte{s.Cert}, time.Time{}); err != nil {
-		return nil, fmt.Errorf("the signer of the schedule: %w", err)
+		return nil, fmt.Errorf("verify the signer of the schedule: %w", err)
 	}
 	key, ok := o.Signer.Leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok || o.Signer.Identity.Role != pki.Operator || !ecdsa.VerifyASN1(key, s.sum(), s.Signature) {
-		return nil, errors.New("no operator has signed the schedule")
+		return nil, errors.New("the schedule does not have a valid operator signature")
 	}
 	if err := json.Unmarshal(s.Body, &o.Document); err != nil {
 		return nil, fmt.Errorf("read the schedule: %w", err)
@@ -109,7 +109,7 @@ func (s Signed) Open(trust *pki.Trust) (o *Opened, err error) {
 	digest := call.Digest(s.Salt, s.Args)
 	if len(o.ArgsDigest) != len(digest) || s.Args != nil &&
 		(len(s.Salt) != call.SaltSize || [32]byte(o.ArgsDigest) != digest) {
-		return nil, errors.New("the steps are not those that were signed")
+		return nil, errors.New("the steps do not match the schedule's signature")
 	}
 	if err := o.compileTimesAndTarget(); err != nil {
 		return nil, err
@@ -135,7 +135,8 @@ func (s Signed) OpenDraft(signer pki.Verified) (*Opened, error) {
 
 func (s Signed) checkSize() error {
 	if len(s.Body) > MaxBody || len(s.Args) > MaxArgs || len(s.Evidence) > roster.MaxEvidence {
-		return fmt.Errorf("a schedule has at most %d KiB of names and %d KiB of steps", MaxBody>>10, MaxArgs>>10)
+		return fmt.Errorf("the schedule is too large; the limits are %d KiB of machine names and %d KiB of steps",
+			MaxBody>>10, MaxArgs>>10)
 	}
 	return nil
 }
@@ -148,7 +149,7 @@ func (o *Opened) compileTimesAndTarget() (err error) {
 		return err
 	}
 	if o.target.UsesGroups() {
-		return errors.New("the target of a schedule has no groups")
+		return errors.New("the target of a schedule must not contain groups")
 	}
 	return nil
 }
@@ -167,7 +168,8 @@ var nameShape = lazyregexp.New(`^[a-z0-9][a-z0-9._-]{0,39}$`)
 // CheckName refuses what cannot name a schedule.
 func CheckName(name string) error {
 	if !nameShape().MatchString(name) {
-		return fmt.Errorf("%.60q is no name for a schedule; use at most 40 lower-case letters, digits and . _ -", name)
+		return fmt.Errorf("%.60q is not a valid schedule name; use at most 40 lower-case letters, digits and . _ -",
+			name)
 	}
 	return nil
 }
@@ -176,13 +178,13 @@ func CheckName(name string) error {
 func (d *Document) CheckSteps(p *steps.Plan) error {
 	switch {
 	case len(p.Remotes()) > 0:
-		return call.Errorf(call.Invalid, "a schedule carries at most %d KiB of scripts and copies; "+
+		return call.Errorf(call.Invalid, "a schedule can contain at most %d KiB of scripts and copies; "+
 			"put larger files on the machines with dominion copy", steps.MaxInline>>10)
 	case p.DryRun && !slices.ContainsFunc(p.Methods(), p.HasDryRun):
 		return call.Errorf(call.Invalid, "no step has a dry run, so the schedule would do nothing; "+
 			"without --drift or --dry-run, its steps really run")
 	case len(p.Encode()) > MaxArgs:
-		return call.Errorf(call.Invalid, "a schedule has at most %d KiB of steps", MaxArgs>>10)
+		return call.Errorf(call.Invalid, "the schedule's steps are too large; the limit is %d KiB", MaxArgs>>10)
 	case p.Effect == module.Destroy && !p.DryRun && d.Spread == 0:
 		return call.Errorf(call.Invalid, "a schedule has no stages, so a destructive method needs --spread")
 	}

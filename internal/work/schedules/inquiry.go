@@ -43,7 +43,7 @@ func (r Returned) CutPiece(offset int) []byte {
 // ParseReturned reads the pieces of an untrusted peer, and verifies the operator's signature and the lease.
 func ParseReturned(trust *pki.Trust, text []byte) (r Returned, err error) {
 	if len(text) > MaxReturned || json.Unmarshal(text, &r) != nil || r.Signed.Args == nil {
-		return Returned{}, errors.New("it is no schedule with steps")
+		return Returned{}, errors.New("the returned data is not a valid schedule with steps")
 	}
 
 	doc, err := r.Signed.Open(trust)
@@ -51,7 +51,7 @@ func ParseReturned(trust *pki.Trust, text []byte) (r Returned, err error) {
 		return Returned{}, err
 	}
 	if OpenLease(trust.Root(), doc.ID, r.Lease).From.IsZero() {
-		return Returned{}, errors.New("it has no lease from the root key")
+		return Returned{}, errors.New("the schedule has no lease signed by the root key")
 	}
 	return r, nil
 }

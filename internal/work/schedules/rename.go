@@ -27,7 +27,7 @@ type Rename struct {
 // ParseRename reads the question of an untrusted sub-overlord. The error has the code Invalid.
 func ParseRename(raw []byte) (r Rename, _ error) {
 	if json.Unmarshal(raw, &r) != nil || !r.IsValid() {
-		return Rename{}, call.Errorf(call.Invalid, "a rename needs two names of machines")
+		return Rename{}, call.Errorf(call.Invalid, "a rename requires two valid machine names")
 	}
 	return r, nil
 }
@@ -53,7 +53,7 @@ func (e *RenameEffect) Add(o *Opened, r Rename) {
 	before, after := o.Names(r.Old), o.Names(r.New)
 	switch {
 	case o.DependsOnName(r.Old, r.New):
-		e.Refusal = fmt.Sprintf("the schedule %s names %s; first set it again with %s added to its target",
+		e.Refusal = fmt.Sprintf("the schedule %s names %s; first set the schedule again with %s added to its target",
 			o.Name, r.Old, r.New)
 	case before == after:
 	case after:

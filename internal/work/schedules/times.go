@@ -46,20 +46,21 @@ func (t Times) Compile() (c *Calendar, err error) {
 	c = &Calendar{times: t}
 	switch {
 	case (t.Cron == "") == (t.Every == 0):
-		return nil, errors.New("give the times with either --cron or --every")
+		return nil, errors.New("specify exactly one of --cron and --every")
 	case t.Cron == "" && (t.Every < MinEvery || t.Every > MaxLife || t.Every%time.Second != 0):
-		return nil, fmt.Errorf("--every %s: give whole seconds, and at least %s", t.Every, MinEvery)
+		return nil, fmt.Errorf("--every %s: the interval must be in whole seconds, at least %s, and at most 5 years",
+			t.Every, MinEvery)
 	case t.Cron == "" && t.Zone != "":
-		return nil, errors.New("--zone goes with --cron; --every counts in UTC")
+		return nil, errors.New("--zone requires --cron; --every always uses UTC")
 	case t.Spread < 0 || t.Spread > MaxSpread:
-		return nil, fmt.Errorf("--spread %s: give at most 24h", t.Spread)
+		return nil, fmt.Errorf("--spread %s: must be between 0 and 24h", t.Spread)
 	case t.Within != 0 && t.Within < MinEvery:
-		return nil, fmt.Errorf("--within %s: give at least %s", t.Within, MinEvery)
+		return nil, fmt.Errorf("--within %s: must be at least %s", t.Within, MinEvery)
 	case t.From.Unix() < 0 || !t.Until.After(t.From) || t.Until.Sub(t.From) > MaxLife:
-		return nil, errors.New("--until: give an end within the next 5 years")
+		return nil, errors.New("--until: must be within the next 5 years")
 	}
 	if c.zone, err = time.LoadLocation(t.Zone); err != nil || strings.HasPrefix(strings.ToLower(t.Zone), "local") {
-		return nil, fmt.Errorf("--zone %.60q: give a name such as Europe/Berlin or UTC", t.Zone)
+		return nil, fmt.Errorf("--zone %.60q: unknown time zone; use a name such as Europe/Berlin or UTC", t.Zone)
 	}
 	if t.Cron != "" {
 		if c.spec, err = parseCron(t.Cron); err != nil {
@@ -77,12 +78,12 @@ func parseCron(text string) (*cron.SpecSchedule, error) {
 	const notation = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom |
 		cron.DowNth | cron.DowLast | cron.DomL
 	if strings.Contains(text, "=") {
-		return nil, errors.New("give a zone with --zone")
+		return nil, errors.New("specify the time zone with --zone")
 	}
 	parsed, err := cron.MustNewParser(notation).Parse(strings.TrimSpace(text))
 	spec, ok := parsed.(*cron.SpecSchedule)
 	if err != nil || !ok {
-		return nil, cmp.Or(err, errors.New("give an interval with --every"))
+		return nil, cmp.Or(err, errors.New("specify an interval with --every"))
 	}
 	if fields := strings.Fields(text); len(fields) == fieldCount && needsDayAndWeekday(fields) {
 		spec.DowOrDom = false

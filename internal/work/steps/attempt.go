@@ -30,7 +30,7 @@ func (r *Run) attempt(whole context.Context, i int, body func(context.Context) (
 		switch {
 		case !s.interrupts(r.Steps[i], r.calls[i].effect):
 		case s.Code == call.Cancelled && !s.Final: // Only the overlord knows whether its timeout is the cause.
-			cancel(call.Errorf(s.Code, "stopped with the job"))
+			cancel(call.Errorf(s.Code, "the step was stopped with the job"))
 		default:
 			cancel(&call.Error{Code: s.Code, Detail: s.Detail})
 		}
@@ -118,7 +118,7 @@ func (r *Run) callUntil(ctx context.Context, i int, args []byte) ([]byte, error)
 
 func (r *Run) callOnce(whole context.Context, i int, args []byte) ([]byte, error) {
 	c := r.calls[i]
-	late := call.Errorf(call.Timeout, "not done within %s; the key timeout gives a step more time",
+	late := call.Errorf(call.Timeout, "not done within %s; to allow more time, set the step's timeout key",
 		phrase.Duration(c.timeout))
 	ctx, stop := turn.WithTimeout(whole, c.timeout, c.timeout, late)
 	defer stop()
@@ -138,7 +138,7 @@ func (r *Run) callOnce(whole context.Context, i int, args []byte) ([]byte, error
 	case holds, errors.Is(err, errUndecidedDry):
 		return output, nil
 	case err != nil:
-		return output, fmt.Errorf("its condition cannot be decided: %w", err)
+		return output, fmt.Errorf("cannot evaluate the step's condition: %w", err)
 	}
 	return output, fmt.Errorf("%s is false", c.until)
 }

@@ -9,7 +9,7 @@ import (
 // CleanupTime is how long the steps with Always may take in all after a maintenance, a freeze or a restore.
 const CleanupTime = 10 * time.Minute
 
-var errCleanupTime = errors.New("the 10 minutes for cleanup are over")
+var errCleanupTime = errors.New("the cleanup steps timed out after 10 minutes")
 
 // cleanupClock measures the use of CleanupTime. It stands still while the agent is down, so that a slow reboot does
 // not leave the machine drained.

@@ -65,7 +65,7 @@ func (c *condition) reads(path ...string) bool {
 }
 
 // errUndecidedDry says that a condition needs a step that the dry run has left out.
-var errUndecidedDry = errors.New("its condition needs a step that has no dry run")
+var errUndecidedDry = errors.New("the condition depends on a step that has no dry run")
 
 // judge decides a condition of the step that is next. result is that step's own output, or nil.
 func (r *Run) judge(ctx context.Context, c *condition, result []byte) (bool, error) {
@@ -79,7 +79,7 @@ func (r *Run) judge(ctx context.Context, c *condition, result []byte) (bool, err
 			return false, errUndecidedDry
 		}
 		if at := slices.IndexFunc(o.Cut, func(name string) bool { return c.reads("steps", id, name) }); at >= 0 {
-			return false, fmt.Errorf("steps.%s.%s was too long to keep", id, o.Cut[at])
+			return false, fmt.Errorf("steps.%s.%s was too long and was truncated", id, o.Cut[at])
 		}
 		result := withZeros(r.outputOf(k), o.Result)
 		if o.Status != OK && result["exit"] != nil && membersOf(o.Result)["exit"] == nil {

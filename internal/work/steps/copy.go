@@ -42,8 +42,8 @@ func beginCopy(from, to string) (words, error) {
 		direct := cmp.Or(strings.TrimRight(to, "/"), "/.")
 		// The name of the directory with the steps differs from one checkout to the next.
 		if name := filepath.Base(filepath.Clean(from)); name == "." || name == ".." {
-			return nil, fmt.Errorf("%q does not name a directory in %s; write to: %[2]sNAME, or to: %s to put the "+
-				"files directly there", from, to, direct)
+			return nil, fmt.Errorf("%q has no directory name to create in %s; use to: %[2]sNAME, or to: %s to put "+
+				"the files directly there", from, to, direct)
 		}
 		if filepath.IsAbs(from) && filepath.Base(from) == "." { // Released files mean the content of the directory.
 			to = direct

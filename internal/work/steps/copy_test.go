@@ -16,7 +16,7 @@ func TestCopyMeansTheSameFromEveryDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	for step, want := range map[string]string{
-		"., to: /srv/www/":             "write to: /srv/www/NAME, or to: /srv/www to",
+		"., to: /srv/www/":             "use to: /srv/www/NAME, or to: /srv/www to",
 		"./, to: /srv/www/":            "/srv/www/NAME",
 		".., to: /srv/www/":            "/srv/www/NAME",
 		"site/.., to: /srv/www/":       "/srv/www/NAME",
@@ -27,7 +27,7 @@ func TestCopyMeansTheSameFromEveryDirectory(t *testing.T) {
 		"../shop/site, to: /srv/www/":  `"path":"/srv/www/site"`,
 		"site, to: /srv/www":           "add max_delete",
 		"site/empty, to: /srv/www/":    "has no files",
-		"site/index, to: /srv/www/":    "needs a directory",
+		"site/index, to: /srv/www/":    "requires a directory",
 		top + "/link/., to: /srv/www/": `"path":"/srv/www"`,
 	} {
 		for _, way := range [][2]string{{"/repo", "shop/"}, {"/repo/shop", ""}, {"", "link/"}, {"/link/site", "../"}} {

@@ -13,8 +13,8 @@ import (
 
 const (
 	disklessAskTime = 30 * time.Second
-	detailDiskless  = "this node is diskless, so no step can follow its reboot; end the list there, " +
-		"and move the rest into a node script"
+	detailDiskless  = "this node is diskless, so no step can follow its reboot; make the reboot the last step, and " +
+		"move the remaining steps into a node script"
 )
 
 // Restart is the arguments of session.MethodRestart: what the overlord needs to finish a reboot, or its list.

@@ -77,9 +77,10 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 	case err != nil:
 		return nil, err
 	case doc == nil || doc.Kind != yaml.SequenceNode || len(doc.Content) == 0:
-		return nil, errors.New("write a list of steps, each after a dash, such as: - {run: [uptime]}")
+		return nil, errors.New("expected a list of steps, each beginning with a dash, such as: - {run: [uptime]}")
 	case len(doc.Content) > MaxSteps:
-		return nil, mistakeAt(doc.Content[MaxSteps], "", fmt.Errorf("a file has at most %d steps", MaxSteps))
+		return nil, mistakeAt(doc.Content[MaxSteps], "", fmt.Errorf("too many steps; the limit is %d per file",
+			MaxSteps))
 	}
 	entries := make([]mapping, len(doc.Content))
 	for i, n := range doc.Content {
@@ -113,7 +114,7 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 func readAtMost(r io.Reader, limit int) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
 	if len(b) > limit {
-		return nil, fmt.Errorf("it has more than %d KiB", limit>>10)
+		return nil, fmt.Errorf("the file is larger than %d KiB", limit>>10)
 	}
 	return b, err
 }
@@ -139,7 +140,7 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 
 func readMapping(n *yaml.Node, known []string) (mapping, error) {
 	if n = resolveAlias(n); n.Kind != yaml.MappingNode {
-		return nil, mistakeAt(n, "", errors.New("write keys with their values, as in {key: value, other: value}"))
+		return nil, mistakeAt(n, "", errors.New("expected keys with values, as in {key: value, other: value}"))
 	}
 	m := make(mapping)
 	for pair := range slices.Chunk(n.Content, 2) {
@@ -148,7 +149,7 @@ func readMapping(n *yaml.Node, known []string) (mapping, error) {
 		case !slices.Contains(known, key):
 			return nil, mistakeAt(pair[0], fmt.Sprintf("%.60s", key), errors.New("unknown; "+hintAt(key, known)))
 		case m[key] != nil:
-			return nil, mistakeAt(pair[0], key, errors.New("it is given twice; each step begins with a dash"))
+			return nil, mistakeAt(pair[0], key, errors.New("duplicate key; each step must begin with a dash"))
 		}
 		m[key] = resolveAlias(pair[1])
 	}
@@ -163,9 +164,9 @@ func hintAt(key string, known []string) string {
 	}[key]
 	switch {
 	case key == "<<":
-		return "merged keys are not read; write them out"
+		return "YAML merge keys are not supported; list the keys explicitly"
 	case slices.Contains(known, "run") && slices.Contains([]string{"delegate_to", "local_action", "on", "hosts"}, key):
-		return "all steps run on the machines of the order's target; for another machine, give a second order"
+		return "all steps run on the machines of the order's target; for another machine, use a separate order"
 	case len(known) == 0:
 		return "the method takes no arguments"
 	case slices.Contains(known, ours):
@@ -178,11 +179,11 @@ func hintAt(key string, known []string) string {
 func (r *fileReader) readText(n *yaml.Node) (string, error) {
 	switch n = resolveAlias(n); {
 	case n.Kind != yaml.ScalarNode:
-		return "", errors.New("wants one value; put a text with brackets, braces or colons in quotes")
+		return "", errors.New("expected a single value; quote a string that contains brackets, braces or colons")
 	case n.Style&yaml.TaggedStyle != 0 || r.beginsWithBang(n): // YAML would drop it, and so invert a condition.
 		return "", errors.New("put a value that begins with ! in quotes")
 	case n.Value == "" && n.Style == 0:
-		return "", errors.New("it has no value")
+		return "", errors.New("a value is required")
 	}
 	if r.size += len(n.Value) + len(`"",`); r.size > call.MaxArgs { // Aliases can repeat a value.
 		return "", errTooLarge
@@ -223,7 +224,8 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 		return mistakeAt(n, "", errors.New("a step needs exactly one of the keys run, call, script and copy"))
 	}
 	if (m["copy"] == nil) != (m["to"] == nil) {
-		return mistakeAt(n, "", errors.New("copy and to belong together, as in {copy: motd, to: /etc/motd}"))
+		return mistakeAt(n, "", errors.New("the keys copy and to must be used together, as in {copy: motd, to: "+
+			"/etc/motd}"))
 	}
 	own, err := r.readKind(&s, given[0], m)
 	if err != nil {
@@ -243,7 +245,7 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 
 func (s *Step) setOption(key, text string) (err error) {
 	if strings.TrimSpace(text) == "" {
-		return errors.New("it has no value")
+		return errors.New("a value is required")
 	}
 	switch key {
 	case "always":
@@ -253,7 +255,7 @@ func (s *Step) setOption(key, text string) (err error) {
 	case "retry", "timeout":
 		d, err := input.Duration(text)
 		if err == nil && (d.Milliseconds() <= 0 || d > MaxTime) {
-			err = fmt.Errorf("got %.40q; give more than 0, and at most 24h", text)
+			err = fmt.Errorf("%.40q is out of range; it must be more than 0 and at most 24h", text)
 		}
 		*map[string]*int64{"retry": &s.RetryMs, "timeout": &s.TimeoutMs}[key] = d.Milliseconds()
 		return err
@@ -266,13 +268,13 @@ func (s *Step) setOption(key, text string) (err error) {
 // findMethod returns an error with the nearest name unless the method can be a step.
 func (r *fileReader) findMethod(name string) error {
 	if slices.Contains(unfit, name) {
-		return fmt.Errorf("%s cannot be a step; give it an order of its own", name)
+		return fmt.Errorf("%s cannot be a step; run it as a separate order", name)
 	}
 	if len(r.methods[name]) > 0 {
 		return nil
 	}
 	if near := input.Nearest(name, slices.Sorted(maps.Keys(r.methods))); len(near) > 0 {
-		return fmt.Errorf("there is no method %.80q; did you mean %s?", name, near[0])
+		return fmt.Errorf("method %.80q not found; did you mean %s?", name, near[0])
 	}
-	return fmt.Errorf("there is no method %.80q; list them with: dominion modules", name)
+	return fmt.Errorf("method %.80q not found; list the methods with: dominion modules", name)
 }

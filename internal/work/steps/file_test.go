@@ -51,7 +51,7 @@ func TestValuesStayAsTheyWereTyped(t *testing.T) {
 func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 	for step, want := range map[string]string{
 		"{run: a, alwys: true}":                        "always",
-		"{run: a, delegate_to: lb1}":                   "give a second order",
+		"{run: a, delegate_to: lb1}":                   "use a separate order",
 		"{run: a, when: failed}":                       "did you mean if?",
 		"{call: package.upgrde}":                       "did you mean package.upgrade?",
 		"{call: package.upgrade, with: {securty: on}}": "security",
@@ -60,10 +60,10 @@ func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 		"{run: a, if: ! failed}":                       "in quotes",
 		"{run: a, if: failed}":                         "always: true",
 		"{run: a, if: status.up == 'OK'}":              `use "ok"`,
-		"{run: a, id: up}":                             "step 1 has the id up",
-		"{run: a, retry: 1m}":                          "only a method that reads",
+		"{run: a, id: up}":                             "step 1 already has the id up",
+		"{run: a, retry: 1m}":                          "only a read-only method",
 		"{run: a, timeout: 25h}":                       "at most 24h",
-		"{run: a, run: b}":                             "given twice",
+		"{run: a, run: b}":                             "duplicate key",
 		"{run: a, call: test.ping}":                    "exactly one",
 		"{run: []}":                                    "empty",
 		"{call: reboot.now}":                           "wait: true",
@@ -82,9 +82,9 @@ func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 func TestFileBeyondALimitIsRefused(t *testing.T) {
 	read(t, strings.Repeat("- run: a\n", steps.MaxSteps))
 	for want, text := range map[string]string{
-		"at most 100 steps":  strings.Repeat("- run: a\n", steps.MaxSteps+1),
-		"more than 1024 KiB": strings.Repeat("#\n", 1<<20),
-		"more than 512 KiB":  "- run: [&a " + strings.Repeat("x", 1e5) + strings.Repeat(", *a", 1e4) + "]",
+		"the limit is 100":     strings.Repeat("- run: a\n", steps.MaxSteps+1),
+		"larger than 1024 KiB": strings.Repeat("#\n", 1<<20),
+		"limit is 512 KiB":     "- run: [&a " + strings.Repeat("x", 1e5) + strings.Repeat(", *a", 1e4) + "]",
 	} {
 		_, err := steps.ReadFile("s.yaml", strings.NewReader(text), builtIn())
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -70,26 +70,27 @@ func Parse(args []byte) (*List, error) {
 		return nil, call.Errorf(call.Invalid, "the steps cannot be read: %v", err)
 	}
 	if n := len(l.Steps); n == 0 || n > MaxSteps {
-		return nil, call.Errorf(call.Invalid, "there are %d steps; give 1 to %d", n, MaxSteps)
+		return nil, call.Errorf(call.Invalid, "the list has %d steps; expected 1 to %d", n, MaxSteps)
 	}
 	if slices.ContainsFunc(l.Starts, func(s Start) bool { return len(s.Before) >= len(l.Steps) }) {
-		return nil, call.Errorf(call.Invalid, "some machines would begin after the last step")
+		return nil, call.Errorf(call.Invalid, "some machines would resume after the last step")
 	}
 	if _, err := call.ParseJobID(l.Continues); err != nil && l.Continues != "" {
-		return nil, call.Errorf(call.Invalid, "continues: give a job's id")
+		return nil, call.Errorf(call.Invalid, "continues: expected a job id")
 	}
 	for i, s := range l.Steps {
 		if err := call.CheckMethod(s.Call); err != nil {
 			return nil, call.Errorf(call.Invalid, "step %d: %v", i+1, err)
 		}
 		if min(s.RetryMs, s.TimeoutMs) < 0 || max(s.RetryMs, s.TimeoutMs) > MaxTime.Milliseconds() {
-			return nil, call.Errorf(call.Invalid, "step %d: timeout and retry are at most 24h", i+1)
+			return nil, call.Errorf(call.Invalid, "step %d: timeout and retry must be between 0 and 24h", i+1)
 		}
 	}
 	return l, nil
 }
 
-var errTooLarge = call.Errorf(call.Invalid, "the steps have more than %d KiB of arguments and small files",
+var errTooLarge = call.Errorf(call.Invalid, "the steps are too large; the limit is %d KiB of arguments and embedded "+
+	"files",
 	call.MaxArgs>>10)
 
 // Methods returns the methods that the list calls, each once. Its operator needs the right to all of them.

@@ -86,8 +86,8 @@ func (l *List) findMistakes(i int) (mistakes []string) {
 
 	args, _ := s.readCommand() // Another method has none.
 	if args.reboots() {
-		mistakes = append(mistakes, "this command returns before the machine restarts, so the job goes on too early; "+
-			"write {call: reboot.now, with: {wait: true}}")
+		mistakes = append(mistakes, "this command returns before the machine restarts, so the job continues too "+
+			"early; use {call: reboot.now, with: {wait: true}}")
 	}
 	return mistakes
 }
@@ -106,7 +106,7 @@ func (m mapping) findSplitArguments() (mistakes []string) {
 	for _, list := range lists {
 		for _, word := range findCommaWords(list) {
 			mistakes = append(mistakes, fmt.Sprintf("YAML splits %s into several arguments; "+
-				"put a space after each comma if you mean that, or write %[1]q", word))
+				"put a space after each comma if you mean that, or use %[1]q", word))
 		}
 	}
 	return mistakes

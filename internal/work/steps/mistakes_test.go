@@ -7,7 +7,7 @@ import (
 )
 
 func TestLikelyMistakesInStepsAreNamed(t *testing.T) {
-	const reboot, unchecked = "write {call: reboot.now, with: {wait: true}}", "if line 1 of this command fails"
+	const reboot, unchecked = "use {call: reboot.now, with: {wait: true}}", "if line 1 of this command fails"
 	const isUp = `, until: 'result.stdout == "up"'}`
 	for step, want := range map[string]string{
 		"{run: [systemctl, reboot]}":                      reboot,

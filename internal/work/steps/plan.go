@@ -97,20 +97,21 @@ func (p *Plan) checkStep(i int) (key string, err error) {
 	s, c := p.Steps[i], &p.calls[i]
 	switch {
 	case slices.Contains(unfit, s.Call):
-		return "call", fmt.Errorf("%s cannot be a step; give it an order of its own", s.Call)
+		return "call", fmt.Errorf("%s cannot be a step; run it as a separate order", s.Call)
 	case s.ID != "" && !idShape().MatchString(s.ID):
 		return "id", errors.New("use at most 32 lower-case letters, digits and underscores, and begin with a letter")
 	case s.ID != "" && p.indexOf(s.ID) < i:
-		return "id", fmt.Errorf("step %d has the id %s already", p.indexOf(s.ID)+1, s.ID)
+		return "id", fmt.Errorf("step %d already has the id %s", p.indexOf(s.ID)+1, s.ID)
 	case s.RetryMs > 0 && strings.HasPrefix(s.Call, "command."):
-		return "retry", errors.New("only a method that reads can be repeated; to wait until a command succeeds, " +
-			"write {run: 'until COMMAND; do sleep 1; done', timeout: 10m}")
+		return "retry", errors.New("only a read-only method can be retried; to wait until a command succeeds, " +
+			"use {run: 'until COMMAND; do sleep 1; done', timeout: 10m}")
 	case s.RetryMs > 0 && c.effect != module.Read:
-		return "retry", fmt.Errorf("only a method that reads can be repeated, and %s may change something", s.Call)
+		return "retry", fmt.Errorf("only a read-only method can be retried, and %s may change something", s.Call)
 	case s.Call == MethodReboot && string(membersOf(s.With)["wait"]) != "true":
-		return "with", errors.New("a reboot among steps needs the argument wait: true")
+		return "with", errors.New("a reboot step requires the argument wait: true")
 	case s.Call == MethodReboot && s.Until != "":
-		return "until", errors.New("check the machine in a step of its own, after the reboot")
+		return "until", errors.New("not supported in a reboot step; check the machine in a separate step after the " +
+			"reboot")
 	}
 	if err := module.ValidateAny(c.versions, s.With); err != nil {
 		return "with", err
@@ -119,7 +120,7 @@ func (p *Plan) checkStep(i int) (key string, err error) {
 		return "if", err
 	}
 	if c.when.reads("failed") && !s.Always {
-		return "if", errors.New("only a step with always: true can follow a failure")
+		return "if", errors.New("the condition uses \"failed\", but only a step with always: true runs after a failure")
 	}
 	c.until, err = p.compile(i, s.Until, true)
 	return "until", err

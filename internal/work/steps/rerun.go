@@ -42,7 +42,7 @@ func (p *Plan) StartAtFailure(machines []string, output []byte) (int, error) {
 	for ; from < len(before); from++ {
 		o := before[from]
 		const changed = "step %d of that job was %.200q, and the file now has a different step there, or that step's " +
-			"files have changed; leave out --from-failed"
+			"files have changed; omit --from-failed"
 		if from == len(p.Steps) || o.ID != p.Steps[from].ID || o.Method != p.Steps[from].Call {
 			return 0, call.Errorf(call.Invalid, changed, from+1, o.Line)
 		}
@@ -65,7 +65,7 @@ func (p *Plan) StartAtFailure(machines []string, output []byte) (int, error) {
 		return 0, nil
 	}
 	if from == len(p.Steps) {
-		return 0, call.Errorf(call.Invalid, "no step of the file is left for %s", target.Fold(machines))
+		return 0, call.Errorf(call.Invalid, "no steps are left to run on %s", target.Fold(machines))
 	}
 	text := string(encode(before[:from]))
 	if at := slices.IndexFunc(p.Starts, func(s Start) bool { return string(encode(s.Before)) == text }); at >= 0 {

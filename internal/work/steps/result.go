@@ -23,7 +23,7 @@ const (
 
 // Result is the output of Method.
 type Result struct {
-	Changed bool      `json:"changed" doc:"whether a step says that it has changed something, or would"`
+	Changed bool      `json:"changed" doc:"whether any step changed something, or would in a dry run"`
 	DryRun  bool      `json:"dry_run,omitempty" doc:"whether this was a dry run"`
 	Steps   []Outcome `json:"steps,omitempty" doc:"one entry for each step"`
 	Same    bool      `json:"same,omitempty" doc:"true if a scheduled run omits the field steps, because it is the same as in the previous run"`
@@ -38,7 +38,7 @@ type Outcome struct {
 	Status  Status          `json:"status" doc:"ok, failed, unknown, skipped, not run, or no dry run (the method does not support dry runs)"`
 	Reason  string          `json:"reason,omitempty" doc:"why it did not succeed"`
 	Result  json.RawMessage `json:"result,omitempty" doc:"the method's output"`
-	Cut     []string        `json:"cut,omitempty" doc:"fields of result that were too long and were truncated; of a text, the end is kept"`
+	Cut     []string        `json:"cut,omitempty" doc:"fields of result that were too long and were truncated; for a string, the end is kept"`
 	Earlier bool            `json:"earlier,omitempty" doc:"whether the step was already done by the earlier job that this one continues"`
 
 	CleanupMissing bool `json:"cleanup_missing,omitempty" doc:"true for a cleanup step (one marked always) that did not succeed, although an earlier step had run"`

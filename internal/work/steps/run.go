@@ -294,7 +294,7 @@ func (r *Run) doStep(ctx context.Context, i int) (Outcome, error) {
 			return Outcome{Status: NoDryRun, Reason: err.Error()}, nil
 		case err != nil:
 			r.showProgress(i)
-			return r.describeFailure(i, nil, fmt.Errorf("its condition cannot be decided: %w", err)), nil
+			return r.describeFailure(i, nil, fmt.Errorf("cannot evaluate the step's condition: %w", err)), nil
 		case !holds:
 			return Outcome{Status: Skipped}, nil
 		}
@@ -318,7 +318,7 @@ func (r *Run) doStep(ctx context.Context, i int) (Outcome, error) {
 	}
 
 	if r.showProgress(i); unsaved != nil && !s.Always { // A full disk must not leave the machine drained.
-		return r.describeFailure(i, nil, fmt.Errorf("it was not started: %w", unsaved)), nil
+		return r.describeFailure(i, nil, fmt.Errorf("the step was not started: %w", unsaved)), nil
 	}
 	return r.attempt(ctx, i, func(ctx context.Context) ([]byte, error) { return r.callUntil(ctx, i, args) })
 }

@@ -41,7 +41,7 @@ func TestCutBatchKeepsItsBeginningForItsOperator(t *testing.T) {
 	t.Parallel()
 	sv := newService(t)
 	batch := appendToBatch(appendToBatch(nil, digestOf("whole"), "whole"), digestOf("partial"), "partial")
-	if got := postBatch(t, sv, alice, batch[:len(batch)-3]); !strings.Contains(got, "it ends too early") {
+	if got := postBatch(t, sv, alice, batch[:len(batch)-3]); !strings.Contains(got, "unexpected end of data") {
 		t.Errorf("the answer is %s", got)
 	}
 	if _, isHere := sv.Blobs.Has(digestOf("whole")); !isHere {

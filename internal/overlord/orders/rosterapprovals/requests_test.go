@@ -153,7 +153,7 @@ func TestRequestThatNoApprovalHelpsIsRefused(t *testing.T) {
 		s.wantError("no line", s.tryAsk("bob", s.newOrder("bob")), call.Denied, "does not let bob")
 		s.wantError("a stranger", s.tryAsk("eve", s.newOrder("eve")), call.Denied, "signed with is not in the roster")
 		s.wantError("another sender", s.tryAsk("bob", s.newOrder("alice")), call.Denied, "was sent by operator/bob")
-		s.wantError("other arguments", s.tryAsk("alice", altered), call.Invalid, "not the signed ones")
+		s.wantError("other arguments", s.tryAsk("alice", altered), call.Invalid, "do not match the signature")
 		s.wantError("a useless right", s.tryAsk("alice", s.newRight("alice", "file.*")), call.Invalid, "no approval would")
 	})
 }

@@ -22,7 +22,7 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 		stopped  = ": stopped by the roster: "
 		refusal  = "the roster requires the personal signature of one of its people"
 		signAnew = "ann runs: dominion schedule sign ping"
-		setAnew  = "repeats its dominion schedule set"
+		setAnew  = "repeat its dominion schedule set"
 	)
 	for _, tt := range []struct {
 		name, lines   string

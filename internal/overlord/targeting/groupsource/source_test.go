@@ -112,7 +112,8 @@ func TestRefused(t *testing.T) {
 	}
 	s := groupsource.New(groupsource.Options{Dir: d})
 	for name, want := range map[string]string{
-		"wide": "others can write it (mode 0775)", "plain": "not executable", "foreign": "belongs to uid 12345", "linked": "not a regular file", "folder": "not a regular file",
+		"wide": "the file is writable by others (mode 0775)", "plain": "not executable", "foreign": "belongs to uid " +
+			"12345", "linked": "not a regular file", "folder": "not a regular file",
 	} {
 		if name == "foreign" && os.Geteuid() != 0 {
 			continue
@@ -127,7 +128,8 @@ func TestRefused(t *testing.T) {
 	if err := os.Chmod(d, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := s.Members(t.Context(), "good", "x"); err == nil || !strings.Contains(err.Error(), "others can write in directory") {
+	if got, err := s.Members(t.Context(), "good",
+		"x"); err == nil || !strings.Contains(err.Error(), "insecure directory") {
 		t.Errorf("in a directory that others may write: %q, %v", got, err)
 	}
 }

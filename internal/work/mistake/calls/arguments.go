@@ -41,9 +41,10 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 
 	switch method {
 	case "command.run", "command.shell", "command.script":
-		c.checkEmpty("user", "it runs as the agent's user, usually root; name the user")
+		c.checkEmpty("user", "it runs as the agent's user, usually root; specify a user")
 	case "file.write":
-		c.checkEmpty("sha256", "the file is replaced whatever it contains now; give the digest, or leave the field out")
+		c.checkEmpty("sha256", "the file is replaced regardless of its current content; specify the digest, or omit "+
+			"the field")
 		c.checkContent(isFile)
 		if c.fields["content"] == "" && !c.isTrue("new") {
 			notes = append(notes, "file.write: content is empty, so an existing file loses its content")
@@ -53,19 +54,19 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 	case "file.block":
 		c.checkContent(isFile)
 		if c.getText("content") == "" && !c.isTrue("absent") {
-			c.add("there is no content, so the block loses its lines; give content, or absent=true to remove it")
+			c.add("content is empty, so the block's lines are removed; specify content, or absent=true to remove it")
 		}
 	case "file.download":
-		c.checkEmpty("sha256", "the download is not verified; give the digest, or leave the field out")
+		c.checkEmpty("sha256", "the download is not verified; specify the digest, or omit the field")
 	case "file.remove":
 		c.checkRemovedPath()
 	case "package.upgrade":
-		c.checkEmpty("names", "it applies to all packages; name some, or leave the field out")
+		c.checkEmpty("names", "it applies to all packages; specify package names, or omit the field")
 	case "track.accept":
-		c.checkEmpty("paths", "the changes of all files are accepted; name some, or leave the field out")
+		c.checkEmpty("paths", "the changes to all files are accepted; specify paths, or omit the field")
 	case "process.match":
 		for _, field := range []string{"name", "program", "command", "user"} {
-			c.checkEmpty(field, "it does not limit the processes; give a value, or leave the field out")
+			c.checkEmpty(field, "it does not filter the processes; specify a value, or omit the field")
 		}
 	case "service.stop", "service.disable", "package.remove":
 		c.checkAgentStays()
@@ -98,9 +99,10 @@ func (c *argumentCheck) checkContent(isFile func(string) bool) {
 	content := c.getText("content")
 	if m := fileReference().FindStringSubmatch(content); m != nil && (m[1] == "-" || isFile(m[1])) {
 		c.add("the content is the name of a local file, and that file is not read; " +
-			"write content=@FILE as a word of dominion call, or copy the file")
+			"pass content=@FILE as an argument of dominion call, or copy the file")
 	} else if m := misnamedContent().FindStringSubmatch(content); m != nil && c.method == "file.write" {
-		c.add(fmt.Sprintf("there is no field %s, so the file gets the text %q too; write content=TEXT or content=@FILE",
+		c.add(fmt.Sprintf("%s is not a field, so the text %q is written to the file too; use content=TEXT or "+
+			"content=@FILE",
 			m[1], m[1]+"="))
 	}
 }
@@ -109,8 +111,8 @@ func (c *argumentCheck) checkContent(isFile func(string) bool) {
 func (c *argumentCheck) checkRemovedPath() {
 	name := c.getText("path")
 	if c.isTrue("recursive") && (strings.HasSuffix(name, "/") || strings.Contains(name, "//")) {
-		c.add(fmt.Sprintf("a part of the path %q is empty, so %s is removed with all that is in it; "+
-			"complete the path, or leave the extra slash out", name, shellword.Quote(path.Clean(name))))
+		c.add(fmt.Sprintf("a part of the path %q is empty, so %s is removed with all its contents; complete the "+
+			"path, or remove the extra slash", name, shellword.Quote(path.Clean(name))))
 	}
 }
 
@@ -119,7 +121,7 @@ func (c *argumentCheck) checkAgentStays() {
 	packages, _ := c.fields["names"].([]any)
 	isAgent := strings.TrimSuffix(c.getText("name"), ".service") == "dominion-minion"
 	if isAgent || slices.Contains(packages, any("dominion")) {
-		c.add("this is the agent, and no order can start it again; " +
-			"to restart it call service.restart, and to keep changes away see: dominion maintenance --help")
+		c.add("this stops the agent, and no order can start it again; to restart it, call service.restart; to block " +
+			"changes, see: dominion maintenance --help")
 	}
 }

@@ -28,6 +28,6 @@ func findUncheckedRestart(method string, args []byte) []string {
 	if !editThenRestart().MatchString(text) {
 		return nil
 	}
-	return []string{"the command edits minion.yaml and restarts the agent, so one typo cuts the machines off; " +
-		"restart in a second order, which checks the file: service.restart dominion-minion"}
+	return []string{"the command edits minion.yaml and restarts the agent, so a typo would take the machines " +
+		"offline; restart it in a separate order, which checks the file: service.restart dominion-minion"}
 }
