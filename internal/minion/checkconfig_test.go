@@ -26,12 +26,12 @@ func TestMachineLimitsItsChecks(t *testing.T) {
 	}
 	asNobody := "ran as nobody"
 	if os.Getuid() != 0 {
-		asNobody = "cannot become nobody"
+		asNobody = "cannot switch to user nobody"
 	}
 	for _, tt := range []struct{ checks, order, want string }{
 		{`{}`, `"negate"`, "ran as"},
 		{`{user: nobody}`, `"negate"`, asNobody},
-		{`{user: no-such-user}`, `"check_a"`, "is not run: checks: user"},
+		{`{user: no-such-user}`, `"check_a"`, "as the user that checks.user specifies"},
 		{`{plugins: []}`, `"check_a"`, "does not allow"},
 		{"\n  plugins:\n  # - check_a", `"check_a"`, "does not allow"},
 		{`{commands: ~}`, `"check_a"`, "does not allow"},

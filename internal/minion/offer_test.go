@@ -198,7 +198,7 @@ func TestSiteModulesHang(t *testing.T) {
 		digest = sha256.Sum256(r.Offer)
 		return strings.Contains(string(r.Offer), "works.say") && told.last(digest[:])
 	})
-	if offer := offerAt(p, digest[:]); len(offer.Methods) != 1 || len(offer.Disabled) != 1 || !strings.Contains(offer.Disabled[0].Reason, "did not end within 5s") {
+	if offer := offerAt(p, digest[:]); len(offer.Methods) != 1 || len(offer.Disabled) != 1 || !strings.Contains(offer.Disabled[0].Reason, "did not finish within 5s") {
 		t.Errorf("offer %+v", offer)
 	}
 	WantCode(t, p.Do(f.Call(t, Draft{Method: "works.say"})), call.OK)

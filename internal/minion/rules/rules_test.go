@@ -224,8 +224,8 @@ func TestWatcher(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"up": "warning: it runs;", "it": "critical: bad;ok: fine again;", "quiet": "",
-		"gone": `unknown: disk["/no/where"].percent > 1: no such key: /no/where; disk:/no/where: no file system that has a size is mounted there, or it does not answer;`,
-		"none": "unknown: there is no plugin check_none in " + dir + "; check.list shows the plugins;",
+		"gone": `unknown: disk["/no/where"].percent > 1: no such key: /no/where; disk:/no/where: no file system with a non-zero size is mounted there, or it is not responding;`,
+		"none": "unknown: plugin check_none not found in " + dir + "; check.list shows the plugins;",
 	} {
 		if found[name] != want {
 			t.Errorf("events of %s: %q; want %q", name, found[name], want)

@@ -34,7 +34,8 @@ var newName = lazyregexp.New(`^` + NamePattern + `$`)
 // CheckNewName returns an Invalid error for a bad new user or group name. Existing names need not pass.
 func CheckNewName(name string) error {
 	if len(name) > 32 || !newName().MatchString(name) {
-		return call.Errorf(call.Invalid, "%q cannot be a new name: use at most 32 letters, digits, dots, hyphens and underscores, and begin with a letter or an underscore", name)
+		return call.Errorf(call.Invalid, "%q is not a valid name for a new user or group: use at most 32 letters, "+
+			"digits, dots, hyphens and underscores, and begin with a letter or an underscore", name)
 	}
 	return nil
 }
@@ -95,7 +96,7 @@ func (m Machine) read(name string) (string, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(b) > maxFile {
-		err = fmt.Errorf("%s has more than %d bytes", name, maxFile)
+		err = fmt.Errorf("%s is larger than %d bytes", name, maxFile)
 	}
 	return string(b), err
 }
@@ -231,7 +232,7 @@ func (m Machine) FindUser(name string) (u User, ok bool, err error) {
 func (m Machine) NeedUser(name string) (User, error) {
 	u, ok, err := m.FindUser(name)
 	if err == nil && !ok {
-		err = call.Errorf(call.Failed, "there is no user %q in the files of this machine", name)
+		err = call.Errorf(call.Failed, "user %q not found in /etc/passwd", name)
 	}
 	return u, err
 }
@@ -258,7 +259,7 @@ func (m Machine) FindGroup(name string) (g Group, ok bool, err error) {
 func (m Machine) NeedGroup(name string) (Group, error) {
 	g, ok, err := m.FindGroup(name)
 	if err == nil && !ok {
-		err = call.Errorf(call.Failed, "there is no group %q in the files of this machine", name)
+		err = call.Errorf(call.Failed, "group %q not found in /etc/group", name)
 	}
 	return g, err
 }

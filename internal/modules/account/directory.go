@@ -42,7 +42,7 @@ func lookUp[Entry any](
 	isNamed := strings.HasPrefix(text, name+":") || strings.ContainsFunc(name, unicode.IsLetter)
 	entries := parse(text)
 	if len(entries) == 0 || !isNamed {
-		return none, call.Errorf(call.Failed, "there is no %s %q on this machine", noun, name)
+		return none, call.Errorf(call.Failed, "%s %q not found on this machine", noun, name)
 	}
 	return entries[0], nil
 }
@@ -52,7 +52,7 @@ func lookUp[Entry any](
 func (m Machine) Taken(ctx context.Context, env *module.Env, database, name string) error {
 	text, err := m.askDirectory(ctx, env, database, name)
 	if text != "" {
-		return call.Errorf(call.Failed, "the name %q is taken in a directory service", name)
+		return call.Errorf(call.Failed, "the name %q is already in use in a directory service", name)
 	}
 	return err
 }
@@ -69,7 +69,7 @@ func (m Machine) askDirectory(ctx context.Context, env *module.Env, database, na
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("look for %q in the directory service: %w", name, err)
+		return "", fmt.Errorf("look up %q in the directory service: %w", name, err)
 	}
 	return string(out), nil
 }

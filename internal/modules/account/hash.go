@@ -19,7 +19,8 @@ const (
 // machine supports. The error is a *call.Error with code Invalid and does not contain the password.
 func HashPassword(password string) (string, error) {
 	if password == "" || len(password) > maxPassword || strings.ContainsAny(password, "\x00\n") {
-		return "", call.Errorf(call.Invalid, "a password has 1 to %d bytes, and no newline or zero byte", maxPassword)
+		return "", call.Errorf(call.Invalid, "the password must be 1 to %d bytes long, and must not contain a "+
+			"newline or a NUL byte", maxPassword)
 	}
 	salt := make([]byte, 16)
 	_, _ = rand.Read(salt) // never fails

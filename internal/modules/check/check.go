@@ -132,13 +132,14 @@ func (p Plugins) lacks() string {
 	if _, err := os.Stat(p.located().Dir); !errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
-	return fmt.Sprintf("this machine has no directory %s: install plugins (on Debian monitoring-plugins-basic), or set checks_dir in its minion.yaml", p.Dir)
+	return fmt.Sprintf("the plugin directory %s does not exist on this machine; install plugins (on Debian "+
+		"monitoring-plugins-basic), or set checks_dir in its minion.yaml", p.Dir)
 }
 
 // find returns the file of a plugin.
 func (p Plugins) find(name string) (string, error) {
 	if !NameShape().MatchString(name) {
-		return "", call.Errorf(call.Invalid, "%q is not the name of a plugin", name)
+		return "", call.Errorf(call.Invalid, "%q is not a valid plugin name", name)
 	}
 	file := filepath.Join(p.Dir, name)
 	info, err := os.Stat(file)
@@ -147,11 +148,11 @@ func (p Plugins) find(name string) (string, error) {
 		if _, err := os.Stat(p.Dir); err != nil {
 			return "", p.missing(err)
 		}
-		return "", call.Errorf(call.Failed, "there is no plugin %s in %s; check.list shows the plugins", name, p.Dir)
+		return "", call.Errorf(call.Failed, "plugin %s not found in %s; check.list shows the plugins", name, p.Dir)
 	case err != nil:
 		return "", err
 	case !info.Mode().IsRegular() || info.Mode()&0o111 == 0:
-		return "", call.Errorf(call.Failed, "%s is not a program", file)
+		return "", call.Errorf(call.Failed, "%s is not an executable file", file)
 	}
 	return file, nil
 }
@@ -159,7 +160,7 @@ func (p Plugins) find(name string) (string, error) {
 func (p Plugins) run(ctx context.Context, env *module.Env, in runIn) (Answer, error) {
 	if !p.Allowed.has(in.Plugin, in.Args) {
 		return Answer{}, call.Errorf(call.Denied,
-			"this machine does not allow %s with these arguments; see the key checks in its configuration", in.Plugin)
+			"this machine does not allow %s with these arguments; see the checks setting in its minion.yaml", in.Plugin)
 	}
 	return p.Run(ctx, env, in.Plugin, in.Args)
 }
@@ -175,13 +176,14 @@ func (p Plugins) Run(ctx context.Context, env *module.Env, name string, args []s
 		_, err = process.SafeFile(real)
 	}
 	if err != nil {
-		return Answer{}, call.Errorf(call.Failed, "plugin %s is not run: %v", name, err)
+		return Answer{}, call.Errorf(call.Failed, "cannot run plugin %s: %v", name, err)
 	}
 	c := process.Tool(env, real, args...)
 	c.Args[0] = file
 	if p.User != "" {
 		if err := command.RunAs(ctx, &c, p.User); err != nil {
-			return Answer{}, call.Errorf(call.Failed, "plugin %s is not run: checks: user: %s", name, call.DetailOf(err))
+			return Answer{}, call.Errorf(call.Failed, "cannot run plugin %s as the user that checks.user "+
+				"specifies: %s", name, call.DetailOf(err))
 		}
 	}
 	c.KeepStdout, c.KeepStderr, c.Whole = keepOutput, keepOutput, true

@@ -47,7 +47,7 @@ func (m machine) status(context.Context, *module.Env, none) (Status, error) {
 	var t unix.Timex // without modes, Adjtimex only reads
 	state, err := unix.Adjtimex(&t)
 	if err != nil {
-		return Status{}, fmt.Errorf("ask the kernel about its clock: %w", err)
+		return Status{}, fmt.Errorf("read the kernel's clock status: %w", err)
 	}
 	now := time.Now().UTC().Truncate(time.Millisecond)
 	s := Status{Time: now, Synchronised: state != unix.TIME_ERROR && t.Status&unix.STA_UNSYNC == 0}

@@ -67,13 +67,13 @@ func TestOffset(t *testing.T) {
 			}
 			return true
 		}, "", 2},
-		{"silent", 0, func(int, []byte) bool { return false }, "no answer within 100ms", 0},
-		{"somebody else's", 0, func(_ int, r []byte) bool { r[24]++; return true }, "no answer within 100ms", 0},
-		{"kiss of death", 0, func(_ int, r []byte) bool { r[1] = 0; copy(r[12:], "RATE"); return true }, `it says "RATE"`, 0},
-		{"not set", 0, func(_ int, r []byte) bool { r[0] |= 3 << 6; return true }, "its own clock is not set", 0},
-		{"too far", 0, func(_ int, r []byte) bool { r[1] = 16; return true }, "its own clock is not set", 0},
-		{"a client", 0, func(_ int, r []byte) bool { r[0] = 4<<3 | 3; return true }, "does not answer like a time server", 0},
-		{"no time", 0, func(_ int, r []byte) bool { clear(r[40:]); return true }, "does not answer like a time server", 0},
+		{"silent", 0, func(int, []byte) bool { return false }, "no response within 100ms", 0},
+		{"somebody else's", 0, func(_ int, r []byte) bool { r[24]++; return true }, "no response within 100ms", 0},
+		{"kiss of death", 0, func(_ int, r []byte) bool { r[1] = 0; copy(r[12:], "RATE"); return true }, `sent the code "RATE"`, 0},
+		{"not set", 0, func(_ int, r []byte) bool { r[0] |= 3 << 6; return true }, "own clock is not synchronised", 0},
+		{"too far", 0, func(_ int, r []byte) bool { r[1] = 16; return true }, "own clock is not synchronised", 0},
+		{"a client", 0, func(_ int, r []byte) bool { r[0] = 4<<3 | 3; return true }, "not a valid NTP response", 0},
+		{"no time", 0, func(_ int, r []byte) bool { clear(r[40:]); return true }, "not a valid NTP response", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got, err := offset(t.Context(), nil, OffsetIn{Server: "127.0.0.1", Port: server(t, test.off, test.change), Samples: 3, Seconds: 0.1})

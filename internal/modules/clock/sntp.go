@@ -20,25 +20,25 @@ import (
 type OffsetIn struct {
 	Server  string  `json:"server" doc:"the time server: a name or an address" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Port    int     `json:"port" doc:"its port" default:"123" min:"1" max:"65535"`
-	Samples int     `json:"samples" doc:"number of requests; the fastest answer counts" default:"3" min:"1" max:"8"`
-	Seconds float64 `json:"seconds" doc:"how long to wait for each answer" default:"2" min:"0.01" max:"6" unit:"seconds"`
+	Samples int     `json:"samples" doc:"number of requests; the fastest response is used" default:"3" min:"1" max:"8"`
+	Seconds float64 `json:"seconds" doc:"how long to wait for each response" default:"2" min:"0.01" max:"6" unit:"seconds"`
 }
 
 // Offset is the answer of offset.
 type Offset struct {
-	Server       string    `json:"server" doc:"the address that answered"`
+	Server       string    `json:"server" doc:"the address that responded"`
 	OffsetMillis float64   `json:"offset_millis" doc:"the server's time minus the machine's"`
 	DelayMillis  float64   `json:"delay_millis" doc:"round-trip time; the offset is wrong by at most half of it"`
 	Stratum      int       `json:"stratum" doc:"the server's distance from a reference clock"`
 	ServerTime   time.Time `json:"server_time" doc:"the server's time, in UTC"`
-	Answers      int       `json:"answers" doc:"number of answers"`
+	Answers      int       `json:"answers" doc:"number of responses"`
 }
 
 func offset(ctx context.Context, _ *module.Env, in OffsetIn) (Offset, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "udp", net.JoinHostPort(in.Server, strconv.Itoa(in.Port)))
 	if err != nil {
-		return Offset{}, fmt.Errorf("ask %s for the time: %w", in.Server, err)
+		return Offset{}, fmt.Errorf("query the time server %s: %w", in.Server, err)
 	}
 	defer conn.Close()
 	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
@@ -56,7 +56,7 @@ func offset(ctx context.Context, _ *module.Env, in OffsetIn) (Offset, error) {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
-		return Offset{}, call.Errorf(call.Failed, "ask %s (%s) for the time: %v", in.Server, host, last)
+		return Offset{}, call.Errorf(call.Failed, "query the time server %s (%s): %v", in.Server, host, last)
 	}
 	best := slices.MinFunc(all, func(a, b sample) int { return cmp.Compare(a.delay, b.delay) })
 	return Offset{
@@ -100,7 +100,7 @@ func ask(ctx context.Context, conn net.Conn, wait time.Duration) (sample, error)
 		came := time.Now()
 		if err != nil {
 			if ne, ok := errors.AsType[net.Error](err); ok && ne.Timeout() {
-				return sample{}, fmt.Errorf("no answer within %s", wait)
+				return sample{}, fmt.Errorf("no response within %s", wait)
 			}
 			return sample{}, err
 		}
@@ -119,7 +119,7 @@ func ask(ctx context.Context, conn net.Conn, wait time.Duration) (sample, error)
 	}
 }
 
-var errPacket = errors.New("it does not answer like a time server")
+var errPacket = errors.New("not a valid NTP response")
 
 // packet holds the relevant fields of a reply. Times are seconds since 1900, with 32 fractional bits.
 type packet struct {
@@ -137,9 +137,9 @@ func parsePacket(b []byte) (packet, error) {
 	}
 	switch {
 	case p.stratum == 0:
-		return packet{}, fmt.Errorf("%w: it says %.4q", errPacket, b[12:16])
+		return packet{}, fmt.Errorf("%w: the server sent the code %.4q", errPacket, b[12:16])
 	case p.stratum > 15 || b[0]>>6 == 3:
-		return packet{}, fmt.Errorf("%w: its own clock is not set", errPacket)
+		return packet{}, fmt.Errorf("%w: the server's own clock is not synchronised", errPacket)
 	case p.transmit == 0 || p.receive == 0:
 		return packet{}, errPacket
 	}

@@ -65,14 +65,14 @@ type Result struct {
 	Signal       string  `json:"signal,omitempty" doc:"the signal that killed it, such as SIGKILL"`
 	Stdout       *string `json:"stdout,omitempty" doc:"its standard output"`
 	StdoutBase64 *string `json:"stdout_base64,omitempty" doc:"its standard output in base64, if the output is not valid UTF-8"`
-	StdoutCut    uint64  `json:"stdout_cut,omitempty" doc:"if stdout was truncated: the number of bytes of standard output that it leaves out"`
+	StdoutCut    uint64  `json:"stdout_cut,omitempty" doc:"if stdout was truncated: the number of bytes omitted from it"`
 	Stderr       *string `json:"stderr,omitempty" doc:"its standard error"`
 	StderrBase64 *string `json:"stderr_base64,omitempty" doc:"its standard error in base64, if the output is not valid UTF-8"`
-	StderrCut    uint64  `json:"stderr_cut,omitempty" doc:"if stderr was truncated: the number of bytes of standard error that it leaves out"`
+	StderrCut    uint64  `json:"stderr_cut,omitempty" doc:"if stderr was truncated: the number of bytes omitted from it"`
 
-	StdoutTail       string `json:"stdout_tail,omitempty" doc:"if stdout was truncated: the last 32 KiB of the part that it leaves out"`
+	StdoutTail       string `json:"stdout_tail,omitempty" doc:"if stdout was truncated: the last 32 KiB of the omitted part"`
 	StdoutTailBase64 string `json:"stdout_tail_base64,omitempty" doc:"stdout_tail in base64, if it is not valid UTF-8"`
-	StderrTail       string `json:"stderr_tail,omitempty" doc:"if stderr was truncated: the last 16 KiB of the part that it leaves out"`
+	StderrTail       string `json:"stderr_tail,omitempty" doc:"if stderr was truncated: the last 16 KiB of the omitted part"`
 	StderrTailBase64 string `json:"stderr_tail_base64,omitempty" doc:"stderr_tail in base64, if it is not valid UTF-8"`
 }
 

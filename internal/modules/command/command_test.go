@@ -88,8 +88,9 @@ func TestAnswers(t *testing.T) {
 			fmt.Sprintf(`{"exit":0,"stdout":"%d\n","stderr":""}`, os.Getuid()), "",
 		},
 		{"not found", "run", args{"argv": []string{"nosuch-program"}}, "", `failed: "nosuch-program": not found in /usr/local/sbin:`},
-		{"a line in quotes", "run", args{"argv": []string{"ls -l"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls -l": not found in /bin; leave out the quotes, or add --shell`},
-		{"with a path", "run", args{"argv": []string{"/bin/ls -l"}}, "", "failed: /bin/ls -l: no such file or directory; leave out the quotes, or add --shell"},
+		{"a line in quotes", "run", args{"argv": []string{"ls -l"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls -l": not found in /bin; remove the quotes, or add --shell`},
+		{"with a path", "run", args{"argv": []string{"/bin/ls -l"}}, "", "failed: /bin/ls -l: no such file or " +
+			"directory; remove the quotes, or add --shell"},
 		{"a pipe", "run", args{"argv": []string{"ls|wc"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls|wc": not found in /bin; this needs a shell: add --shell`},
 		{"empty name", "run", args{"argv": []string{""}}, "", `failed: ""`},
 		{"no such file", "run", args{"argv": []string{"/nosuch/x"}}, "", "failed: /nosuch/x: no such file or directory"},
@@ -102,11 +103,11 @@ func TestAnswers(t *testing.T) {
 		{"dir is a file", "run", args{"argv": []string{"true"}, "dir": dir + "/data"}, "", "failed: working directory: " + dir + "/data is not a directory"},
 		{"relative dir", "run", args{"argv": []string{"true"}, "dir": "tmp"}, "", `invalid: command.run: field "dir": got "\"tmp\""; expected a string, at most 4095 bytes, matching the pattern /.*`},
 		{"no argv", "run", args{"argv": []string{}}, "", `invalid: command.run: field "argv"`},
-		{"zero byte", "run", args{"argv": []string{"echo", "a\x00b"}}, "", "invalid: a zero byte in"},
+		{"zero byte", "run", args{"argv": []string{"echo", "a\x00b"}}, "", `invalid: "a\x00b" contains a NUL byte`},
 		{"zero byte in env", "run", args{"argv": []string{"env"}, "env": args{"A": "\x00"}}, "", `invalid: environment variable "A"`},
 		{"env without a name", "run", args{"argv": []string{"env"}, "env": args{"": "x"}}, "", `invalid: environment variable ""`},
 		{"env name with =", "run", args{"argv": []string{"env"}, "env": args{"A=B": "x"}}, "", `invalid: environment variable "A=B"`},
-		{"unknown user", "run", args{"argv": []string{"id"}, "user": "no-such-user"}, "", `failed: no user "no-such-user" on this machine`},
+		{"unknown user", "run", args{"argv": []string{"id"}, "user": "no-such-user"}, "", `failed: user "no-such-user" not found on this machine`},
 		{"argument too long", "run", args{"argv": []string{"echo", strings.Repeat("x", 140<<10)}}, "", "failed: start /"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -31,7 +31,7 @@ func lookUser(ctx context.Context, name string) (*user.User, error) {
 	}
 	out, err := ask(ctx, getent, "passwd", "--", name)
 	if err != nil {
-		return nil, call.Errorf(call.Failed, "no user %q on this machine", name)
+		return nil, call.Errorf(call.Failed, "user %q not found on this machine", name)
 	}
 	return parsePasswd(out)
 }
@@ -41,7 +41,7 @@ func parsePasswd(line string) (*user.User, error) {
 	line = strings.TrimSuffix(line, "\n")
 	f := strings.Split(line, ":")
 	if len(f) != 7 || strings.Contains(line, "\n") {
-		return nil, fmt.Errorf("getent answers %.80q", line)
+		return nil, fmt.Errorf("unexpected output from getent: %.80q", line)
 	}
 	return &user.User{Username: f[0], Uid: f[2], Gid: f[3], HomeDir: f[5]}, nil
 }

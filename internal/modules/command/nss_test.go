@@ -37,7 +37,8 @@ func TestNameService(t *testing.T) {
 		t.Errorf("groups %q, %v; want the first to be %s", groups, err, nobody.Gid)
 	}
 	for _, name := range []string{"no such user", "-s", "--help", "nobody:x"} {
-		if _, err := lookUser(t.Context(), name); err == nil || !strings.Contains(err.Error(), "no user") {
+		if _, err := lookUser(t.Context(), name); err == nil || !strings.Contains(err.Error(), "not found on this "+
+			"machine") {
 			t.Errorf("%q: %v", name, err)
 		}
 	}

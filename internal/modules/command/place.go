@@ -47,17 +47,18 @@ func findAccount(ctx context.Context, name string) (account, error) {
 	a := account{name: u.Username, home: u.HomeDir}
 	uid, err := strconv.ParseUint(u.Uid, 10, 32)
 	if err != nil {
-		return account{}, fmt.Errorf("user %q has uid %q", name, u.Uid)
+		return account{}, fmt.Errorf("user %q has an invalid uid %q", name, u.Uid)
 	}
 	if int(uid) == own {
 		return a, nil
 	}
 	if own != 0 {
-		return account{}, call.Errorf(call.Failed, "the agent runs as uid %d and cannot become %s", own, u.Username)
+		return account{}, call.Errorf(call.Failed, "the agent runs as uid %d and cannot switch to user %s",
+			own, u.Username)
 	}
 	gid, err := strconv.ParseUint(u.Gid, 10, 32)
 	if err != nil {
-		return account{}, fmt.Errorf("user %q has gid %q", name, u.Gid)
+		return account{}, fmt.Errorf("user %q has an invalid gid %q", name, u.Gid)
 	}
 	ids, err := groupsOf(ctx, u)
 	if err != nil {
@@ -67,7 +68,7 @@ func findAccount(ctx context.Context, name string) (account, error) {
 	for _, id := range ids {
 		g, err := strconv.ParseUint(id, 10, 32)
 		if err != nil {
-			return account{}, fmt.Errorf("user %q is in group %q", name, id)
+			return account{}, fmt.Errorf("user %q is in a group with an invalid gid %q", name, id)
 		}
 		a.credential.Groups = append(a.credential.Groups, uint32(g))
 	}
@@ -94,7 +95,7 @@ func (a account) withRights(check func() error) error {
 		if err == nil {
 			err = check()
 		} else {
-			err = call.Errorf(call.Failed, "become %s: %v", a.name, err)
+			err = call.Errorf(call.Failed, "switch to user %s: %v", a.name, err)
 		}
 		if linux.SetFileUser(os.Geteuid(), os.Getegid(), own) == nil { // Otherwise the thread ends with the goroutine.
 			runtime.UnlockOSThread()
@@ -128,7 +129,8 @@ func environment(a account, machine string, more map[string]string) (list []stri
 	}
 	for k, v := range more {
 		if k == "" || strings.ContainsAny(k, "= \t\n\x00") || strings.ContainsRune(v, 0) {
-			return nil, "", call.Errorf(call.Invalid, "environment variable %q: a name needs a character, and no = or space; neither name nor value takes a zero byte", k)
+			return nil, "", call.Errorf(call.Invalid, "environment variable %q: the name must not be empty or "+
+				"contain = or whitespace, and neither the name nor the value may contain a NUL byte", k)
 		}
 		vars[k] = v
 	}
@@ -178,7 +180,7 @@ func shellHint(name string) string {
 	case strings.ContainsAny(name, "|&;<>$*`\n") || strings.Contains(first, "=") || slices.Contains([]string{"cd", "export", "source", "ulimit", "umask"}, first):
 		return "; this needs a shell: add --shell"
 	case strings.ContainsAny(name, " \t"):
-		return "; leave out the quotes, or add --shell"
+		return "; remove the quotes, or add --shell"
 	}
 	return ""
 }

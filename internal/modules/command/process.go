@@ -44,7 +44,7 @@ func (t runner) run(ctx context.Context, env *module.Env, argv []string, opt cal
 func prepare(ctx context.Context, env *module.Env, argv []string, opt callargs.Options) (process.Command, error) {
 	for _, s := range append([]string{opt.Dir}, argv...) {
 		if strings.ContainsRune(s, 0) {
-			return process.Command{}, call.Errorf(call.Invalid, "a zero byte in %.60q", s)
+			return process.Command{}, call.Errorf(call.Invalid, "%.60q contains a NUL byte", s)
 		}
 	}
 	who, err := findAccount(ctx, opt.User)

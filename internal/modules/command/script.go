@@ -61,7 +61,7 @@ func readScript(ctx context.Context, env *module.Env, in callargs.ScriptIn) ([]b
 		}
 	}
 	if blob.Digest(sha256.Sum256(content)).String() != in.Digest {
-		return nil, call.Errorf(call.Failed, "the script is not the one that the order names; nothing was run")
+		return nil, call.Errorf(call.Failed, "the script does not match the digest in the order; nothing was run")
 	}
 	return content, nil
 }

@@ -94,7 +94,7 @@ func (p *putter) lookUp() (err error) {
 	if p.in.Mode != "" && p.in.Mode != ModeOfSource {
 		mode, err := strconv.ParseUint(p.in.Mode, 8, 12)
 		if err != nil {
-			return call.Errorf(call.Invalid, "mode %.10q: wants octal digits, such as 0644", p.in.Mode)
+			return call.Errorf(call.Invalid, "mode %.10q is not valid: expected octal digits, such as 0644", p.in.Mode)
 		}
 		p.ordered.mode = uint32(mode)
 	}

@@ -149,7 +149,7 @@ func TestFileThatFailsInABatchIsNamedAndTheOthersArrive(t *testing.T) {
 	}
 	out, err := s.copy(t.Context(), nil)
 	failed := strings.Join(out.Failed, "\n")
-	if err == nil || !strings.Contains(failed, "d001/a: the received bytes do not match") || !strings.Contains(failed, "d002/a: not a regular file") {
+	if err == nil || !strings.Contains(failed, "d001/a: the received data does not match") || !strings.Contains(failed, "d002/a: not a regular file") {
 		t.Errorf("%v: %s", err, failed)
 	}
 	if wrong := fmt.Sprint(s.wrongPaths()); wrong != "[d001/a d002/a]" || out.Written != len(s.entries)-2 {

@@ -22,7 +22,8 @@ var Module = module.Module{
 	Name: "copy",
 	Doc:  "Copies files and directories of any size to and from a machine. dominion copy and dominion fetch use it.",
 	Methods: []module.Method{
-		module.Func("put", "Writes the files that a manifest lists. The overlord has the manifest and the files.",
+		module.Func("put", "Writes the files listed in a manifest. The manifest and the files are downloaded from "+
+			"the overlord.",
 			module.Change,
 			nextstart.Guard(put), module.MethodOptions{Timeout: -1}),
 		module.Func("get", "Sends a file, or the files of a directory, as live output.", module.Read, get, module.MethodOptions{Timeout: -1}),
@@ -32,17 +33,17 @@ var Module = module.Module{
 // PutOut is the output of put.
 type PutOut struct {
 	Changed bool  `json:"changed" doc:"whether anything other than a modification time was changed, or would be"`
-	Written int   `json:"written" doc:"number of files, directories and links that were written, created, or given another mode, owner or time"`
+	Written int   `json:"written" doc:"number of files, directories and links that were written, created, or whose mode, owner or time was changed"`
 	Bytes   int64 `json:"bytes" doc:"bytes of the files that were written"`
 
 	Changes     []string `json:"changes,omitempty" doc:"one line for each path that changes, with modes and owners; with dry_run or diff only"`
-	MoreChanges int      `json:"more_changes,omitempty" doc:"how many more paths change than changes lists"`
+	MoreChanges int      `json:"more_changes,omitempty" doc:"number of changed paths omitted from the changes field"`
 	Diff        string   `json:"diff,omitempty" doc:"unified diff of text files up to 4 MiB; with dry_run or diff only"`
-	DiffCut     uint64   `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
+	DiffCut     uint64   `json:"diff_cut,omitempty" doc:"number of bytes omitted from the diff"`
 	Failed      []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
 	prune.Report
 	nextstart.Notice
-	OtherModes int `json:"other_modes,omitempty" doc:"number of existing files that keep other permissions than their source has; mode=source changes them"`
+	OtherModes int `json:"other_modes,omitempty" doc:"number of existing files whose permissions still differ from the source; mode=source changes them"`
 }
 
 // Progress is one line of live output of put.

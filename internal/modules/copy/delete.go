@@ -109,7 +109,8 @@ func (p *putter) prepareDeletion(top *place.Place, m *blob.Manifest) (err error)
 
 	typed, _ := blob.UnescapeName(p.in.Path, p.in.Escaped) // follow has accepted it.
 	if isBelow(typed, top.Path()) {
-		return call.Errorf(call.Denied, "%s is a link to %s, a directory above itself", printable(typed),
+		return call.Errorf(call.Denied, "%s is a symbolic link to %s, which is one of its own parent directories",
+			printable(typed),
 			printable(top.Path()))
 	}
 	if d.tree, err = prune.NewTree(p.ctx, top, m, p.in.Spare); err != nil {

@@ -104,7 +104,7 @@ func TestFileReplacesNoDirectoryWithSparedFiles(t *testing.T) {
 		in := o.order(t, dir, dirOf("."), o.file("a", "a", 0o644))
 		in.Delete, in.Spare = true, []string{spare}
 		for _, in.DryRun = range []bool{true, false} {
-			if _, err := o.put(t, in); err == nil || !strings.Contains(err.Error(), "must stay") {
+			if _, err := o.put(t, in); err == nil || !strings.Contains(err.Error(), "protected from deletion") {
 				t.Errorf("with %s the error is %v", spare, err)
 			}
 		}

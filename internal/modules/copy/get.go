@@ -31,7 +31,7 @@ type GetIn struct {
 	// Releases up to 0.3.0 refuse the following fields, and so send nothing.
 
 	Match   string   `json:"match,omitempty" doc:"send only the paths below the directory that match these wildcards, such as *.log. If a file has literally this name, that file is sent instead" max:"4095"`
-	Exclude []string `json:"exclude,omitempty" doc:"patterns of paths to leave out, as for rsync --exclude" max:"1000"`
+	Exclude []string `json:"exclude,omitempty" doc:"patterns of paths to exclude, as for rsync --exclude" max:"1000"`
 }
 
 // GetOut is the output of get.
@@ -39,10 +39,10 @@ type GetOut struct {
 	Files   int      `json:"files" doc:"number of files that were sent or are unchanged"`
 	Bytes   int64    `json:"bytes" doc:"their bytes"`
 	LeftOut []string `json:"left_out,omitempty" doc:"links, devices and other special files, which are not sent; only the first ones are listed"`
-	More    int      `json:"more_left_out,omitempty" doc:"how many more special files were skipped than left_out lists"`
+	More    int      `json:"more_left_out,omitempty" doc:"number of skipped special files that are not listed in left_out"`
 	Failed  []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
 
-	Unchanged int `json:"unchanged,omitempty" doc:"how many of the files the receiver had already"`
+	Unchanged int `json:"unchanged,omitempty" doc:"number of files that the receiver already had"`
 }
 
 // Frame is the header of each file or directory in the live output of get. It is sent as a varint with the
@@ -97,11 +97,11 @@ func (r Resume) String() string {
 func ParseResume(text string) (r Resume, err error) {
 	part := strings.SplitN(text, " ", 4)
 	if len(part) != 4 || part[3] == "" {
-		return r, call.Errorf(call.Invalid, "resume: %.100q is not OFFSET SIZE MTIME PATH", text)
+		return r, call.Errorf(call.Invalid, "resume: %.100q is not in the format OFFSET SIZE MTIME PATH", text)
 	}
 	for i, to := range []*int64{&r.Offset, &r.Size, &r.Mtime} {
 		if *to, err = strconv.ParseInt(part[i], 10, 64); err != nil || i < 2 && *to < 0 {
-			return r, call.Errorf(call.Invalid, "resume: %.100q is not OFFSET SIZE MTIME PATH", text)
+			return r, call.Errorf(call.Invalid, "resume: %.100q is not in the format OFFSET SIZE MTIME PATH", text)
 		}
 	}
 	if r.Path, err = blob.UnescapeName(strings.CutPrefix(part[3], "/")); err != nil {
@@ -127,7 +127,8 @@ type getter struct {
 
 func get(ctx context.Context, env *module.Env, in GetIn) (GetOut, error) {
 	if env.Stdout == nil {
-		return GetOut{}, call.Errorf(call.Invalid, "files are sent as live output, and nobody is reading it; use dominion fetch")
+		return GetOut{}, call.Errorf(call.Invalid, "this method sends files as live output, which the caller did "+
+			"not request; use dominion fetch")
 	}
 	g := &getter{ctx: ctx, to: bufio.NewWriterSize(env.Stdout, 32<<10), buf: make([]byte, 128<<10)}
 	if err := g.readArguments(in, env.Machine); err != nil {
@@ -200,7 +201,8 @@ func (g *getter) top(at *place.Place, name string, info fs.FileInfo) error {
 	}
 	switch {
 	case g.tried > maxTried:
-		return call.Errorf(call.Failed, "the wildcards were tried on more than %d other files; narrow them", maxTried)
+		return call.Errorf(call.Failed, "the search stopped after more than %d files that do not match; use a more "+
+			"specific pattern", maxTried)
 	case g.found == 0 && g.failed.count == 0:
 		return call.Errorf(call.Failed, "nothing in %s matches %s", printable(at.Path()), g.selection.pattern)
 	}
@@ -215,7 +217,7 @@ func (g *getter) isUnchanged(path string, info fs.FileInfo) bool {
 // dir sends a directory and its contents, in manifest order.
 func (g *getter) dir(dir *place.Folder, path string, info fs.FileInfo, depth int) error {
 	if depth > maxDepth {
-		return call.Errorf(call.Failed, "%s: directories are nested more than %d deep", path, maxDepth)
+		return call.Errorf(call.Failed, "%s: directories are nested more than %d levels deep", path, maxDepth)
 	}
 	if g.selection.Admits(path, true) && !g.isUnchanged(path, info) && (!g.beforeResume(path) || path == ".") {
 		if err := g.frame(Frame{Path: path, Type: blob.Dir, Mode: unixMode(info.Mode()), Sticky: info.Mode()&fs.ModeSticky != 0, Mtime: info.ModTime().UnixNano()}); err != nil {
@@ -307,7 +309,7 @@ func list(dir *os.Root) ([]string, error) {
 		return nil, err
 	}
 	if len(names) > maxInDir {
-		return nil, call.Errorf(call.Failed, "more than %d files", maxInDir)
+		return nil, call.Errorf(call.Failed, "the directory contains more than %d files", maxInDir)
 	}
 	slices.Sort(names)
 	return names, nil
@@ -328,7 +330,8 @@ func (g *getter) file(at *place.Place, path string) error {
 			return err
 		}
 	}
-	return call.Errorf(call.Conflict, "%s changed while it was read, %d times in a row", printable(at.Path()), maxReads)
+	return call.Errorf(call.Conflict, "%s changed while it was read, in each of %d attempts",
+		printable(at.Path()), maxReads)
 }
 
 // once sends a file's current content. It withdraws the file if the read fails or the file changes.
@@ -407,7 +410,7 @@ func (g *getter) frame(f Frame) error {
 	f.Gap = g.failed.count > 0
 	b, err := json.Marshal(f)
 	if long || err != nil || len(b) > MaxFrame {
-		return call.Errorf(call.Failed, "%.200q: its path is too long", f.Path)
+		return call.Errorf(call.Failed, "%.200q: the path is too long", f.Path)
 	}
 	return g.send(append(binary.AppendUvarint(nil, uint64(len(b))), b...))
 }

@@ -45,7 +45,7 @@ func (h Have) String() string {
 
 // ParseHave parses the result of Have.String.
 func ParseHave(text string) (Have, error) {
-	malformed := call.Errorf(call.Invalid, "resume: %.100q is not 1 UMASK LARGE RUN SUMS", text)
+	malformed := call.Errorf(call.Invalid, "resume: %.100q is not a valid list of checksums", text)
 	parts := strings.SplitN(text, " ", 5)
 	if len(parts) != 5 {
 		return Have{}, malformed

@@ -57,8 +57,8 @@ func (p *putter) describeWarnings() string {
 		if len(p.opened) > 1 {
 			which += fmt.Sprintf(" and %d more", len(p.opened)-1)
 		}
-		warnings = append(warnings, fmt.Sprintf("mode %s opens %s to all users; if that is not meant, "+
-			"give a mode such as 0640, and close what is open already with chmod o-rx", p.in.Mode, which))
+		warnings = append(warnings, fmt.Sprintf("mode %s makes %s accessible to all users; if you did not intend "+
+			"that, use a mode such as 0640, and fix the existing permissions with chmod o-rx", p.in.Mode, which))
 	}
 	if p.lackOfRoom != "" {
 		warnings = append(warnings, p.lackOfRoom)

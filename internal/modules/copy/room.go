@@ -65,11 +65,11 @@ func (p *putter) checkRoom(top *place.Place, m *blob.Manifest) error {
 		}
 		if lacking > 0 && !r.mayCompress {
 			return call.Errorf(call.Failed, "no space left on the disk for the whole copy, so nothing was written: "+
-				"%s would lack %d bytes", p.pathOf(e), lacking)
+				"%s needs %d more bytes", p.pathOf(e), lacking)
 		}
 		if lacking > 0 && p.lackOfRoom == "" {
-			p.lackOfRoom = fmt.Sprintf("the copy fits only if the file system compresses it: "+
-				"at full size, %s would lack %d bytes", p.pathOf(e), lacking)
+			p.lackOfRoom = fmt.Sprintf("there is enough disk space only if the file system compresses the copy: "+
+				"uncompressed, %s needs %d more bytes", p.pathOf(e), lacking)
 		}
 		r.free += r.roundToBlocks(freed) - need
 	}

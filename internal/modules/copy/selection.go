@@ -76,7 +76,8 @@ func (s Selection) findLiteral(dir *place.Place) (*place.Place, error) {
 
 	if at.Path() != whole {
 		at.Close()
-		return nil, call.Errorf(call.Denied, "%s leads through a link, which a pattern never follows", printable(whole))
+		return nil, call.Errorf(call.Denied, "the path %s contains a symbolic link, which is not followed when the "+
+			"path has wildcards", printable(whole))
 	}
 	if _, err := at.Lstat(); errors.Is(err, fs.ErrNotExist) {
 		at.Close()

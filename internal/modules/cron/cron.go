@@ -49,9 +49,9 @@ type ListIn struct {
 // Jobs is the answer of list.
 type Jobs struct {
 	Jobs        []Job    `json:"jobs" doc:"the jobs, by file and line; at most 2000"`
-	Cut         int      `json:"cut,omitempty" doc:"number of jobs left out"`
+	Cut         int      `json:"cut,omitempty" doc:"number of jobs omitted from the list"`
 	Problems    []string `json:"problems,omitempty" doc:"each crontab, line or script that cron ignores or that could not be read, with the reason; at most 50"`
-	ProblemsCut int      `json:"problems_cut,omitempty" doc:"number of problems left out"`
+	ProblemsCut int      `json:"problems_cut,omitempty" doc:"number of problems omitted from the list"`
 }
 
 // Job is a command or script that cron runs.
@@ -101,7 +101,7 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Jobs, er
 		return Jobs{}, context.Cause(ctx)
 	}
 	if len(l.jobs) > 0 && !slices.ContainsFunc(daemons, m.has) {
-		l.problem("cron", errors.New("it is not installed, so none of the jobs runs"))
+		l.problem("cron", errors.New("the daemon is not installed, so none of these jobs will run"))
 	}
 	all := l.jobs
 	slices.SortStableFunc(all, func(a, b Job) int { return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line)) })
@@ -172,7 +172,7 @@ func (l *lister) dir(name string, each func(file, base string)) {
 // table adds the jobs of a table. user owns the table; if user is empty, each line names one.
 func (l *lister) table(ctx context.Context, file, user string) {
 	if err := l.checkTable(ctx, file, user); err != nil {
-		l.problem(file, fmt.Errorf("%w; cron ignores the table", err))
+		l.problem(file, fmt.Errorf("%w; cron ignores this crontab", err))
 		return
 	}
 	text, err := l.read(file)
@@ -195,7 +195,7 @@ func (l *lister) table(ctx context.Context, file, user string) {
 		case errors.Is(err, errNever):
 			l.problem(fmt.Sprintf("%s:%d", file, n), err)
 		case l.debian:
-			l.problem(fmt.Sprintf("%s:%d", file, n), fmt.Errorf("%w; cron ignores the whole table", err))
+			l.problem(fmt.Sprintf("%s:%d", file, n), fmt.Errorf("%w; cron ignores the whole crontab", err))
 			l.jobs = l.jobs[:before]
 			return
 		default:
@@ -217,7 +217,7 @@ func (l *lister) read(file string) (string, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(b) > maxFile {
-		err = fmt.Errorf("it has more than %d bytes", maxFile)
+		err = fmt.Errorf("the file is larger than %d bytes", maxFile)
 	}
 	return string(b), err
 }

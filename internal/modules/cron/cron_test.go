@@ -54,7 +54,8 @@ func TestList(t *testing.T) {
 	if d := cmp.Diff(want, got.Jobs); d != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, d)
 	}
-	for _, want := range []string{"/etc/crontab:5: neither a job nor a variable", "/etc/cron.d/large: it has more than", "crontabs/eve: ", "cron: it is not installed"} {
+	for _, want := range []string{"/etc/crontab:5: the line is neither a job nor a variable", "/etc/cron.d/large: " +
+		"the file is larger than", "crontabs/eve: ", "cron: the daemon is not installed"} {
 		found := false
 		for _, p := range got.Problems {
 			found = found || strings.Contains(p, want)

@@ -16,7 +16,7 @@ import (
 const debianCommand = 998 // bytes of the longest command that Debian's cron accepts
 
 var (
-	errLine = errors.New("neither a job nor a variable")
+	errLine = errors.New("the line is neither a job nor a variable assignment")
 	// errNever marks a line that cron accepts, so that the rest of its table runs.
 	errNever = errors.New("the job never runs")
 
@@ -33,13 +33,13 @@ func (d dialect) parseLine(line, user string) (j Job, ok bool, err error) {
 	case line == "" || line[0] == '#':
 		return Job{}, false, nil
 	case !ended:
-		return Job{}, false, errors.New("the last line has no line end")
+		return Job{}, false, errors.New("the last line does not end with a newline")
 	case line == "\r":
-		return Job{}, false, errors.New("an empty line has a Windows line end")
+		return Job{}, false, errors.New("an empty line has a Windows line ending (CRLF)")
 	case v != nil && (wellQuoted().MatchString(v[1]) || v[1] == "" && !d.debian):
 		return Job{}, false, nil
 	case v != nil:
-		return Job{}, false, errors.New(`the variable's value is missing or badly quoted (an empty one is "")`)
+		return Job{}, false, errors.New(`the variable's value is missing or badly quoted (use "" for an empty value)`)
 	}
 	if !d.debian && (user == "" || user == "root") {
 		line = strings.TrimPrefix(line, "-") // the job is not logged
@@ -58,7 +58,7 @@ func (d dialect) parseLine(line, user string) (j Job, ok bool, err error) {
 	case line == "":
 		return Job{}, false, errLine
 	case d.debian && len(line) > debianCommand:
-		return Job{}, false, fmt.Errorf("the command has more than %d bytes", debianCommand)
+		return Job{}, false, fmt.Errorf("the command is longer than %d bytes", debianCommand)
 	}
 	if err := d.checkTimes(times); err != nil {
 		return Job{}, false, err
@@ -103,13 +103,13 @@ func (d dialect) checkTimes(times []string) error {
 	for i, f := range fields {
 		var ok bool
 		if sets[i], ok = d.values(f, times[i]); !ok {
-			return fmt.Errorf("%.40q is no %s (%d-%d)", times[i], f.name, f.low, f.high)
+			return fmt.Errorf("%.40q is not a valid %s (%d-%d)", times[i], f.name, f.low, f.high)
 		}
 	}
 	date, weekday := hasDate(sets[2], sets[3]), sets[3] != 0 && sets[4] != 0
 	either := times[2][0] != '*' && times[4][0] != '*' // then one of the two day fields is enough
 	if day := date && weekday || either && (date || weekday); !day || sets[0] == 0 || sets[1] == 0 {
-		return fmt.Errorf("no time matches %.80q, so %w", strings.Join(times, " "), errNever)
+		return fmt.Errorf("the schedule %.80q never matches, so %w", strings.Join(times, " "), errNever)
 	}
 	return nil
 }

@@ -30,8 +30,8 @@ var (
 	backupTable  = lazyregexp.New(`^#|(~|\.rpm(save|orig|new))$`)                // cronie skips these
 	backupScript = lazyregexp.New(`(~|,v?|\.(rpm(save|orig|new)|swp|cfsaved))$`) // Fedora's run-parts skips these
 
-	errName   = errors.New("its name may have only letters, digits, hyphens and underscores")
-	errBackup = errors.New("its name is that of a backup")
+	errName   = errors.New("the file name may contain only letters, digits, hyphens and underscores")
+	errBackup = errors.New("the file name looks like that of a backup file")
 )
 
 func (l *lister) uid(ctx context.Context, user string) (int, error) {
@@ -43,7 +43,7 @@ func (l *lister) uid(ctx context.Context, user string) (int, error) {
 		l.uids[user] = uid
 	}
 	if uid < 0 {
-		return 0, fmt.Errorf("there is no user %.64q", user)
+		return 0, fmt.Errorf("unknown user %.64q", user)
 	}
 	return uid, nil
 }
@@ -90,13 +90,13 @@ func (l *lister) checkTable(ctx context.Context, file, user string) error {
 	case l.debian && !system && filepath.Dir(file) != debianSpool:
 		return errors.New("it is not in " + debianSpool)
 	case l.debian && link && (!system || int(entry.Uid) != l.admin):
-		return errors.New("it is a user's symbolic link")
+		return errors.New("it is a symbolic link, which is allowed only for a system crontab and must be owned by root")
 	case int(st.Uid) != owner && int(st.Uid) != l.admin:
-		return fmt.Errorf("it has the wrong owner, user number %d", st.Uid)
+		return fmt.Errorf("it has the wrong owner (uid %d)", st.Uid)
 	case st.Nlink != 1 && (l.debian || !system):
 		return errors.New("it has several hard links")
 	case mode&0o022 != 0:
-		return fmt.Errorf("others can write it (mode %04o)", mode)
+		return fmt.Errorf("it is writable by group or others (mode %04o)", mode)
 	case l.debian && !system && mode != 0o600:
 		return fmt.Errorf("its mode is %04o, not 0600", mode)
 	case !l.debian && (mode&0o7111 != 0 || mode&0o400 == 0):

@@ -29,16 +29,16 @@ type Devices struct {
 type Device struct {
 	Name       string   `json:"name" doc:"its name below /dev"`
 	Type       string   `json:"type" doc:"disk, partition, rom, loop, ram, raid, mapped or zram"`
-	Parent     string   `json:"parent,omitempty" doc:"the disk of a partition"`
+	Parent     string   `json:"parent,omitempty" doc:"for a partition: the disk that contains it"`
 	SizeBytes  uint64   `json:"size_bytes" doc:"its size"`
-	Sector     uint64   `json:"sector,omitempty" doc:"bytes of a logical sector"`
-	ReadOnly   bool     `json:"read_only,omitempty" doc:"it cannot be written"`
-	Removable  bool     `json:"removable,omitempty" doc:"its medium is removable"`
-	Rotational bool     `json:"rotational,omitempty" doc:"it reports spinning media, as virtual disks often do"`
+	Sector     uint64   `json:"sector,omitempty" doc:"logical sector size in bytes"`
+	ReadOnly   bool     `json:"read_only,omitempty" doc:"whether the device is read-only"`
+	Removable  bool     `json:"removable,omitempty" doc:"whether the medium is removable"`
+	Rotational bool     `json:"rotational,omitempty" doc:"whether the device reports rotating media, as virtual disks often do"`
 	Model      string   `json:"model,omitempty" doc:"its model"`
 	Serial     string   `json:"serial,omitempty" doc:"its serial number, where the kernel knows it"`
 	Label      string   `json:"label,omitempty" doc:"the name of a mapped device below /dev/mapper"`
-	Holders    []string `json:"holders,omitempty" doc:"devices that are built on it"`
+	Holders    []string `json:"holders,omitempty" doc:"devices that are stacked on top of this one"`
 	Mounts     []string `json:"mounts,omitempty" doc:"where it is mounted, or [SWAP]; at most 20. The mounts of a btrfs file system are listed for each of its disks"`
 }
 

@@ -41,15 +41,15 @@ var Module = module.Module{
 }
 
 type usageIn struct {
-	Path string `json:"path" doc:"only the file system that holds this file or directory" max:"4095"`
+	Path string `json:"path" doc:"only the file system that contains this file or directory" max:"4095"`
 	All  bool   `json:"all" doc:"include the kernel's file systems, which have no size"`
 	Over int    `json:"over" doc:"only file systems that use at least this percentage of their bytes or inodes" min:"0" max:"100" unit:"percent"`
 }
 
 // Usage is the answer of usage.
 type Usage struct {
-	Filesystems []Filesystem `json:"filesystems" doc:"the file systems, sorted by mount point; one that is mounted several times appears once. At most 1000, or fewer if the answer would be too large"`
-	Problems    []string     `json:"problems,omitempty" doc:"file systems that did not answer within 2 s, or returned an error"`
+	Filesystems []Filesystem `json:"filesystems" doc:"the file systems, sorted by mount point; one that is mounted several times appears once. At most 1000, or fewer if the result would be too large"`
+	Problems    []string     `json:"problems,omitempty" doc:"file systems that did not respond within 2 s, or returned an error"`
 }
 
 // Filesystem is a mounted file system.
@@ -57,7 +57,7 @@ type Filesystem struct {
 	Mount          string `json:"mount" doc:"mount point"`
 	Device         string `json:"device" doc:"the mounted device"`
 	Type           string `json:"type" doc:"its type"`
-	ReadOnly       bool   `json:"read_only,omitempty" doc:"it is mounted read-only"`
+	ReadOnly       bool   `json:"read_only,omitempty" doc:"whether it is mounted read-only"`
 	SizeBytes      uint64 `json:"size_bytes" doc:"its size"`
 	UsedBytes      uint64 `json:"used_bytes" doc:"used space"`
 	AvailableBytes uint64 `json:"available_bytes" doc:"space available to users"`
@@ -127,7 +127,7 @@ func mountOfPath(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, erro
 		}
 	}
 	if best < 0 {
-		return nil, call.Errorf(call.Failed, "%s is not on a visible mount", p.Path())
+		return nil, call.Errorf(call.Failed, "%s is not on any mount that the agent can see", p.Path())
 	}
 	return mounts[best : best+1], nil
 }
@@ -189,7 +189,7 @@ func ask(ctx context.Context, point string, stat statter, patience time.Duration
 	select {
 	case stuck <- struct{}{}:
 	case <-late.C:
-		return unix.Statfs_t{}, errors.New("not asked: too many file systems hang")
+		return unix.Statfs_t{}, errors.New("not checked, because too many file systems are not responding")
 	case <-ctx.Done():
 		return unix.Statfs_t{}, context.Cause(ctx)
 	}
@@ -207,7 +207,7 @@ func ask(ctx context.Context, point string, stat statter, patience time.Duration
 	case a := <-answer:
 		return a.s, a.err
 	case <-late.C:
-		return unix.Statfs_t{}, fmt.Errorf("no answer within %v", patience)
+		return unix.Statfs_t{}, fmt.Errorf("no response within %v", patience)
 	case <-ctx.Done():
 		return unix.Statfs_t{}, context.Cause(ctx)
 	}

@@ -74,7 +74,7 @@ func TestUsageOfADeadDisk(t *testing.T) {
 		}
 		mounts := []mountinfo.Mount{{Device: "1:1", Root: "/", Point: "/dead"}, {Device: "1:2", Root: "/", Point: "/alive"}}
 		got, err := measure(t.Context(), usageIn{}, mounts, dead, 20*time.Millisecond)
-		if err != nil || len(got.Filesystems) != 1 || len(got.Problems) != 1 || !strings.Contains(got.Problems[0], "/dead: no answer within 20ms") {
+		if err != nil || len(got.Filesystems) != 1 || len(got.Problems) != 1 || !strings.Contains(got.Problems[0], "/dead: no response within 20ms") {
 			t.Errorf("usage = %+v, %v", got, err)
 		}
 		ctx, cancel := context.WithCancelCause(t.Context())

@@ -16,7 +16,7 @@ import (
 )
 
 // errNoSafePlace says that there is neither a part nor a file without a name.
-var errNoSafePlace = errors.New("no place for unverified bytes")
+var errNoSafePlace = errors.New("cannot create a temporary file for the download")
 
 // transfer brings one large file to its destination.
 type transfer struct {

@@ -28,9 +28,9 @@ const (
 const bufferSize = 128 << 10
 
 // ErrMismatch is wrapped by the error for bytes that do not have their digest.
-var ErrMismatch = errors.New("the received bytes do not match")
+var ErrMismatch = errors.New("the received data does not match the digest")
 
-const mismatchHint = "repeat the command, which replaces a damaged file on the overlord"
+const mismatchHint = "repeat the command, which replaces the overlord's copy if it is damaged"
 
 // TransferError is a failure of the overlord or of the connection to it. The next file would fail too.
 type TransferError struct{ error }
@@ -170,7 +170,7 @@ func (s *Source) request(ctx context.Context, d blob.Digest, offset, rest int64,
 		}
 		if err != nil && n < rest {
 			if errors.Is(err, io.EOF) {
-				err = call.Errorf(call.Unavailable, "it ended after %d of %d bytes", offset+n, offset+rest)
+				err = call.Errorf(call.Unavailable, "the download stopped after %d of %d bytes", offset+n, offset+rest)
 			}
 			s.Close()
 			return n, &TransferError{err}

@@ -64,9 +64,9 @@ type CPU struct {
 // Disk is a mounted local file system.
 type Disk struct {
 	Mount      string `json:"mount" doc:"mount point"`
-	Device     string `json:"device" doc:"device, or the data set"`
+	Device     string `json:"device" doc:"the device or dataset"`
 	Filesystem string `json:"filesystem" doc:"type of the file system"`
-	SizeBytes  uint64 `json:"size_bytes" doc:"its size; 0 if it did not answer in time"`
+	SizeBytes  uint64 `json:"size_bytes" doc:"its size; 0 if it did not respond in time"`
 }
 
 // Interface is a network interface.
@@ -102,7 +102,7 @@ func (gather Gatherer) all(ctx context.Context, env *module.Env, _ none) (All, e
 	}
 	up := int64(time.Since(f.BootedAt) / time.Second)
 	if f.BootedAt.IsZero() || up < 0 {
-		return All{}, call.Errorf(call.Failed, "the boot time is not known")
+		return All{}, call.Errorf(call.Failed, "cannot determine the boot time")
 	}
 	return All{Facts: f, UptimeSeconds: up}, nil
 }

@@ -74,7 +74,8 @@ func (s *Site) Read(ctx context.Context) (values map[string]json.RawMessage, pro
 	values, size := make(map[string]json.RawMessage), 0
 	for _, f := range all {
 		if size += len(f.value); f.err == nil && size > maxSiteBytes {
-			f.err = fmt.Errorf("with it, the site's facts would have more than %d KiB", maxSiteBytes>>10)
+			f.err = fmt.Errorf("this fact would bring the total size of custom facts above the limit of %d KiB",
+				maxSiteBytes>>10)
 		}
 		if f.err == nil {
 			values[f.name] = f.value
@@ -104,7 +105,7 @@ func (s *Site) list() (all []siteFact, err error) {
 		f := siteFact{file: filepath.Join(s.Dir, e.Name()), name: strings.TrimSuffix(e.Name(), filepath.Ext(e.Name()))}
 		f.err = label.CheckKey(f.name)
 		if at := slices.IndexFunc(all, func(o siteFact) bool { return o.name == f.name }); at >= 0 {
-			f.err = fmt.Errorf("%s gives this fact already", filepath.Base(all[at].file))
+			f.err = fmt.Errorf("this fact is already defined by %s", filepath.Base(all[at].file))
 		}
 		all = append(all, f)
 	}
@@ -113,7 +114,7 @@ func (s *Site) list() (all []siteFact, err error) {
 
 // await waits for one fact. Its reading may outlast the wait, as it does on a dead mount.
 func (s *Site) await(ctx context.Context, file string) (json.RawMessage, error) {
-	late := fmt.Errorf("it did not end within %s", s.Timeout)
+	late := fmt.Errorf("it did not finish within %s", s.Timeout)
 	done := s.running.DoChan(file, func() (any, error) {
 		own, stop := context.WithTimeoutCause(context.WithoutCancel(ctx), s.Timeout, late)
 		defer stop()
@@ -157,18 +158,18 @@ func readOrRun(ctx context.Context, file string) ([]byte, error) {
 // parseFact turns the content of a file, or the output of a program, into JSON.
 func parseFact(text []byte, extension string) (json.RawMessage, error) {
 	if len(text) > maxFactBytes {
-		return nil, fmt.Errorf("it has more than %d KiB", maxFactBytes>>10)
+		return nil, fmt.Errorf("the fact is larger than %d KiB", maxFactBytes>>10)
 	}
 	text, err := input.Text(text)
 	switch text = bytes.TrimSpace(text); {
 	case err != nil:
 		return nil, err
 	case !utf8.Valid(text):
-		return nil, errors.New("it is not UTF-8")
+		return nil, errors.New("the fact is not valid UTF-8")
 	case bytes.HasPrefix(text, []byte("#!")): // Its source may hold a password.
-		return nil, errors.New("it looks like a program, but is not executable: chmod +x")
+		return nil, errors.New("the file looks like a script, but is not executable; run chmod +x on it")
 	case extension == ".yaml" || extension == ".yml":
-		return nil, errors.New("YAML is not read; write JSON or plain text")
+		return nil, errors.New("YAML is not supported; use JSON or plain text")
 	case extension != ".json" && !bytes.HasPrefix(text, []byte("{")):
 		return json.Marshal(string(text))
 	}
@@ -177,10 +178,10 @@ func parseFact(text []byte, extension string) (json.RawMessage, error) {
 	}
 	var value any
 	if err := json.Unmarshal(text, &value); err != nil { // Such a number would spoil the other facts for conditions.
-		return nil, errors.New("it has a number that is too large")
+		return nil, errors.New("the fact contains a number that is too large")
 	}
 	if value == nil || depthOf(value) > maxFactDepth {
-		return nil, fmt.Errorf("it is null, or is nested more than %d deep", maxFactDepth)
+		return nil, fmt.Errorf("the fact is null, or is nested more than %d levels deep", maxFactDepth)
 	}
 	return json.Marshal(json.RawMessage(text))
 }

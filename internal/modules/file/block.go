@@ -26,15 +26,17 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 	begins, ends := in.marker("BEGIN"), in.marker("END")
 	for _, s := range []string{in.Name, in.Comment, in.CommentEnd} {
 		if strings.ContainsAny(s, "\n\r\x00") || strings.TrimSpace(s) != s {
-			return Result{}, call.Errorf(call.Invalid, "%.40q cannot be in a marker: wants one line without spaces around it", s)
+			return Result{}, call.Errorf(call.Invalid, "%.40q cannot be used in a marker: expected a single line "+
+				"without leading or trailing spaces", s)
 		}
 	}
 	if in.Absent && in.Content != "" {
-		return Result{}, call.Errorf(call.Invalid, "fields absent and content exclude each other")
+		return Result{}, call.Errorf(call.Invalid, "specify either absent or content, not both")
 	}
 	for l := range strings.Lines(in.Content) {
 		if s := strings.TrimSpace(l); s == begins || s == ends {
-			return Result{}, call.Errorf(call.Invalid, "the content has a line that is a marker of the block")
+			return Result{}, call.Errorf(call.Invalid, "the content must not contain the block's own BEGIN or END "+
+				"marker line")
 		}
 	}
 	e, err := begin(ctx, in.Path)
@@ -83,19 +85,19 @@ func splice(old []byte, begins, ends string, lines [][]byte) ([]byte, error) {
 		switch strings.TrimSpace(string(l)) {
 		case begins:
 			if from >= 0 {
-				return nil, blockError("the block begins twice")
+				return nil, blockError("the block's BEGIN marker appears twice")
 			}
 			from = i
 		case ends:
 			if from < 0 || to >= 0 {
-				return nil, blockError("the block ends where none began")
+				return nil, blockError("the block's END marker has no matching BEGIN marker")
 			}
 			to = i + 1
 		}
 	}
 	switch {
 	case from >= 0 && to < 0:
-		return nil, blockError("the block has no end")
+		return nil, blockError("the block's END marker is missing")
 	case from < 0 && len(lines) == 0:
 		return old, nil
 	case from < 0:

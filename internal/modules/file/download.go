@@ -79,7 +79,8 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 		return Downloaded{}, err
 	}
 	if in.SHA256 != "" && out.SHA256 != in.SHA256 {
-		return Downloaded{}, call.Errorf(call.Failed, "the file at %s has the digest %s; want %s", redacted(in.URL), out.SHA256, in.SHA256)
+		return Downloaded{}, call.Errorf(call.Failed, "the file at %s has the digest %s; expected %s",
+			redacted(in.URL), out.SHA256, in.SHA256)
 	}
 	nextstart.NoteEdit(ctx, e.place.Path(), d.draftAs(), func([]byte) ([]byte, error) {
 		return io.ReadAll(io.NewSectionReader(draft.File, 0, nextstart.MaxFile))
@@ -125,7 +126,8 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 	if answer.StatusCode != http.StatusOK {
 		return 0, "", call.Errorf(call.Failed, "%s answers %s", redacted(from), answer.Status)
 	}
-	large := call.Errorf(call.Failed, "%s has more than %d bytes; raise it with limit=…", redacted(from), limit)
+	large := call.Errorf(call.Failed, "%s is larger than the limit of %d bytes; raise it with limit=…",
+		redacted(from), limit)
 	if answer.ContentLength > limit {
 		return 0, "", large
 	}
@@ -135,7 +137,8 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 	case err != nil && ctx.Err() != nil:
 		return 0, "", context.Cause(ctx)
 	case err != nil:
-		return 0, "", call.Errorf(call.Failed, "fetch %s, after %d bytes: %v", redacted(from), size, err)
+		return 0, "", call.Errorf(call.Failed, "the download of %s failed after %d bytes: %v",
+			redacted(from), size, err)
 	case size > limit:
 		return 0, "", large
 	}
@@ -145,10 +148,10 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 // checkRedirect is the redirect policy. It refuses to go from https to http, where anyone on the path could answer.
 func checkRedirect(next *http.Request, before []*http.Request) error {
 	if next.URL.Scheme != "https" && before[len(before)-1].URL.Scheme == "https" {
-		return errors.New("it redirects from https to http, which is not followed")
+		return errors.New("refusing to follow a redirect from https to http")
 	}
 	if len(before) >= 10 {
-		return errors.New("it redirects too often")
+		return errors.New("too many redirects")
 	}
 	return nil
 }

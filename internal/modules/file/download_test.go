@@ -46,10 +46,13 @@ func TestDownload(t *testing.T) {
 	}
 	for _, test := range []struct{ name, url, digest, err string }{
 		{"nothing there", plain.URL + "/none", "", "failed: " + plain.URL + "/none answers 404 Not Found"},
-		{"another file", safe.URL + "/hello", strings.Repeat("0", 64), "failed: the file at " + safe.URL + "/hello has the digest " + digest + "; want " + strings.Repeat("0", 64)},
-		{"broken off", safe.URL + "/cut", "", "failed: fetch " + safe.URL + "/cut, after 4 bytes: unexpected EOF"},
-		{"too large", plain.URL + "/endless", "", "failed: " + plain.URL + "/endless has more than 5000 bytes; raise it with limit=…"},
-		{"to plain http", safe.URL + "/away", "", "it redirects from https to http, which is not followed"},
+		{"another file", safe.URL + "/hello", strings.Repeat("0", 64), "failed: the file at " +
+			safe.URL + "/hello has the digest " + digest + "; expected " + strings.Repeat("0", 64)},
+		{"broken off", safe.URL + "/cut", "", "failed: the download of " + safe.URL + "/cut failed after 4 bytes: " +
+			"unexpected EOF"},
+		{"too large", plain.URL + "/endless", "", "failed: " + plain.URL + "/endless is larger than the limit of " +
+			"5000 bytes; raise it with limit=…"},
+		{"to plain http", safe.URL + "/away", "", "refusing to follow a redirect from https to http"},
 		{"nobody", "http://127.0.0.1:1/x", "", "connection refused"},
 		{"a password", strings.Replace(plain.URL, "//", "//me:hidden@", 1) + "/none", "", "//me:xxxxx@"},
 	} {

@@ -26,8 +26,8 @@ type Result struct {
 	Created bool   `json:"created,omitempty" doc:"the file did not exist before"`
 	Size    int64  `json:"size" doc:"the file's new size in bytes"`
 	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; missing for append with in_place"`
-	Diff    string `json:"diff,omitempty" doc:"unified diff of a text up to 4 MiB; with dry_run or diff only, and not in a private order"`
-	DiffCut uint64 `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
+	Diff    string `json:"diff,omitempty" doc:"unified diff of a text file up to 4 MiB; with dry_run or diff only, and not in a private order"`
+	DiffCut uint64 `json:"diff_cut,omitempty" doc:"number of bytes omitted from the diff"`
 	nextstart.Notice
 }
 
@@ -101,7 +101,7 @@ func (e *edit) text(ctx context.Context) ([]byte, error) {
 	return b, nil
 }
 
-var errLarge = errors.New("more than 4 MiB, which is too large to be edited")
+var errLarge = errors.New("the file is too large to edit (the limit is 4 MiB)")
 
 // replace writes content to the file, unless content, mode and owner already match.
 func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fresh bool, show Show) (Result, error) {
@@ -140,7 +140,7 @@ func (e *edit) warnOfLinks(changed bool) string {
 	if isMounted, _ := e.place.IsMountPoint(); isMounted { // Such a file is written in place.
 		return ""
 	}
-	return "the other hard links of " + e.place.Path() + " keep the old file"
+	return "the other hard links of " + e.place.Path() + " still point to the old file"
 }
 
 func (d resolvedAccess) draftAs() place.As { return place.As{Mode: d.mode, UID: d.uid, GID: d.gid} }
@@ -195,14 +195,15 @@ func (e *edit) expect(ctx context.Context, digest string) error {
 		return nil
 	}
 	if e.old == nil {
-		return call.Errorf(call.Conflict, "%s does not exist, and should have the digest %s", e.place.Path(), digest)
+		return call.Errorf(call.Conflict, "%s does not exist; expected a file with the digest %s",
+			e.place.Path(), digest)
 	}
 	got, err := e.digest(ctx)
 	if err != nil {
 		return err
 	}
 	if got != digest {
-		return call.Errorf(call.Conflict, "%s has the digest %s; want %s", e.place.Path(), got, digest)
+		return call.Errorf(call.Conflict, "%s has the digest %s; expected %s", e.place.Path(), got, digest)
 	}
 	return nil
 }
@@ -231,7 +232,7 @@ type appendIn struct {
 
 func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	if in.InPlace && in.Once {
-		return Result{}, call.Errorf(call.Invalid, "fields once and in_place exclude each other")
+		return Result{}, call.Errorf(call.Invalid, "specify either once or in_place, not both")
 	}
 	e, err := begin(ctx, in.Path)
 	if err != nil {
@@ -261,7 +262,8 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 // copyAndAdd appends to a file that is too large to edit in memory.
 func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 	if e.info.Size() > maxCopy {
-		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; above %d, appending needs in_place", e.place.Path(), e.info.Size(), maxCopy)
+		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; appending to a file larger than %d bytes "+
+			"requires in_place=true", e.place.Path(), e.info.Size(), maxCopy)
 	}
 	out := Result{Changed: len(in.Content) > 0}
 	out.Warning = e.warnOfLinks(out.Changed)
@@ -316,7 +318,7 @@ func (e *edit) inPlace(in appendIn) (Result, error) {
 		err = f.Sync()
 	}
 	if err != nil {
-		return Result{}, fmt.Errorf("add to %s: %d of %d bytes written: %w", e.place.Path(), n, len(in.Content), err)
+		return Result{}, fmt.Errorf("append to %s: %d of %d bytes written: %w", e.place.Path(), n, len(in.Content), err)
 	}
 	if info, err = f.Stat(); err == nil {
 		out.Size = info.Size()

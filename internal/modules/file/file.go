@@ -35,7 +35,7 @@ var Module = module.Module{
 		"belong to root or the agent's user, and nobody else can write to them. Devices, FIFOs and sockets are " +
 		"never opened. A file is replaced atomically. The new file keeps the owner, group and mode of the old " +
 		"one, except for the setuid and setgid bits. It also keeps the extended attributes, if the file system " +
-		"allows that. Other hard links keep the old file, and the answer's `warning` says so.",
+		"allows that. Other hard links still point to the old file, and the result's `warning` says so.",
 	Methods: []module.Method{
 		module.Func("stat", "Shows the metadata of a file, directory or link.", module.Read, stat, module.MethodOptions{}),
 		module.Func("list", "Lists a directory.", module.Read, list, module.MethodOptions{}),
@@ -116,7 +116,7 @@ func (d resolvedAccess) differs(info fs.FileInfo) bool {
 func (d resolvedAccess) verify(p *place.Place) error {
 	info, err := p.Lstat()
 	if err == nil && d.differs(info) {
-		return call.Errorf(call.Failed, "the file system has not taken the owner or mode of %s", p.Path())
+		return call.Errorf(call.Failed, "the file system ignored the requested owner or mode of %s", p.Path())
 	}
 	return nil // A program that watches the directory may have taken the file already.
 }
@@ -148,7 +148,7 @@ const modeBits = fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
 func parseMode(text string) (fs.FileMode, error) {
 	n, err := strconv.ParseUint(text, 8, 16)
 	if err != nil || n > 0o7777 {
-		return 0, call.Errorf(call.Invalid, "mode %.10q: wants octal digits, such as 0644", text)
+		return 0, call.Errorf(call.Invalid, "mode %.10q is not valid: expected octal digits, such as 0644", text)
 	}
 	mode := fs.FileMode(n & 0o777)
 	for bit, flag := range map[uint64]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky} {
@@ -211,7 +211,8 @@ func dirOrFile(p *place.Place) (*os.File, fs.FileInfo, error) {
 // created this link.
 func checkHardLinks(p *place.Place, info fs.FileInfo) error {
 	if n := place.Links(info); n > 1 && !p.Trusted {
-		return call.Errorf(call.Denied, "%s has %d hard links, and others can write to directories above it: it could be anybody's file", p.Path(), n)
+		return call.Errorf(call.Denied, "%s has %d hard links, and other users can write to a parent directory, so "+
+			"it could be a link to anyone's file", p.Path(), n)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func TestIgnoredModeIsAnError(t *testing.T) {
 	sets[0].Effective &^= 1 << unix.CAP_FSETID
 	must(t, unix.Capset(&header, &sets[0]))
 
-	const want = "has not taken the owner or mode"
+	const want = "ignored the requested owner or mode"
 	mkdir := step{"mkdir", `{"path":"$D/d","group":"54321","mode":"2755"}`, "", want}
 	steps(t, dir, mkdir, mkdir,
 		step{"write", `{"path":"$D/f","content":"","group":"54321","mode":"2755"}`, "", want},

@@ -240,7 +240,7 @@ func TestAppend(t *testing.T) {
 		step{"append", `{"path":"$D/f","content":"!","in_place":true}`, `{"changed":true,"size":12}`, ""},
 		step{"append", `{"path":"$D/f","content":"!","in_place":true,"dry_run":true}`, `{"changed":true,"size":13}`, ""},
 		step{"append", `{"path":"$D/none","content":"!","in_place":true}`, "", "does not exist"},
-		step{"append", `{"path":"$D/f","content":"!","in_place":true,"once":true}`, "", "exclude each other"},
+		step{"append", `{"path":"$D/f","content":"!","in_place":true,"once":true}`, "", "not both"},
 		step{"append", `{"path":"$D/big","content":"yz"}`, `"changed":true,"size":4194307,"sha256":"`, ""},
 		step{"append", `{"path":"$D/big","content":"yz","once":true}`, "", "too large"},
 	)
@@ -284,9 +284,9 @@ func TestBlock(t *testing.T) {
 		step{"block", `{"path":"$D/f","absent":true}`, `"changed":false`, ""},
 		step{"block", `{"path":"$D/none","absent":true}`, `"changed":false`, ""},
 		step{"block", `{"path":"$D/new","content":"x","mode":"0600"}`, `"created":true`, ""},
-		step{"block", `{"path":"$D/f","content":"# END dominion"}`, "", "is a marker"},
-		step{"block", `{"path":"$D/f","name":"a\nb"}`, "", "cannot be in a marker"},
-		step{"block", `{"path":"$D/f","absent":true,"content":"x"}`, "", "exclude each other"},
+		step{"block", `{"path":"$D/f","content":"# END dominion"}`, "", "BEGIN or END marker line"},
+		step{"block", `{"path":"$D/f","name":"a\nb"}`, "", "cannot be used in a marker"},
+		step{"block", `{"path":"$D/f","absent":true,"content":"x"}`, "", "not both"},
 	)
 	for name, text := range map[string]string{
 		"open": "# BEGIN dominion\n", "closed": "# END dominion\n", "twice": "# BEGIN dominion\n# BEGIN dominion\n# END dominion\n",
@@ -347,7 +347,7 @@ func TestRemove(t *testing.T) {
 		t.Errorf("content %q", got)
 	}
 	put(t, dir+strings.Repeat("/d", maxDepth+2)+"/f", "")
-	steps(t, dir, step{"remove", `{"path":"$D/d","recursive":true}`, "", "deeper"})
+	steps(t, dir, step{"remove", `{"path":"$D/d","recursive":true}`, "", "levels deep"})
 }
 
 // A reader that waits ends with its context.

@@ -110,7 +110,7 @@ type Entry struct {
 // List is the answer of list.
 type List struct {
 	Entries []Entry `json:"entries" doc:"the entries, by name"`
-	More    bool    `json:"more,omitempty" doc:"there are more names after the last one"`
+	More    bool    `json:"more,omitempty" doc:"whether more entries follow the last one listed"`
 }
 
 func list(ctx context.Context, env *module.Env, in listIn) (List, error) {

@@ -18,7 +18,7 @@ import (
 
 type linkIn struct {
 	Path    string `json:"path" doc:"absolute path of the new link" required:"true" max:"4095"`
-	Target  string `json:"target" doc:"the link's target: any text for a symbolic link, or the absolute path of a regular file for a hard link" required:"true" min:"1" max:"4095"`
+	Target  string `json:"target" doc:"the link's target: any string for a symbolic link, or the absolute path of a regular file for a hard link" required:"true" min:"1" max:"4095"`
 	Hard    bool   `json:"hard" doc:"create a hard link"`
 	Replace bool   `json:"replace" doc:"if another link or a regular file exists at path, replace it"`
 	Plan
@@ -26,7 +26,7 @@ type linkIn struct {
 
 func link(ctx context.Context, _ *module.Env, in linkIn) (Made, error) {
 	if strings.ContainsRune(in.Target, 0) {
-		return Made{}, call.Errorf(call.Invalid, "field target: a zero byte")
+		return Made{}, call.Errorf(call.Invalid, "field target: must not contain a NUL byte")
 	}
 	unlock, err := place.Lock(ctx, in.Path, place.Open)
 	if err != nil {
@@ -52,7 +52,7 @@ func link(ctx context.Context, _ *module.Env, in linkIn) (Made, error) {
 		return Made{}, err
 	}
 	if taken && !in.Replace {
-		return Made{}, call.Errorf(call.Conflict, "%s exists; replace=true replaces it", p.Path())
+		return Made{}, call.Errorf(call.Conflict, "%s exists; use replace=true to replace it", p.Path())
 	}
 	if in.DryRun {
 		return Made{Changed: true}, nil

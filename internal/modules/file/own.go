@@ -29,7 +29,7 @@ type chownIn struct {
 
 func chown(ctx context.Context, env *module.Env, in chownIn) (Made, error) {
 	if in.Owner == "" && in.Group == "" {
-		return Made{}, call.Errorf(call.Invalid, "file.chown: give an owner, a group, or both")
+		return Made{}, call.Errorf(call.Invalid, "file.chown: specify an owner, a group, or both")
 	}
 	return own(ctx, env, in.Path, Access{Owner: in.Owner, Group: in.Group}, in.DryRun)
 }

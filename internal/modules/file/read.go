@@ -20,7 +20,7 @@ import (
 
 type checksumIn struct {
 	Path      string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Algorithm string `json:"algorithm" doc:"the hash function; sha1 and md5 prove nothing against an attacker" default:"sha256" enum:"sha256,sha512,sha1,md5"`
+	Algorithm string `json:"algorithm" doc:"the hash function; sha1 and md5 are not secure against deliberate tampering" default:"sha256" enum:"sha256,sha512,sha1,md5"`
 }
 
 // Checksum is the answer of checksum.
@@ -55,7 +55,7 @@ func checksum(ctx context.Context, _ *module.Env, in checksumIn) (Checksum, erro
 type readIn struct {
 	Path   string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Offset int64  `json:"offset" doc:"first byte to read; a negative value counts from the end" unit:"bytes"`
-	Limit  int    `json:"limit" doc:"maximum number of bytes; fewer if they do not fit into an answer" default:"262144" min:"1" max:"524288" unit:"bytes"`
+	Limit  int    `json:"limit" doc:"maximum number of bytes to read; fewer are returned if the result would be too large" default:"262144" min:"1" max:"524288" unit:"bytes"`
 }
 
 // Content is the answer of read.

@@ -84,7 +84,7 @@ type remover struct {
 
 func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 	if err := context.Cause(ctx); err != nil {
-		return fmt.Errorf("%d names removed: %w", r.removed, err)
+		return fmt.Errorf("failed after removing %d entries: %w", r.removed, err)
 	}
 	info, err := p.Lstat()
 	if missing(err) {
@@ -100,7 +100,7 @@ func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 	}
 	if r.dry {
 		if isMounted, _ := p.IsMountPoint(); isMounted { // After an error, the kernel still refuses the removal.
-			return call.Errorf(call.Denied, "something is mounted on %s, which is not removed", p.Path())
+			return call.Errorf(call.Denied, "cannot remove %s: it is a mount point", p.Path())
 		}
 	} else {
 		if err := p.Dir.Remove(p.Base); err != nil && !missing(err) {
@@ -114,7 +114,7 @@ func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 // contents empties a directory.
 func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error {
 	if depth > maxDepth {
-		return call.Errorf(call.Failed, "%s: directories are nested deeper than %d", p.Path(), maxDepth)
+		return call.Errorf(call.Failed, "%s: directories are nested more than %d levels deep", p.Path(), maxDepth)
 	}
 	dir, err := p.Directory()
 	if missing(err) {
@@ -129,7 +129,7 @@ func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error
 		return err
 	}
 	if here != r.mount {
-		return call.Errorf(call.Denied, "something is mounted on %s, which is not removed", p.Path())
+		return call.Errorf(call.Denied, "cannot remove %s: it is a mount point", p.Path())
 	}
 	f, err := dir.Open(".")
 	if err != nil {
@@ -139,7 +139,8 @@ func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error
 	for {
 		names, err := f.Readdirnames(512)
 		if len(names) > 0 && !r.recursive {
-			return call.Errorf(call.Failed, "%s is not empty; recursive=true removes its content", p.Path())
+			return call.Errorf(call.Failed, "%s is not empty; use recursive=true to remove it with its contents",
+				p.Path())
 		}
 		for _, name := range names {
 			child, err := place.In(dir, name)
@@ -224,7 +225,7 @@ func directory(name string, d resolvedAccess, dry bool) (changed bool, err error
 	defer p.Close()
 	inherited, err := place.ReadInheritance(p.Dir)
 	if err != nil {
-		return false, fmt.Errorf("make %s: %w", p.Path(), err)
+		return false, fmt.Errorf("create %s: %w", p.Path(), err)
 	}
 	info, err := p.Lstat()
 	if d.mode != nil && (err != nil || info.Mode()&fs.ModeSetgid != 0) { // mkdir -m keeps an inherited setgid too.
@@ -238,7 +239,7 @@ func directory(name string, d resolvedAccess, dry bool) (changed bool, err error
 		}
 		// Mode 0700 keeps other users out until the directory has its owner and mode.
 		if err := p.Mkdir(0o700); err != nil {
-			return false, fmt.Errorf("make %s: %w", p.Path(), fileop.Cause(err))
+			return false, fmt.Errorf("create %s: %w", p.Path(), fileop.Cause(err))
 		}
 		return true, finishDirectory(p, d, 0o755&^inherited.Denied|inherited.Setgid)
 	case err != nil:
@@ -267,12 +268,12 @@ func finishDirectory(p *place.Place, d resolvedAccess, defaultMode fs.FileMode) 
 	}
 	defer f.Close()
 	if st := info.Sys().(*syscall.Stat_t); st.Uid != uint32(os.Geteuid()) {
-		return call.Errorf(call.Conflict, "make %s: somebody put something else there at the same time", p.Path())
+		return call.Errorf(call.Conflict, "create %s: another process replaced it while it was being created", p.Path())
 	}
 
 	whole := resolvedAccess{cmp.Or(d.mode, &defaultMode), d.uid, d.gid}
 	if err := whole.apply(f); err != nil {
-		return fmt.Errorf("make %s: %w", p.Path(), err)
+		return fmt.Errorf("create %s: %w", p.Path(), err)
 	}
 	if err := d.verify(p); err != nil {
 		return err

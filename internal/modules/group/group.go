@@ -41,14 +41,14 @@ var here machine
 
 // ListIn is the input of list.
 type ListIn struct {
-	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"64"`
+	Pattern string `json:"pattern" doc:"only names that match this glob" default:"*" max:"64"`
 	GID     int64  `json:"gid" doc:"only groups with this gid; -1 means any" default:"-1" min:"-1" max:"4294967294"`
 }
 
 // Groups is the answer of list.
 type Groups struct {
 	Groups []Group `json:"groups" doc:"the groups, by gid; at most 5000"`
-	Cut    int     `json:"cut,omitempty" doc:"number of groups left out"`
+	Cut    int     `json:"cut,omitempty" doc:"number of groups omitted from the list"`
 }
 
 // Group is a local group with its members.
@@ -95,7 +95,7 @@ type AddIn struct {
 	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	GID    int64  `json:"gid" doc:"its gid; -1 means the next free one" default:"-1" min:"-1" max:"4294967294"`
 	Shared bool   `json:"shared" doc:"with gid: allow a gid that another group has"`
-	System bool   `json:"system" doc:"take a gid from the system range"`
+	System bool   `json:"system" doc:"allocate the gid from the system range"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
@@ -160,7 +160,7 @@ func (m machine) number(gid int64, shared bool) ([]string, error) {
 		return nil, fmt.Errorf("read groups: %w", err)
 	}
 	if i := slices.IndexFunc(groups, func(g account.Group) bool { return int64(g.GID) == gid }); i >= 0 {
-		return nil, call.Errorf(call.Failed, "gid %d belongs to group %s", gid, groups[i].Name)
+		return nil, call.Errorf(call.Failed, "gid %d already belongs to group %s", gid, groups[i].Name)
 	}
 	return args, nil
 }
@@ -273,7 +273,7 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 		}
 		if now && err == nil && u.GID == g.GID {
 			return out, call.Errorf(call.Failed,
-				"%s is the primary group of %s; user.modify sets another", g.Name, name)
+				"%s is the primary group of %s; change it with user.modify", g.Name, name)
 		}
 		if slices.Contains(g.Members, name) == now && !slices.Contains(todo, name) {
 			todo = append(todo, name)
@@ -286,7 +286,7 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 			}
 			// gpasswd overlooks a member after a space, which the C library accepts.
 			if g, _ := m.NeedGroup(in.Name); slices.Contains(g.Members, name) == now {
-				return out, call.Errorf(call.Failed, "gpasswd has not changed /etc/group for %s; run grpck", name)
+				return out, call.Errorf(call.Failed, "gpasswd did not change /etc/group for %s; run grpck", name)
 			}
 		}
 		out.Changed, out.Users = true, append(out.Users, name)

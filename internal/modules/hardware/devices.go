@@ -24,7 +24,7 @@ type devicesIn struct {
 // Devices is the answer of devices.
 type Devices struct {
 	Devices []Device `json:"devices" doc:"the devices, by bus and address; at most 2000"`
-	Cut     int      `json:"cut,omitempty" doc:"number of devices left out"`
+	Cut     int      `json:"cut,omitempty" doc:"number of devices omitted from the list"`
 }
 
 // Device is a device on a bus. Numbers have the form that lspci -n and lsusb show.
@@ -35,8 +35,8 @@ type Device struct {
 	Vendor            string `json:"vendor,omitempty" doc:"its vendor"`
 	Model             string `json:"model,omitempty" doc:"its model"`
 	Driver            string `json:"driver,omitempty" doc:"the kernel driver in use"`
-	ClassID           string `json:"class_id,omitempty" doc:"id of its class and subclass: 0200"`
-	VendorID          string `json:"vendor_id" doc:"id of its vendor: 8086"`
+	ClassID           string `json:"class_id,omitempty" doc:"id of its class and subclass, such as 0200"`
+	VendorID          string `json:"vendor_id" doc:"id of its vendor, such as 8086"`
 	ModelID           string `json:"model_id" doc:"id of its model"`
 	SubsystemVendorID string `json:"subsystem_vendor_id,omitempty" doc:"on PCI: id of the card's vendor"`
 	SubsystemModelID  string `json:"subsystem_model_id,omitempty" doc:"on PCI: id of the card"`

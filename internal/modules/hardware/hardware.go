@@ -18,7 +18,8 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "hardware",
-	Doc:  "Shows the hardware as the kernel reports it. Containers and virtual machines lack some of it. For disks, see disk.devices.",
+	Doc: "Shows the hardware as the kernel reports it. Some of the data is missing in containers and virtual " +
+		"machines. For disks, see disk.devices.",
 	Methods: []module.Method{
 		module.Func("info", "Shows the machine, its processors and its memory.", module.Read, here.info, module.MethodOptions{}),
 		module.Func("devices", "Lists PCI and USB devices, with their names if pci.ids and usb.ids are installed.", module.Read, here.devices, module.MethodOptions{}),
@@ -41,7 +42,7 @@ type none struct{}
 
 // Info is the answer of info.
 type Info struct {
-	System      System   `json:"system" doc:"the machine as its firmware names it"`
+	System      System   `json:"system" doc:"vendor, model and other details, as the firmware reports them"`
 	CPU         CPU      `json:"cpu" doc:"the processors"`
 	MemoryBytes uint64   `json:"memory_bytes" doc:"memory that the kernel manages"`
 	SwapBytes   uint64   `json:"swap_bytes" doc:"swap space"`

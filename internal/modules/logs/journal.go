@@ -25,7 +25,7 @@ type machine struct {
 var here machine
 
 // errFollowed is the context's cause when the follow time has passed.
-var errFollowed = errors.New("the time to follow has ended")
+var errFollowed = errors.New("the time limit for following the log has expired")
 
 // journal runs journalctl twice: backwards to find the first entry of the answer, then forwards from there.
 //
@@ -89,7 +89,7 @@ func (m machine) journalctl(ctx context.Context, env *module.Env, in JournalIn, 
 	}
 	c := process.Tool(env, file, slices.Concat(m.args, in.filters(), args)...)
 	c.Stdout, c.KeepStdout = to, 0
-	limit, why := readTime, fmt.Errorf("journalctl did not end within %s", readTime)
+	limit, why := readTime, fmt.Errorf("journalctl did not finish within %s", readTime)
 	if follow > 0 {
 		limit, why = follow, errFollowed
 	}
@@ -116,7 +116,7 @@ func (m machine) checkJournalExists(ctx context.Context, env *module.Env) error 
 	}
 	r, err := process.System.Run(ctx, process.Tool(env, file, append(slices.Clone(m.args), "--no-pager", "--lines=1")...))
 	if err == nil && bytes.Contains(r.Stderr.Bytes(), []byte("No journal files")) {
-		return call.Errorf(call.Failed, "this machine keeps no journal that the agent can read")
+		return call.Errorf(call.Failed, "this machine has no systemd journal that the agent can read")
 	}
 	return err
 }

@@ -35,7 +35,7 @@ type JournalIn struct {
 	Identifier string        `json:"identifier" doc:"only entries with this identifier, such as sshd or sudo" max:"255" pattern:"[^\\n]*"`
 	Priority   string        `json:"priority" doc:"only entries of at least this priority" default:"debug" enum:"emerg,alert,crit,err,warning,notice,info,debug"`
 	Since      time.Duration `json:"since" doc:"only entries that are at most this old; 0s means all" default:"0s" min:"0s" max:"87600h"`
-	Grep       string        `json:"grep" doc:"only messages that match this Perl regular expression. Unless unit or identifier is given, messages that merely log a search, such as this order, are left out, because they contain the pattern" max:"1024"`
+	Grep       string        `json:"grep" doc:"only messages that match this Perl regular expression. Unless unit or identifier is specified, messages that merely log a search, such as this order, are omitted, because they contain the pattern" max:"1024"`
 	Boot       bool          `json:"boot" doc:"only entries since boot"`
 	Lines      int           `json:"lines" doc:"number of newest entries; they are shown in order of time" default:"100" min:"0" max:"100000"`
 	Follow     time.Duration `json:"follow" doc:"keep showing new lines for this long" default:"0s" min:"0s" max:"24h"`
@@ -51,6 +51,6 @@ type TailIn struct {
 // Text is the answer of journal and tail.
 type Text struct {
 	Lines int          `json:"lines" doc:"number of lines"`
-	Text  module.Bytes `json:"text" doc:"the lines, the first 512 KiB of them"`
-	Cut   uint64       `json:"cut,omitempty" doc:"bytes that were not kept"`
+	Text  module.Bytes `json:"text" doc:"the log lines, up to the first 512 KiB"`
+	Cut   uint64       `json:"cut,omitempty" doc:"number of bytes omitted from the lines"`
 }

@@ -80,7 +80,7 @@ func TestNoJournal(t *testing.T) {
 		t.Skipf("SKIPPED %s: %v (Debian: systemd)", t.Name(), err)
 	}
 	got, err := machine{args: []string{"--directory=" + t.TempDir()}}.journal(t.Context(), nil, JournalIn{Priority: "debug", Lines: 5})
-	if call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "keeps no journal") {
+	if call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "has no systemd journal") {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

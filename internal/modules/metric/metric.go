@@ -52,7 +52,7 @@ type Sample struct {
 	Load      *Load              `json:"load,omitempty" doc:"average number of processes that ran or waited for a device"`
 	Memory    *Memory            `json:"memory,omitempty" doc:"memory"`
 	Swap      *Memory            `json:"swap,omitempty" doc:"swap space"`
-	Disk      map[string]Disk    `json:"disk,omitzero" doc:"file systems that have a size, by mount point; at most 200. Images that are always full, such as squashfs, are left out"`
+	Disk      map[string]Disk    `json:"disk,omitzero" doc:"file systems that have a size, by mount point; at most 200. Images that are always full, such as squashfs, are omitted"`
 	Network   map[string]Network `json:"network,omitzero" doc:"interfaces except lo, by name; at most 200"`
 	Processes *Processes         `json:"processes,omitempty" doc:"processes"`
 	Uptime    float64            `json:"uptime,omitempty" doc:"seconds since boot"`
@@ -61,28 +61,28 @@ type Sample struct {
 
 // CPU breaks down the processors' time, in per cent.
 type CPU struct {
-	Percent float64 `json:"percent" doc:"everything except idle and iowait"`
-	User    float64 `json:"user" doc:"programs, including niced ones and guests"`
-	System  float64 `json:"system" doc:"the kernel, including interrupts"`
-	IOWait  float64 `json:"iowait" doc:"idle while waiting for a device"`
-	Steal   float64 `json:"steal" doc:"taken by the hypervisor"`
+	Percent float64 `json:"percent" doc:"CPU time in all states except idle and iowait"`
+	User    float64 `json:"user" doc:"CPU time in user mode, including niced processes and guests"`
+	System  float64 `json:"system" doc:"CPU time in the kernel, including interrupts"`
+	IOWait  float64 `json:"iowait" doc:"CPU time spent idle while waiting for I/O"`
+	Steal   float64 `json:"steal" doc:"CPU time stolen by the hypervisor"`
 	Idle    float64 `json:"idle" doc:"idle time"`
 	Count   int     `json:"count" doc:"number of processors"`
 }
 
 // Load is the load average.
 type Load struct {
-	M1  float64 `json:"m1" doc:"over a minute"`
-	M5  float64 `json:"m5" doc:"over 5 minutes"`
-	M15 float64 `json:"m15" doc:"over 15 minutes"`
+	M1  float64 `json:"m1" doc:"load average over 1 minute"`
+	M5  float64 `json:"m5" doc:"load average over 5 minutes"`
+	M15 float64 `json:"m15" doc:"load average over 15 minutes"`
 }
 
 // Memory is the usage of memory or swap space.
 type Memory struct {
 	Percent        float64 `json:"percent" doc:"percentage used"`
 	TotalBytes     uint64  `json:"total_bytes" doc:"total size"`
-	UsedBytes      uint64  `json:"used_bytes" doc:"total minus available"`
-	AvailableBytes uint64  `json:"available_bytes" doc:"available to programs without swapping"`
+	UsedBytes      uint64  `json:"used_bytes" doc:"amount in use: total minus available"`
+	AvailableBytes uint64  `json:"available_bytes" doc:"amount available to programs without swapping"`
 }
 
 // Disk is the usage of a file system.
@@ -97,14 +97,14 @@ type Disk struct {
 type Network struct {
 	ReceivedBytes float64 `json:"received_bytes" doc:"bytes received per second"`
 	SentBytes     float64 `json:"sent_bytes" doc:"bytes sent per second"`
-	Errors        float64 `json:"errors" doc:"broken or dropped packets per second"`
+	Errors        float64 `json:"errors" doc:"packet errors and drops per second"`
 }
 
 // Processes counts processes.
 type Processes struct {
 	Total   int `json:"total" doc:"number of processes"`
 	Running int `json:"running" doc:"runnable threads"`
-	Blocked int `json:"blocked" doc:"threads that wait for a device"`
+	Blocked int `json:"blocked" doc:"number of threads blocked on I/O"`
 }
 
 func readNow(ctx context.Context, _ *module.Env, in readIn) (Sample, error) {
@@ -120,7 +120,7 @@ func readNow(ctx context.Context, _ *module.Env, in readIn) (Sample, error) {
 
 func watch(ctx context.Context, env *module.Env, in watchIn) (Watched, error) {
 	if env == nil || env.Stdout == nil {
-		return Watched{}, call.Errorf(call.Invalid, "nobody is reading: ask for live output, or use metric.read")
+		return Watched{}, call.Errorf(call.Invalid, "this method requires live output; request it, or use metric.read")
 	}
 	out, err := sendSamples(ctx, env, in)
 	if ctx.Err() != nil && call.DetailOf(context.Cause(ctx)) == errtext.Withdrawn {

@@ -185,7 +185,7 @@ func (s *Sampler) fileSystems(ctx context.Context, out *Sample) error {
 	}
 	for _, name := range s.only["disk"] {
 		if _, ok := out.Disk[name]; !ok {
-			s.problem("disk:%s: no file system that has a size is mounted there, or it does not answer", name)
+			s.problem("disk:%s: no file system with a non-zero size is mounted there, or it is not responding", name)
 		}
 	}
 	return nil
@@ -208,7 +208,7 @@ func (s *Sampler) traffic(fresh map[string]counters, took time.Duration) map[str
 	}
 	for _, name := range s.only["network"] {
 		if _, ok := fresh[name]; !ok {
-			s.problem("network:%s: there is no such interface", name)
+			s.problem("network:%s: no such interface", name)
 		}
 	}
 	return out

@@ -99,7 +99,7 @@ func compareOptions(m *mountinfo.Mount, o options) (unchecked string, _ error) {
 	}
 
 	if !agrees {
-		return "", call.Errorf(call.Conflict, "%s is mounted with other options (%s; %s)",
+		return "", call.Errorf(call.Conflict, "%s is mounted with different options (%s; %s)",
 			m.Point, m.Options, masked(m.Super))
 	}
 	return strings.Join(unknown, ", "), nil

@@ -27,7 +27,7 @@ const maxFstab = 1 << 20
 // Entry is one line of fstab(5).
 type Entry struct {
 	Source  string `json:"source" doc:"the source: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
-	Path    string `json:"path" doc:"mount point; the word none for swap space" required:"true" min:"1" max:"4095"`
+	Path    string `json:"path" doc:"the mount point, or none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas" secret:"true" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
@@ -37,19 +37,19 @@ type Entry struct {
 // Fstab is the answer of fstab.
 type Fstab struct {
 	Entries []Listed `json:"entries" doc:"the entries, in their order"`
-	More    bool     `json:"more,omitempty" doc:"true if the list is incomplete, because the answer would have been too large"`
+	More    bool     `json:"more,omitempty" doc:"true if the list is incomplete, because the result would have been too large"`
 }
 
 // Listed is an entry of fstab.
 type Listed struct {
 	Source  string `json:"source" doc:"the source: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
-	Path    string `json:"path" doc:"mount point; the word none for swap space" required:"true" min:"1" max:"4095"`
+	Path    string `json:"path" doc:"the mount point, or none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas, with *** for passwords" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
 	Pass    int    `json:"pass" doc:"order of the check at boot: 1 first, 2 afterwards, 0 never" min:"0" max:"9"`
 	Line    int    `json:"line" doc:"its line"`
-	Mounted bool   `json:"mounted" doc:"something is mounted there"`
+	Mounted bool   `json:"mounted" doc:"whether something is mounted there"`
 }
 
 type none struct{}
@@ -159,7 +159,7 @@ func (s machine) complete(in *mountIn) error {
 			return nil
 		}
 	}
-	return call.Errorf(call.Invalid, "there is no entry for %s in %s: give a source", in.Path, s.fstab)
+	return call.Errorf(call.Invalid, "no entry for %s found in %s; specify a source", in.Path, s.fstab)
 }
 
 type addIn struct {
@@ -172,13 +172,13 @@ type Edited struct {
 	Changed bool   `json:"changed" doc:"whether the file was changed, or would be"`
 	Diff    string `json:"diff,omitempty" doc:"the changes to fstab, with *** for passwords"`
 
-	DaemonReload bool `json:"daemon_reload,omitempty" doc:"systemd has read the new file"`
+	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether systemd has reloaded the new fstab"`
 }
 
 func (s machine) add(ctx context.Context, _ *module.Env, in addIn) (Edited, error) {
 	for _, f := range []string{in.Source, in.Path, in.Type, in.Options} {
 		if strings.ContainsAny(f, "\x00\n\r") {
-			return Edited{}, call.Errorf(call.Invalid, "%.60q: a zero byte or a line feed", masked(f))
+			return Edited{}, call.Errorf(call.Invalid, "%.60q contains a NUL byte or a line break", masked(f))
 		}
 	}
 	if err := normalise(&in.Source, &in.Type, &in.Options); err != nil {
@@ -189,13 +189,14 @@ func (s machine) add(ctx context.Context, _ *module.Env, in addIn) (Edited, erro
 	}
 	in.Options = cmp.Or(in.Options, "defaults")
 	if !in.swap() && !strings.HasPrefix(in.Path, "/") {
-		return Edited{}, call.Errorf(call.Invalid, "field path: got %.100q; wants an absolute path, or none for swap space", in.Path)
+		return Edited{}, call.Errorf(call.Invalid, "field path: got %.100q; expected an absolute path, or none for "+
+			"swap space", in.Path)
 	}
 	return s.edit(ctx, in.Entry, in.Entry.line(), in.DryRun)
 }
 
 type removeIn struct {
-	Path   string `json:"path" doc:"the mount point of the entry; for swap space, give the word none here, and also give source" required:"true" min:"1" max:"4095"`
+	Path   string `json:"path" doc:"the mount point of the entry; for swap space, use none, and also specify source" required:"true" min:"1" max:"4095"`
 	Source string `json:"source" doc:"the entry's source; needed only for swap space" max:"4095"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
@@ -205,7 +206,8 @@ func (s machine) remove(ctx context.Context, _ *module.Env, in removeIn) (Edited
 		return Edited{}, err
 	}
 	if in.Path == "none" && in.Source == "" {
-		return Edited{}, call.Errorf(call.Invalid, "give the source of the swap space; mount.fstab lists the entries")
+		return Edited{}, call.Errorf(call.Invalid, "specify the source of the swap space; mount.fstab lists the "+
+			"entries")
 	}
 	return s.edit(ctx, Entry{Source: in.Source, Path: in.Path}, "", in.DryRun)
 }
@@ -246,13 +248,13 @@ func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edit
 	}
 	if s.daemonReload != nil {
 		if out.DaemonReload, err = s.daemonReload(ctx); err != nil {
-			return out, fmt.Errorf("%s is changed, but systemd has not read it: %w", s.fstab, err)
+			return out, fmt.Errorf("%s was changed, but systemd did not reload it: %w", s.fstab, err)
 		}
 	}
 	return out, nil
 }
 
-var errTwice = errors.New("several entries for the same directory; it is unclear which one is meant")
+var errTwice = errors.New("the same mount point has several entries, so it is unclear which one to change")
 
 // replace returns old with e's entry replaced by line, or with line appended if there is no such entry. An
 // empty line removes the entry. An equivalent entry stays as it is.

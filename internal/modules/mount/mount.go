@@ -73,7 +73,7 @@ type listIn struct {
 // List is the answer of list.
 type List struct {
 	Mounts []Mount `json:"mounts" doc:"the mounts, in the order in which they were mounted; if two share a mount point, the later one hides the earlier one"`
-	More   bool    `json:"more,omitempty" doc:"true if the list is incomplete, because the answer would have been too large"`
+	More   bool    `json:"more,omitempty" doc:"true if the list is incomplete, because the result would have been too large"`
 }
 
 // Mount is one mount.
@@ -127,7 +127,7 @@ type mountIn struct {
 // Changed is the answer of mount and umount.
 type Changed struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
-	How     string `json:"how,omitempty" doc:"kernel if the agent uses the system call directly, or else the program that it runs"`
+	How     string `json:"how,omitempty" doc:"how it is mounted: kernel for a direct system call, or else the name of the program that the agent runs"`
 
 	Unchecked string `json:"unchecked,omitempty" doc:"only in mount.mount, if the file system was already mounted: options that the mount table does not confirm"`
 }
@@ -195,7 +195,7 @@ func confirmMount(point string, before *mountinfo.Mount, in mountIn, o options, 
 	case now == nil:
 		out.Changed = false
 		err = call.Errorf(call.Failed,
-			"nothing was mounted on %s; with nofail, the program mount ignores that %s is missing", point, in.Source)
+			"nothing was mounted on %s; because of nofail, mount(8) ignored that %s is missing", point, in.Source)
 	case before != nil: // A remount silently ignores some options.
 		out.Changed = *now != *before
 		out.Unchecked, err = compareOptions(now, o)
@@ -208,7 +208,8 @@ func confirmMount(point string, before *mountinfo.Mount, in mountIn, o options, 
 // prepare corrects the input's spelling, completes it from fstab, and parses its options.
 func (s machine) prepare(in *mountIn) (options, error) {
 	if strings.ContainsAny(in.Source+in.Options, "\x00\n") {
-		return options{}, call.Errorf(call.Invalid, "a zero byte or a line feed in the source or the options")
+		return options{}, call.Errorf(call.Invalid, "the source and the options must not contain a NUL byte or a "+
+			"newline")
 	}
 	if err := normalise(&in.Source, &in.Type, &in.Options); err != nil {
 		return options{}, err
@@ -284,7 +285,8 @@ func checkExisting(
 
 	unchecked, err := compareOptions(there, o)
 	if err != nil {
-		return Changed{}, call.Errorf(call.Conflict, "%s; add the option remount, or unmount it", call.DetailOf(err))
+		return Changed{}, call.Errorf(call.Conflict, "%s; add the remount option, or unmount it first",
+			call.DetailOf(err))
 	}
 	return Changed{Unchecked: unchecked}, nil
 }
@@ -361,7 +363,8 @@ func isFile(source string) bool {
 // byProgram runs mount(8) for point, which is p or lies below it.
 func byProgram(ctx context.Context, env *module.Env, p *place.Place, point, program string, in mountIn) error {
 	if !p.Trusted {
-		return call.Errorf(call.Denied, "others can write to directories above %s, and the program %s uses the path", p.Path(), program)
+		return call.Errorf(call.Denied, "other users can write to a parent directory of %s, so it is not safe to "+
+			"pass this path to %s", p.Path(), program)
 	}
 	if parseOptions(in.Options).flags&(unix.MS_BIND|unix.MS_REMOUNT) == unix.MS_BIND {
 		from, err := place.Follow(in.Source)
@@ -370,7 +373,8 @@ func byProgram(ctx context.Context, env *module.Env, p *place.Place, point, prog
 		}
 		defer from.Close()
 		if !from.Trusted {
-			return call.Errorf(call.Denied, "others can write to directories above %s, and the program %s uses the path", from.Path(), program)
+			return call.Errorf(call.Denied, "other users can write to a parent directory of %s, so it is not safe "+
+				"to pass this path to %s", from.Path(), program)
 		}
 	}
 	args := []string{}
@@ -419,7 +423,8 @@ func mountOn(dir *os.Root, p *place.Place, source, kind string, o options) error
 		err = remountBind(p, o)
 	}
 	if errors.Is(err, unix.ENODEV) {
-		return call.Errorf(call.Failed, "mount on %s: this kernel has no file system %q", p.Path(), kind)
+		return call.Errorf(call.Failed, "mount on %s: this kernel does not support the file system type %q",
+			p.Path(), kind)
 	}
 	if errors.Is(err, unix.EINVAL) && len(o.data) > 0 {
 		return fmt.Errorf("mount on %s: %w: check the source, the type and the options %s; dmesg may say more", p.Path(), err, o.dataNames())
@@ -469,7 +474,7 @@ func withFDPath(dir *os.Root, do func(path string) error) error {
 type umountIn struct {
 	Path   string `json:"path" doc:"absolute path of the mount point" required:"true" max:"4095"`
 	Lazy   bool   `json:"lazy" doc:"detach it at once, and finish when it is no longer in use"`
-	Force  bool   `json:"force" doc:"for a network file system whose server is gone; unwritten data is lost"`
+	Force  bool   `json:"force" doc:"force the unmount, for a network file system whose server is unreachable; unwritten data is lost"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
@@ -501,7 +506,8 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 	}
 	if err := detach(p, flags); err != nil {
 		if errors.Is(err, unix.EBUSY) {
-			return Changed{}, call.Errorf(call.Failed, "umount %s: it is in use; lazy=true detaches it anyway", p.Path())
+			return Changed{}, call.Errorf(call.Failed, "umount %s: it is in use; use lazy=true to detach it anyway",
+				p.Path())
 		}
 		return Changed{}, fmt.Errorf("umount %s: %w", p.Path(), err)
 	}
@@ -509,7 +515,7 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 	stacked, err = listStacked(p.Path())
 	for _, m := range stacked {
 		if m.Type != "autofs" { // An automount stays below its file system.
-			err = call.Errorf(call.Failed, "umount %s: the top mount is gone, but %s is still mounted there",
+			err = call.Errorf(call.Failed, "umount %s: the topmost mount was removed, but %s is still mounted there",
 				m.Point, m.Source)
 		}
 	}
@@ -523,7 +529,7 @@ func listStacked(point string) (stacked []mountinfo.Mount, _ error) {
 		if m.Point == point {
 			stacked = append(stacked, m)
 		} else if strings.HasPrefix(point, "/dev/") && sameSource(m.Source, point) {
-			return nil, call.Errorf(call.Invalid, "%s is a device; give its mount point, %s", point, m.Point)
+			return nil, call.Errorf(call.Invalid, "%s is a device; specify its mount point, %s", point, m.Point)
 		}
 	}
 	return stacked, err

@@ -29,7 +29,7 @@ func normalType(text string) (string, error) {
 	for i, t := range types {
 		t = strings.TrimSpace(t)
 		if strings.ContainsFunc(t, isOdd) {
-			return "", call.Errorf(call.Invalid, "field type: got %+.64q; wants a name such as ext4", text)
+			return "", call.Errorf(call.Invalid, "field type: got %+.64q; expected a name such as ext4", text)
 		}
 		name, _, _ := strings.Cut(t, ".")
 		types[i] = strings.ToLower(name) + t[len(name):]
@@ -43,7 +43,7 @@ func normalOptions(text string) (string, error) {
 	for _, word := range splitOptions(text) {
 		word = strings.TrimLeftFunc(word, unicode.IsSpace)
 		if isSecret(word) && masked(word) == word { // Writing a listed entry back would destroy its password.
-			return "", call.Errorf(call.Invalid, "field options: %.60q is masked; give the real password", word)
+			return "", call.Errorf(call.Invalid, "field options: %.60q is masked; specify the real password", word)
 		}
 		if isSecret(word) { // a password may hold anything
 			words = append(words, word)
@@ -55,7 +55,8 @@ func normalOptions(text string) (string, error) {
 		}
 		name, value, _ := strings.Cut(word, "=")
 		if strings.ContainsFunc(name, isOdd) || hidesOption(value) {
-			return "", call.Errorf(call.Invalid, "field options: got %+.60q; write options in ASCII with commas between them, as in defaults,noatime", masked(word))
+			return "", call.Errorf(call.Invalid, "field options: got %+.60q; expected ASCII options separated by "+
+				"commas, such as defaults,noatime", masked(word))
 		}
 		if word != "" {
 			words = append(words, word)

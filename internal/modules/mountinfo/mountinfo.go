@@ -27,7 +27,7 @@ const (
 )
 
 // ErrMalformed is wrapped by every error of Parse.
-var ErrMalformed = errors.New("malformed table of mounts")
+var ErrMalformed = errors.New("malformed mount table")
 
 // Mount is one mount.
 type Mount struct {

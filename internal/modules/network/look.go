@@ -77,7 +77,7 @@ func routes(_ context.Context, _ *module.Env, in RoutesIn) (Routes, error) {
 		}
 		b, err := syscall.NetlinkRIB(syscall.RTM_GETROUTE, family.number)
 		if err != nil {
-			return Routes{}, fmt.Errorf("ask the kernel for routes of IPv%s: %w", family.name, err)
+			return Routes{}, fmt.Errorf("read the kernel's IPv%s routes: %w", family.name, err)
 		}
 		some, err := parseRoutes(b, family.number, interfaceName)
 		if err != nil {

@@ -34,7 +34,7 @@ type none struct{}
 // Interfaces is the answer of addresses.
 type Interfaces struct {
 	Interfaces []Interface `json:"interfaces" doc:"the interfaces, by name; at most 512"`
-	Cut        int         `json:"cut,omitempty" doc:"number of interfaces left out"`
+	Cut        int         `json:"cut,omitempty" doc:"number of interfaces omitted from the list"`
 }
 
 // Interface is a network interface.
@@ -54,14 +54,14 @@ type Interface struct {
 
 // RoutesIn is the input of routes.
 type RoutesIn struct {
-	Family string `json:"family" doc:"only routes of IPv4, or of IPv6" default:"all" enum:"all,4,6"`
+	Family string `json:"family" doc:"only IPv4 or only IPv6 routes" default:"all" enum:"all,4,6"`
 	All    bool   `json:"all" doc:"include tables other than main, such as the kernel's table of local addresses"`
 }
 
 // Routes is the answer of routes.
 type Routes struct {
 	Routes []Route `json:"routes" doc:"the routes, the default ones first; at most 4000"`
-	Cut    int     `json:"cut,omitempty" doc:"number of routes left out"`
+	Cut    int     `json:"cut,omitempty" doc:"number of routes omitted from the list"`
 }
 
 // Route is an entry of a routing table.
@@ -72,7 +72,7 @@ type Route struct {
 	Interface string `json:"interface,omitempty" doc:"the interface"`
 	Source    string `json:"source,omitempty" doc:"preferred source address"`
 	Metric    uint32 `json:"metric,omitempty" doc:"its metric"`
-	Kind      string `json:"kind" doc:"unicast, local, blackhole …"`
+	Kind      string `json:"kind" doc:"the route type, such as unicast, local or blackhole"`
 	Table     uint32 `json:"table" doc:"number of its table; 254 is main"`
 	Origin    string `json:"origin,omitempty" doc:"its origin: kernel, boot, static, dhcp, ra or a number"`
 }
@@ -86,7 +86,7 @@ type PortsIn struct {
 // Ports is the answer of ports.
 type Ports struct {
 	Ports []Port `json:"ports" doc:"the ports, by protocol and number; at most 3000"`
-	Cut   int    `json:"cut,omitempty" doc:"number of ports left out"`
+	Cut   int    `json:"cut,omitempty" doc:"number of ports omitted from the list"`
 }
 
 // Port is a listening TCP port or a bound UDP port.
@@ -95,7 +95,7 @@ type Port struct {
 	Address  string `json:"address" doc:"the local address; 0.0.0.0 and :: mean all addresses"`
 	Port     int    `json:"port" doc:"the port number"`
 	UID      uint32 `json:"uid" doc:"uid of its owner"`
-	PID      int    `json:"pid,omitempty" doc:"a process that has the port open; missing if the agent may not see that process, or if the kernel itself uses the port"`
+	PID      int    `json:"pid,omitempty" doc:"a process that has the port open; missing if the agent is not permitted to see that process, or if the kernel itself uses the port"`
 	Program  string `json:"program,omitempty" doc:"name of that process"`
 }
 
@@ -110,8 +110,8 @@ type CheckIn struct {
 
 // Checked is the answer of check.
 type Checked struct {
-	Reached bool    `json:"reached" doc:"whether the port answered"`
-	State   string  `json:"state" doc:"open, refused (nothing listens there), silent (no answer in time), unreachable or unresolved"`
+	Reached bool    `json:"reached" doc:"whether the port responded"`
+	State   string  `json:"state" doc:"open, refused (nothing listens there), silent (no response in time), unreachable or unresolved"`
 	Address string  `json:"address,omitempty" doc:"the address that was tried"`
 	Millis  float64 `json:"millis" doc:"how long it took, in milliseconds"`
 	Detail  string  `json:"detail,omitempty" doc:"the error"`

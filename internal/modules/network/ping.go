@@ -21,18 +21,18 @@ import (
 type PingIn struct {
 	Host    string  `json:"host" doc:"name or address" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Count   int     `json:"count" doc:"number of requests, at least 0.2 s apart" default:"4" min:"1" max:"100"`
-	Seconds float64 `json:"seconds" doc:"how long to wait for the answer to each" default:"1" min:"0.01" max:"50" unit:"seconds"`
+	Seconds float64 `json:"seconds" doc:"how long to wait for each reply" default:"1" min:"0.01" max:"50" unit:"seconds"`
 }
 
 // Pinged is the answer of ping. Times are in milliseconds, and omitted if no reply arrived.
 type Pinged struct {
 	Address   string  `json:"address" doc:"the address that was tried"`
 	Sent      int     `json:"sent" doc:"number of requests"`
-	Received  int     `json:"received" doc:"number of answers"`
+	Received  int     `json:"received" doc:"number of replies"`
 	MinMillis float64 `json:"min_millis,omitempty" doc:"the shortest round trip, in milliseconds"`
 	AvgMillis float64 `json:"avg_millis,omitempty" doc:"the mean round trip"`
 	MaxMillis float64 `json:"max_millis,omitempty" doc:"the longest round trip"`
-	Detail    string  `json:"detail,omitempty" doc:"the error of a request that could not be sent"`
+	Detail    string  `json:"detail,omitempty" doc:"the error, if a request could not be sent"`
 }
 
 const pingApart = 200 * time.Millisecond
@@ -101,7 +101,8 @@ func newPinger(ctx context.Context, name string) (*pinger, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, proto, to.String())
 	if errors.Is(err, syscall.EPERM) {
-		return nil, call.Errorf(call.Failed, "the agent may not send echo requests: it needs root, or the capability CAP_NET_RAW")
+		return nil, call.Errorf(call.Failed, "the agent is not permitted to send ICMP echo requests: it needs root, "+
+			"or the capability CAP_NET_RAW")
 	}
 	if err != nil {
 		return nil, err

@@ -116,7 +116,7 @@ func resolve(ctx context.Context, _ *module.Env, in ResolveIn) (Resolved, error)
 	case err != nil && contextEnded(ctx):
 		return Resolved{}, context.Cause(ctx)
 	case err != nil && (within.Err() != nil || isDNS && dns.IsTimeout):
-		return Resolved{}, fmt.Errorf("look up %s: no answer within %gs", in.Name, in.Seconds)
+		return Resolved{}, fmt.Errorf("look up %s: no response within %gs", in.Name, in.Seconds)
 	case err != nil:
 		return Resolved{}, fmt.Errorf("look up %s: %v", in.Name, err)
 	}
@@ -134,7 +134,7 @@ func serverAddress(s string) (string, error) {
 	if a, err := netip.ParseAddrPort(s); err == nil {
 		return a.String(), nil
 	}
-	return "", call.Errorf(call.Invalid, "server %q: wants an address, such as 192.0.2.1 or [2001:db8::1]:53", s)
+	return "", call.Errorf(call.Invalid, "server %q: expected an IP address, such as 192.0.2.1 or [2001:db8::1]:53", s)
 }
 
 func lookup(ctx context.Context, r *net.Resolver, kind, name string) ([]string, error) {

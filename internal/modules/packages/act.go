@@ -39,7 +39,7 @@ func (m machine) missing() string {
 	return ""
 }
 
-const noManager = "this machine has no apt, dnf or zypper (looked for apt-get with dpkg-query, and the others with rpm)"
+const noManager = "this machine has no apt, dnf or zypper (apt needs apt-get and dpkg-query; dnf and zypper need rpm)"
 
 // manager returns the package manager, or an error if the machine has only rpm.
 func (m machine) manager(env *module.Env) (manager, error) {

@@ -123,7 +123,8 @@ func (a *aptManager) get(ctx context.Context, args ...string) (string, error) {
 // explainHold replaces apt's advice to use an option that a call cannot pass.
 func explainHold(err error) error {
 	if err != nil && strings.Contains(err.Error(), allowHeld) {
-		return call.Errorf(call.Failed, "this would change a held package; apt-mark showhold lists the holds, and apt-mark unhold NAME lifts one")
+		return call.Errorf(call.Failed, "this would change a held package; list the holds with apt-mark showhold, "+
+			"and release one with apt-mark unhold NAME")
 	}
 	return err
 }
@@ -231,7 +232,8 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 	known := parsePolicy(out)
 	for _, n := range names {
 		if name, _, _ := strings.Cut(n, ":"); !known[name] {
-			return call.Errorf(call.Failed, "apt knows no package %q; refresh=true fetches the lists first", n)
+			return call.Errorf(call.Failed, "apt cannot find the package %q; use refresh=true to update the package "+
+				"lists first", n)
 		}
 	}
 	return nil

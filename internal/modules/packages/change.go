@@ -172,7 +172,8 @@ func (o order) blocked(have inventory, updates []Update) []string {
 func (o order) explain(err error, held []string, after inventory) error {
 	var reasons, broken []string
 	if len(held) > 0 && !o.all {
-		reasons = append(reasons, fmt.Sprintf("held, and not changed: %s; to lift the hold: apt-mark unhold %[1]s", few(held, " ")))
+		reasons = append(reasons, fmt.Sprintf("held packages were not changed: %s; to release them, run: apt-mark "+
+			"unhold %[1]s", few(held, " ")))
 	}
 	for _, p := range after.where(Package.unfinished) {
 		if err != nil || o.covers(p) && !p.Held {
@@ -180,7 +181,8 @@ func (o order) explain(err error, held []string, after inventory) error {
 		}
 	}
 	if len(broken) > 0 {
-		reasons = append(reasons, "package "+few(broken, ", ")+"; fix the cause and call package.install for it, or package.remove")
+		reasons = append(reasons, "package "+few(broken, ", ")+"; fix the cause and call package.install or "+
+			"package.remove for it")
 	}
 	if len(reasons) == 0 {
 		return err

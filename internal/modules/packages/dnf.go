@@ -81,7 +81,7 @@ func (d *dnfManager) query(ctx context.Context, words ...string) (string, error)
 		err = fmt.Errorf("%s: %w", fetchLists, err)
 	}
 	if err != nil && d.m.cacheOnly && strings.Contains(err.Error(), "no cache for") {
-		err = errors.New("dnf lacks a package list; fetch it with package.pending refresh=true")
+		err = errors.New("dnf is missing a package list; fetch it with package.pending refresh=true")
 	}
 	return out, err
 }
@@ -266,7 +266,8 @@ func (d *dnfManager) table(ctx context.Context, t task, words []string) ([]Chang
 			continue
 		}
 		if d.m.isFrozen() && !strings.Contains(strings.Join(t.names, " "), "=") { // A downgrade would undo a fix.
-			return nil, call.Errorf(call.Failed, "%s is newer than in this release. %s", r.Name, frozen)
+			return nil, call.Errorf(call.Failed, "the installed %s is newer than the version in this release. %s",
+				r.Name, frozen)
 		}
 		return nil, refuseDowngrade(r.Name, r.To)
 	}
@@ -275,7 +276,7 @@ func (d *dnfManager) table(ctx context.Context, t task, words []string) ([]Chang
 }
 
 func refuseDowngrade(name, version string) error {
-	return call.Errorf(call.Failed, "%s would become the older version %s; downgrade=true allows that", name, version)
+	return call.Errorf(call.Failed, "%s would be downgraded to %s; use downgrade=true to allow that", name, version)
 }
 
 func (d *dnfManager) do(ctx context.Context, t task) (string, error) {

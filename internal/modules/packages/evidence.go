@@ -28,7 +28,7 @@ func (m machine) findDoubt(ctx context.Context, mgr manager, have inventory) (st
 		return "", err
 	}
 	if len(own.names) == 0 {
-		return unknown + "no enabled repository has the distribution's own packages, such as the C library", nil
+		return unknown + "no enabled repository contains the distribution's own packages, such as the C library", nil
 	}
 
 	// These publish fixes among their other updates. Elsewhere, the repository with the fixes may be missing.
@@ -40,7 +40,8 @@ func (m machine) findDoubt(ctx context.Context, mgr manager, have inventory) (st
 	}
 
 	slices.Sort(own.names)
-	return unknown + "the distribution's repositories in use mark no security fixes, so security=true misses them: " +
+	return unknown + "these enabled repositories of the distribution do not mark security fixes, so security=true " +
+		"cannot find any: " +
 		few(slices.Compact(own.names), ", "), nil
 }
 

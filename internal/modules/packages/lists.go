@@ -87,9 +87,9 @@ func (l listState) formatDate() string {
 }
 
 const (
-	noLists = "apt has no package lists; refresh=true fetches them"
-	frozen  = "Amazon Linux keeps this machine at one release, which gets no updates; releasever=latest looks at the " +
-		"newest, and so does the word latest in /etc/dnf/vars/releasever"
+	noLists = "apt has no package lists; use refresh=true to fetch them"
+	frozen  = "Amazon Linux keeps this machine at one release, which gets no updates; to use the newest release, " +
+		"specify releasever=latest, or put latest in /etc/dnf/vars/releasever"
 )
 
 // describeAge returns a warning if the lists are missing or old. The manager itself finds no updates then. dnf and
@@ -99,7 +99,7 @@ func (l listState) describeAge(manager string) string {
 	case l.date.IsZero() && manager == "apt":
 		return noLists
 	case !l.date.IsZero() && time.Since(l.date) > sections.OldLists:
-		return manager + " has package lists from " + l.formatDate() + "; refresh=true fetches any new ones"
+		return manager + " has package lists from " + l.formatDate() + "; use refresh=true to update them"
 	}
 	return ""
 }

@@ -33,7 +33,7 @@ func (h holder) Error() string {
 	case h.pid > 0:
 		return fmt.Sprintf("%s (process %d) is running", h.program, h.pid)
 	}
-	return "its process is not known"
+	return "the process that holds the lock is unknown"
 }
 
 // lockHolder returns the holder of the first locked file (fcntl(2)). It takes no lock itself.
@@ -75,7 +75,8 @@ type lockTimeout struct {
 }
 
 func (e *lockTimeout) Error() string {
-	return fmt.Sprintf("another program has held the packages' lock for %s: %v; a longer lock_wait may help", e.limit, e.cause)
+	return fmt.Sprintf("another program has held the package manager's lock for %s: %v; a longer lock_wait may help",
+		e.limit, e.cause)
 }
 
 // gaveUp reports whether an error ends the call: the context ended, or the wait for the lock did.
@@ -100,7 +101,7 @@ func retryLocked(ctx context.Context, mgr manager, limit time.Duration, f func(c
 		case <-late.C:
 			return &lockTimeout{limit, err}
 		case <-ctx.Done():
-			return fmt.Errorf("another program holds the packages' lock (%v): %w", err, context.Cause(ctx))
+			return fmt.Errorf("another program holds the package manager's lock (%v): %w", err, context.Cause(ctx))
 		}
 	}
 }

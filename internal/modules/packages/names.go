@@ -118,7 +118,7 @@ func (s *session) resolveNames(ctx context.Context) error {
 		case a.packages.has(func(p Package) bool { return !s.covers(p) }):
 			// The provider may be quite another program, which the operator does not want to lose.
 			return call.Errorf(call.Failed, "no package %q is installed; that name is only provided by %s. "+
-				"Nothing was removed; give the real name if you mean it", word, few(a.listNames(), " and "))
+				"Nothing was removed; to remove that package, specify its real name", word, few(a.listNames(), " and "))
 		}
 	}
 	s.names = names
@@ -132,7 +132,8 @@ func (s *session) refuseOptionsAsNames() error {
 	for _, word := range s.names {
 		option := strings.ReplaceAll(word, "-", "_")
 		if s.verb != "install" && slices.Contains(options, option) && len(s.have.named(word)) == 0 {
-			return call.Errorf(call.Invalid, "%q is no installed package; for the option, write %s=true", word, option)
+			return call.Errorf(call.Invalid, "%q is not an installed package; if you meant the option, use %s=true",
+				word, option)
 		}
 	}
 	return nil

@@ -31,7 +31,7 @@ func TestFleetProvidedNames(t *testing.T) {
 		r.says(t, "remove", names("vim", "vim-enhanced"), `"changes":[{"name":"vim-enhanced"`, succeeds)
 		r.says(t, "remove", names("vim"), `"changed":false`+succeeds)
 		r.says(t, "upgrade", names("opensll"), `"warning":"not installed: opensll"`+succeeds)
-		r.says(t, "remove", names("editor", "dry_run"), `"changed":false`, "write dry_run=true")
+		r.says(t, "remove", names("editor", "dry_run"), `"changed":false`, "use dry_run=true")
 	})
 }
 

@@ -87,7 +87,7 @@ func (s *session) checkOutcome(ctx context.Context, before inventory, out Change
 	if len(left) == 0 {
 		return nil
 	}
-	return call.Errorf(call.Failed, "%s does not %s %s; perhaps it is locked, excluded or obsolete, or its "+
+	return call.Errorf(call.Failed, "%s will not %s %s; perhaps it is locked, excluded or obsolete, or its "+
 		"dependencies cannot be met", s.mgr.name(), s.verb, few(left, " "))
 }
 

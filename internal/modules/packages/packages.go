@@ -28,16 +28,16 @@ var Module = module.Module{
 		"when its package list is fetched. That happens with refresh=true, and in package.pending and " +
 		"package.upgrade when dnf or zypper finds that the list has expired. A package that is on hold in apt is " +
 		"never changed: a call that names it changes the other packages, and then fails. A package name may " +
-		"include an architecture: libc6:amd64 with apt, or glibc.i686 with dnf and zypper. You may also give a " +
+		"include an architecture: libc6:amd64 with apt, or glibc.i686 with dnf and zypper. You may also specify a " +
 		"name that an installed package merely provides: vim then means vim-enhanced, for example. There are " +
 		"three exceptions. package.remove refuses such a name. package.install prefers a package that really has " +
 		"the name. And with apt, a name that belongs to a real package in the package lists always means that " +
-		"package. With security=true, an answer warns that the security state is unknown unless one of the " +
+		"package. With security=true, the result warns that the security state is unknown unless one of the " +
 		"distribution's own enabled repositories marks security fixes. These are the repositories that have the C " +
 		"library, openssl, systemd or the kernel; with apt, only those of them that have the highest priority. " +
-		"The state is also unknown while an update waits in a component of Ubuntu, such as universe, that the " +
-		"security suite in use lacks. " +
-		"CentOS Stream and Tumbleweed mark no fixes, so their state is known only while no update waits at all.",
+		"The state is also unknown while an update is pending in a component of Ubuntu, such as universe, that is " +
+		"missing from the security suite in use. " +
+		"CentOS Stream and Tumbleweed mark no fixes, so their state is known only while no update is pending at all.",
 	Methods: []module.Method{
 		module.Func("list", "Lists installed and partly installed packages, by name.",
 			module.Read, here.list, module.MethodOptions{}),
@@ -66,14 +66,14 @@ const (
 
 // ListIn is the input of list.
 type ListIn struct {
-	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"255"`
+	Pattern string `json:"pattern" doc:"only names that match this glob" default:"*" max:"255"`
 }
 
 // Packages is the answer of list.
 type Packages struct {
 	Manager  string    `json:"manager" doc:"apt, dnf or zypper; rpm if the machine has none of them"`
 	Packages []Package `json:"packages" doc:"the packages, by name; at most 8000"`
-	Cut      int       `json:"cut,omitempty" doc:"number of packages left out"`
+	Cut      int       `json:"cut,omitempty" doc:"number of packages omitted from the list"`
 	Busy     string    `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 }
 
@@ -111,7 +111,7 @@ type State struct {
 // PendingIn is the input of pending.
 type PendingIn struct {
 	Refresh         bool   `json:"refresh" doc:"fetch the package lists first"`
-	Security        bool   `json:"security" doc:"only packages that lack a security fix: a version from a suite such as bookworm-security, or one that an advisory of dnf or a security patch of zypper names"`
+	Security        bool   `json:"security" doc:"only packages that are missing a security fix: a version from a suite such as bookworm-security, or one that an advisory of dnf or a security patch of zypper names"`
 	SkipUnavailable bool   `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
 	Releasever      string `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
 }
@@ -120,8 +120,8 @@ type PendingIn struct {
 type Pending struct {
 	Manager   string   `json:"manager" doc:"apt, dnf or zypper"`
 	Updates   []Update `json:"updates" doc:"the packages, by name; at most 4000"`
-	Held      []Update `json:"held,omitempty" doc:"updates that an upgrade leaves out, each with its reason; at most 500"`
-	Cut       int      `json:"cut,omitempty" doc:"number of packages left out"`
+	Held      []Update `json:"held,omitempty" doc:"updates that an upgrade skips, each with its reason; at most 500"`
+	Cut       int      `json:"cut,omitempty" doc:"number of packages omitted from the list"`
 	Busy      string   `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 	ListsDate string   `json:"lists_date,omitempty" doc:"only if there are no updates: the date of the package lists, in UTC. It is the date of the oldest repository's list or, with apt, of the newest security list"`
 	Warning   string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or the security state is unknown"`
@@ -143,7 +143,7 @@ type InstallIn struct {
 	Names           []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION, without wildcards" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
 	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
 	Downgrade       bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
-	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
+	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program to release the package manager's lock" default:"1m0s" min:"0s" max:"1h"`
 	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
 	Releasever      string        `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
@@ -154,7 +154,7 @@ type InstallIn struct {
 type UpgradeIn struct {
 	Names           []string      `json:"names" doc:"the names of the packages, without versions or wildcards; default: all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
-	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
+	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program to release the package manager's lock" default:"1m0s" min:"0s" max:"1h"`
 	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	Security        bool          `json:"security" doc:"only the packages that package.pending security=true lists; they get their newest version"`
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
@@ -166,7 +166,7 @@ type UpgradeIn struct {
 type RemoveIn struct {
 	Names    []string      `json:"names" doc:"the names of the packages, without versions or wildcards" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 	Purge    bool          `json:"purge" doc:"with apt: remove their configuration too"`
-	LockWait time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
+	LockWait time.Duration `json:"lock_wait" doc:"how long to wait for another program to release the package manager's lock" default:"1m0s" min:"0s" max:"1h"`
 	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
 }
 

@@ -361,7 +361,8 @@ func locks(t *testing.T, call func(string, any) (string, error), r repo, changed
 	t.Helper()
 	unlock := r.lock(t)
 	got, err := call("remove", args{"names": []string{"base"}, "lock_wait": "600ms"})
-	if got != same || err == nil || !strings.Contains(err.Error(), "another program has held the packages' lock for 600ms") {
+	if got != same || err == nil || !strings.Contains(err.Error(), "another program has held the package manager's "+
+		"lock for 600ms") {
 		t.Errorf("locked: %s, %v", got, err)
 	}
 	timer := time.AfterFunc(time.Second, unlock)

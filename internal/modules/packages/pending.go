@@ -13,8 +13,8 @@ import (
 
 const (
 	pendingLockWait = time.Minute
-	fetchLists      = "fetch the lists (skip_unavailable=true goes on without them)"
-	notFetched      = "some lists were not fetched: "
+	fetchLists      = "cannot fetch the package lists (use skip_unavailable=true to continue without them)"
+	notFetched      = "some package lists could not be fetched: "
 )
 
 // An offer is what the repositories have for a machine.
@@ -47,7 +47,7 @@ func (m machine) refresh(ctx context.Context, mgr manager, lockWait time.Duratio
 	case err == nil:
 		return "", nil
 	case gaveUp(ctx, err):
-		return "", fmt.Errorf("fetch the lists: %w", err)
+		return "", fmt.Errorf("fetch the package lists: %w", err)
 	case m.skipUnavailable:
 		return notFetched + err.Error(), nil
 	}
@@ -66,7 +66,7 @@ func (m machine) lookForUpdates(
 		return err
 	})
 	if err != nil {
-		return o, fmt.Errorf("look for newer versions: %w", err)
+		return o, fmt.Errorf("check for updates: %w", err)
 	}
 
 	o.lists = mgr.describeLists(ctx) // The search may have fetched them.
@@ -115,7 +115,7 @@ func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pe
 		updates, held, err = mgr.installable(ctx, have, o)
 		return err
 	}); err != nil {
-		return Pending{}, fmt.Errorf("look for newer versions: %w", err)
+		return Pending{}, fmt.Errorf("check for updates: %w", err)
 	}
 	for _, all := range [][]Update{updates, held} {
 		slices.SortFunc(all, func(a, b Update) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch)) })

@@ -39,9 +39,9 @@ func TestFleetUnreachableMirror(t *testing.T) {
 		r.says(t, "pending", args{"refresh": true}, failure...)
 		r.says(t, "upgrade", args{"refresh": name == "apt"}, failure...)
 		if name != "apt" { // These fetch lists without being told.
-			r.says(t, "pending", args{"skip_unavailable": true}, `"warning":"some lists were not fetched`, mirror, succeeds)
+			r.says(t, "pending", args{"skip_unavailable": true}, `"warning":"some package lists could not be fetched`, mirror, succeeds)
 		}
-		r.says(t, "install", names("one").and("refresh").and("skip_unavailable"), `"changed":true`, `"warning":"some lists were not fetched`, mirror, succeeds)
+		r.says(t, "install", names("one").and("refresh").and("skip_unavailable"), `"changed":true`, `"warning":"some package lists could not be fetched`, mirror, succeeds)
 	})
 }
 

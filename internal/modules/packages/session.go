@@ -178,7 +178,8 @@ func (s *session) transact(ctx context.Context, t task) error {
 	}
 	have, listErr := listSorted(ctx, s.mgr)
 	if err == nil && mustChange && slices.Equal(have, s.have) {
-		err = errors.New(s.mgr.name() + " has made none of its planned changes; it may be set only to download or test")
+		err = errors.New(s.mgr.name() + " made none of the planned changes; it may be configured to only download " +
+			"or simulate")
 	}
 	if listErr == nil {
 		s.have = have
@@ -201,7 +202,8 @@ func (c Changed) stillRunning(planned []Change, last bool) Changed {
 	c.Changed, c.Running = len(planned) > 0, planned
 	c.Note = c.Manager + " is still running and will finish these changes; package.list shows busy until then"
 	if !last {
-		c.Note += ". They repair an earlier interruption; repeat the call for the rest"
+		c.Note += ". These changes only complete an earlier, interrupted run; repeat the call to make the " +
+			"requested ones"
 	}
 	return c
 }

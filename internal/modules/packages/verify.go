@@ -28,7 +28,7 @@ type Verified struct {
 	Manager  string   `json:"manager" doc:"apt, dnf or zypper; rpm if the machine has none of them"`
 	Packages int      `json:"packages" doc:"number of packages checked"`
 	Files    []Broken `json:"files" doc:"files that differ from their packages, by package; at most 2000"`
-	Cut      int      `json:"cut,omitempty" doc:"number of files left out"`
+	Cut      int      `json:"cut,omitempty" doc:"number of files omitted from the list"`
 }
 
 // Broken is a file that differs from its package's version.

@@ -51,13 +51,15 @@ func (z *zypperManager) findCache(alias string) string {
 func (z *zypperManager) checkCache() error {
 	for _, alias := range z.listRepos() {
 		if files, _ := os.ReadDir(z.findCache(alias)); len(files) == 0 {
-			return fmt.Errorf("zypper has no list of %s; fetch it with package.pending refresh=true", alias)
+			return fmt.Errorf("zypper has no package list for the repository %s; fetch it with package.pending "+
+				"refresh=true", alias)
 		}
 	}
 	return nil
 }
 
-var errNoRepos = errors.New("zypper has no enabled repository, and so knows no updates; SLES needs a registration")
+var errNoRepos = errors.New("zypper has no enabled repository, so it cannot find updates; on SLES, register the " +
+	"system first")
 
 // available also gives each update its reason, if an upgrade leaves it out.
 func (z *zypperManager) available(ctx context.Context, have inventory, security bool) (o offer, err error) {

@@ -120,7 +120,7 @@ func tree(ctx context.Context, env *module.Env, in treeIn) (List, error) {
 	}
 	found := t.below(in.PID)
 	if len(found) == 0 {
-		return List{}, call.Errorf(call.Failed, "there is no process %d", in.PID)
+		return List{}, call.Errorf(call.Failed, "process %d not found", in.PID)
 	}
 	return answer(found, in.Limit), nil
 }

@@ -25,9 +25,9 @@ type memoryIn struct {
 // Memory is the answer of memory.
 type Memory struct {
 	Programs   []Program `json:"programs" doc:"the programs, largest first"`
-	Total      int       `json:"total" doc:"number of programs, including those left out"`
+	Total      int       `json:"total" doc:"number of programs, including those omitted from the list"`
 	TotalBytes uint64    `json:"total_bytes" doc:"memory of all programs"`
-	Unread     int       `json:"unread,omitempty" doc:"processes whose memory the agent may not see"`
+	Unread     int       `json:"unread,omitempty" doc:"number of processes whose memory usage the agent is not permitted to read"`
 }
 
 // Program sums up all processes that run one program.
@@ -47,7 +47,8 @@ func memory(ctx context.Context, _ *module.Env, in memoryIn) (Memory, error) {
 	}
 	defer proc.Close()
 	if _, err := proc.Stat("self/smaps_rollup"); errors.Is(err, fs.ErrNotExist) {
-		return Memory{}, call.Errorf(call.Failed, "this kernel does not add up the memory of processes; Linux does since 4.14")
+		return Memory{}, call.Errorf(call.Failed, "this kernel does not provide /proc/PID/smaps_rollup; Linux 4.14 "+
+			"or newer is required")
 	}
 	pids, err := numbers(proc)
 	if err != nil {

@@ -54,7 +54,7 @@ type listIn struct {
 // List is the answer of list and tree.
 type List struct {
 	Processes []Process `json:"processes" doc:"the processes"`
-	Total     int       `json:"total" doc:"number of processes, including those left out"`
+	Total     int       `json:"total" doc:"number of processes, including those omitted from the list"`
 }
 
 type treeIn struct {
@@ -87,7 +87,7 @@ type matchIn struct {
 // Matched is the answer of match.
 type Matched struct {
 	Changed   bool      `json:"changed" doc:"whether a signal was sent, or would be"`
-	Signalled int       `json:"signalled" doc:"number of processes that got the signal, or would"`
-	Processes []Process `json:"processes" doc:"those processes, as many as fit into an answer"`
+	Signalled int       `json:"signalled" doc:"number of processes that received the signal, or would receive it"`
+	Processes []Process `json:"processes" doc:"the signalled processes; the list is truncated if the result would be too large"`
 	Problems  []string  `json:"problems,omitempty" doc:"processes that could not be signalled, and why"`
 }

@@ -168,14 +168,14 @@ func TestKill(t *testing.T) {
 	if sig := ended(t, cmd); sig != syscall.SIGTERM {
 		t.Errorf("ended by %v", sig)
 	}
-	if _, err := run[Killed](t, "kill", fmt.Sprintf(`{"pid":%d}`, pid)); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "no process") {
+	if _, err := run[Killed](t, "kill", fmt.Sprintf(`{"pid":%d}`, pid)); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), fmt.Sprintf("process %d not found", pid)) {
 		t.Errorf("kill of nobody: %v", err)
 	}
 }
 
 func TestKillOfOneWhoDoesNotMind(t *testing.T) {
 	cmd := start(t, "deaf", "deaf")
-	if _, err := run[Killed](t, "kill", fmt.Sprintf(`{"pid":%d,"wait":"100ms"}`, cmd.Process.Pid)); err == nil || !strings.Contains(err.Error(), "not ended within 100ms") {
+	if _, err := run[Killed](t, "kill", fmt.Sprintf(`{"pid":%d,"wait":"100ms"}`, cmd.Process.Pid)); err == nil || !strings.Contains(err.Error(), "did not exit within 100ms") {
 		t.Errorf("TERM: %v", err)
 	}
 	if got, err := run[Killed](t, "kill", fmt.Sprintf(`{"pid":%d,"wait":"1m","signal":"KILL"}`, cmd.Process.Pid)); err != nil || !got.Ended {

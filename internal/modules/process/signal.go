@@ -64,11 +64,11 @@ func find(pid int) (process, error) {
 func fault(pid int, err error) error {
 	switch {
 	case gone(err) && !errors.Is(err, os.ErrPermission):
-		return call.Errorf(call.Failed, "there is no process %d", pid)
+		return call.Errorf(call.Failed, "process %d not found", pid)
 	case errors.Is(err, unix.EINVAL):
 		return call.Errorf(call.Failed, "%d is a thread, not a process", pid)
 	case errors.Is(err, unix.ENOSYS):
-		return call.Errorf(call.Failed, "this kernel has no pidfd_open: it is older than Linux 5.3")
+		return call.Errorf(call.Failed, "this kernel does not support pidfd_open; Linux 5.3 or newer is required")
 	}
 	return fmt.Errorf("process %d: %w", pid, err)
 }
@@ -76,7 +76,8 @@ func fault(pid int, err error) error {
 // check refuses a protected process, and one whose start time is not the expected one.
 func (h handle) check(start uint64) error {
 	if start != 0 && h.Start != start {
-		return call.Errorf(call.Conflict, "process %d started at %d, not %d: the pid was reused", h.PID, h.Start, start)
+		return call.Errorf(call.Conflict, "process %d has the start time %d, not %d: the pid was reused",
+			h.PID, h.Start, start)
 	}
 	if err := guarded(h.process); err != nil {
 		return err
@@ -91,11 +92,11 @@ func (h handle) check(start uint64) error {
 func guarded(p process) error {
 	switch {
 	case p.PID == 1:
-		return call.Errorf(call.Denied, "process 1 is not signalled")
+		return call.Errorf(call.Denied, "cannot signal process 1 (init)")
 	case p.PID == os.Getpid():
-		return call.Errorf(call.Denied, "process %d is the agent", p.PID)
+		return call.Errorf(call.Denied, "process %d is the agent itself, and cannot be signalled", p.PID)
 	case p.kernel:
-		return call.Errorf(call.Denied, "process %d is a kernel thread", p.PID)
+		return call.Errorf(call.Denied, "process %d is a kernel thread, and cannot be signalled", p.PID)
 	}
 	return nil
 }
@@ -124,7 +125,8 @@ func kill(ctx context.Context, env *module.Env, in killIn) (Killed, error) {
 	}
 	if in.Wait > 0 {
 		if out.Ended, err = h.wait(ctx, in.Wait); err == nil && !out.Ended {
-			err = call.Errorf(call.Failed, "process %d got the signal and has not ended within %v", in.PID, in.Wait)
+			err = call.Errorf(call.Failed, "process %d received the signal, but did not exit within %v",
+				in.PID, in.Wait)
 		}
 	}
 	return out, err
@@ -152,7 +154,7 @@ func (h handle) wait(ctx context.Context, limit time.Duration) (bool, error) {
 
 func match(ctx context.Context, env *module.Env, in matchIn) (Matched, error) {
 	if in.Filter == (Filter{}) {
-		return Matched{}, call.Errorf(call.Invalid, "process.match: give a name, a program, a command or a user")
+		return Matched{}, call.Errorf(call.Invalid, "process.match: specify a name, a program, a command or a user")
 	}
 	f, err := in.Filter.compile(ctx, env)
 	if err != nil {
@@ -174,7 +176,8 @@ func match(ctx context.Context, env *module.Env, in matchIn) (Matched, error) {
 	out.Changed = len(found) > 0
 	out.Processes = answer(found, len(found)).Processes
 	if n := len(out.Problems); n > 0 {
-		return out, call.Errorf(call.Failed, "%d processes got the signal, %s", len(found), out.Problems[0])
+		return out, call.Errorf(call.Failed, "signalled %d processes, but could not signal %s",
+			len(found), out.Problems[0])
 	}
 	return out, nil
 }

@@ -37,7 +37,7 @@ func CheckPath(dir string) error {
 }
 
 func refuseSystemDirectory(dir string) error {
-	return call.Errorf(call.Denied, "%s is one of the system's directories, in which a copy never deletes", dir)
+	return call.Errorf(call.Denied, "%s is a system directory; a copy never deletes files there", dir)
 }
 
 type ownFilesKey struct{}
@@ -133,7 +133,7 @@ func (g guard) checkTop(dir string, info fs.FileInfo) error {
 			info, _ = os.Stat(above) // Only the top can be missing.
 		}
 		if info != nil && (g.own[identify(info)] != "" || isStateDirectory(os.DirFS(above))) {
-			return call.Errorf(call.Denied, "%s has Dominion's own files, which a copy never deletes", above)
+			return call.Errorf(call.Denied, "%s contains Dominion's own files, which a copy never deletes", above)
 		}
 	}
 	return nil
@@ -154,7 +154,7 @@ func (g guard) explain(info fs.FileInfo) string {
 	case g.own[id] != "":
 		return ownFiles
 	case g.system[id] != "":
-		return "a directory of the system"
+		return "a system directory"
 	}
 	return ""
 }

@@ -52,7 +52,8 @@ func (h *History) KeepIn(dir *pki.Dir, log *slog.Logger) {
 
 	h.save = func(copies []Copy) {
 		if err := FileHistory.Write(dir, copies); err != nil { // A deployment may be what frees the disk.
-			log.Warn("recent copies not saved; after a restart, an older copy may follow a newer one", "error", err)
+			log.Warn("cannot save the list of recent copies; after a restart, an older copy may overwrite a "+
+				"newer one", "error", err)
 		}
 	}
 }

@@ -25,9 +25,9 @@ import (
 type Report struct {
 	Pruned       string   `json:"pruned,omitempty" doc:"with delete: the directory in which files are deleted, with symbolic links resolved"`
 	Deleted      int      `json:"deleted,omitempty" doc:"number of files, directories and links that were deleted, or would be"`
-	DeletedPaths []string `json:"deleted_paths,omitempty" doc:"the first of the deleted paths, relative to the directory in pruned. A path that ends in a slash stands for a directory and everything in it"`
-	MoreDeleted  int      `json:"more_deleted,omitempty" doc:"how many more paths were deleted than deleted_paths lists"`
-	Spared       []string `json:"spared,omitempty" doc:"mount points and Dominion's own files that delete left alone, with the reasons; at most 20"`
+	DeletedPaths []string `json:"deleted_paths,omitempty" doc:"the first deleted paths, relative to the directory in the pruned field. A path that ends in a slash stands for a directory and everything in it"`
+	MoreDeleted  int      `json:"more_deleted,omitempty" doc:"number of deleted paths that are not listed in deleted_paths"`
+	Spared       []string `json:"spared,omitempty" doc:"mount points and Dominion's own files that were not deleted, with the reasons; at most 20"`
 }
 
 // Summarize says in one line how much is deleted, and where.

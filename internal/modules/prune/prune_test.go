@@ -70,7 +70,7 @@ func TestSystemDirectoryIsKnownUnderAnotherName(t *testing.T) {
 	tree.guard.system = findFiles([]string{dir + "/home"})
 
 	must(t, tree.DeleteExtra(t.Context(), top))
-	if got := tree.Report; got.Deleted != 0 || !slices.Equal(got.Spared, []string{"home: a directory of the system"}) {
+	if got := tree.Report; got.Deleted != 0 || !slices.Equal(got.Spared, []string{"home: a system directory"}) {
 		t.Errorf("the report is %+v", got)
 	}
 	info, err := os.Stat(dir + "/data/home")

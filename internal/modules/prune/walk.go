@@ -124,7 +124,7 @@ func checkComplete(names []string, wanted map[string]blob.Type) error {
 		}
 	}
 	if missing != "" {
-		return fmt.Errorf("it lacks %q after the copy, so nothing in it was deleted", missing)
+		return fmt.Errorf("%q is missing after the copy, so nothing in this directory was deleted", missing)
 	}
 	return nil
 }
@@ -144,7 +144,8 @@ func (w *walk) pruneEntry(ctx context.Context, dir *os.Root, name string, wanted
 	}
 	if w.obstacles && IsObstacle(info.Mode(), wanted) {
 		if isGone, err = w.delete(ctx, dir, name); err == nil && !isGone {
-			err = fmt.Errorf("the source has a %s there, but this is %s that must stay, or has files that must",
+			err = fmt.Errorf("the source has a %s at this path, but the destination is %s that is protected from "+
+				"deletion or contains protected files",
 				wanted, place.Kind(info.Mode()))
 		}
 		return isGone, err
@@ -169,7 +170,7 @@ func (w *walk) delete(ctx context.Context, dir *os.Root, name string) (isGone bo
 	}
 	why := w.guard.explain(info)
 	if strings.HasPrefix(at.Base, place.DraftPrefix) {
-		why = "a draft of Dominion"
+		why = "a temporary file of Dominion"
 	}
 	if isMounted, err := at.IsMountPoint(); err != nil {
 		return errors.Is(err, fs.ErrNotExist), err
@@ -228,7 +229,7 @@ func (w *walk) deleteContent(ctx context.Context, at *place.Place, name string) 
 // name may have been given to another one.
 func (w *walk) enter(at *place.Place, name string) (*os.Root, error) {
 	if strings.Count(name, "/") >= maxDepth {
-		return nil, fmt.Errorf("directories are nested more than %d deep", maxDepth)
+		return nil, fmt.Errorf("directories are nested more than %d levels deep", maxDepth)
 	}
 	dir, err := at.Directory()
 	if err != nil {
@@ -287,7 +288,7 @@ func listNames(dir *os.Root) ([]string, error) {
 		return nil, err
 	}
 	if len(names) > maxNames {
-		return nil, fmt.Errorf("it has more than %d files", maxNames)
+		return nil, fmt.Errorf("the directory contains more than %d files", maxNames)
 	}
 	slices.Sort(names)
 	return names, nil

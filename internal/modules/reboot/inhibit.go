@@ -36,7 +36,7 @@ func (l *logind) inhibitors(ctx context.Context) (all, strong []string, err erro
 		UID, PID             uint32
 	}
 	if err := l.ask(ctx, "ListInhibitors", []any{&locks}); err != nil {
-		return nil, nil, fmt.Errorf("ask systemd-logind what blocks a restart: %w", err)
+		return nil, nil, fmt.Errorf("list the inhibitors of systemd-logind: %w", err)
 	}
 	for _, x := range locks {
 		if !strings.HasPrefix(x.Mode, "block") || !slices.Contains(strings.Split(x.What, ":"), "shutdown") {

@@ -27,6 +27,7 @@ func refuseBadBoot(ctx context.Context, in NowIn) error {
 	if err != nil || problem == "" {
 		return err
 	}
-	return call.Errorf(call.Failed, "not restarted, because its next boot cannot work (force=true restarts anyway): %s",
+	return call.Errorf(call.Failed, "not restarted, because its next boot would fail (use force=true to restart "+
+		"anyway): %s",
 		problem)
 }

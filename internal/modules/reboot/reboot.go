@@ -35,15 +35,15 @@ var Module = module.Module{
 	Doc: "Restarts the machine through systemd-logind. With wait=true, reboot.now finishes when the machine and " +
 		"its agent are back online. The call fails if the machine has not restarted 25 minutes after the planned " +
 		"time, or if another job replaces or cancels the restart. On a diskless node, it also fails if the " +
-		"network boot fails, or brings another capsule than the one that is set. It does not restart a node " +
-		"that is on hold, or whose capsule cannot boot, unless force=true is given. " +
+		"network boot fails, or loads a different capsule from the configured one. It does not restart a node " +
+		"that is on hold, or whose capsule cannot boot, unless force=true is specified. " +
 		"With if_wanted=true, and without force or delay, " +
 		"reboot.now first lets package changes finish. If a restart is wanted then, it waits for the changes, " +
-		"commands and lists of steps that were running at its arrival; at its timeout it fails and does not " +
+		"commands and lists of steps that were running when the call arrived; at its timeout it fails and does not " +
 		"restart. If another job's restart is due within a minute, it shares that restart. Any other reboot.now " +
 		"waits for nothing, and replaces a planned restart. A program can block a restart with an inhibitor " +
 		"(systemd-inhibit), as apt and rpm do while they install. Since systemd 257, reboot.now then fails and " +
-		"names that program, unless force=true is given. On an older systemd, reboot.now with if_wanted=true, " +
+		"names that program, unless force=true is specified. On an older systemd, reboot.now with if_wanted=true, " +
 		"and without force or delay, waits for the program as for a job; any other reboot.now restarts anyway. " +
 		"reboot.status reports that a restart is wanted if /run/reboot-required (Debian, Ubuntu) or " +
 		"/run/reboot-needed (SUSE) exists, or if a kernel was installed since the boot. On a network-booted node, " +
@@ -80,9 +80,9 @@ var here = machine{bus: bus.Socket, bootID: "/proc/sys/kernel/random/boot_id", r
 
 // NowIn is the input of now.
 type NowIn struct {
-	Delay    time.Duration `json:"delay" doc:"time until the restart; a delay below 2s is raised to 2s, so that the agent can still send its answer" default:"0s" min:"0s" max:"168h"`
+	Delay    time.Duration `json:"delay" doc:"time until the restart; a delay below 2s is raised to 2s, so that the agent can still send its result" default:"0s" min:"0s" max:"168h"`
 	Message  string        `json:"message" doc:"message for logged-in users" max:"512"`
-	Wait     bool          `json:"wait" doc:"do not answer until the machine is back online; the delay counts towards the call's timeout (default 30m)"`
+	Wait     bool          `json:"wait" doc:"do not return until the machine is back online; the delay counts towards the call's timeout (default 30m)"`
 	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
 	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted; without force or delay, wait for running jobs first, and obey inhibitors"`
 	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor, or a diskless node cannot boot, and do not wait for running jobs"`
@@ -102,7 +102,7 @@ type Planned struct {
 	For       []string   `json:"for,omitempty" doc:"with if_wanted: the packages that need the restart"`
 	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores, because force is set, or because systemd is older than version 257 and this call does not wait for them"`
 	WaitsFor  []string   `json:"waits_for,omitempty" doc:"in a dry run: the running jobs and inhibitors that would finish before the restart"`
-	Kills     []string   `json:"kills,omitempty" doc:"the jobs that were running when the restart was planned, except reads; it kills those that do not finish in time"`
+	Kills     []string   `json:"kills,omitempty" doc:"the jobs that were running when the restart was planned, except read-only ones; the restart kills those that do not finish in time"`
 	VNFS      string     `json:"vnfs,omitempty" doc:"on a node that was provisioned at this boot: the capsule that it runs now"`
 }
 
@@ -136,7 +136,7 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 }
 
 // errWaited means that planRestart has waited for an inhibitor, whose program may have changed what it had checked.
-var errWaited = errors.New("the restart has waited for an inhibitor")
+var errWaited = errors.New("the restart was delayed by an inhibitor")
 
 // planRestart makes all checks, and then plans the restart.
 func (m machine) planRestart(
@@ -206,7 +206,7 @@ func (m machine) planRestart(
 		plan = l.force
 	}
 	if err := plan(ctx, at, in.Message); err != nil {
-		return Planned{}, fmt.Errorf("plan the restart: %w", err)
+		return Planned{}, fmt.Errorf("schedule the restart: %w", err)
 	}
 	reboot.Plan(at, in.Wait)
 	if in.Wait {
@@ -231,7 +231,8 @@ func (m machine) checkWanted(ctx context.Context, env *module.Env, in NowIn) (bo
 // note saves n with the current boot id, for resume.
 func (m machine) note(env *module.Env, n bootNote) error {
 	if env.Keep == nil {
-		return call.Errorf(call.Failed, "this agent keeps no journal on disk, so it cannot answer after a restart; leave out wait")
+		return call.Errorf(call.Failed, "this agent keeps no journal on disk, so it cannot report a result after a "+
+			"restart; omit wait=true")
 	}
 	var err error
 	if n.Boot, err = m.boot(); err != nil {
@@ -249,7 +250,7 @@ func (m machine) note(env *module.Env, n bootNote) error {
 func (m machine) boot() (string, error) {
 	b, err := os.ReadFile(m.bootID)
 	if err != nil {
-		return "", fmt.Errorf("read the id of this boot: %w", err)
+		return "", fmt.Errorf("read the boot id: %w", err)
 	}
 	return strings.TrimSpace(string(b)), nil
 }
@@ -270,7 +271,8 @@ func (m machine) readInitStart() string {
 func (m machine) resume(ctx context.Context, _ *module.Env, note []byte) (any, error) {
 	var n bootNote
 	if err := json.Unmarshal(note, &n); err != nil || n.Boot == "" {
-		return nil, call.Errorf(call.Unknown, "the note of the call cannot be read: whether the machine restarted for it is not known")
+		return nil, call.Errorf(call.Unknown, "cannot read the saved state of this call, so it is not known whether "+
+			"the machine restarted")
 	}
 	boot, err := m.boot()
 	if err != nil {
@@ -283,7 +285,8 @@ func (m machine) resume(ctx context.Context, _ *module.Env, note []byte) (any, e
 			turn.FindCall(ctx).RestoreRestart(n.At)
 			return nil, module.ErrLater // only the agent has restarted; the reboot is still to come
 		}
-		return nil, call.Errorf(call.Failed, "the machine has not restarted: it was planned for %s and the agent has started again in the same boot", n.At.UTC().Format(time.RFC3339))
+		return nil, call.Errorf(call.Failed, "the machine has not restarted: the restart was planned for %s, but "+
+			"only the agent has restarted", n.At.UTC().Format(time.RFC3339))
 	}
 	out := Planned{Changed: true, Back: true, BootID: boot, Kills: n.Kills}
 	out.Seconds = max(0, time.Since(n.Begun).Round(time.Millisecond).Seconds())
@@ -326,7 +329,7 @@ type Cancelled struct {
 	Changed bool       `json:"changed" doc:"whether a restart or halt was planned, or a reboot was waiting"`
 	Kind    string     `json:"kind,omitempty" doc:"what was planned: reboot, poweroff or halt"`
 	At      *time.Time `json:"at,omitempty" doc:"the planned time"`
-	Waiting []string   `json:"waiting,omitempty" doc:"the jobs whose reboot was still waiting for other work; they fail"`
+	Waiting []string   `json:"waiting,omitempty" doc:"the reboot jobs that were still waiting for other work to finish; these jobs fail"`
 }
 
 func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancelled, error) {
@@ -373,7 +376,7 @@ func (m machine) status(ctx context.Context, env *module.Env, _ struct{}) (Statu
 		return Status{}, err
 	}
 	if out.BootedAt, err = m.bootedAt(); err != nil {
-		return Status{}, fmt.Errorf("read when the machine started: %w", err)
+		return Status{}, fmt.Errorf("read the boot time: %w", err)
 	}
 	if out.Wanted, out.For, err = m.wanted(ctx, env); err != nil {
 		return Status{}, err
@@ -403,7 +406,7 @@ func (m machine) dial(ctx context.Context) (*logind, error) {
 	conn, err := bus.Dial(ctx, m.bus)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		return nil, call.Errorf(call.Failed, "this machine has no systemd-logind: there is no bus at %s", m.bus)
+		return nil, call.Errorf(call.Failed, "this machine has no systemd-logind: no D-Bus is listening at %s", m.bus)
 	case err != nil:
 		return nil, fmt.Errorf("connect to systemd-logind: %w", err)
 	}
@@ -463,11 +466,12 @@ func (l *logind) planned(ctx context.Context) (kind string, at *time.Time, err e
 		if e, ok := errors.AsType[dbus.Error](err); ok && (strings.HasSuffix(e.Name, ".ServiceUnknown") || strings.Contains(e.Name, ".Spawn.")) {
 			return "", nil, call.Errorf(call.Failed, "this machine has no systemd-logind")
 		}
-		return "", nil, fmt.Errorf("ask systemd-logind what is planned: %w", err)
+		return "", nil, fmt.Errorf("query systemd-logind for a scheduled shutdown: %w", err)
 	}
 	pair, ok := v.Value().([]any)
 	if !ok || len(pair) != 2 {
-		return "", nil, call.Errorf(call.Failed, "systemd-logind answers %s when asked what is planned", v)
+		return "", nil, call.Errorf(call.Failed, "unexpected response %s from systemd-logind to the query for a "+
+			"scheduled shutdown", v)
 	}
 	kind, _ = pair[0].(string)
 	us, _ := pair[1].(uint64)

@@ -101,8 +101,8 @@ func TestResume(t *testing.T) {
 		{"the agent alone", bootNote{"second", time.Now(), time.Now().Add(time.Minute), "", nil}, "", false, module.ErrLater.Error()},
 		{"not restarted", bootNote{"second", time.Now(), time.Now().Add(-time.Hour), "", nil}, "", false, "failed: the machine has not restarted"},
 		{"clock set back", bootNote{"first", time.Now().Add(time.Hour), time.Now(), "", nil}, "", true, ""},
-		{"garbage", bootNote{}, "x", false, "unknown: the note"},
-		{"empty", bootNote{}, "{}", false, "unknown: the note"},
+		{"garbage", bootNote{}, "x", false, "unknown: cannot read the saved state"},
+		{"empty", bootNote{}, "{}", false, "unknown: cannot read the saved state"},
 	} {
 		b := []byte(test.raw)
 		if test.raw == "" {

@@ -33,7 +33,7 @@ var corePackages = []string{
 func (m machine) wanted(ctx context.Context, env *module.Env) (wanted bool, packages []string, err error) {
 	since, err := m.startedAt()
 	if err != nil {
-		return false, nil, fmt.Errorf("read when the machine started: %w", err)
+		return false, nil, fmt.Errorf("read the boot time: %w", err)
 	}
 	for _, flag := range []string{"run/reboot-required", "run/reboot-needed"} {
 		if t, exists := readFileTimes(filepath.Join(m.root, flag)); exists && !t.isFromImage(since) {
@@ -46,7 +46,7 @@ func (m machine) wanted(ctx context.Context, env *module.Env) (wanted bool, pack
 	if info, err := os.Stat(filepath.Join(m.root, "var/lib/dpkg/status")); err == nil && info.Size() > 0 {
 		more = m.newKernels(since)
 	} else if more, err = m.newRPMs(ctx, env, since); err != nil {
-		return false, nil, fmt.Errorf("find the packages that want a restart: %w", err)
+		return false, nil, fmt.Errorf("find the packages that require a restart: %w", err)
 	}
 	var once []string
 	for _, name := range append(packages, more...) {

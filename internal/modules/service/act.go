@@ -151,9 +151,9 @@ func (u *unit) allows(a action, dry bool) error {
 	case load == "masked":
 		return call.Errorf(call.Failed, "%s %s: it is masked", a.verb, u.name)
 	case load != "loaded":
-		return call.Errorf(call.Failed, "%s %s: its file could not be read (%s)", a.verb, u.name, load)
+		return call.Errorf(call.Failed, "%s %s: its unit file could not be loaded (%s)", a.verb, u.name, load)
 	case a.method == reload.method && !get[bool](u.props, "CanReload"):
-		return call.Errorf(call.Failed, "reload %s: it cannot be reloaded; restart it", u.name)
+		return call.Errorf(call.Failed, "reload %s: it cannot be reloaded; restart it instead", u.name)
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func (u *unit) act(ctx context.Context, w *watch) error {
 	}
 	result, err := awaitJob(ctx, signals, job)
 	if err != nil {
-		return fmt.Errorf("%s %s, which systemd continues: %w", a.verb, u.name, err)
+		return fmt.Errorf("%s %s: stopped waiting, but systemd continues the operation: %w", a.verb, u.name, err)
 	}
 	if result != "done" && result != "skipped" { // skipped: the job does not apply to the unit's state
 		return u.failed(ctx, a, result)
@@ -233,7 +233,7 @@ func awaitJob(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectP
 				if cause := context.Cause(ctx); cause != nil {
 					return "", cause
 				}
-				return "", errors.New("the connection to systemd ended")
+				return "", errors.New("the connection to systemd was closed")
 			}
 			var id uint32
 			var path dbus.ObjectPath
@@ -250,10 +250,11 @@ func awaitJob(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectP
 // failed returns an error that explains a job's result.
 func (u *unit) failed(ctx context.Context, a action, result string) error {
 	why := map[string]string{
-		"canceled": "another job replaced it", "timeout": "it exceeded systemd's timeout",
-		"dependency": "a dependency failed", "collected": "systemd forgot it", "once": "it may be started only once",
+		"canceled": "another systemd job replaced this one", "timeout": "it exceeded systemd's timeout",
+		"dependency": "a dependency failed", "collected": "systemd discarded the job as no longer needed",
+		"once": "it may be started only once",
 	}[result]
-	why = cmp.Or(why, "systemd says "+result)
+	why = cmp.Or(why, "systemd reports the result "+result)
 	if p, err := u.service(ctx); err == nil && result == "failed" {
 		why = cmp.Or(describeFailure(p), why)
 	}
@@ -267,7 +268,7 @@ func describeFailure(p map[string]dbus.Variant) string {
 		return ""
 	}
 	if status := get[int32](p, "ExecMainStatus"); status != 0 {
-		return fmt.Sprintf("it ended with %s %d", result, status)
+		return fmt.Sprintf("it failed with %s %d", result, status)
 	}
-	return "it ended with " + result
+	return "it failed with " + result
 }

@@ -32,10 +32,10 @@ func (u *unit) confirmInitScript(ctx context.Context, w *watch) error {
 	_, err := process.System.Output(ctx, ask)
 	switch status, _ := process.Status(err); status {
 	case deadWithPIDFile, deadWithLockFile:
-		return call.Errorf(call.Failed, "%s %s: it is active, but %s status says that its daemon is dead; "+
+		return call.Errorf(call.Failed, "%s %s: it is active, but '%s status' reports that its daemon is dead; "+
 			"find the cause, and call service.restart; %s", w.action.verb, u.name, script, settleHint)
 	case notRunning: // A script that only sets something up may always say so.
-		w.warn(script + " status says that it is not running")
+		w.warn("'" + script + " status' reports that the service is not running")
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // settleHint ends each failure that systemd itself has not reported.
-const settleHint = "settle=0 skips this check"
+const settleHint = "use settle=0 to skip this check"
 
 // listRunningParts returns the parts that must still run after the action. A part names the unit in PartOf=, as the
 // clusters of Debian's postgresql.service do.
@@ -81,7 +81,7 @@ func (u *unit) findFault(ctx context.Context, a action, invocation string) (stri
 	case u.runs() && u.invocation() == invocation:
 		return "", nil
 	case u.hasUnmetCondition():
-		return "a condition in its file is not met", nil
+		return "a condition in its unit file is not met", nil
 	case failure != "":
 		return failure, nil
 	case isTask && hasExited:
@@ -111,7 +111,7 @@ func (u *unit) checkOtherParts(ctx context.Context, w *watch, parts []*unit) err
 			return call.Errorf(call.Failed, "%s %s: it did not start; %s",
 				w.action.verb, part.nameWithin(u), settleHint)
 		}
-		w.warn("its part " + part.name + " did not start")
+		w.warn("its sub-unit " + part.name + " did not start")
 	}
 	return nil
 }
@@ -141,10 +141,11 @@ func (u *unit) confirmActive(ctx context.Context, w *watch) error {
 			continue
 		}
 		if !hasRunningPart {
-			return call.Errorf(call.Failed, "%s %s: it is active, but its part %s is %s; call service.restart %[2]s; %[5]s",
+			return call.Errorf(call.Failed, "%s %s: it is active, but its sub-unit %s is %s; call service.restart "+
+				"%[2]s; %[5]s",
 				w.action.verb, u.name, part.name, state, settleHint)
 		}
-		w.warn("its part " + part.name + " is " + state)
+		w.warn("its sub-unit " + part.name + " is " + state)
 	}
 	return nil
 }
@@ -172,7 +173,7 @@ func (u *unit) confirmStopped(ctx context.Context, w *watch) error {
 	if err := w.pause(ctx, w.settle, u); err != nil || stop.idle(u) {
 		return err
 	}
-	return call.Errorf(call.Failed, "stop %s: it was started again; first stop %s; %s",
+	return call.Errorf(call.Failed, "stop %s: another unit started it again; first stop %s; %s",
 		u.name, strings.Join(starters, ", "), settleHint)
 }
 
@@ -187,7 +188,7 @@ func (u *unit) nameWithin(whole *unit) string {
 	if u == whole {
 		return u.name
 	}
-	return u.name + ", a part of " + whole.name
+	return u.name + ", a sub-unit of " + whole.name
 }
 
 func (u *unit) hasProcess() bool { return u.text("SubState") == "running" }

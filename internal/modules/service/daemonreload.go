@@ -66,12 +66,13 @@ func (s *systemd) loadCurrent(ctx context.Context, name string, dry bool) (*unit
 	stale := files.changed(u) || u.relatedChanged(ctx, files)
 	switch {
 	case dry && stale && u.missing():
-		return nil, call.Errorf(call.Failed, "there is no unit %s on this machine; a real run would look again after a daemon-reload", u.name)
+		return nil, call.Errorf(call.Failed, "unit %s not found on this machine; without the dry run, the agent "+
+			"would run daemon-reload and check again", u.name)
 	case dry && stale && files.removed(u):
 		return nil, u.notFound()
 	case !dry && (stale || u.missing()): // a generator may make the missing unit
 		if err := s.daemonReload(ctx); err != nil && stale {
-			return nil, fmt.Errorf("the files of %s have changed: %w", u.name, err)
+			return nil, fmt.Errorf("the unit files of %s have changed: %w", u.name, err)
 		}
 		if u, err = s.lookUp(ctx, name); err != nil {
 			return nil, err
@@ -116,7 +117,7 @@ func (s *systemd) unitFiles(ctx context.Context) (unitFiles, error) {
 	})
 	var boot, reload uint64
 	if err := s.property(ctx, "UnitsLoadStartTimestamp", &boot); err != nil {
-		return f, fmt.Errorf("ask systemd when it read its units: %w", err)
+		return f, fmt.Errorf("query the time of systemd's last daemon-reload: %w", err)
 	}
 	err := s.property(ctx, "UnitsLoadTimestamp", &reload)
 	if _, unknown := errors.AsType[dbus.Error](err); unknown {
@@ -125,7 +126,7 @@ func (s *systemd) unitFiles(ctx context.Context) (unitFiles, error) {
 			reload = uint64(info.ModTime().UnixMicro())
 		}
 	} else if err != nil {
-		return f, fmt.Errorf("ask systemd when it read its units: %w", err)
+		return f, fmt.Errorf("query the time of systemd's last daemon-reload: %w", err)
 	}
 	f.read = time.UnixMicro(int64(max(boot, reload)))
 	return f, nil

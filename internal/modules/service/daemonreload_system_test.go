@@ -82,7 +82,8 @@ func removedUnit(t *testing.T, do func(string, any) (map[string]any, error)) {
 	if got, err := do("stop", args{"name": "gone"}); err != nil || got["changed"] != true || got["active"] != "inactive" {
 		t.Errorf("stop of a removed unit = %v, %v", got, err)
 	}
-	if got, err := do("start", args{"name": "gone"}); err == nil || !strings.Contains(err.Error(), "there is no unit gone.service") {
+	if got, err := do("start",
+		args{"name": "gone"}); err == nil || !strings.Contains(err.Error(), "unit gone.service not found") {
 		t.Errorf("start of a removed unit = %v, %v", got, err)
 	}
 }

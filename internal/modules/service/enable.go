@@ -113,7 +113,7 @@ func (u *unit) canSetEnabled(state string, on bool) (bool, error) {
 	case "linked", "linked-runtime": // Disabling would remove the link to the unit's file.
 		return on, nil
 	case "static":
-		return false, call.Errorf(call.Failed, "%s is static: its file has no [Install] section", u.name)
+		return false, call.Errorf(call.Failed, "%s is static: its unit file has no [Install] section", u.name)
 	case "masked", "masked-runtime":
 		if !on {
 			return false, nil
@@ -123,7 +123,7 @@ func (u *unit) canSetEnabled(state string, on bool) (bool, error) {
 		return false, call.Errorf(call.Failed,
 			"%s is generated from another file, such as fstab; change it there", u.name)
 	}
-	return false, call.Errorf(call.Failed, "%s is %s, and neither enabled nor disabled", u.name, state)
+	return false, call.Errorf(call.Failed, "%s is %s, so it cannot be enabled or disabled", u.name, state)
 }
 
 // needsLinks reports whether the state of a unit file contradicts the request.
@@ -192,7 +192,8 @@ func (u *unit) setEnabled(ctx context.Context, on bool, out *Enabled) error {
 	}
 	if out.Changed {
 		if err := u.daemonReload(ctx); err != nil {
-			return fmt.Errorf("%s %s: it is done, but systemd did not reload its files: %w", verb, u.name, err)
+			return fmt.Errorf("%s %s: the change was made, but systemd did not reload its unit files: %w",
+				verb, u.name, err)
 		}
 	}
 

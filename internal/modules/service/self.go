@@ -33,7 +33,8 @@ func (m machine) resume(ctx context.Context, env *module.Env, note []byte) (any,
 	}
 	out := Acted{Name: st.Name, Changed: true, Active: st.Active, Sub: st.Sub, Result: st.Result}
 	if st.Active == "inactive" || st.Active == "failed" {
-		return out, call.Errorf(call.Failed, "restart %s: it is %s, and the agent was started in another way", st.Name, st.Active)
+		return out, call.Errorf(call.Failed, "restart %s: the unit is %s; the running agent was not started by "+
+			"this unit", st.Name, st.Active)
 	}
 	return out, nil
 }

@@ -16,8 +16,8 @@ var Module = module.Module{
 		"until systemd has finished the operation, and then checks the outcome; settle=0 skips that check. " +
 		"If the call times out first, systemd still continues the " +
 		"operation. If unit files, drop-ins or fstab have changed, the methods start, restart, reload and enable " +
-		"run daemon-reload first. You can also restart or stop the agent's own unit. After a restart, the new " +
-		"agent process sends the answer. For a stop, the agent answers as soon as systemd has begun to stop it. " +
+		"run daemon-reload first. You can also restart or stop the agent's own unit. After a restart, the new agent " +
+		"process sends the result. For a stop, the agent responds as soon as systemd has begun to stop it. " +
 		"The agent refuses to restart itself, even in a dry run, if it could not start again with its current " +
 		"configuration and other files. On a machine without systemd, every method returns an error.",
 	Methods: []module.Method{
@@ -48,10 +48,10 @@ type Status struct {
 	Running     bool       `json:"running" doc:"whether it is active or reloading"`
 	Active      string     `json:"active" doc:"active, reloading, inactive, failed, activating, deactivating or maintenance"`
 	Sub         string     `json:"sub" doc:"the detailed state, such as running or exited"`
-	Load        string     `json:"load" doc:"whether its file could be read: loaded, masked, error …"`
+	Load        string     `json:"load" doc:"the unit's load state, such as loaded, masked or error"`
 	Enabled     string     `json:"enabled" doc:"its state at boot: enabled, disabled, static, masked …; empty if it has no file"`
 	File        string     `json:"file,omitempty" doc:"its file"`
-	NeedsReload bool       `json:"needs_daemon_reload,omitempty" doc:"its files have changed since the last daemon-reload"`
+	NeedsReload bool       `json:"needs_daemon_reload,omitempty" doc:"whether its unit files have changed since the last daemon-reload"`
 	Since       *time.Time `json:"since,omitempty" doc:"when it entered its current active state"`
 	PID         uint32     `json:"pid,omitempty" doc:"the main process of a service"`
 	MemoryBytes uint64     `json:"memory_bytes,omitempty" doc:"memory of a service, where the kernel counts it"`
@@ -71,15 +71,15 @@ type ListIn struct {
 // Units is the answer of list.
 type Units struct {
 	Units []Unit `json:"units" doc:"the units, by name; at most 3000"`
-	Cut   int    `json:"cut,omitempty" doc:"number of units left out"`
+	Cut   int    `json:"cut,omitempty" doc:"number of units omitted from the list"`
 }
 
 // Unit is an entry of Units.
 type Unit struct {
 	Name        string `json:"name" doc:"the unit, with its suffix"`
 	Description string `json:"description,omitempty" doc:"the unit's description"`
-	Load        string `json:"load,omitempty" doc:"whether its file could be read; empty when it is not loaded"`
-	Active      string `json:"active,omitempty" doc:"active, inactive, failed …; empty when it is not loaded"`
+	Load        string `json:"load,omitempty" doc:"the unit's load state; empty when it is not loaded"`
+	Active      string `json:"active,omitempty" doc:"the unit's state, such as active, inactive or failed; empty when it is not loaded"`
 	Sub         string `json:"sub,omitempty" doc:"the detailed state"`
 	Enabled     string `json:"enabled,omitempty" doc:"its state at boot"`
 }
@@ -93,7 +93,7 @@ type ActIn struct {
 
 // Settling is the last input of the methods that start or stop a unit.
 type Settling struct {
-	Settle time.Duration `json:"settle" doc:"how long the unit must keep its new state after it was started, reloaded or stopped; 0 accepts systemd's own verdict at once" default:"2s" min:"0s" max:"1h"`
+	Settle time.Duration `json:"settle" doc:"how long the unit must keep its new state after it was started, reloaded or stopped; 0 skips this check and trusts systemd's result" default:"2s" min:"0s" max:"1h"`
 }
 
 // Acted is the answer of start, stop, restart and reload. After a dry run it holds the current state.
@@ -115,7 +115,7 @@ type DaemonReloadIn struct {
 
 // Reloaded is the answer of daemon_reload.
 type Reloaded struct {
-	Changed bool `json:"changed" doc:"whether systemd read its files again, or would"`
+	Changed bool `json:"changed" doc:"whether systemd reloaded its unit files, or would reload them"`
 }
 
 // EnableIn is the input of enable and disable.

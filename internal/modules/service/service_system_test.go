@@ -105,7 +105,7 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		err          string // its beginning; empty: none
 		want         args   // what the answer has among other things
 	}{
-		{"not there", "status", args{"name": "nosuch"}, "failed: there is no unit nosuch.service on this machine", nil},
+		{"not there", "status", args{"name": "nosuch"}, "failed: unit nosuch.service not found on this machine", nil},
 		{"at rest", "status", args{"name": "good"}, "", args{"name": "good.service", "description": "A good one", "running": false, "active": "inactive", "enabled": "disabled"}},
 		{"at boot", "status", args{"name": "boot-one"}, "", args{"running": true, "sub": "running"}},
 		{"target", "status", args{"name": "box.target"}, "", args{"running": true, "active": "active"}},
@@ -122,12 +122,15 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		{"stop again", "stop", args{"name": "good"}, "", args{"changed": false, "active": "inactive"}},
 		{"waits for the end", "start", args{"name": "slow"}, "", args{"changed": true, "active": "active", "sub": "exited"}},
 		{"stop slow", "stop", args{"name": "slow"}, "", args{"changed": true}},
-		{"fails", "start", args{"name": "bad"}, "failed: start bad.service: it ended with exit-code 7", args{"changed": true, "active": "failed", "result": "exit-code"}},
-		{"fails at once", "start", args{"name": "notthere"}, "failed: start notthere.service: it ended with exit-code 203", args{"changed": true, "active": "failed"}},
+		{"fails", "start", args{"name": "bad"}, "failed: start bad.service: it failed with exit-code 7",
+			args{"changed": true, "active": "failed", "result": "exit-code"}},
+		{"fails at once", "start", args{"name": "notthere"}, "failed: start notthere.service: it failed with " +
+			"exit-code 203", args{"changed": true, "active": "failed"}},
 		{"status of a failure", "status", args{"name": "bad"}, "", args{"active": "failed", "result": "exit-code", "exit_status": 7.0}},
 		{"needs one that fails", "start", args{"name": "needs"}, "failed: start needs.service: a dependency failed", args{"changed": false, "active": "inactive"}},
 		{"refused", "start", args{"name": "refuses"}, "failed: start refuses.service: Operation refused", args{"changed": false}},
-		{"broken", "start", args{"name": "broken"}, "failed: start broken.service: its file could not be read (bad-setting)", nil},
+		{"broken", "start", args{"name": "broken"}, "failed: start broken.service: its unit file could not be " +
+			"loaded (bad-setting)", nil},
 		{"dry broken", "start", args{"name": "broken", "dry_run": true}, "failed: start broken.service", nil},
 		{"dry enable", "enable", args{"name": "good", "dry_run": true}, "", args{"changed": true, "enabled": "disabled"}},
 		{"enable", "enable", args{"name": "good"}, "", args{"changed": true, "enabled": "enabled", "active": "inactive", "links": []any{"/etc/systemd/system/fine.service", "/etc/systemd/system/multi-user.target.wants/good.service"}}},
@@ -208,7 +211,7 @@ func timesOut(t *testing.T, m machine) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), limit, mine)
 		out, err := m.start(ctx, &module.Env{}, ActIn{Which: Which{"endless"}})
 		cancel()
-		if errors.Is(err, mine) && strings.Contains(err.Error(), "which systemd continues") {
+		if errors.Is(err, mine) && strings.Contains(err.Error(), "but systemd continues the operation") {
 			break
 		}
 		if err == nil || limit > wait.Patience/4 {

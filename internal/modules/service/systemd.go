@@ -37,7 +37,7 @@ var here = machine{bus: bus.Socket, systemd: bus.Systemd}
 // missing implements Module.Missing. It checks the same directory as sd_booted(3).
 func (m machine) missing() string {
 	if info, err := os.Stat(path.Join(path.Dir(m.systemd), "system")); err != nil || !info.IsDir() {
-		return "this machine does not run systemd, or not as its first process"
+		return "this machine does not run systemd as its init system"
 	}
 	return ""
 }
@@ -57,7 +57,8 @@ func (m machine) dial(ctx context.Context) (*systemd, error) {
 	}
 	switch {
 	case absent(err):
-		return nil, call.Errorf(call.Failed, "this machine does not run systemd, or not as its first process: nothing answers at %s or %s", m.bus, m.systemd)
+		return nil, call.Errorf(call.Failed, "this machine does not run systemd as its init system: nothing is "+
+			"listening at %s or %s", m.bus, m.systemd)
 	case err != nil:
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
@@ -66,7 +67,8 @@ func (m machine) dial(ctx context.Context) (*systemd, error) {
 	if err := s.ask(ctx, s.root, "org.freedesktop.DBus.Properties.Get", []any{&version}, dest+".Manager", "Version"); err != nil {
 		conn.Close()
 		if e, ok := errors.AsType[dbus.Error](err); ok && (strings.HasSuffix(e.Name, ".ServiceUnknown") || strings.Contains(e.Name, ".Spawn.")) {
-			return nil, call.Errorf(call.Failed, "this machine does not run systemd, or not as its first process: nobody on %s is %s", m.bus, dest)
+			return nil, call.Errorf(call.Failed, "this machine does not run systemd as its init system: the D-Bus "+
+				"at %s has no service %s", m.bus, dest)
 		}
 		return nil, fmt.Errorf("connect to systemd: %w", err)
 	}
@@ -127,9 +129,10 @@ func (u *unit) missing() bool { return u.text("LoadState") == "not-found" }
 
 func (u *unit) notFound() error {
 	if u.runs() {
-		return call.Errorf(call.Failed, "the file of %s has been removed; the unit still runs, and service.stop ends it", u.name)
+		return call.Errorf(call.Failed, "the unit file of %s has been removed, but the unit is still running; stop "+
+			"it with service.stop", u.name)
 	}
-	return call.Errorf(call.Failed, "there is no unit %s on this machine", u.name)
+	return call.Errorf(call.Failed, "unit %s not found on this machine", u.name)
 }
 
 // lookUp looks up a unit. systemd loads its file if necessary.
@@ -257,7 +260,7 @@ func (s *systemd) list(ctx context.Context, in ListIn) (Units, error) {
 	}
 	var files []unitFile
 	if err := s.ask(ctx, s.root, manager+"ListUnitFilesByPatterns", []any{&files}, []string{}, []string{pattern}); err != nil {
-		return Units{}, fmt.Errorf("list files of units: %w", err)
+		return Units{}, fmt.Errorf("list unit files: %w", err)
 	}
 	all := map[string]Unit{}
 	for _, u := range loaded {

@@ -55,7 +55,8 @@ func (u *unit) confirmDisabled(ctx context.Context, w *watch, in EnableIn) error
 			return err
 		}
 		if len(sockets) > 0 {
-			return call.Errorf(call.Failed, "disable %s: it is stopped, but %s still listens, and would start it; "+
+			return call.Errorf(call.Failed, "disable %s: it is stopped, but %s is still listening and would start "+
+				"it again; "+
 				"call service.disable %[2]s now=true, and then repeat this call", u.name, sockets[0])
 		}
 	}

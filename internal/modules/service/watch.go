@@ -41,7 +41,7 @@ func (w *watch) pause(ctx context.Context, d time.Duration, units ...*unit) erro
 	}
 
 	if err := await.Sleep(ctx, d); err != nil {
-		return fmt.Errorf("%s %s: systemd has done it, but the outcome is not checked: %w",
+		return fmt.Errorf("%s %s: systemd completed the operation, but the unit's state was not verified: %w",
 			w.action.verb, units[0].name, err)
 	}
 	return refreshUnits(ctx, units)

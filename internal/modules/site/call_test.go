@@ -171,7 +171,7 @@ func TestChanged(t *testing.T) {
 		t.Errorf("the same method of a newer file: %s, %v", out, err)
 	}
 	s.write(t, "moving", strings.Replace(script("moving", `echo '{"n":3}'`), `"change"`, `"destroy"`, 1))
-	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "not the same method") {
+	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "is no longer the same") {
 		t.Errorf("another method: %s, %v", out, err)
 	}
 	must(t, os.Chmod(filepath.Join(s.dir, "moving"), 0o777))
@@ -179,7 +179,7 @@ func TestChanged(t *testing.T) {
 		t.Errorf("writable: %s, %v", out, err)
 	}
 	must(t, os.Remove(filepath.Join(s.dir, "moving")))
-	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "gone") {
+	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "was removed") {
 		t.Errorf("gone: %s, %v", out, err)
 	}
 	if s.Load(t.Context(), false); len(s.all()) != 0 {

@@ -111,11 +111,12 @@ func (s *Set) logChanges(known map[string]*entry, entries []*entry) {
 		case e.reason != "":
 			s.log.Warn("custom module is disabled", "module", e.name, "reason", e.reason)
 		default:
-			s.log.Info("custom module is offered", "module", e.name, "version", e.description.Version, "digest", e.digest)
+			s.log.Info("custom module is available", "module", e.name, "version", e.description.Version, "digest",
+				e.digest)
 		}
 	}
 	for _, e := range known {
-		s.log.Info("custom module is gone", "module", e.name)
+		s.log.Info("custom module was removed", "module", e.name)
 	}
 }
 
@@ -138,7 +139,7 @@ func (s *Set) files() (names []string, whole string) {
 		}
 	}
 	if len(names) > maxFiles {
-		return nil, fmt.Sprintf("%d files are more than %d", len(names), maxFiles)
+		return nil, fmt.Sprintf("too many files: %d (the limit is %d)", len(names), maxFiles)
 	}
 	return names, ""
 }
@@ -153,7 +154,8 @@ func limitSchemas(entries []*entry) {
 		b, err := module.EncodeSchemas(e.description.Methods)
 		if sum += len(b); err != nil || sum > maxSchemas {
 			cut := *e
-			cut.reason = fmt.Sprintf("this module and those before it have more than %d bytes of schemas", maxSchemas)
+			cut.reason = fmt.Sprintf("this module would bring the total size of the custom modules' schemas above "+
+				"the limit of %d bytes", maxSchemas)
 			entries[i] = &cut
 			sum -= len(b)
 		}
@@ -184,12 +186,13 @@ func (s *Set) look(ctx context.Context, path string, old *entry, again bool) *en
 const changingTries = 3 // attempts while a file keeps changing
 
 // changing is the one temporary reason: look retries the file.
-const changing = "it changed while it described itself"
+const changing = "the file changed while its description was being read"
 
 // read fills an entry with its program's description.
 func (s *Set) read(ctx context.Context, e *entry) (err error) {
 	if !nameShape().MatchString(e.name) {
-		return fmt.Errorf("its name is not a module name: use lower-case letters, digits and underscores, without an extension such as .sh or .py")
+		return fmt.Errorf("the file name is not a valid module name: use lower-case letters, digits and " +
+			"underscores, without an extension such as .sh or .py")
 	}
 	if why := s.nameTaken(e.name); why != "" {
 		return errors.New(why)
@@ -214,9 +217,9 @@ func (s *Set) read(ctx context.Context, e *entry) (err error) {
 func (s *Set) nameTaken(name string) string {
 	switch {
 	case module.Reserved(name):
-		return fmt.Sprintf("the name %q is reserved: administrative actions begin with it", name)
+		return fmt.Sprintf("the name %q is reserved for administrative actions", name)
 	case s.taken != nil && s.taken(name):
-		return fmt.Sprintf("the agent has a built-in module %q", name)
+		return fmt.Sprintf("the agent already has a built-in module %q", name)
 	}
 	return ""
 }
@@ -238,7 +241,7 @@ func identifyBelow(dir, path string, check func(string) (fs.FileInfo, error)) (i
 		return identity{}, fileop.Cause(err)
 	}
 	if below, err := filepath.Rel(home, real); err != nil || below == ".." || strings.HasPrefix(below, "../") {
-		return identity{}, fmt.Errorf("the link leads out of its directory, to %s", real)
+		return identity{}, fmt.Errorf("the symbolic link points outside its directory, to %s", real)
 	}
 	info, err := check(real)
 	if err != nil {

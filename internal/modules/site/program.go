@@ -115,7 +115,7 @@ func (s *Set) run(ctx context.Context, p program) ([]byte, error) {
 
 // describe asks a program for its description.
 func (s *Set) describe(ctx context.Context, path, name string) (module.Description, error) {
-	timeout := fmt.Errorf("it did not end within %s", s.wait)
+	timeout := fmt.Errorf("it did not finish within %s", s.wait)
 	ctx, stop := context.WithTimeoutCause(ctx, s.wait, &call.Error{Code: call.Cancelled, Detail: timeout.Error()})
 	defer stop()
 	out, err := s.run(ctx, program{path: path, words: []string{name, "describe"}, most: module.MaxDescription})
@@ -127,7 +127,7 @@ func (s *Set) describe(ctx context.Context, path, name string) (module.Descripti
 	}
 	d, err := module.ParseDescription(out)
 	if err != nil {
-		return module.Description{}, fmt.Errorf("the output of describe: %w%s", err, quoteStart(out))
+		return module.Description{}, fmt.Errorf("invalid output of describe: %w%s", err, quoteStart(out))
 	}
 	if d.Name != name {
 		return module.Description{}, fmt.Errorf("it describes the module %q; the file must have that name", d.Name)
@@ -256,7 +256,7 @@ func variables(d module.Description, method string, args []byte) []string {
 func (s *Set) current(ctx context.Context, e *entry, method string) (*entry, error) {
 	now, err := s.identifyAgain(e)
 	if err != nil {
-		return nil, call.Errorf(call.Failed, "module %s is gone, or cannot be used: %v", e.name, err)
+		return nil, call.Errorf(call.Failed, "module %s was removed, or cannot be used: %v", e.name, err)
 	}
 	if now == e.found {
 		return e, nil
@@ -269,7 +269,8 @@ func (s *Set) current(ctx context.Context, e *entry, method string) (*entry, err
 	}
 	n := s.find(e.file)
 	if n == nil || n.reason != "" || !sameMethod(n.description, e.description, method) {
-		return nil, call.Errorf(call.Failed, "module %s was changed since this call was accepted, and %s is not the same method any more; call it again", e.name, method)
+		return nil, call.Errorf(call.Failed, "module %s changed after this call was accepted, and its method %s is "+
+			"no longer the same; repeat the call", e.name, method)
 	}
 	return n, nil
 }

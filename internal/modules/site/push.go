@@ -43,14 +43,14 @@ type ListIn struct{}
 type ListOut struct {
 	Dir     string   `json:"dir" doc:"the directory of the custom modules"`
 	Push    bool     `json:"push" doc:"whether module.install and module.remove are allowed"`
-	Problem string   `json:"problem,omitempty" doc:"set if no custom module can be used; it gives the reason"`
+	Problem string   `json:"problem,omitempty" doc:"the reason, if no custom module can be used"`
 	Modules []Listed `json:"modules" doc:"one for each file, sorted by name"`
 }
 
 // Listed is one module of the site.
 type Listed struct {
 	Name    string   `json:"name" doc:"name of the file and of the module"`
-	State   string   `json:"state" doc:"offered, or disabled"`
+	State   string   `json:"state" doc:"the module's state: offered or disabled"`
 	Reason  string   `json:"reason,omitempty" doc:"why it is disabled"`
 	Warning string   `json:"warning,omitempty" doc:"a likely mistake in a module that was written for Func"`
 	Version string   `json:"version,omitempty" doc:"the version that the module reports"`
@@ -101,7 +101,7 @@ type InstallIn struct {
 
 // InstallOut is the output of module.install.
 type InstallOut struct {
-	Changed bool     `json:"changed" doc:"the module was missing, different or disabled"`
+	Changed bool     `json:"changed" doc:"whether the module was missing, different or disabled before the call"`
 	Before  string   `json:"before,omitempty" doc:"digest of the previous file"`
 	Version string   `json:"version,omitempty" doc:"the version that the module reports"`
 	Methods []string `json:"methods" doc:"its methods, without the module's name"`
@@ -115,7 +115,7 @@ func (s *Set) install(ctx context.Context, _ *module.Env, in InstallIn) (Install
 		return InstallOut{}, call.Errorf(call.Invalid, "%s", why)
 	}
 	if in.Digest != DigestOf(in.Content) {
-		return InstallOut{}, call.Errorf(call.Invalid, "the content does not have the digest %s", in.Digest)
+		return InstallOut{}, call.Errorf(call.Invalid, "the content does not match the digest %s", in.Digest)
 	}
 	out, err := s.put(ctx, in)
 	if err == nil && out.Changed && !in.DryRun {
@@ -218,7 +218,7 @@ func (s *Set) fileOf(name string) *entry {
 // ensureDir creates the directory, but not its parents, and checks that it is safe.
 func (s *Set) ensureDir() error {
 	if err := os.Mkdir(s.dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) { //nolint:gosec // the modules' names are no secret
-		return fmt.Errorf("make the directory of modules: %w", err)
+		return fmt.Errorf("create the module directory: %w", err)
 	}
 	if err := process.SafeDir(s.dir); err != nil {
 		return call.Errorf(call.Failed, "%v", err)
@@ -244,7 +244,7 @@ func (s *Set) try(ctx context.Context, root *os.Root, in InstallIn, old *entry) 
 		if ctx.Err() != nil {
 			return fail(context.Cause(ctx))
 		}
-		return place, nil, call.Errorf(call.Failed, "module %s is not installed: %v", in.Name, err)
+		return place, nil, call.Errorf(call.Failed, "cannot install module %s: %v", in.Name, err)
 	}
 	return place, e, nil
 }
@@ -276,20 +276,20 @@ func (s *Set) tidy() {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(s.dir, f.Name())); err != nil {
-			s.log.Warn("leftovers of an installation not removed", "dir", f.Name(), "error", err)
+			s.log.Warn("cannot remove the temporary files of a module installation", "dir", f.Name(), "error", err)
 		}
 	}
 }
 
 // RemoveIn is the input of module.remove.
 type RemoveIn struct {
-	Name   string `json:"name" doc:"name of the module's file in the directory of modules; a disabled module can be removed too" required:"true" min:"1" max:"255" pattern:"[^/.][^/]*"`
+	Name   string `json:"name" doc:"name of the module's file in the module directory; a disabled module can be removed too" required:"true" min:"1" max:"255" pattern:"[^/.][^/]*"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 // RemoveOut is the output of module.remove.
 type RemoveOut struct {
-	Changed bool   `json:"changed" doc:"the module existed"`
+	Changed bool   `json:"changed" doc:"whether the module existed"`
 	Before  string `json:"before,omitempty" doc:"digest of the previous file"`
 }
 

@@ -38,9 +38,9 @@ func TestInstall(t *testing.T) {
 		{"dry", "pushed", first, "", true, `{"changed":true,"version":"1","methods":["do"]}`, "", 0},
 		{"first", "pushed", first, "", false, `{"changed":true,"version":"1","methods":["do"]}`, "", 1},
 		{"again", "pushed", first, "", false, `{"changed":false,"before":"` + DigestOf([]byte(first)) + `","version":"1","methods":["do"]}`, "", 1},
-		{"false digest", "pushed", second, DigestOf([]byte(first)), false, "", "does not have the digest", 1},
+		{"false digest", "pushed", second, DigestOf([]byte(first)), false, "", "does not match the digest", 1},
 		{"broken", "pushed", "#!/bin/sh\necho no", "", false, "", `it begins with "no"`, 1},
-		{"built in", "test", script("test", ""), "", false, "", "the agent has a built-in module", 1},
+		{"built in", "test", script("test", ""), "", false, "", "the agent already has a built-in module", 1},
 		{"reserved", "cert", script("cert", ""), "", false, "", "reserved", 1},
 		{"second", "pushed", second, "", false, `{"changed":true,"before":"` + DigestOf([]byte(first)) + `","version":"1","methods":["do"]}`, "", 2},
 	} {

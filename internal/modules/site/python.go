@@ -89,7 +89,8 @@ func (s *Set) describeFuncDraft(ctx context.Context, draft, name string, old *en
 		return nil, err
 	}
 	if e.python.helper {
-		return nil, errors.New("it has no class on FuncModule; send a file that modules import with dominion copy")
+		return nil, errors.New("the file defines no subclass of FuncModule; to install a helper file that modules " +
+			"import, use dominion copy")
 	}
 	return e, nil
 }
@@ -97,7 +98,7 @@ func (s *Set) describeFuncDraft(ctx context.Context, draft, name string, old *en
 // describeFuncModule fills an entry with the host's description of its module.
 func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
 	if slices.Contains(s.funcModules, e.python.name) {
-		return fmt.Errorf("the agent has Func's module %s built in; to run %s, rename it", e.python.name, e.file)
+		return fmt.Errorf("the Func module %s is built into the agent; rename %s to use it", e.python.name, e.file)
 	}
 	p, err := s.hostProgram(e.python, hostRequest{})
 	if err != nil {
@@ -116,7 +117,7 @@ func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
 	case err != nil:
 		return explainHost(p, e.file, reasonOf(err))
 	case json.Unmarshal(out, &answer) != nil:
-		return fmt.Errorf("%s ended Python while it was loaded%s", e.file, quoteStart(out))
+		return fmt.Errorf("Python exited while loading %s%s", e.file, quoteStart(out))
 	case answer.Problem != "":
 		return errors.New(answer.Problem)
 	case answer.Helper:
@@ -126,7 +127,8 @@ func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
 	for _, m := range answer.Module.Methods {
 		// Func's callers would reach the built-in one, which no machine may redefine.
 		if name := e.python.name + "." + m.Name; s.taken != nil && s.taken(name) {
-			return fmt.Errorf("the agent has a built-in method %s; rename that method, or %s", name, e.file)
+			return fmt.Errorf("the agent already has a built-in method %s; rename your method, or the file %s",
+				name, e.file)
 		}
 	}
 	e.python.methods, e.python.warning = answer.Module.Methods, short(answer.Warning)
@@ -138,7 +140,7 @@ func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
 func explainHost(p program, file string, err error) error {
 	if strings.Contains(err.Error(), "No module named") {
 		return fmt.Errorf("a Func module needs Dominion's Python package for %s; install python3-dominion or the "+
-			"wheel, in the agent's version, and reload the agent", p.path)
+			"wheel, in the same version as the agent, and reload the agent", p.path)
 	}
 	return fmt.Errorf("load %s: %w", file, err)
 }
@@ -155,7 +157,7 @@ func settleFuncModules(entries []*entry) (modules, helpers []*entry) {
 		if file, taken := first[e.name]; taken {
 			twin := *e
 			twin.found = identity{} // The next load looks again, since the other file may be gone.
-			twin.reason = short(fmt.Sprintf("%s and %s are both the module %s; rename or remove one",
+			twin.reason = short(fmt.Sprintf("%s and %s both define the module %s; rename or remove one",
 				file, e.file, e.name))
 			e = &twin
 		} else {
@@ -235,7 +237,7 @@ func resultOf(name string, out []byte) ([]byte, error) {
 	case err == nil && answer.Raised != nil:
 		return nil, call.Errorf(call.Failed, "%s", answer.Raised.Detail())
 	case err != nil || answer.Value == nil:
-		return nil, call.Errorf(call.Failed, "module %s: Python ended without a result", name)
+		return nil, call.Errorf(call.Failed, "module %s: Python exited without a result", name)
 	}
 	return fmt.Appendf(nil, `{%q:%s}`, hosted.ResultKey, answer.Value), nil
 }

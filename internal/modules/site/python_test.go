@@ -128,7 +128,7 @@ func TestFuncModuleTakesAndGivesAnyValue(t *testing.T) {
 		{"kitchen.grep SALT", `{"func.minion.modules.kitchen.values":["salt"]}`},
 		{"kitchen.fail func", "raised func.minion.codes.FuncException: burnt (at kitchen.py:25)"},
 		{"kitchen.fail exit", "raised exceptions.SystemExit: 3 (at kitchen.py:26)"},
-		{"kitchen.fail die", "Python ended without a result"},
+		{"kitchen.fail die", "Python exited without a result"},
 		{"kitchen.fail object", "raised exceptions.TypeError: cannot marshal <class 'object'> objects"},
 		{"kitchen.fail big", "raised exceptions.OverflowError: int exceeds XML-RPC limits"},
 		{"kitchen.fail long", "it printed more than 1048576 bytes"},
@@ -179,7 +179,7 @@ func TestFuncModulesHaveFuncsNames(t *testing.T) {
 	}
 	// A file that a module imports is checked at each call.
 	must(t, os.Chmod(filepath.Join(s.dir, "shop/common.py"), 0o666))
-	s.wantCall(t, "shop_till.total", "call it again")
+	s.wantCall(t, "shop_till.total", "repeat the call")
 	if want := "shop/common.py: the file is writable by others"; !strings.Contains(s.find("shop/till.py").reason, want) {
 		t.Errorf("the reasons are\n%swant %s", s.reasons(), want)
 	}
@@ -192,9 +192,9 @@ func TestBrokenFuncModuleTellsNextStep(t *testing.T) {
 		{"old.py", class("do", `print "x"`), "old.py:4: this is not Python 3"},
 		{"needy.py", "import needy\n" + class("do", "pass"), "needy.py:1: No module named 'needy'; install it"},
 		{"user2.py", "from command import Command\n" + class("do", "pass"), "command is part of the agent"},
-		{"cpu.py", class("do", "pass"), "has Func's module cpu built in"},
+		{"cpu.py", class("do", "pass"), "the Func module cpu is built into the agent"},
 		{"user.py", class("add", "pass"), "built-in method user.add; rename"},
-		{"twin.py", class("do", "pass"), "twin and twin.py are both the module twin"},
+		{"twin.py", class("do", "pass"), "twin and twin.py both define the module twin"},
 		{"cases.py", class("do", "pass") + "    Do = do\n", "cases.do appears twice"},
 		{"open.py", class("do", "pass"), "open.py: the file is writable by others"},
 		{"wide/__init__.py", class("do", "pass"), "insecure directory"},

@@ -43,7 +43,7 @@ func (h hostModule) describe(name, funcName string) (module.Description, error) 
 		s := module.Schema{
 			Name: hosted.Flatten(m.Name), FuncName: funcName + "." + m.Name, Doc: docLine(m.Doc, "No description."),
 			Effect: m.Effect, Timeout: "0s", // Func set no limit, and its callers cannot.
-			Output: []module.Field{{Name: hosted.ResultKey, Type: "any", Doc: "what it returns"}},
+			Output: []module.Field{{Name: hosted.ResultKey, Type: "any", Doc: "the method's return value"}},
 		}
 		for _, p := range m.Parameters {
 			s.Fields = append(s.Fields, p.field(s.Fields))
@@ -51,7 +51,7 @@ func (h hostModule) describe(name, funcName string) (module.Description, error) 
 		d.Methods = append(d.Methods, s)
 	}
 	if _, err := module.NewTable([]module.Module{d.Module(nil)}); err != nil {
-		return module.Description{}, fmt.Errorf("%w (orders spell Python's names in lower case)", err)
+		return module.Description{}, fmt.Errorf("%w (Python names are converted to lower case in orders)", err)
 	}
 	return d, nil
 }

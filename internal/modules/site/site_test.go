@@ -125,13 +125,14 @@ func TestDisabled(t *testing.T) {
 	want := map[string]string{
 		"good": "", "linked": "",
 		"not_executable": "not executable", "open_to_others": "the file is writable by others (mode 0775)",
-		"ending.sh": "its name is not a module name",
-		"test":      "the agent has a built-in module", "token": "reserved", "other_name": `it describes the module "another"`,
+		"ending.sh": "the file name is not a valid module name",
+		"test":      "the agent already has a built-in module", "token": "reserved", "other_name": `it describes the module "another"`,
 		"garbage": "exec format error", "no_interpreter": `its interpreter "/no/such/program" is missing`, "prints_garbage": `it begins with "hello there"`,
 		"prints_nothing": "it printed nothing", "prints_much": "printed more than 65536 bytes",
-		"fails": "fails describe: exit 3: python is missing", "hangs": "did not end within 1s", "hangs_deaf": "did not end within 1s",
-		"is_killed": "killed by SIGKILL", "bad_effect": `effect is "harmless"`, "bad_key": `unknown field "needed"`,
-		"fifo": "not a regular file", "leads_out": "leads out of its directory", "dangling": "no such file",
+		"fails": "fails describe: exit 3: python is missing", "hangs": "did not finish within 1s",
+		"hangs_deaf": "did not finish within 1s",
+		"is_killed":  "killed by SIGKILL", "bad_effect": `effect is "harmless"`, "bad_key": `unknown field "needed"`,
+		"fifo": "not a regular file", "leads_out": "points outside its directory", "dangling": "no such file",
 	}
 	if os.Geteuid() == 0 {
 		s.write(t, "of_another", script("of_another", ""))

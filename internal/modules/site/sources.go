@@ -178,7 +178,7 @@ func (s *Set) addFuncModules(programs []string) (python *sources, files []string
 		})
 	}
 	if files = append(programs, files...); len(files) > maxFiles {
-		return python, nil, fmt.Sprintf("%d files are more than %d", len(files), maxFiles)
+		return python, nil, fmt.Sprintf("too many files: %d (the limit is %d)", len(files), maxFiles)
 	}
 	return python, files, ""
 }

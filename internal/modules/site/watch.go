@@ -54,7 +54,8 @@ func (s *Set) watch(ctx context.Context, events chan<- struct{}) {
 			return
 		}
 		if err != nil {
-			s.log.Debug("polling for changes of modules", "dir", s.dir, "every", lookOver.String(), "error", err)
+			s.log.Debug("polling the module directory for changes", "dir", s.dir, "every", lookOver.String(), "error",
+				err)
 			if await.Sleep(ctx, lookOver) != nil {
 				return
 			}

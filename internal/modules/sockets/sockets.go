@@ -27,7 +27,7 @@ func ReadTable(file string) (string, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxTable+1))
 	if err == nil && len(b) > maxTable {
-		err = fmt.Errorf("%s has more than %d bytes", file, maxTable)
+		err = fmt.Errorf("%s is larger than %d bytes", file, maxTable)
 	}
 	return string(b), err
 }

@@ -74,7 +74,7 @@ func (k kernel) refuseOverride(name, value string) error {
 		if bytes.Equal(text, edit(text, name, &value)) {
 			conflict = nil
 		} else if !bytes.Equal(text, edit(text, name, nil)) {
-			conflict = call.Errorf(call.Conflict, "%s would override %s at boot; remove it there",
+			conflict = call.Errorf(call.Conflict, "%s would override %s at boot; remove the setting from that file",
 				later[base], show(name))
 		}
 	}

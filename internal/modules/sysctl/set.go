@@ -34,12 +34,12 @@ type Set struct {
 	Old     string `json:"old,omitempty" doc:"its previous value"`
 	Value   string `json:"value,omitempty" doc:"its value now as the kernel reports it, or the value that it would get"`
 	Diff    string `json:"diff,omitempty" doc:"the changes to the file of persistent values"`
-	Warning string `json:"warning,omitempty" doc:"only from set: says that the kernel has rounded the value up"`
+	Warning string `json:"warning,omitempty" doc:"only in sysctl.set: a warning if the kernel rounded the value up"`
 }
 
 func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 	if strings.ContainsAny(in.Value, "\x00\n\r") {
-		return Set{}, call.Errorf(call.Invalid, "field value: wants one line without zero bytes")
+		return Set{}, call.Errorf(call.Invalid, "field value: expected a single line without NUL bytes")
 	}
 	file, shown, err := file(in.Name)
 	if err != nil {
@@ -93,7 +93,7 @@ func (k kernel) set(ctx context.Context, _ *module.Env, in setIn) (Set, error) {
 	}
 	// The value is kept all the same: a boot may find the huge pages that the kernel lacks now.
 	if wasAltered(out.Value, in.Value) {
-		return out, call.Errorf(call.Failed, "the kernel has set %s to %q instead", shown, out.Value)
+		return out, call.Errorf(call.Failed, "the kernel set %s to %q instead of the requested value", shown, out.Value)
 	}
 	return out, nil
 }
@@ -150,7 +150,7 @@ func (k kernel) keep(ctx context.Context, name string, value *string, dry bool) 
 		return true, diff, nil
 	}
 	if err := place.WriteFile(k.kept, content, place.As{}); err != nil {
-		return false, "", fmt.Errorf("keep the value of %s: %w", show(name), err)
+		return false, "", fmt.Errorf("save the persistent value of %s: %w", show(name), err)
 	}
 	return true, diff, nil
 }

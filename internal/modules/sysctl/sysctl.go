@@ -65,7 +65,7 @@ type Parameter struct {
 // Values is the answer of get and list.
 type Values struct {
 	Parameters []Parameter `json:"parameters" doc:"the parameters"`
-	More       bool        `json:"more,omitempty" doc:"true if the list is incomplete, because the answer would have been too large"`
+	More       bool        `json:"more,omitempty" doc:"true if the list is incomplete, because the result would have been too large"`
 }
 
 type getIn struct {
@@ -80,7 +80,8 @@ func file(name string) (file, shown string, err error) {
 	}
 	for part := range strings.SplitSeq(file, "/") {
 		if part == "" || part == "." || part == ".." || strings.ContainsAny(part, "\x00\n=# \t") {
-			return "", "", call.Errorf(call.Invalid, "%.100q is not the name of a kernel parameter, such as net.ipv4.ip_forward", name)
+			return "", "", call.Errorf(call.Invalid, "%.100q is not a valid kernel parameter name; expected a name "+
+				"such as net.ipv4.ip_forward", name)
 		}
 	}
 	return file, show(file), nil
@@ -129,7 +130,7 @@ func fault(name string, err error) error {
 		err = e.Err
 	}
 	if errors.Is(err, syscall.EINVAL) {
-		return call.Errorf(call.Failed, "the kernel refuses that value for %s: %v", name, err)
+		return call.Errorf(call.Failed, "the kernel rejected the value for %s: %v", name, err)
 	}
 	return fmt.Errorf("parameter %s: %w", name, err)
 }
@@ -146,7 +147,7 @@ func read(root *os.Root, file string) (string, error) {
 		return "", err
 	}
 	if !info.Mode().IsRegular() {
-		return "", errors.New("it is a directory of parameters")
+		return "", errors.New("it is a directory of parameters, not a single parameter")
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxValue))
 	if err != nil {

@@ -94,12 +94,12 @@ func TestRefused(t *testing.T) {
 		text        string
 	}{
 		{"net.ipv4.nosuch", "1", call.Failed, `no parameter "net.ipv4.nosuch"`},
-		{forward, "many", call.Failed, "refuses that value"},
-		{forward, "1\n2", call.Invalid, "one line"},
-		{"net..ipv4", "1", call.Invalid, "not the name"},
-		{"../../etc/passwd", "1", call.Invalid, "not the name"},
-		{"/etc/passwd", "1", call.Invalid, "not the name"},
-		{"net/../kernel/x", "1", call.Invalid, "not the name"},
+		{forward, "many", call.Failed, "rejected the value"},
+		{forward, "1\n2", call.Invalid, "a single line"},
+		{"net..ipv4", "1", call.Invalid, "not a valid kernel parameter name"},
+		{"../../etc/passwd", "1", call.Invalid, "not a valid kernel parameter name"},
+		{"/etc/passwd", "1", call.Invalid, "not a valid kernel parameter name"},
+		{"net/../kernel/x", "1", call.Invalid, "not a valid kernel parameter name"},
 		{"net.ipv4", "1", call.Internal, "directory"},
 	} {
 		_, err := k.set(t.Context(), nil, setIn{Name: test.name, Value: test.value, Persist: true})

@@ -52,7 +52,7 @@ func (r *recorder) write(line []byte) error {
 	var err error
 	// One runaway program must not push out all older recordings.
 	if most := r.all.settings.MaxSize / 4; r.size+int64(len(line)) > most {
-		err = fmt.Errorf("the recording has reached %d bytes, a quarter of terminal.keep_size", most)
+		err = fmt.Errorf("the recording has reached its limit of %d bytes (a quarter of terminal.keep_size)", most)
 	} else {
 		err = r.all.reserve(int64(len(line)))
 	}

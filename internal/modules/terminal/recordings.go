@@ -69,7 +69,8 @@ func pathOf(job call.JobID) string { return recordingsDir + "/" + job.String() +
 // decide reports whether a terminal is recorded.
 func (r *Recordings) decide(asked bool) (bool, error) {
 	if asked && r.settings.Policy == Never {
-		return false, call.Errorf(call.Denied, "this machine records no terminals (terminal.record: never); leave out --record")
+		return false, call.Errorf(call.Denied, "terminal recording is disabled on this machine (terminal.record: "+
+			"never); omit --record")
 	}
 	return asked || r.settings.Policy == Always, nil
 }
@@ -110,7 +111,8 @@ func (r *Recordings) reserve(n int64) error {
 		r.prune(time.Time{}, n)
 	}
 	if r.size+n > r.settings.MaxSize {
-		return fmt.Errorf("the recordings of open terminals fill terminal.keep_size, %d bytes", r.settings.MaxSize)
+		return fmt.Errorf("the recordings of open terminals have reached the limit of %d bytes (terminal.keep_size)",
+			r.settings.MaxSize)
 	}
 	r.size += n
 	return nil
@@ -122,7 +124,7 @@ func (r *Recordings) prune(before time.Time, room int64) bool {
 	root := r.dir.Root()
 	entries, err := fs.ReadDir(root.FS(), recordingsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		r.log.Warn("recordings not listed", "error", err)
+		r.log.Warn("cannot list the terminal recordings", "error", err)
 	}
 	var files []fs.FileInfo
 	r.size = 0
@@ -138,7 +140,7 @@ func (r *Recordings) prune(before time.Time, room int64) bool {
 			continue
 		}
 		if err := root.Remove(path); err != nil {
-			r.log.Warn("recording not removed", "error", err)
+			r.log.Warn("cannot remove a terminal recording", "error", err)
 			continue
 		}
 		r.size -= f.Size()
@@ -182,6 +184,6 @@ func (r *Recordings) removeOld(clock *wallclock.Watch) {
 		err = r.dir.ReplaceFile(clockFile, b)
 	}
 	if err != nil {
-		r.log.Warn("state of the clock not saved", "error", err)
+		r.log.Warn("cannot save the clock state for expiring recordings", "error", err)
 	}
 }

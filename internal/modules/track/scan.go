@@ -51,9 +51,9 @@ func (f files) names() []string { return slices.Sorted(maps.Keys(f)) }
 // watch is one path given to add, with its options.
 type watch struct {
 	Path      string `json:"path" doc:"the watched path"`
-	Recursive bool   `json:"recursive,omitempty" doc:"everything below it is watched too"`
+	Recursive bool   `json:"recursive,omitempty" doc:"whether everything below it is watched too"`
 	FilesOnly bool   `json:"files_only,omitempty" doc:"regular files only"`
-	Keep      bool   `json:"keep,omitempty" doc:"contents are kept"`
+	Keep      bool   `json:"keep,omitempty" doc:"whether copies of the files' contents are kept"`
 }
 
 func (w watch) covers(name string) bool { return w.Path == name || w.Recursive && below(w.Path, name) }

@@ -106,7 +106,8 @@ func (t *Tracker) add(ctx context.Context, _ *module.Env, in AddIn) (Changed, er
 			s.take(found, w.covers)
 		}
 		if len(s.Watches) > maxWatches {
-			return call.Errorf(call.Failed, "more than %d paths; watch directories with recursive=true", maxWatches)
+			return call.Errorf(call.Failed, "too many watched paths (the limit is %d); watch directories with "+
+				"recursive=true", maxWatches)
 		}
 		warning = s.blindSpots()
 		return nil
@@ -151,7 +152,7 @@ func (t *Tracker) remove(ctx context.Context, _ *module.Env, in RemoveIn) (Chang
 		s.Watches = slices.DeleteFunc(s.Watches, func(w watch) bool { return slices.ContainsFunc(in.Paths, w.isNamedBy) })
 		return nil
 	})
-	out.Warning = describeStray("nothing is watched as ", stray)
+	out.Warning = describeStray("no watched path matches ", stray)
 	return out, err
 }
 
@@ -179,7 +180,7 @@ type List struct {
 	Watches []watch  `json:"watches" doc:"the paths given to track.add"`
 	Files   []Entry  `json:"files" doc:"the files that exist now, by path"`
 	Missing []string `json:"missing,omitempty" doc:"paths given to track.add that do not exist"`
-	Cut     int      `json:"cut,omitempty" doc:"number of files left out"`
+	Cut     int      `json:"cut,omitempty" doc:"number of files omitted from the list"`
 }
 
 // Entry is a watched file.
@@ -225,9 +226,9 @@ type Checked struct {
 	Clean    bool       `json:"clean" doc:"true if nothing has changed and there is no warning"`
 	Warning  string     `json:"warning,omitempty" doc:"set if nothing is watched, or if only a directory is watched and not the files in it"`
 	Files    int        `json:"files" doc:"number of watched files that exist"`
-	Accepted *time.Time `json:"accepted,omitempty" doc:"when anything was last accepted"`
+	Accepted *time.Time `json:"accepted,omitempty" doc:"when a state was last accepted"`
 	Changes  []Change   `json:"changes" doc:"the changes, by path"`
-	Cut      int        `json:"cut,omitempty" doc:"number of changes left out"`
+	Cut      int        `json:"cut,omitempty" doc:"number of changes omitted from the list"`
 }
 
 // Change describes how a file differs from its accepted state.
@@ -272,7 +273,7 @@ func (t *Tracker) check(ctx context.Context, _ *module.Env, _ none) (Checked, er
 		out.Changes = append(out.Changes, c)
 	}
 	if out.Warning = s.blindSpots(); len(s.Watches) == 0 {
-		out.Warning = "nothing is watched; begin with track.add"
+		out.Warning = "no files are watched; add some with track.add"
 	}
 	out.Clean = len(out.Changes)+out.Cut == 0 && out.Warning == ""
 	return out, nil

@@ -62,7 +62,7 @@ func TestTrack(t *testing.T) {
 		want               []string // parts of the answer
 		err                string
 	}{
-		{nil, "nothing yet", "check", `{}`, []string{`{"clean":false,"warning":"nothing is watched; begin with track.add","files":0,"changes":[]}`}, ""},
+		{nil, "nothing yet", "check", `{}`, []string{`{"clean":false,"warning":"no files are watched; add some with track.add","files":0,"changes":[]}`}, ""},
 		{nil, "dry", "add", `{"paths":["$D/etc"],"recursive":true,"dry_run":true}`, []string{`{"changed":true,"files":6}`}, ""},
 		{nil, "still nothing", "list", `{}`, []string{`{"watches":[],"files":[]}`}, ""},
 		{nil, "add", "add", `{"paths":["$D/etc/","$D/later"],"recursive":true,"keep":true}`, []string{`{"changed":true,"files":6}`}, ""},
@@ -87,7 +87,7 @@ func TestTrack(t *testing.T) {
 		{nil, "accept all", "accept", `{}`, []string{`"changed":true,"files":7`}, ""},
 		{nil, "accept again", "accept", `{}`, []string{`"changed":false,"files":7`}, ""},
 		{nil, "remove by glob", "remove", `{"paths":["$D/l*"]}`, []string{`{"changed":true,"files":5}`}, ""},
-		{nil, "remove nothing", "remove", `{"paths":["$D/nosuch"]}`, []string{`{"changed":false,"files":5,"warning":"nothing is watched as $D/nosuch;`}, ""},
+		{nil, "remove nothing", "remove", `{"paths":["$D/nosuch"]}`, []string{`{"changed":false,"files":5,"warning":"no watched path matches $D/nosuch;`}, ""},
 		{nil, "accept nothing", "accept", `{"paths":["$D/etc","$D/etc/no"]}`, []string{`{"changed":false,"files":5,"warning":"no watched file is at or below $D/etc/no;`}, ""},
 		{nil, "files only", "add", `{"paths":["$D/etc"],"recursive":true,"files_only":true}`, []string{`{"changed":true,"files":2}`}, ""},
 		{nil, "relative", "add", `{"paths":["etc"]}`, nil, "invalid: "},

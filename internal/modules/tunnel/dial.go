@@ -57,8 +57,8 @@ func chooseAddress(wanted string, port uint16, listening, own []netip.Addr) (non
 		switch found := slices.DeleteFunc(slices.Clone(listening), foreign); len(found) {
 		case 0:
 			if slices.ContainsFunc(listening, netip.Addr.IsUnspecified) {
-				return none, fmt.Errorf("port %d listens, but refuses loopback; if its server is bound to a device, "+
-					"give that device's address with --address", port)
+				return none, fmt.Errorf("port %d is listening, but refuses connections over loopback; if the server "+
+					"is bound to an interface, specify that interface's address with --address", port)
 			}
 			return none, fmt.Errorf("connection refused: nothing listens on port %d of this machine", port)
 		case 1:
@@ -69,7 +69,7 @@ func chooseAddress(wanted string, port uint16, listening, own []netip.Addr) (non
 	}
 	to, err := netip.ParseAddr(wanted)
 	if to = to.Unmap(); err != nil || foreign(to) {
-		return none, fmt.Errorf("%q is no address of this machine, and a tunnel leads to no other host", wanted)
+		return none, fmt.Errorf("%q is not an address of this machine; a tunnel cannot connect to other hosts", wanted)
 	}
 	if !slices.Contains(listening, to) && !slices.ContainsFunc(listening, netip.Addr.IsUnspecified) {
 		return none, fmt.Errorf("connection refused: nothing listens on port %d of %s", port, to)

@@ -23,9 +23,9 @@ func TestTunnelLeadsToNoOtherHost(t *testing.T) {
 		{"one of all", "::ffff:192.0.2.2", "::", "192.0.2.2 <nil>"},
 		{"a server that is bound to a device", "", "0.0.0.0", "address with --address"},
 		{"an address that has moved away", "", "192.0.2.9", "nothing listens"},
-		{"the same by its number", "192.0.2.9", "192.0.2.9", "no other host"},
-		{"another host", "192.0.2.9", "0.0.0.0", "no other host"},
-		{"a name", "db1", "0.0.0.0", "no other host"},
+		{"the same by its number", "192.0.2.9", "192.0.2.9", "cannot connect to other hosts"},
+		{"another host", "192.0.2.9", "0.0.0.0", "cannot connect to other hosts"},
+		{"a name", "db1", "0.0.0.0", "cannot connect to other hosts"},
 		{"a port that the kernel passes on", "192.0.2.1", "", "nothing listens"},
 	} {
 		got := fmt.Sprintln(chooseAddress(tt.wanted, 5432, parse(tt.listening), own))

@@ -44,13 +44,13 @@ func (m machine) warnOfLeftovers(in AddIn) string {
 		return ""
 	}
 	if in.Hash != "" && in.Hash != s.Hash {
-		return "the account exists, and keeps its password; user.password sets another"
+		return "the account already exists, so its password was not changed; change it with user.password"
 	}
 	if in.System || in.NoHome {
 		return ""
 	}
 	if info, err := os.Stat(m.Root + u.Home); err != nil || owner(info) != u.UID {
-		return "its home " + u.Home + " is missing, or belongs to another user"
+		return "the home directory " + u.Home + " is missing, or belongs to another user"
 	}
 	return ""
 }
@@ -134,7 +134,7 @@ func (m machine) mayAdd(ctx context.Context, env *module.Env, in AddIn) error {
 		return fmt.Errorf("read users: %w", err)
 	}
 	if i := slices.IndexFunc(users, func(u account.User) bool { return int64(u.UID) == in.UID }); i >= 0 {
-		return call.Errorf(call.Failed, "uid %d belongs to user %s", in.UID, users[i].Name)
+		return call.Errorf(call.Failed, "uid %d already belongs to user %s", in.UID, users[i].Name)
 	}
 	return nil
 }
@@ -178,11 +178,11 @@ func (m machine) findGroups(ctx context.Context, env *module.Env, in AddIn) (Add
 // user may have changed.
 func (m machine) same(ctx context.Context, env *module.Env, u account.User, in AddIn) error {
 	differs := func(what, is string) error {
-		return call.Errorf(call.Failed, "user %s already exists with another %s: %s", u.Name, what, is)
+		return call.Errorf(call.Failed, "user %s already exists with a different %s: %s", u.Name, what, is)
 	}
 	switch {
 	case in.UID >= 0 && int64(u.UID) != in.UID:
-		return differs("number", strconv.FormatUint(uint64(u.UID), 10))
+		return differs("uid", strconv.FormatUint(uint64(u.UID), 10))
 	case in.Home != "" && in.Home != u.Home:
 		return differs("home", u.Home)
 	case in.Shell != "" && in.Shell != u.Shell:

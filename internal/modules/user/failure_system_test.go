@@ -15,7 +15,7 @@ func TestFleetChangedDespiteError(t *testing.T) {
 	m := machine{accounttest.Root(t)}
 	m.says(t, "add", args{"name": "alice", "home": "/etc/login.defs", "no_home": true}, `"changed":true`)
 	m.says(t, "modify", args{"name": "alice", "new_name": "al", "home": "/home/al", "move_home": true},
-		`"name":"al","changed":true,"uid":1000}failed: the account is changed, but: usermod: exit 12`)
+		`"name":"al","changed":true,"uid":1000}failed: the account was changed, but: usermod: exit 12`)
 }
 
 // A cut key that is in the file can be listed and removed. It never stands for the whole key.
@@ -28,12 +28,12 @@ func TestFleetCutKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, test := range []struct{ method, key, want string }{
-		{"keys", "", `"problem":"its data is cut off`},
-		{"key_add", cut, "line 1 is not a key"},
+		{"keys", "", `"problem":"the key data is truncated`},
+		{"key_add", cut, "line 1 is not a valid public key"},
 		{"key_add", whole, `"keys":1`},
 		{"key_remove", cut, `"changed":true`},
-		{"key_remove", cut, "line 1 is not a key"},
-		{"key_remove", fingerprint[:40], "a fingerprint has 43 characters"},
+		{"key_remove", cut, "line 1 is not a valid public key"},
+		{"key_remove", fingerprint[:40], "followed by 43 characters"},
 		{"key_remove", "junk " + whole, `"keys":0`},
 	} {
 		in := args{"name": "root"}

@@ -9,7 +9,7 @@ import (
 )
 
 // errKey is the error for a line that is not a key.
-var errKey = errors.New("not a line of authorized_keys(5): [options] type base64 [comment]")
+var errKey = errors.New("expected the format of authorized_keys(5): [options] type base64 [comment]")
 
 // key is a line of authorized_keys, as sshd(8) describes it.
 type key struct {

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-var errCut = errors.New("its data is cut off or damaged; copy the whole line of the .pub file")
+var errCut = errors.New("the key data is truncated or damaged; copy the whole line of the .pub file")
 
 // keyFields is the number of fields after the type in a key's data (RFC 4253, RFC 5656, RFC 8709, and
 // OpenSSH's PROTOCOL.u2f).
@@ -30,13 +30,13 @@ func parseNewKey(text string) (key, error) {
 		}
 		k, err := parseKey(line)
 		if err != nil {
-			return key{}, fmt.Errorf("line %d is not a key: %w", i+1, whyNoKey(line))
+			return key{}, fmt.Errorf("line %d is not a valid public key: %w", i+1, whyNoKey(line))
 		}
 		if err := k.check(); err != nil {
-			return key{}, fmt.Errorf("line %d is not a key: %w", i+1, err)
+			return key{}, fmt.Errorf("line %d is not a valid public key: %w", i+1, err)
 		}
 		if found.blob != "" || k.hasKeyInComment() {
-			return key{}, fmt.Errorf("line %d has a second key; give one key in each call", i+1)
+			return key{}, fmt.Errorf("line %d contains a second key; specify only one key per call", i+1)
 		}
 		if err := checkOptions(k.options); err != nil {
 			return key{}, fmt.Errorf("line %d: %w", i+1, err)
@@ -44,7 +44,7 @@ func parseNewKey(text string) (key, error) {
 		found = k
 	}
 	if found.blob == "" {
-		return key{}, errors.New("it is empty; give the line of a .pub file")
+		return key{}, errors.New("the key is empty; use the line from a .pub file")
 	}
 	return found, nil
 }
@@ -53,11 +53,11 @@ func parseNewKey(text string) (key, error) {
 func whyNoKey(line string) error {
 	switch {
 	case line[0] == '#':
-		return errors.New("it is a comment; leave it out")
+		return errors.New("it is a comment; remove it")
 	case strings.Contains(line, "PRIVATE KEY") || strings.HasPrefix(line, "PuTTY-User-Key-File"):
-		return errors.New("it begins a private key; give the line of the .pub file")
+		return errors.New("it is the start of a private key; use the line from the .pub file instead")
 	case strings.HasPrefix(line, "----"):
-		return errors.New("it begins a key in another format; convert the file with ssh-keygen -i")
+		return errors.New("it is the start of a key in a different format; convert the file with ssh-keygen -i")
 	case keyFields[strings.Fields(line)[0]] > 0:
 		return errCut
 	}
@@ -102,7 +102,7 @@ func (k key) check() error {
 	case "ssh-rsa", "ssh-dss":
 		whole = !slices.ContainsFunc(fields, func(n []byte) bool { return len(n) == 0 || n[0] >= 0x80 }) // positive numbers
 		if bits := new(big.Int).SetBytes(fields[1]).BitLen(); whole && kind == "ssh-rsa" && (bits < 1024 || bits > 16384) {
-			return fmt.Errorf("it has %d bits; sshd takes RSA keys of 1024 to 16384 bits", bits)
+			return fmt.Errorf("the key has %d bits; sshd accepts only RSA keys of 1024 to 16384 bits", bits)
 		}
 	}
 	if !whole {

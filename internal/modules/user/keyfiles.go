@@ -48,7 +48,7 @@ func (m machine) findKeyring(ctx context.Context, env *module.Env, name string) 
 	r := &keyring{user: u, texts: map[string][]byte{}}
 	r.sshd, r.sshdErr = m.askSSHD(ctx, env, u)
 	if r.sshdErr != nil {
-		r.warning = "only the default files of keys were used, because " + r.sshdErr.Error()
+		r.warning = "only the default authorized_keys files were used, because " + r.sshdErr.Error()
 	}
 	return r, m.addKeyFiles(r, strings.Fields(cmp.Or(r.sshd["authorizedkeysfile"], defaultKeyFiles)))
 }
@@ -78,7 +78,8 @@ func (m machine) findWidestKeyring(ctx context.Context, env *module.Env, name st
 	mayNameOthers := readErr != nil || len(r.paths) > known
 	if r.sshdErr != nil && mayNameOthers {
 		r.warning = ""
-		r.doubt = call.Errorf(call.Failed, "sshd's configuration may name other files of keys, and %v", r.sshdErr)
+		r.doubt = call.Errorf(call.Failed, "sshd's configuration may specify other authorized_keys files, and %v",
+			r.sshdErr)
 	}
 	return r, nil
 }
@@ -120,7 +121,7 @@ func (m machine) addKeyFiles(r *keyring, patterns []string) error {
 		}
 		matches = slices.DeleteFunc(matches, func(match string) bool { return slices.Contains(r.paths, match) })
 		if len(r.paths)+len(matches) > maxKeyFiles {
-			return call.Errorf(call.Failed, "%s has more than %d files of keys", u.Name, maxKeyFiles)
+			return call.Errorf(call.Failed, "%s has more than %d authorized_keys files", u.Name, maxKeyFiles)
 		}
 		r.paths = append(r.paths, matches...)
 		if !isOwn {
@@ -183,12 +184,12 @@ func readKeys(u account.User, path string) ([]byte, error) {
 	}
 	defer f.Close()
 	if uid := owner(info); uid != u.UID && uid != 0 {
-		return nil, call.Errorf(call.Failed, "%s belongs to uid %d", path, uid)
+		return nil, call.Errorf(call.Failed, "%s belongs to uid %d, which is neither the user nor root", path, uid)
 	}
 
 	text, err := io.ReadAll(io.LimitReader(f, maxKeysFile+1))
 	if len(text) > maxKeysFile {
-		return nil, call.Errorf(call.Failed, "%s has more than %d bytes", path, maxKeysFile)
+		return nil, call.Errorf(call.Failed, "%s is larger than %d bytes", path, maxKeysFile)
 	}
 	return text, err
 }
@@ -211,7 +212,8 @@ func (m machine) writeKeys(u account.User, path string, text []byte) error {
 		return err
 	}
 	if uid := owner(dir); uid != u.UID && uid != 0 {
-		return call.Errorf(call.Failed, "%s belongs to uid %d", filepath.Dir(path), uid)
+		return call.Errorf(call.Failed, "%s belongs to uid %d, which is neither the user nor root",
+			filepath.Dir(path), uid)
 	}
 
 	var as place.As

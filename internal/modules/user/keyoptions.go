@@ -30,7 +30,7 @@ func checkOptions(options string) error {
 	for options != "" {
 		option := keyOption().FindString(options)
 		if option == "" {
-			return fmt.Errorf(`sshd does not take the option at %.40q; write options as in restrict,from="192.0.2.1"`,
+			return fmt.Errorf(`sshd does not accept the option at %.40q; valid options look like restrict,from="192.0.2.1"`,
 				options)
 		}
 		options = options[len(option):]
@@ -38,16 +38,16 @@ func checkOptions(options string) error {
 		name, value, _ := strings.Cut(strings.TrimSuffix(option, ","), `="`)
 		name = strings.ToLower(name)
 		if ok, example := isValidValue(name, strings.TrimSuffix(value, `"`)); !ok {
-			return fmt.Errorf("sshd does not take this value of %s; write it as in %q", name, example)
+			return fmt.Errorf("sshd does not accept this value for %s; a valid example is %q", name, example)
 		}
 		count[name]++
 	}
 
 	if max(count["command"], count["from"], count["principals"]) > 1 {
-		return errors.New("sshd does not take command, from or principals twice")
+		return errors.New("sshd accepts each of the options command, from and principals only once")
 	}
 	if count["principals"] > count["cert-authority"] {
-		return errors.New("sshd does not take principals without cert-authority")
+		return errors.New("sshd accepts the principals option only together with cert-authority")
 	}
 	return nil
 }

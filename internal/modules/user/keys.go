@@ -29,9 +29,9 @@ const (
 // Keys is the answer of keys.
 type Keys struct {
 	Name string `json:"name" doc:"the account"`
-	File string `json:"file" doc:"the file that gets new keys"`
+	File string `json:"file" doc:"the file to which new keys are added"`
 	Keys []Key  `json:"keys" doc:"the keys, in the order of the files; at most 1000"`
-	Cut  int    `json:"cut,omitempty" doc:"number of keys left out"`
+	Cut  int    `json:"cut,omitempty" doc:"number of keys omitted from the list"`
 	Notice
 }
 
@@ -42,7 +42,7 @@ type Key struct {
 	Comment     string `json:"comment,omitempty" doc:"its comment"`
 	Options     string `json:"options,omitempty" doc:"the key's options"`
 	Problem     string `json:"problem,omitempty" doc:"why sshd cannot use the key"`
-	File        string `json:"file,omitempty" doc:"its file, unless that is the one that gets new keys"`
+	File        string `json:"file,omitempty" doc:"the key's file, unless it is the file to which new keys are added"`
 }
 
 // KeyIn is the input of key_add.
@@ -127,8 +127,8 @@ func (m machine) keyAdd(ctx context.Context, env *module.Env, in KeyIn) (KeyChan
 		var path string
 		path, options = r.addKey(k)
 		if path == "" {
-			return call.Errorf(call.Failed, "sshd reads no file of keys that is only for %s; "+
-				"check the account's home, and AuthorizedKeysFile in sshd_config", in.Name)
+			return call.Errorf(call.Failed, "sshd reads no authorized_keys file that is specific to %s; check the "+
+				"account's home directory, and AuthorizedKeysFile in sshd_config", in.Name)
 		}
 		if _, s, _ := m.secret(in.Name); hasExpired(s) || s.Locked && r.sshd["usepam"] == "no" {
 			r.warning = "sshd refuses the account, because it is expired or locked"
@@ -232,7 +232,8 @@ func fingerprintOf(text string) (string, error) {
 	line := strings.TrimSpace(text)
 	if digest, ok := strings.CutPrefix(line, "SHA256:"); ok {
 		if b, err := base64.RawStdEncoding.DecodeString(digest); err != nil || len(b) != sha256.Size {
-			return "", errors.New("a fingerprint has 43 characters after SHA256:, as user.keys shows it")
+			return "", errors.New("not a valid fingerprint; expected SHA256: followed by 43 characters, as " +
+				"user.keys shows it")
 		}
 		return line, nil
 	}
@@ -287,7 +288,8 @@ func (m machine) changeKeys(
 		case bytes.Equal(before[path], after):
 			continue
 		case slices.Contains(r.shared, path):
-			refusal = call.Errorf(call.Failed, "the key stays as it is in %s, which other accounts may use too", path)
+			refusal = call.Errorf(call.Failed, "the key was not changed in %s, because other accounts may use that "+
+				"file too", path)
 			continue
 		case !dry:
 			if err := m.writeKeys(r.user, path, after); err != nil {

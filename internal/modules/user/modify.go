@@ -86,7 +86,8 @@ func (m machine) changeAccount(ctx context.Context, env *module.Env, in ModifyIn
 func (m machine) afterFailure(before account.User, secret account.Secret, in ModifyIn, failure error) (Changed, error) {
 	for _, name := range []string{before.Name, in.NewName} {
 		if u, s, err := m.secret(name); err == nil && (u != before || s != secret) {
-			return Changed{Name: u.Name, Changed: true, UID: new(u.UID)}, fmt.Errorf("the account is changed, but: %w", failure)
+			return Changed{Name: u.Name, Changed: true, UID: new(u.UID)}, fmt.Errorf("the account was changed, "+
+				"but: %w", failure)
 		}
 	}
 	return Changed{Name: before.Name, UID: new(before.UID)}, failure
@@ -149,11 +150,11 @@ func (m machine) differing(
 // mayModify returns an error if usermod would refuse, so that a dry run does not promise success.
 func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User, in ModifyIn) error {
 	if in.Comment != "" && in.NoComment {
-		return call.Errorf(call.Invalid, "comment and no_comment exclude each other")
+		return call.Errorf(call.Invalid, "specify either comment or no_comment, not both")
 	}
 	if in.Expires != "" && in.Expires != never {
 		if day, err := time.Parse(time.DateOnly, in.Expires); err != nil || day.Unix() < 0 {
-			return call.Errorf(call.Invalid, "expires: %q is not a date since 1970", in.Expires)
+			return call.Errorf(call.Invalid, "expires: %q is not a valid date in 1970 or later", in.Expires)
 		}
 	}
 	if err := m.checkMove(u, in); err != nil {
@@ -173,7 +174,7 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 	}
 	i := slices.IndexFunc(users, func(o account.User) bool { return int64(o.UID) == in.UID && o.Name != u.Name })
 	if i >= 0 && !in.Shared && int64(u.UID) != in.UID {
-		return call.Errorf(call.Failed, "uid %d belongs to user %s", in.UID, users[i].Name)
+		return call.Errorf(call.Failed, "uid %d already belongs to user %s", in.UID, users[i].Name)
 	}
 	return m.checkNewUID(ctx, u, in)
 }
@@ -195,7 +196,7 @@ func (m machine) checkNewUID(ctx context.Context, u account.User, in ModifyIn) e
 	return filepath.WalkDir(m.Root+home+"/", func(path string, _ fs.DirEntry, _ error) error {
 		if info, err := os.Lstat(path); err == nil && owner(info) == u.UID {
 			return call.Errorf(call.Failed, "%q would keep the old uid, because %s belongs to another user; "+
-				"give the files the new uid first", path, home)
+				"change the owner of the files to the new uid first", path, home)
 		}
 		return context.Cause(ctx)
 	})
@@ -216,7 +217,8 @@ func (m machine) checkMove(u account.User, in ModifyIn) error {
 		return nil
 	}
 	if _, err := os.Lstat(to); err == nil || strings.HasPrefix(to, from+"/") {
-		return call.Errorf(call.Failed, "the home cannot move to %s, which exists or is inside it", in.Home)
+		return call.Errorf(call.Failed, "cannot move the home directory to %s: that path already exists or is "+
+			"inside the current home", in.Home)
 	}
 	_, err := os.Stat(filepath.Dir(to))
 	return err

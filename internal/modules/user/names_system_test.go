@@ -24,7 +24,7 @@ func (m machine) says(t *testing.T, method string, a args, want string) {
 func TestFleetExistingNames(t *testing.T) {
 	m := machine{accounttest.Root(t)}
 	for _, name := range []string{"1user", "joe@example.org", `EXAMPLE\joe`, "jürgen"} {
-		m.says(t, "add", args{"name": name}, "cannot be a new name")
+		m.says(t, "add", args{"name": name}, "is not a valid name for a new user")
 		accounttest.Append(t, m.Machine, "passwd", name+":x:41234:50::/home/x:/bin/sh")
 		accounttest.Append(t, m.Machine, "shadow", name+":*:20000::::::")
 		m.says(t, "add", args{"name": name, "no_home": true}, `"changed":false,"uid":41234}<nil>`)

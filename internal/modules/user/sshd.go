@@ -41,7 +41,7 @@ func (m machine) askSSHD(ctx context.Context, env *module.Env, u account.User) (
 		text, err = process.Output(ctx, env, sshd, "-T", "-C", connection) // OpenSSH before 7.7 has no rdomain.
 	}
 	if err != nil {
-		return nil, fmt.Errorf("sshd -T fails: %w", err)
+		return nil, fmt.Errorf("sshd -T failed: %w", err)
 	}
 
 	settings := sshdSettings{}

@@ -20,7 +20,7 @@ var Module = module.Module{
 	Name: "user",
 	Doc: "Manages the local accounts in /etc/passwd with the programs of the shadow suite. Accounts of a directory " +
 		"service are not shown, but the methods for ssh keys accept them, and a primary group may come from " +
-		"there. You give a password as a hash, such as `openssl passwd -6` prints. The agent " +
+		"there. Specify a password as a hash, such as the output of `openssl passwd -6`. The agent " +
 		"never puts the hash on the command line of a program. An existing account may have any name. A new name " +
 		"has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an " +
 		"underscore.",
@@ -41,12 +41,13 @@ var Module = module.Module{
 		module.Func("keys", "Lists the ssh keys of an account, from all files that sshd reads for it.",
 			module.Read, here.keys, module.MethodOptions{}),
 		module.Func("key_add",
-			"Adds an ssh key to an account. If the account already has the key, nothing changes unless you "+
-				"give different options, which replace the old ones. To drop all options of a key, remove the "+
+			"Adds an ssh key to an account. If the account already has the key, nothing changes unless you specify "+
+				"different options, which replace the old ones. To drop all options of a key, remove the "+
 				"key first.",
 			module.Change, here.keyAdd, module.MethodOptions{}),
 		module.Func("key_remove",
-			"Removes an ssh key from an account. It cleans every file that it can, and then fails if the key may "+
+			"Removes an ssh key from an account. It removes the key from every file that it can, and then fails if "+
+				"the key may "+
 				"remain in another.",
 			module.Change, here.keyRemove, module.MethodOptions{}),
 	},
@@ -63,7 +64,7 @@ var here machine
 
 // ListIn is the input of list.
 type ListIn struct {
-	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"64"`
+	Pattern string `json:"pattern" doc:"only names that match this glob" default:"*" max:"64"`
 	UID     int64  `json:"uid" doc:"only accounts with this uid; -1 means any" default:"-1" min:"-1" max:"4294967294"`
 	People  bool   `json:"people" doc:"only accounts with a uid from 1000 to 60000"`
 }
@@ -71,7 +72,7 @@ type ListIn struct {
 // Users is the answer of list.
 type Users struct {
 	Users []User `json:"users" doc:"the accounts, by uid; at most 2500"`
-	Cut   int    `json:"cut,omitempty" doc:"number of accounts left out"`
+	Cut   int    `json:"cut,omitempty" doc:"number of accounts omitted from the list"`
 }
 
 // User is an account.
@@ -86,7 +87,7 @@ type User struct {
 	Shell    string     `json:"shell" doc:"login shell"`
 	Password string     `json:"password" doc:"set, none (password login is disabled), empty (no password is asked for) or unknown"`
 	Locked   bool       `json:"locked" doc:"whether the password is locked"`
-	Expires  *time.Time `json:"expires,omitempty" doc:"when the account expires, or did"`
+	Expires  *time.Time `json:"expires,omitempty" doc:"when the account expires or expired"`
 }
 
 func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Users, error) {
@@ -164,7 +165,7 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 	}
 	out := Changed{Name: u.Name, UID: new(u.UID)}
 	if u.UID == 0 {
-		return out, call.Errorf(call.Failed, "user %s has uid 0, and is not removed", u.Name)
+		return out, call.Errorf(call.Failed, "cannot remove user %s, because it has uid 0", u.Name)
 	}
 	checksOwner := in.Home && !in.Force
 	if in.DryRun && checksOwner && m.isForeign(u.Home, u.UID) {
@@ -182,7 +183,7 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 		if err := m.Tool(ctx, env, "", "userdel", append(args, "--", u.Name)...); err != nil {
 			if _, there, e := m.FindUser(u.Name); e == nil && !there { // userdel removes the account before the home
 				out.Changed = true
-				err = fmt.Errorf("the account is removed, but: %w", err)
+				err = fmt.Errorf("the account was removed, but: %w", err)
 			}
 			return out, err
 		}
@@ -200,7 +201,7 @@ type LockIn struct {
 
 // Notice is the part of an answer that warns.
 type Notice struct {
-	Warning string `json:"warning,omitempty" doc:"says why logins may not behave as you expect"`
+	Warning string `json:"warning,omitempty" doc:"a warning if logins may not behave as you expect"`
 }
 
 // Warned is the answer of add, modify, lock, unlock and password.
@@ -258,7 +259,7 @@ func (m machine) setLock(ctx context.Context, env *module.Env, in LockIn, lock b
 	case hash != "": // Each run of usermod removes one "!", and Red Hat's passwd -l writes two.
 		options = slices.Repeat([]string{"--unlock"}, len(s.Hash)-len(hash))
 	case !in.Account:
-		return out, call.Errorf(call.Failed, "user %s has no password that could be unlocked; set one", u.Name)
+		return out, call.Errorf(call.Failed, "user %s has no password to unlock; set one first", u.Name)
 	}
 	if in.Account && hasExpired(s) != lock {
 		options = append(options, "--expiredate="+map[bool]string{true: dayOne}[lock])
@@ -287,7 +288,7 @@ func (m machine) secret(name string) (account.User, account.Secret, error) {
 	}
 	s, ok := secrets[name]
 	if !ok {
-		return u, s, call.Errorf(call.Failed, "user %s has no line in /etc/shadow", name)
+		return u, s, call.Errorf(call.Failed, "user %s has no entry in /etc/shadow", name)
 	}
 	return u, s, nil
 }
@@ -308,7 +309,7 @@ func (m machine) password(ctx context.Context, env *module.Env, in PasswordIn) (
 	hash := in.Hash
 	if s.Locked && s.Password == "set" { // Without a hash, "!" only marks an account that never had a password.
 		hash = "!" + hash
-		out.Warning = "the password stays locked; user.unlock unlocks it"
+		out.Warning = "the password stays locked; unlock it with user.unlock"
 	}
 	if strings.TrimLeft(s.Hash, "!") == in.Hash {
 		return out, nil

@@ -86,7 +86,7 @@ func TestFleetUser(t *testing.T) {
 		{"its days", "modify", args{"name": "al", "expires": "2030-01-02", "inactive": "7"}, `"changed":false`, "", "", ""},
 		{"modify back", "modify", args{"name": "al", "new_name": "alice", "uid": 1000, "group": "alice", "no_comment": true, "home": "/home/alice", "move_home": true, "shell": "/bin/sh", "expires": "never", "inactive": "never"}, `{"name":"alice","changed":true,"uid":1000}`, "", "etc/passwd", alice + ":/home/alice:/bin/sh"},
 		{"no such day", "modify", args{"name": "alice", "expires": "2030-02-31"}, "", "invalid: expires", "", ""},
-		{"modify for no group", "modify", args{"name": "alice", "group": "nosuch"}, "", `failed: there is no group "nosuch"`, "", ""},
+		{"modify for no group", "modify", args{"name": "alice", "group": "nosuch"}, "", `failed: group "nosuch" not found`, "", ""},
 		{"remove", "remove", args{"name": "daemon7"}, `"changed":true`, "", "etc/passwd", "!daemon7:"},
 		{"remove again", "remove", args{"name": "daemon7"}, `{"name":"daemon7","changed":false}`, "", "", ""},
 	} {

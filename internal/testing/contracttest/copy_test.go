@@ -193,7 +193,7 @@ func smallDiskRows() []row {
 		{
 			name:    "text that btrfs compresses",
 			given:   btrfs + `for n in $(seq 20); do write_text 2M app/$n; done`,
-			says:    `"warning":"the copy fits only if the file system compresses it`,
+			says:    `"warning":"there is enough disk space only if the file system compresses the copy`,
 			witness: `diff -r app d/app`,
 		},
 		{name: "one large text that btrfs compresses", given: btrfs + `write_text 40M app/f`, witness: `cmp {,d/}app/f`},
@@ -217,7 +217,7 @@ func privateDirectoryRows() []row {
 	const (
 		tree     = `mkdir -p app/sub; echo new >app/sub/f; `
 		isOpen   = `prints new runuser -u nobody cat d/sub/f`
-		warning  = "opens the private directory /opt/row/d/sub to all users"
+		warning  = "makes the private directory /opt/row/d/sub accessible to all users"
 		copyTree = `dominion copy "$@" app m1:/opt/row/d `
 	)
 	return []row{

@@ -181,7 +181,7 @@ func fileContentRows() []row {
 			given: `printf '# BEGIN dominion\nother\n' >f`,
 			call:  `file.block /opt/row/f content=new`,
 			want:  refused,
-			says:  "has no end",
+			says:  "END marker is missing",
 			guard: true,
 		},
 		{
@@ -318,7 +318,7 @@ func fileEntryRows() []row {
 			given: `touch f`,
 			call:  `file.chown /opt/row/f`,
 			want:  refused,
-			says:  "give an owner",
+			says:  "specify an owner",
 		},
 		{
 			name:    "a link to a directory is switched",
@@ -346,7 +346,7 @@ func fileEntryRows() []row {
 			given: `touch f`,
 			call:  `file.link /opt/row/f real`,
 			want:  refused,
-			says:  "replace=true replaces it",
+			says:  "use replace=true to replace it",
 		},
 		{
 			name:  "a directory in the way",
@@ -380,7 +380,7 @@ func fileEntryRows() []row {
 			given: `mkdir d e; touch e/f; mount --bind e d`,
 			call:  `file.remove /opt/row/d recursive=true`,
 			want:  refused,
-			says:  "is mounted on",
+			says:  "it is a mount point",
 			undo:  `umount d`,
 			guard: true,
 		},
@@ -389,7 +389,7 @@ func fileEntryRows() []row {
 			given: `mkdir -p d/m e; touch d/{a,z} e/f; mount --bind e d/m`,
 			call:  `file.remove /opt/row/d recursive=true`,
 			want:  refused,
-			says:  "is mounted on /opt/row/d/m",
+			says:  "/opt/row/d/m: it is a mount point",
 			undo:  `umount d/m`,
 			guard: true,
 		},
@@ -398,7 +398,7 @@ func fileEntryRows() []row {
 			given: `mkdir d; touch d/{a,m,z} f; mount --bind f d/m`,
 			call:  `file.remove /opt/row/d recursive=true`,
 			want:  refused,
-			says:  "is mounted on /opt/row/d/m",
+			says:  "/opt/row/d/m: it is a mount point",
 			undo:  `umount d/m`,
 		},
 	}

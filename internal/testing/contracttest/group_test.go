@@ -32,7 +32,7 @@ func groupRows() []row {
 			name: "a taken gid",
 			call: `group.add crew gid=26`,
 			want: refused,
-			says: "gid 26 belongs to group tape",
+			says: "gid 26 already belongs to group tape",
 		},
 		{
 			name: "another gid",
@@ -62,7 +62,7 @@ func groupRows() []row {
 			name: "a taken gid",
 			call: `group.modify ann gid=26`,
 			want: refused,
-			says: "gid 26 belongs to group tape",
+			says: "gid 26 already belongs to group tape",
 		},
 		{
 			name: "a taken name",
@@ -112,13 +112,13 @@ func groupRows() []row {
 			given: `groupadd crew`,
 			call:  `group.join crew users=ann,bob`,
 			want:  refused,
-			says:  "there is no user",
+			says:  "not found on this machine",
 		},
 		{
 			name: "a missing group",
 			call: `group.join crew ann`,
 			want: refused,
-			says: "there is no group",
+			says: "not found in /etc/group",
 		},
 		{
 			name:    "other members stay",

@@ -32,7 +32,7 @@ func moduleTable() table {
 				method:  "module.install",
 				line:    `dominion module push "$@" m1 ./hello`,
 				want:    refused,
-				says:    "is not installed",
+				says:    "cannot install module",
 				witness: `dominion call m1 hello.get`,
 				guard:   true,
 			},

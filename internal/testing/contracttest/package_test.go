@@ -113,7 +113,7 @@ func listInstallRows() []row {
 			given: `offer t-a 1; offer t-a 2`,
 			call:  `package.install t-a=1-1 t-a=2-1`,
 			want:  failed,
-			says:  `does not install t-a=1-1`,
+			says:  `will not install t-a=1-1`,
 		}),
 		withManagers("apt dnf zypper", row{
 			name:  "a version of a held package",
@@ -385,7 +385,7 @@ func listUpgradeRows() []row {
 				echo 'APT::Get::Download-Only true;' >/etc/apt/apt.conf.d/row`,
 			call: `package.upgrade`,
 			want: refusedLate,
-			says: `none of its planned changes`,
+			says: `none of the planned changes`,
 		}),
 		withManagers("apt dnf", row{
 			name: "marked automatic",
@@ -423,7 +423,7 @@ func listSecurityRows() []row {
 				echo ID=centos >/etc/os-release`,
 			call:    `package.upgrade security=true`,
 			want:    unchanged,
-			says:    `mark no security fixes`,
+			says:    `do not mark security fixes`,
 			witness: `installed t-a=1 t-b=1; [ -z "$ANSWER" ] || security_is unknown`,
 		}),
 		withManagers("apt dnf zypper", row{
@@ -447,7 +447,7 @@ func listSecurityRows() []row {
 			given:   `offer glibc 1; have t-a 1`,
 			call:    `package.upgrade security=true`,
 			want:    unchanged,
-			says:    `mark no security fixes`,
+			says:    `do not mark security fixes`,
 			witness: `installed t-a=1; [ -z "$ANSWER" ] || security_is unknown`,
 		}),
 		withManagers("apt", row{
@@ -474,7 +474,7 @@ func listSecurityRows() []row {
 				echo 'APT::Default-Release base;' >/etc/apt/apt.conf.d/row`,
 			call:    `package.upgrade security=true`,
 			want:    unchanged,
-			says:    `mark no security fixes`,
+			says:    `do not mark security fixes`,
 			witness: `installed t-a=1; [ -z "$ANSWER" ] || security_is unknown`,
 		}),
 		withManagers("apt dnf zypper", row{
@@ -493,7 +493,7 @@ func listSecurityRows() []row {
 				repo=own offer t-a 2; prefer t-a`,
 			call:    `package.upgrade t-a security=true`,
 			want:    refused,
-			says:    `does not upgrade t-a`,
+			says:    `will not upgrade t-a`,
 			witness: `installed t-a=1`,
 		}),
 		withManagers("zypper", row{
@@ -502,7 +502,7 @@ func listSecurityRows() []row {
 				repo=own offer t-a 2; prefer t-a`,
 			call:    `package.upgrade t-a security=true`,
 			want:    failed,
-			says:    `does not upgrade t-a`,
+			says:    `will not upgrade t-a`,
 			witness: `installed t-a=2`,
 		}),
 	)

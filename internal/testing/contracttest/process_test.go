@@ -28,7 +28,7 @@ func processTable() table {
 				given: `start app env --ignore-signal=TERM`,
 				call:  `process.kill "$(pid app)" wait=100ms`,
 				want:  refusedLate,
-				says:  "has not ended",
+				says:  "did not exit within",
 			},
 			{
 				name:  "a pid that was reused",

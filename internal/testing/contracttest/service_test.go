@@ -67,7 +67,7 @@ func serviceTable() table {
 				name: "no such unit",
 				call: `service.start app`,
 				want: refused,
-				says: "there is no unit",
+				says: "not found on this machine",
 			},
 			{
 				name:  "a missing program",
@@ -446,7 +446,7 @@ func listSettleRows() []row {
 			given: poller,
 			call:  `service.start app`,
 			want:  failed,
-			says:  "did not keep running; settle=0 skips this check",
+			says:  "did not keep running; use settle=0 to skip this check",
 		},
 		{
 			name:    "a poller, with settle=0",
@@ -513,7 +513,7 @@ func listPartRows() []row {
 				touch broken`,
 			call: `service.restart app`,
 			want: failed,
-			says: "restart app-b.service, a part of app.service: it ended with exit-code 1",
+			says: "restart app-b.service, a sub-unit of app.service: it failed with exit-code 1",
 		},
 		{
 			name: "a part that starts slowly",
@@ -531,7 +531,7 @@ func listPartRows() []row {
 				systemctl start app app-a; systemctl show -P MainPID app-a >old`,
 			call:    `service.restart app`,
 			want:    action,
-			says:    "its part app-b.service did not start",
+			says:    "its sub-unit app-b.service did not start",
 			witness: `prints active systemctl is-active app-a; not prints "$(cat old)" systemctl show -P MainPID app-a`,
 		},
 	}
@@ -588,7 +588,7 @@ func listDebianServiceRows() []row {
 			given:   `systemctl start postgresql; await pg_isready; break_postgres`,
 			call:    `service.restart postgresql`,
 			want:    failed,
-			says:    "restart postgresql@15-main.service, a part of postgresql.service: it ended with",
+			says:    "restart postgresql@15-main.service, a sub-unit of postgresql.service: it failed with",
 			witness: `not pg_isready`,
 			undo:    `stop_postgres`,
 			guard:   true,
@@ -598,7 +598,7 @@ func listDebianServiceRows() []row {
 			given:   `break_postgres; systemctl start postgresql`,
 			call:    `service.restart postgresql`,
 			want:    failed,
-			says:    "postgresql@15-main.service, a part of postgresql.service: it did not start",
+			says:    "postgresql@15-main.service, a sub-unit of postgresql.service: it did not start",
 			witness: `not pg_isready`,
 			undo:    `stop_postgres`,
 		},
@@ -607,7 +607,7 @@ func listDebianServiceRows() []row {
 			given: `break_postgres; systemctl start postgresql; not pg_isready`,
 			call:  `service.start postgresql`,
 			want:  refused,
-			says:  "its part postgresql@15-main.service is failed",
+			says:  "its sub-unit postgresql@15-main.service is failed",
 			undo:  `stop_postgres`,
 		},
 		{
@@ -615,7 +615,7 @@ func listDebianServiceRows() []row {
 			given: `break_postgres; systemctl start postgresql; not pg_isready`,
 			call:  `service.reload postgresql`,
 			want:  refused,
-			says:  "its part postgresql@15-main.service is failed",
+			says:  "its sub-unit postgresql@15-main.service is failed",
 			undo:  `stop_postgres`,
 		},
 		{
@@ -623,7 +623,7 @@ func listDebianServiceRows() []row {
 			given: `systemctl start postgresql; await pg_isready; pg_ctlcluster 15 main stop; not pg_isready`,
 			call:  `service.start postgresql`,
 			want:  refused,
-			says:  "its part postgresql@15-main.service is inactive",
+			says:  "its sub-unit postgresql@15-main.service is inactive",
 			undo:  `stop_postgres`,
 		},
 		{
@@ -671,7 +671,7 @@ func listDebianServiceRows() []row {
 				systemctl start app; await systemctl is-failed app-b`,
 			call:    `service.start app`,
 			want:    unchanged,
-			says:    "its part app-b.service is failed",
+			says:    "its sub-unit app-b.service is failed",
 			witness: `systemctl is-active app-a`,
 		},
 		{
@@ -743,7 +743,7 @@ func listDebianServiceRows() []row {
 			given:   `systemctl start nginx; echo 'sever {}' >/etc/nginx/conf.d/row.conf`,
 			call:    `service.restart nginx`,
 			want:    failed,
-			says:    "restart nginx.service: it ended with exit-code",
+			says:    "restart nginx.service: it failed with exit-code",
 			witness: `not curl -s 127.0.0.1`,
 			undo:    `rm /etc/nginx/conf.d/row.conf`,
 		},

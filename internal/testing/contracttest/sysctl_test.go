@@ -67,7 +67,7 @@ func sysctlTable() table {
 				name: "a value out of range",
 				call: `sysctl.set net.ipv4.ip_default_ttl 300 persist=true`,
 				want: refusedLate,
-				says: "refuses that value",
+				says: "rejected the value",
 			},
 			{
 				name:    "several numbers",

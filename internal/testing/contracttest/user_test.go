@@ -96,13 +96,13 @@ func userAddRows() []row {
 			name: "a supplementary group of a directory service",
 			call: `user.add bob groups=office`,
 			want: refused,
-			says: `in the files of this machine`,
+			says: `not found in /etc/group`,
 		},
 		{
 			name: "a gid in place of a name",
 			call: `user.add bob group=5001`,
 			want: refused,
-			says: "there is no group",
+			says: "not found on this machine",
 		},
 		{
 			name:    "a home without parents",
@@ -121,7 +121,7 @@ func userAddRows() []row {
 			name:    "an account with another password",
 			call:    `user.add ann "hash=$NEW"`,
 			want:    unchanged,
-			says:    "keeps its password",
+			says:    "its password was not changed",
 			witness: `takes_password ann old`,
 		},
 		{
@@ -135,13 +135,13 @@ func userAddRows() []row {
 			name: "another shell",
 			call: `user.add ann shell=/bin/bash`,
 			want: refused,
-			says: "another shell: /bin/sh",
+			says: "a different shell: /bin/sh",
 		},
 		{
 			name: "another uid",
 			call: `user.add ann uid=2001`,
 			want: refused,
-			says: "another number: 2000",
+			says: "a different uid: 2000",
 		},
 		{
 			name: "other groups",
@@ -154,7 +154,7 @@ func userAddRows() []row {
 			given: `groupdel -f ann`,
 			call:  `user.add ann group=staff`,
 			want:  refused,
-			says:  "another primary group",
+			says:  "a different primary group",
 		},
 		{
 			name:    "a uid with files in a home of root",
@@ -186,7 +186,7 @@ func userAddRows() []row {
 			name: "a missing group",
 			call: `user.add bob groups=crew`,
 			want: refused,
-			says: "there is no group",
+			says: "not found in /etc/group",
 		},
 	}
 }
@@ -260,7 +260,7 @@ func userChangeRows() []row {
 			name: "the day that shadow reads as never",
 			call: `user.modify ann expires=1969-12-31`,
 			want: refused,
-			says: "not a date",
+			says: "not a valid date",
 		},
 		{
 			name: "a taken name",
@@ -311,7 +311,7 @@ func userChangeRows() []row {
 			given:   `chown root ~ann`,
 			call:    `user.remove ann home=true`,
 			want:    failed,
-			says:    "the account is removed, but",
+			says:    "the account was removed, but",
 			witness: `not id ann`,
 			keeps:   `ls -A /home/ann`,
 		},
@@ -373,7 +373,7 @@ func passwordRows() []row {
 			name: "a missing account",
 			call: `user.password bob "$NEW"`,
 			want: refused,
-			says: "there is no user",
+			says: "not found in /etc/passwd",
 		},
 		{
 			name:    "only the password",

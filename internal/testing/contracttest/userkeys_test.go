@@ -157,7 +157,7 @@ func keyAddRows() []row {
 			given: `configure_sshd 'AuthorizedKeysFile none'`,
 			call:  `user.key_add ann "$(</srv/a.pub)"`,
 			want:  refused,
-			says:  "sshd reads no file",
+			says:  "sshd reads no authorized_keys file",
 		},
 		{
 			name:    "options for a key in both files",
@@ -283,7 +283,7 @@ func keyRemoveRows() []row {
 			name:    "a broken configuration",
 			given:   `give_key a ${KEYS}2; configure_sshd Nonsense`,
 			call:    `user.key_remove ann "$(</srv/a.pub)"`,
-			says:    "only the default files",
+			says:    "only the default authorized_keys files",
 			witness: `not test -s ${KEYS}2`,
 		},
 		{
@@ -405,7 +405,7 @@ func keyOptionRows() (rows []row) {
 			given:   listen + `echo ` + line + ` >$KEYS; not ` + login + `give_key a $KEYS`,
 			call:    `user.key_add ann key=` + line,
 			want:    refused,
-			says:    "sshd does not take",
+			says:    "sshd does not accept",
 			witness: login,
 			undo:    stop,
 		})

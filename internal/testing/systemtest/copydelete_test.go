@@ -115,7 +115,7 @@ func TestFleetCopyDeleteLeavesWhatRsyncLeaves(t *testing.T) {
 			switch {
 			case strings.Contains(told, "has no files"):
 				isRight = !strings.Contains(string(said), ">f") && slices.Equal(got, before)
-			case strings.Contains(told, "must stay"):
+			case strings.Contains(told, "protected from deletion"):
 				// A file of the source would replace a directory with excluded files, which rsync cannot do either.
 				// If a pattern excludes that directory and not the file, only rsync deletes it.
 				isRight = (rsyncErr != nil || hasDirPattern) && slices.Equal(got, before)
@@ -158,7 +158,7 @@ func TestFleetCopyDeleteSparesMountsAndOwnFiles(t *testing.T) {
 		"tmp: something is mounted", "state: Dominion's own", "minion.yaml: Dominion's own", "agent.log: Dominion's own")
 	s.shell("test -e data/kept; test -e srv/site/state/root.crt; ln -s srv/site/state link")
 	refused := s.root.ends(3, "copy site m01:"+s.dir+"/link --delete --force --exclude-files *.log -o json")
-	refused.tells("has Dominion's own files")
+	refused.tells("contains Dominion's own files")
 	s.root.run("job", "rerun", refused.readKey("job")).tells("repeat your copy command with --rerun")
 	s.shell("test ! -e srv/site/state/index")
 }

@@ -119,7 +119,8 @@ func TestFleetSiteModules(t *testing.T) {
 
 // knownModules: what a user sees of them.
 func knownModules(s *site) {
-	s.root.run("modules").exits(0).prints("good.do ", "test.ping", "broken", "exit 127: python3: not found", "did not end within 5s")
+	s.root.run("modules").exits(0).prints("good.do ", "test.ping", "broken", "exit 127: python3: not found",
+		"did not finish within 5s")
 	s.root.run("modules", "--disabled", "-o", "json").exits(0).prints(`"name": "hangs"`, `"machines": "m01"`)
 	s.root.run("modules", "good.do").exits(0).prints("what it says", "1: m01")
 	s.root.run("__complete", "call", "m01", "go").exits(0).prints("good.do\tDoes it.")
@@ -191,7 +192,7 @@ func TestFleetModulePush(t *testing.T) {
 	s.root.run("module", "list", "m01").exits(0).prints("offered", "sha256:")
 	bad := s.write("bad.sh", "#!/bin/sh\necho oh\n")
 	s.root.run("module", "push", "m01", bad).exits(3).tells("module bad is not installed", `it begins with "oh"`)
-	s.root.run("module", "push", "m01", bad, "--name", "test").exits(3).tells("the agent has a built-in module")
+	s.root.run("module", "push", "m01", bad, "--name", "test").exits(3).tells("the agent already has a built-in module")
 	s.root.run("module", "push", "m01", "hello", "--dir", s.dir).exits(2).tells("hello")
 	for _, name := range []string{"m01", "m04"} {
 		if left, _ := os.ReadDir(dirs[name]); len(left) != map[string]int{"m01": 1, "m04": 0}[name] {

@@ -149,7 +149,7 @@ func testRunOnTerminal(t *testing.T, binary string) {
 	s.root.shell().run("-c", "echo 'echo $((6*7))' | dominion shell m01 --env HOME").exits(0).prints("42")
 	s.root.run("run", "-t", "m01", "--timeout", "3s", "--shell", "--", "trap '' HUP; exec sleep 600").exits(255).tells("time")
 	s.root.run("run", "-t", "m01", "--", "nosuch").exits(255).tells("not found")
-	s.root.run("shell", "m01", "--user", "nosuch").exits(255).tells(`no user "nosuch"`)
+	s.root.run("shell", "m01", "--user", "nosuch").exits(255).tells(`user "nosuch" not found`)
 	s.root.run("run", "-t", "m*", "--", "true").exits(2).tells("a single machine")
 	s.root.run("run", "-t", "m01", "--async", "--", "true").exits(2).tells("cannot be used with --async")
 	s.root.run("shell", "bob@m01").exits(2).tells("--user")
@@ -245,7 +245,7 @@ func testRecording(t *testing.T, binary string) {
 		t.Error("a replay that failed has changed the file of --to")
 	}
 	s.root.run("run", "-t", "m02", "--", "yes").exits(255).tells("keep_size")
-	s.root.run("shell", "m03", "--record").exits(255).tells("records no terminals")
+	s.root.run("shell", "m03", "--record").exits(255).tells("terminal recording is disabled")
 	s.root.run("run", "-t", "m01", "--", "true").exits(0)
 	var last []client.JobInfo
 	s.until("the job is closed", func() bool {

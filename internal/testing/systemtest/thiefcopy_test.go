@@ -44,7 +44,7 @@ type fetchKind struct {
 
 func listFetchKinds() []fetchKind {
 	const (
-		file     = "the received bytes do not match"
+		file     = "the received data does not match"
 		manifest = "the received manifest does not match"
 	)
 	return []fetchKind{
@@ -59,7 +59,7 @@ func listFetchKinds() []fetchKind {
 			method, args := d.put(d.addFile(smallSize))
 			return method, `{"diff":true,` + args[1:]
 		}, file},
-		{"script", (*delivery).script, "the script is not the one"},
+		{"script", (*delivery).script, "the script does not match the digest"},
 		{"script of a step", func(d *delivery) (string, string) { return asStep(d.script()) }, file},
 		{"file of a step", func(d *delivery) (string, string) { return asStep(d.put(d.addFile(largeSize))) }, file},
 		{"manifest of a step", func(d *delivery) (string, string) {
