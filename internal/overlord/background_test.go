@@ -56,7 +56,7 @@ func TestFailingBackgroundWorkIsLoggedOnce(t *testing.T) {
 		t.Cleanup(func() { must(t, polling.Wait()) })
 		o.startParts(t.Context(), &polling)
 		time.Sleep(3 * jobs.RetellEvery)
-		if n := o.log.count("background work failed"); n != 1 {
+		if n := o.log.count("a background task failed"); n != 1 {
 			t.Errorf("the failure is logged %d times", n)
 		}
 	})

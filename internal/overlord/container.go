@@ -22,7 +22,7 @@ func openStateDir(cfg settings.Config, log *slog.Logger) (*pki.Dir, error) {
 		return nil, err
 	}
 	if wasOpen {
-		log.Info("the state directory was open to the pod's fsGroup, and is private again", "state", cfg.State)
+		log.Info("made the state directory private again; it was accessible to the pod's fsGroup", "state", cfg.State)
 	}
 
 	dir, err := pki.OpenDir(cfg.State)

@@ -18,7 +18,7 @@ func (o *Overlord) dial(ctx context.Context, name, addr string) (serve func(), e
 	}))
 	if err != nil {
 		o.Fleet.SetUnreached(name, "dialling "+addr+": "+err.Error())
-		o.Log.Debug("minion not reached", "machine", name, "address", addr, "error", err)
+		o.Log.Debug("cannot connect to the machine", "machine", name, "address", addr, "error", err)
 		return nil, err
 	}
 	return func() { o.serveSession(conn) }, nil
@@ -33,7 +33,7 @@ func (o *Overlord) answerReconnect(ctx context.Context, s *session.Session, _ []
 func (o *Overlord) dialAgain(ctx context.Context, name string) error {
 	m, _ := o.Fleet.State(name)
 	if m.DialAddress == "" {
-		return call.Errorf(call.NotFound, "%s has no address to be dialled", name)
+		return call.Errorf(call.NotFound, "%s has no address to connect to", name)
 	}
 	serve, err := o.dial(ctx, name, m.DialAddress)
 	if err != nil {
@@ -53,7 +53,7 @@ func (o *Overlord) verifyDialled(cs tls.ConnectionState, name string) error {
 		return err
 	}
 	if id.Name != name {
-		return fmt.Errorf("%s answers where %s was expected", id, name)
+		return fmt.Errorf("%s answered at this address, but %s was expected", id, name)
 	}
 	return nil
 }

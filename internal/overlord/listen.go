@@ -21,7 +21,7 @@ func listen(cfg settings.Config) (net.Listener, error) {
 		ln, err = cfg.Network.Listen("tcp", cfg.Listen)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("listen for sessions and API: %w", err)
+		return nil, fmt.Errorf("listen for agents and API clients: %w", err)
 	}
 	return ln, nil
 }

@@ -67,8 +67,9 @@ func TestMapBelow(t *testing.T) {
 		says string
 	}{
 		{"no JSON", 0, []byte("{"), call.Invalid, "arguments: "},
-		{"a long path", 0, asked(t, session.MapArgs{Path: long}), call.Invalid, "a path of 17 overlords"},
-		{"a long name", 0, asked(t, session.MapArgs{After: strings.Repeat("a", 254)}), call.Invalid, "after a name of 254 bytes"},
+		{"a long path", 0, asked(t, session.MapArgs{Path: long}), call.Invalid, "the path has 17 overlords"},
+		{"a long name", 0, asked(t, session.MapArgs{After: strings.Repeat("a", 254)}), call.Invalid, "page starts " +
+			"is too long: 254 bytes"},
 		{"no name", 0, asked(t, session.MapArgs{Path: []string{"a/b"}}), call.Invalid, `path: `},
 		{"nobody", 0, asked(t, session.MapArgs{Path: []string{"nobody"}}), call.NotFound, "nobody is not a sub-overlord of overlord/top"},
 		{"no overlord", 0, asked(t, session.MapArgs{Path: []string{"mid", "low", "web1"}}), call.NotFound, "web1 is not a sub-overlord of overlord/low"},

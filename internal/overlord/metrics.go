@@ -20,15 +20,18 @@ func (o *Overlord) registerMetrics() {
 	gauge := func(name, help string, f func() float64) {
 		o.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
 	}
-	gauge("dominion_minions", "Minions known.", func() float64 { n, _ := o.Fleet.Count(); return float64(n) })
-	gauge("dominion_minions_connected", "Minions with a session.", func() float64 { _, n := o.Fleet.Count(); return float64(n) })
-	gauge("dominion_minions_refusing", "Connected minions that refuse every order, or every change; dominion machines shows why.",
+	gauge("dominion_minions", "Machines known.", func() float64 { n, _ := o.Fleet.Count(); return float64(n) })
+	gauge("dominion_minions_connected", "Machines that are online.",
+		func() float64 { _, n := o.Fleet.Count(); return float64(n) })
+	gauge("dominion_minions_refusing", "Online machines that refuse every order, or every change; dominion machines "+
+		"shows why.",
 		func() float64 { return float64(len(o.Fleet.Refusing())) })
 	gauge("dominion_jobs_running", "Jobs with calls in progress.", func() float64 { return float64(o.jobs.Table.Count()) })
-	gauge("dominion_audit_records", "Records on the audit log.", func() float64 { return float64(o.Storage.LogSize()) })
+	gauge("dominion_audit_records", "Records in the audit log.", func() float64 { return float64(o.Storage.LogSize()) })
 	gauge("dominion_audit_problem", "1 when the audit log is damaged.", func() float64 { return boolToFloat(o.Storage.AuditProblem() != "") })
 	gauge("dominion_store_problem", "1 when the store refuses writes.", func() float64 { return boolToFloat(o.Storage.Problem() != "") })
-	gauge("dominion_handshakes_pending", "TLS handshakes under way.", func() float64 { return float64(o.sessions.stats.Pending.Load()) })
+	gauge("dominion_handshakes_pending", "TLS handshakes in progress.",
+		func() float64 { return float64(o.sessions.stats.Pending.Load()) })
 	total := func(name, help string, f func() uint64) {
 		o.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(f()) }))
 	}
@@ -36,11 +39,12 @@ func (o *Overlord) registerMetrics() {
 	total("dominion_handshakes_answered_total", "TLS handshakes for which keys were computed.", s.Answered.Load)
 	total("dominion_handshakes_total", "TLS handshakes completed.", s.Handshakes.Load)
 	total("dominion_handshakes_refused_total", "TLS handshakes that failed.", s.Refused.Load)
-	total("dominion_handshakes_dropped_total", "TLS handshakes dropped to make room.", s.Dropped.Load)
-	total("dominion_sessions_dead_total", "Sessions ended after 45 s of silence.", s.Dead.Load)
-	total("dominion_sessions_stalled_total", "Sessions ended because the peer did not read.", s.Stalled.Load)
-	total("dominion_sessions_protocol_errors_total", "Sessions ended because the peer broke the protocol.", s.Protocol.Load)
-	total("dominion_late_answers_total", "Answers that arrived after their call was given up.", s.Late.Load)
+	total("dominion_handshakes_dropped_total", "TLS handshakes dropped to make room for new ones.", s.Dropped.Load)
+	total("dominion_sessions_dead_total", "Sessions closed after 45 s without traffic.", s.Dead.Load)
+	total("dominion_sessions_stalled_total", "Sessions closed because the peer stopped reading.", s.Stalled.Load)
+	total("dominion_sessions_protocol_errors_total", "Sessions closed because the peer violated the protocol.",
+		s.Protocol.Load)
+	total("dominion_late_answers_total", "Responses that arrived after their call was abandoned.", s.Late.Load)
 	total("dominion_stream_bytes_total", "Bytes of live output received.", s.StreamBytes.Load)
 	o.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 }
@@ -60,7 +64,7 @@ func newScrape(r *http.Request, hasLogin bool) (*core.Scrape, error) {
 		return nil, call.Errorf(call.Invalid, "the parameter machines must be true or false")
 	}
 	if isPerMachine && !hasLogin {
-		return nil, call.Errorf(call.Denied, "machines=true needs a login; use the overlord's usual port")
+		return nil, call.Errorf(call.Denied, "machines=true requires a login; use the overlord's main port")
 	}
 
 	mayReadJobs := hasLogin && caller.ViewOf(r.Context()).HasAll(policy.Jobs)

@@ -45,7 +45,7 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 		case serving.IsProbe(r):
 			probe.ServeHTTP(w, r)
 		case enrols && o.Registrar.ConfirmEphemeral(w, r) != nil:
-			serving.RefuseRequest(w, r, call.Errorf(call.Unavailable, "the overlord's store does not answer"))
+			serving.RefuseRequest(w, r, call.Errorf(call.Unavailable, "the overlord's store is not responding"))
 		case held != nil && joins: // A new host takes Forbidden as final.
 			http.Error(w, call.DetailOf(held), http.StatusConflict)
 		case held != nil && enrols: // tokens and rules of approval are the backup's
@@ -120,7 +120,8 @@ func (o *Overlord) serveSession(conn *tls.Conn) {
 func (o *Overlord) admitSession(conn *tls.Conn) *session.Session {
 	if id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0]); err == nil {
 		if _, ok := o.sessions.connects.Take(time.Now(), id.Name, access.SessionsPerMinute); !ok {
-			o.Log.Warn("a machine connects too often, and has to wait", "machine", id.Name, "from", conn.RemoteAddr().String())
+			o.Log.Warn("rate-limiting a machine that connects too often", "machine", id.Name, "from",
+				conn.RemoteAddr().String())
 			conn.Close()
 			return nil
 		}

@@ -63,7 +63,7 @@ func (o *Overlord) checkNextStart(ctx context.Context) (err error) {
 func (o *Overlord) tryChangedSettings(ctx context.Context, next settings.Config) error {
 	now := &o.Config
 	if next.Parent != "" && next.Pin != o.Parent.Pin {
-		return fmt.Errorf("pin: this overlord is under the root %s", o.Parent.Pin)
+		return fmt.Errorf("pin: does not match this overlord's root key, which is %s", o.Parent.Pin)
 	}
 	if _, err := os.Stat(filepath.Join(next.State, statedir.Parent)); err != nil {
 		return fmt.Errorf("state: this overlord would lose its identity: %w", err)
@@ -86,7 +86,8 @@ func tryStore(ctx context.Context, current, next string) error {
 		return nil
 	}
 	if next == "" || current == "" {
-		return errors.New("store: the data is in another store, and can move only while this overlord is stopped")
+		return errors.New("store: the data is in a different store, and can be moved only while this overlord is " +
+			"stopped")
 	}
 
 	database, err := postgres.New(next)

@@ -104,9 +104,10 @@ func Run(ctx context.Context, cfg settings.Config, log *slog.Logger) (err error)
 		case ctx.Err() != nil:
 			return err
 		case errors.Is(err, standbyhosts.ErrTakenOver):
-			log.Warn("another host of this overlord has taken over; this one writes nothing more, and stands by", "name", cfg.Name)
+			log.Warn("another host of this overlord has taken over; this host stops writing, and stands by", "name",
+				cfg.Name)
 		case errors.Is(err, recovery.ErrRestored):
-			log.Warn("starting again, to hold the open jobs", "name", cfg.Name)
+			log.Warn("restarting after a restore, to put the unfinished jobs on hold", "name", cfg.Name)
 		default:
 			return err
 		}
@@ -181,7 +182,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 		closeAll(ln, sock, boot, legacy)
 		endLife()
 		o.Background.Wait()
-		return fmt.Errorf("apply the unstored stops: %w", err)
+		return fmt.Errorf("apply the stop requests that were not yet stored: %w", err)
 	}
 
 	o.jobs.ResumeAll()
@@ -240,7 +241,7 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 	last, cancel := context.WithTimeout(life, grace)
 	defer cancel()
 	if err := api.Shutdown(last); err != nil {
-		o.Log.Warn("requests cut off at the end of the grace period", "error", err)
+		o.Log.Warn("aborted the requests that were still running at the end of the grace period", "error", err)
 		api.Close()
 	}
 	o.jobs.Table.Wait(last)
@@ -275,7 +276,7 @@ func open(
 		return nil, err
 	}
 	if store.MakeRoomToStart(cfg.StoreAddress()) {
-		log.Warn("the disk with the store is full; starting with a part of its reserve")
+		log.Warn("the disk with the store is full; using part of the reserved space to start")
 	}
 	if err := backupstatus.Open(o.Core); err != nil {
 		return nil, err

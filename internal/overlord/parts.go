@@ -189,7 +189,7 @@ func (o *Overlord) repeatTask(ctx context.Context, task core.Task, feedsNotices 
 		noteRun(began)
 
 		if err != nil && !failed && ctx.Err() == nil {
-			o.Log.Warn("background work failed, and is tried again", "what", task.What, "error", err)
+			o.Log.Warn("a background task failed; retrying", "what", task.What, "error", err)
 		}
 		failed = err != nil
 	}

@@ -54,7 +54,7 @@ func (r *reloads) reread() (c settings.Config, restart []string, err error) {
 	rest := c
 	rest.SSO = r.started.SSO
 	if keys := config.Changed(r.started, rest, "log_level", "autosign", "provision.approve", "token_file"); len(keys) > 0 {
-		restart = []string{"changes of " + strings.Join(keys, ", ") + " are not in force; restart the overlord"}
+		restart = []string{"changes to " + strings.Join(keys, ", ") + " are not in force; restart the overlord"}
 	}
 	return c, restart, nil
 }
@@ -88,7 +88,7 @@ func (r *reloads) checkFiles(s os.Signal) (out reload.Outcome) {
 	if p, err := minion.LoadPolicy(path); err != nil {
 		out.Refused = append(out.Refused, "this host could not become active: "+err.Error())
 	} else if p == nil && r.started.Policy != "" {
-		out.Refused = append(out.Refused, "this host could not become active: there is no policy "+path)
+		out.Refused = append(out.Refused, "this host could not become active: cannot find the policy file "+path)
 	}
 	_, restart, err := r.reread()
 	if err != nil {
@@ -138,7 +138,7 @@ func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 	restart, err := o.reloadConfig()
 	if err != nil {
 		out.Refused = append(out.Refused, err.Error())
-		warn(eventstore.SubjectConfig, err.Error()+"; once the file is right, run: dominion reload")
+		warn(eventstore.SubjectConfig, err.Error()+"; after you fix the file, run: dominion reload")
 	}
 	for _, text := range restart {
 		warn(eventstore.SubjectConfig, text)
@@ -181,7 +181,7 @@ func (o *Overlord) reloadConfig() (restart []string, err error) {
 
 func logOutcome(log *slog.Logger, out reload.Outcome) {
 	for _, w := range out.Warnings {
-		log.Warn("the reload has a warning", "warning", w)
+		log.Warn("warning while reloading the configuration", "warning", w)
 	}
 	for _, why := range out.Refused {
 		log.Error("configuration not reloaded", "error", why)

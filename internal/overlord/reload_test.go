@@ -80,7 +80,7 @@ func TestReloadAppliesRulesAndNamesWhatNeedsARestart(t *testing.T) {
 		t.Errorf("the rule of a refused file is in force, or status has the notices %v", o.reloads.Notices())
 	}
 	file.Guard = 5
-	if wantOutcome(t, o.reloadNow(t, false), "", "changes of guard are not in force"); !signs("web2") {
+	if wantOutcome(t, o.reloadNow(t, false), "", "changes to guard are not in force"); !signs("web2") {
 		t.Error("the new rule is not in force")
 	}
 }
@@ -97,7 +97,7 @@ func TestWaitingHostOnlyChecksItsFiles(t *testing.T) {
 	}
 	const checked = "has only checked its files"
 	wantOutcome(t, check(true), "run this on the active one", "")
-	wantOutcome(t, check(false), "there is no policy", checked)
+	wantOutcome(t, check(false), "cannot find the policy file", checked)
 	must(t, os.WriteFile(cfg.Policy, []byte("[{"), 0o600))
 	wantOutcome(t, check(false), "could not become active: read policy", checked)
 	must(t, os.WriteFile(cfg.Policy, []byte(annMayPing), 0o600))

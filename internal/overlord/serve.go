@@ -67,7 +67,7 @@ func (o *Overlord) sessionReady(s *session.Session) {
 	o.Log.Info("minion connected", "machine", peer.Name, "address", s.RemoteAddr().String(), "agent", s.PeerHello().AgentVersion)
 	o.Background.Go(func() {
 		if err := o.Storage.Arrived(o.Life, s); err != nil {
-			o.Log.Warn("presence not stored", "machine", peer.Name, "error", err)
+			o.Log.Warn("cannot store that the machine is online", "machine", peer.Name, "error", err)
 		}
 		if s.Err() != nil { // the session's end may have been stored before its start
 			o.presence.Left(peer.Name)
@@ -91,11 +91,12 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		return
 	}
 	if !o.Fleet.AllowRequest(s.Peer().Name, route.Allowance, time.Now()) {
-		o.Reply(s, id, nil, call.Errorf(call.Busy, "this machine asks too often; at most %d times at once and once in %s", sessiontable.AskBurst, sessiontable.AskEvery))
+		o.Reply(s, id, nil, call.Errorf(call.Busy, "too many requests from this machine; the limit is a burst of "+
+			"%d, then one every %s", sessiontable.AskBurst, sessiontable.AskEvery))
 		return
 	}
 	if !o.sessions.requests.TryAcquire(1) {
-		o.Reply(s, id, nil, call.Errorf(call.Busy, "too many requests of minions at once"))
+		o.Reply(s, id, nil, call.Errorf(call.Busy, "too many requests from machines at once"))
 		return
 	}
 	o.Background.Go(func() {
@@ -122,7 +123,7 @@ func (o *Overlord) handleMinionCall(ctx context.Context, s *session.Session, c *
 	if route := o.sessions.routes[c.Method]; route.Answer != nil {
 		return route.Answer(ctx, s, c.Args)
 	}
-	return nil, call.Errorf(call.NotFound, "minions may not call %q", c.Method)
+	return nil, call.Errorf(call.NotFound, "machines may not call %q", c.Method)
 }
 
 // Cancel implements session.Handler. It does nothing, because minions' requests are short.

@@ -31,10 +31,10 @@ func TestMachinesRequestsAreChecked(t *testing.T) {
 	for _, method := range []string{session.MethodOffer, session.MethodRenew, session.MethodRecords} {
 		wantRefusal(t, m.request(t, method, "[]"), call.Invalid, "arguments: ")
 	}
-	wantRefusal(t, m.request(t, session.MethodReconnect, "{}"), call.NotFound, "has no address to be dialled")
+	wantRefusal(t, m.request(t, session.MethodReconnect, "{}"), call.NotFound, "has no address to connect to")
 
 	must(t, o.sessions.requests.Acquire(t.Context(), 256))
-	wantRefusal(t, m.request(t, session.MethodFacts, "{}"), call.Busy, "too many requests of minions")
+	wantRefusal(t, m.request(t, session.MethodFacts, "{}"), call.Busy, "too many requests from machines")
 	o.sessions.requests.Release(256)
 
 	coretest.RollBack(t, o.Core)
@@ -85,7 +85,7 @@ func TestSessionsAreRefusedWithAReason(t *testing.T) {
 		for range access.SessionsPerMinute {
 			o.sessions.connects.Take(time.Now(), "eager", access.SessionsPerMinute)
 		}
-		if _, err := o.greet(t, eager); err == nil || o.log.count("a machine connects too often") != 1 {
+		if _, err := o.greet(t, eager); err == nil || o.log.count("a machine that connects too often") != 1 {
 			t.Errorf("a machine that connects all the time gets %v", err)
 		}
 
@@ -104,7 +104,7 @@ func TestSessionOutlivesAFaultOfTheStore(t *testing.T) {
 	o := openIdle(t, freshConfig(t))
 	o.faults.FailAll("storage.(*Storage).Arrived")
 	o.connect(t, certOf(t, o.Overlord, pki.Minion, "web1"))
-	o.log.await(t, "presence not stored")
+	o.log.await(t, "cannot store that the machine is online")
 
 	o.record(t, "a")
 	_, note := o.Storage.DB.Checkpoint()
@@ -147,7 +147,7 @@ func TestOnlyTheExpectedMachineIsDialled(t *testing.T) {
 	stolen := certOf(t, o.Overlord, pki.Minion, "web1")
 	o.access.SetRevocations(nil, pki.NewRevocations().Add(time.Now(), pki.Revoke(stolen.Leaf, "stolen")))
 	for want, cert := range map[string]*tls.Certificate{
-		"minion/web2 answers where web1 was expected": certOf(t, o.Overlord, pki.Minion, "web2"),
+		"minion/web2 answered at this address, but web1 was expected": certOf(t, o.Overlord, pki.Minion, "web2"),
 		"stolen": stolen,
 	} {
 		ln := listenOnLoopback(t)

@@ -82,7 +82,7 @@ func TestDamagedFileEndsTheStart(t *testing.T) {
 		statedir.Store + "/x":      "open store",
 		statedir.Policy:            "read policy",
 		"blobs":                    "blobs",
-		"perceus":                  "make the directory of node scripts",
+		"perceus":                  "create the directory for node scripts",
 		statedir.Socket + "/x":     "remove the old socket",
 		statedir.Address + "/x":    "write " + filepath.Join(cfg.State, statedir.Address),
 	} {
@@ -104,9 +104,9 @@ func TestStartRefusesWhatIsNotItsOwn(t *testing.T) {
 	for want, change := range map[string]func(*settings.Config){
 		"create state directory":   func(c *settings.Config) { c.State = filepath.Join(c.State, statedir.TLSKey) },
 		`cannot become "other"`:    func(c *settings.Config) { c.Name = "other" },
-		"listen for sessions":      func(c *settings.Config) { c.Listen = taken },
+		"listen for agents":        func(c *settings.Config) { c.Listen = taken },
 		"listen for booting nodes": func(c *settings.Config) { c.Provision.Enabled, c.Provision.Listen = true, taken },
-		"sessions and API: listen": func(c *settings.Config) { c.Listen, c.Store = taken, "postgres://"+taken+"/none" },
+		"API clients: listen":      func(c *settings.Config) { c.Listen, c.Store = taken, "postgres://"+taken+"/none" },
 	} {
 		cfg := base
 		change(&cfg)
@@ -149,7 +149,7 @@ func TestStoreFaultEndsTheStart(t *testing.T) {
 	must(t, o.files.Close())
 	o.Config.Store = "shared" // Only such a store holds a map.
 	o.faults.FailAll("LoadStoredMap")
-	if err := o.prepare(t.Context()); err != nil || o.log.count("going on with this host's own map") != 1 {
+	if err := o.prepare(t.Context()); err != nil || o.log.count("using this host's own map") != 1 {
 		t.Errorf("without the stored map, prepare = %v; want only a warning", err)
 	}
 }

@@ -27,7 +27,7 @@ func (o *Overlord) redoStop(ctx context.Context, note *unstoredstops.Note) error
 	case unstoredstops.CertRevoke:
 		return o.certs.Removals.RedoRevocation(ctx, note)
 	}
-	return fmt.Errorf("unknown kind of stop %.60q", note.Kind)
+	return fmt.Errorf("unknown kind of stop request %.60q", note.Kind)
 }
 
 func (o *Overlord) warnOfDamagedStops() []*apipb.Notice {
@@ -38,6 +38,7 @@ func (o *Overlord) warnOfDamagedStops() []*apipb.Notice {
 	}
 	return []*apipb.Notice{{
 		Subject: "stops", Level: apipb.NoticeWarning,
-		Text: "a restart may have undone stops that were not stored yet; repeat them, and then delete " + path,
+		Text: "a restart may have undone stop requests, such as cancellations, that were not stored yet; repeat " +
+			"them, and then delete " + path,
 	}}
 }

@@ -372,7 +372,8 @@ func TestMachinePageShowsOnlyWhatTheOperatorMayRead(t *testing.T) {
 		t.Errorf("the page has the schedule of other machines: %s", page)
 	}
 
-	noFacts := []string{"Events unknown", "Services unknown", "Security updates unknown", "Reboot unknown you lack"}
+	noFacts := []string{"Events unknown", "Services unknown", "Security updates unknown", "Reboot unknown you do " +
+		"not have"}
 	noJobs := []string{"Queued work unknown you need", "Schedules Could not be loaded: to see"}
 	for name, test := range map[string]struct{ shown, hidden []string }{
 		"ann": {slices.Concat(ofFacts, noJobs), append(ofJobs, "facts.all")},

@@ -176,7 +176,7 @@ func TestMachinePageMarksItAndShowsItsChanges(t *testing.T) {
 	v.await("/machines/m01", "/etc/passwd added")
 	v.await("/changes?q=passwd", `href="`+job+`">track.add, root`)
 	v.await("/inventory?section=files", "/etc/passwd")
-	v.await("/inventory?section=files&day=2020-01-01", "the history begins later")
+	v.await("/inventory?section=files&day=2020-01-01", "does not go back that far")
 	v.post("/labels", "target=m01&key=rack&value=a3")
 	v.post("/maintenance", "target=m01&for=1h&reason=disk")
 	v.await("/machines/m01", "rack=a3")

@@ -163,20 +163,21 @@ func TestLyingCandidate(t *testing.T) {
 		{"nothing", says(session.ClusterResult{}), "behind", "", 0},
 		{"that it serves, without a header", says(session.ClusterResult{Serving: true, Listen: "192.0.2.1:1814"}), "behind", "", 0},
 		{"noise", func(session.ClusterArgs) *fleetpb.Result { return &fleetpb.Result{Output: []byte("noise")} }, "refuses", "invalid character", 0},
-		{"a header of noise", says(session.ClusterResult{Header: []byte("noise")}), "refuses", "it shows a header that does not verify", 0},
+		{"a header of noise", says(session.ClusterResult{Header: []byte("noise")}), "refuses", "cannot verify the " +
+			"header of its cluster data", 0},
 		{"a long text", says(session.ClusterResult{Error: strings.Repeat("long ", 500_000)}), "refuses", "long long", 0},
 		{"that its agent is old", func(session.ClusterArgs) *fleetpb.Result {
 			return &fleetpb.Result{Code: uint32(call.NotFound), Detail: "no method"}
-		}, "refuses", "a newer one is needed", 0},
+		}, "refuses", "too old to store cluster data", 0},
 		{"a header that it signed itself", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, 1000, by(own))
-		}, "refuses", "it shows a header that does not verify", 0},
+		}, "refuses", "cannot verify the header of its cluster data", 0},
 		{"a header of another overlord", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, 1000, by(other))
 		}, "refuses", "no", 0},
 		{"a serial at the end of all", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, far, func(h cluster.Header) ([]byte, error) { return cluster.Sign(h, key, cert) })
-		}, "refuses", "too high for this overlord to make a newer version", 0},
+		}, "refuses", "too high for this overlord to create a newer version", 0},
 		{"a higher serial that this overlord signed", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, 5000, func(h cluster.Header) ([]byte, error) { return cluster.Sign(h, key, cert) })
 		}, "refuses", "no", 5000},

@@ -128,6 +128,6 @@ func TestProgramThatFailsShowsInStatus(t *testing.T) {
 	running.Go(func() { programs.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 	wait.Until(t, "status names the failure", func() bool {
-		return strings.Contains(fmt.Sprint(programs.ListNotices()), "a program failed for the last event")
+		return strings.Contains(fmt.Sprint(programs.ListNotices()), "a hook failed for the last event")
 	})
 }

@@ -168,7 +168,8 @@ func TestBuildMap(t *testing.T) {
 	f.Await(1)
 	m, said = build(t, f, client.MapOptions{Append: true})
 	wantPlaces(t, "a dead branch, appended", m, "m01", "mid silent", "mid/low unasked", "mid/low/m03 unasked", "mid/m02 unasked")
-	if !said.has("mid did not answer: ") || !said.has("merged with the map that was there: 5 machines then, 2 found, 5 now") || len(said.warnings) != 0 {
+	if !said.has("mid did not answer: ") || !said.has("merged with the existing map: 5 machines before, 2 found, "+
+		"5 now") || len(said.warnings) != 0 {
 		t.Errorf("it said %q %q", said.lines, said.warnings)
 	}
 	m, _ = build(t, f, client.MapOptions{Append: true, OnlyAlive: true})
@@ -347,8 +348,9 @@ func TestHostileMap(t *testing.T) {
 		{"silence keeps the conflict", "[", "m01 mid conflict: m01", "malformed"},
 		{"the name is given up", machines(), "m01 mid", ""},
 		{"no names", machines("a", "b/c"), "m01 mid", `its response is malformed: "b/c" is not a valid machine name: it contains "/"`},
-		{"no JSON", "[", "m01 mid", "the answer of mid is malformed: "},
-		{"an endless page", session.MapResult{More: true}, "m01 mid", "the answer of mid is malformed: a page of 0 machines"},
+		{"no JSON", "[", "m01 mid", "the response from mid is malformed: "},
+		{"an endless page", session.MapResult{More: true}, "m01 mid", "the response from mid is malformed: a page " +
+			"has 0 machines"},
 		{"an answer that is too long", session.MapResult{Machines: []session.MapMachine{{Name: "a", Problem: strings.Repeat("x", 5<<20)}}}, "m01 mid", "larger than"},
 		{"escapes", session.MapResult{Machines: []session.MapMachine{{Name: "a", Problem: "\x1b[2J"}}}, "m01 mid mid/a", ""},
 		{"no wish", call.Errorf(call.Denied, "\x1b[2Jnot yours"), "m01 mid", "?[2Jnot yours"},

@@ -38,7 +38,7 @@ func TestTreeBoundsBadAnswers(t *testing.T) {
 		{"capitals", "malformed", always(machines("X"))},
 		{"no group", "malformed", always(session.MapResult{Groups: map[string]string{noise: "x"}})},
 		{"an error", "[2J", always(call.Errorf(call.Failed, "%s", noise))},
-		{"pages without end", "more than 32 MiB", func(in session.MapArgs) any {
+		{"pages without end", "limit of 32 MiB", func(in session.MapArgs) any {
 			page := machines("x" + in.After)
 			page.More, page.Groups = true, map[string]string{strings.Repeat("g", 60): "x[1-30000]"}
 			return page

@@ -194,10 +194,10 @@ func TestRestartSendsNoFalseAllClear(t *testing.T) {
 		s.Kill()
 		s.Up()
 		s.Until("the events were reviewed", func() bool { return s.noticesOf("events")+s.noticesOf("map") != "" })
-		s.root.do("events").lacks("in order again")
+		s.root.do("events").lacks("is OK again")
 
 		s.root.do("map build")
 		s.bubble.Within(10*time.Minute, "the event is closed", func() bool { return s.noticesOf("events") == "" })
-		s.root.sees("events", "map is in order again")
+		s.root.sees("events", "map is OK again")
 	})
 }

@@ -56,13 +56,13 @@ func TestFreezeUndrainsAndRevocationAlerts(t *testing.T) {
 			awaitAlert(fmt.Sprint("dominion events close web", i+1))
 		}
 		awaitAlert("cleanup is missing: step 4 (undrain) of job")
-		awaitAlert("steps with always are missing on web[1-6]")
+		awaitAlert("cleanup steps (always) have not completed on web[1-6]")
 		revoked.undrain.once(0)
 
 		s.Kill()
 		s.Up()
 		s.Await(6)
-		s.root.ends(3, "status --strict").prints("steps with always are missing on web[1-6]")
+		s.root.ends(3, "status --strict").prints("cleanup steps (always) have not completed on web[1-6]")
 		s.root.do("steps " + revoked.path + " web[2-6]")
 		s.awaitMissingCleanup("web1")
 		advice := regexp.MustCompile(`events close web1 \S+`).FindString(s.root.do("events --open").out.String())

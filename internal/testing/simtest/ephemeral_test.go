@@ -89,7 +89,7 @@ func checkEphemeralLife(t *testing.T, top, at *site) {
 	root.ends(3, "call e1,e2 test.ping")
 	root.ends(4, "call e* -x e1 test.ping").tells("are offline: e2")
 	root.do("status --delegate").lacks("AWAY", "OFFLINE")
-	at.root.ends(4, "machines remove e* --offline --dry-run").prints("retired by itself")
+	at.root.ends(4, "machines remove e* --offline --dry-run").prints("retired automatically")
 	ran := top.ledger("ran")
 	waiting := root.do("run e2 --async --wait-for 1d --shell --", ran.Line).word()
 
@@ -106,9 +106,9 @@ func checkEphemeralLife(t *testing.T, top, at *site) {
 	top.wantNoAlarm()
 
 	p.startAs("e2", "successor")
-	root.sees("schedule show listed", "older than the ephemeral machine")
-	root.do("schedule show matched").lacks("older than")
-	root.do("schedule set listed e1,e2 --every 300d --diff -- true").prints("ephemeral machine that has enrolled")
+	root.sees("schedule show listed", "signed before this ephemeral machine enrolled")
+	root.do("schedule show matched").lacks("signed before")
+	root.do("schedule set listed e1,e2 --every 300d --diff -- true").prints("ephemeral machine that enrolled")
 	root.do("machines --delegate e2 -o json").prints(`"role"`).lacks(`"rack"`)
 	root.sees("call e2 test.ping -o json", "answered")
 	ran.once(0)
@@ -181,7 +181,7 @@ func TestRestartHidesNoMachineOfAPool(t *testing.T) {
 		s.root.do("run e* --dry-run -- true").tells("ephemeral and offline: e4\n")
 
 		p.awaitRetired("e3")
-		s.root.sees("status", "3 of the 4 ephemeral machines of pool "+p.id+" have not returned")
+		s.root.sees("status", "3 of the 4 ephemeral machines of pool "+p.id+" have not reconnected")
 	})
 }
 

@@ -51,7 +51,7 @@ func TestTreeBehavesAsAFlatFleet(t *testing.T) {
 }
 
 // dependsOnMachines matches the usage errors that say something about the machines of a target.
-var dependsOnMachines = regexp.MustCompile(`closes by itself|no machine of the target has this`)
+var dependsOnMachines = regexp.MustCompile(`closes automatically|no machine of the target has this`)
 
 // compareOutcomes reports the first line of a case that differs.
 func compareOutcomes(t *testing.T, c comparedCase, flat, tree []outcome) {

@@ -183,10 +183,10 @@ func TestServicesAreNamedOnlyToReadersOfTheInventory(t *testing.T) {
 
 		c, _ := ann.startChange("run m01 --batch 1 --healthy-for 30s -o json")
 		canary.failService("secret.service")
-		c.wait().exits(3).prints("needs the right read: facts").lacks("secret")
+		c.wait().exits(3).prints("you need the right read: facts").lacks("secret")
 		job := s.findNewestJob()
 
-		bob.ends(3, "job results -o json "+job).prints("needs the right read: facts").lacks("secret")
+		bob.ends(3, "job results -o json "+job).prints("you need the right read: facts").lacks("secret")
 		bob.do("job show -o json " + job).lacks("secret")
 		eve.ends(3, "job results -o json "+job).prints("ran, but then secret.service failed")
 	})

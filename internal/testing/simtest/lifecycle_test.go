@@ -206,7 +206,7 @@ func (l *life) listStates(name string) string {
 		{"schedules", "schedule list -o json", `"` + name + `"`},
 		{"orders", "job list --open -o json", l.job},
 		{"events", "events --open " + name, "fault"},
-		{"named", "status", "maintenance here: " + name},
+		{"named", "status", "still set for its name here: " + name},
 	} {
 		c := l.top.root.try(s.line)
 		if c.status == cli.ExitUsage {

@@ -29,12 +29,15 @@ func TestOneFleetClosesSitesWithoutAPolicy(t *testing.T) {
 		mid, low := startTreeWithPolicy(top, true)
 		dev := top.login("dev")
 		dev.do("call app1 test.ping")
-		dev.try("call mid-1 test.ping --context dev --overlord", mid.Address).tells("no policy like its parent's")
-		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy like its parent's")
+		dev.try("call mid-1 test.ping --context dev --overlord", mid.Address).tells("no policy as strict as its " +
+			"parent's")
+		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy as strict as its " +
+			"parent's")
 
 		top.Down()
 		low.restart()
-		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy like its parent's")
+		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy as strict as its " +
+			"parent's")
 	})
 }
 

@@ -13,7 +13,7 @@ func TestStatusNamesSitesWithoutAPolicy(t *testing.T) {
 		isOneFleet bool
 		text       string
 	}{
-		"closed": {isOneFleet: true, text: "no policy like this one"},
+		"closed": {isOneFleet: true, text: "no policy as strict as this overlord's"},
 		"open":   {isOneFleet: false, text: "no policy, so every operator"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -55,7 +55,7 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 		s.Await(3)
 		low.Await(3)
 
-		low.root.sees("job results -o jsonl "+queued, "has given up on the order; it never started")
+		low.root.sees("job results -o jsonl "+queued, "has abandoned the order; it never started")
 		s.root.do("job show "+direct).tells("may still be running on m02", "dominion job cancel "+direct)
 		s.root.do("job cancel " + direct).prints("told to end on 1 machine: m02")
 		s.root.do("job cancel " + below).prints("told to end on 1 machine: low-1")

@@ -111,7 +111,8 @@ func TestRefusalNamesNoMachineThatItsCallerMayNotRead(t *testing.T) {
 func TestTopWithoutProvisioningNamesTheSiteOfANode(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		startOwningTree(top)
-		top.root.ends(1, "node show dc1-a").tells("there: dominion node show dc1-a").neverTells("does not provision")
+		top.root.ends(1, "node show dc1-a").tells("there: dominion node show dc1-a").neverTells("provisioning is " +
+			"not enabled")
 		top.root.ends(1, "node approve n0007").tells("kept at dc1; run there: dominion node approve n0007")
 	})
 }

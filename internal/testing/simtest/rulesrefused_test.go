@@ -16,7 +16,7 @@ func TestRuleFailsOnlyIfTheOwnPolicyOfEveryMachineRefusesIt(t *testing.T) {
 		s.minionWith("m1", minion.Config{Policy: onlyBob})
 		s.Await(1)
 		for range 2 { // The second command changes nothing, and must not succeed either.
-			s.root.try("rule set * always --when true").exits(1).tells("apply nowhere")
+			s.root.try("rule set * always --when true").exits(1).tells("stored, but every machine's own")
 		}
 
 		other := s.minion("m2")
@@ -39,7 +39,7 @@ func TestRuleFailsIfEveryMachineOfATreeRefusesIt(t *testing.T) {
 		deep.Await(1)
 		time.Sleep(2 * newsTime)
 		for range 2 { // The sub-overlord west has no machine, and so cannot accept it.
-			top.root.try("rule set * always --when true").exits(1).tells("apply nowhere")
+			top.root.try("rule set * always --when true").exits(1).tells("stored, but every machine's own")
 		}
 
 		willing := deep.minion("deep-2")
@@ -48,7 +48,7 @@ func TestRuleFailsIfEveryMachineOfATreeRefusesIt(t *testing.T) {
 		time.Sleep(2 * newsTime)
 		top.root.do("rule set * always --when true")
 		top.root.do("group set closed east-1,deep-1")
-		top.root.try("rule set closed one --when true").exits(1).tells("apply nowhere")
+		top.root.try("rule set closed one --when true").exits(1).tells("stored, but every machine's own")
 		top.root.do("group set mixed east-1,deep-1,deep-2")
 		top.root.do("rule set mixed two --when true")
 		deep.awaitRules("deep-2", "always", "two")
@@ -75,7 +75,7 @@ func TestUnchangedRuleFailsAsSoonAsEveryMachineRefusesIt(t *testing.T) {
 		top.root.do("rule set closed always --when true")
 		east.minionWith("east-2", onlyBob)
 		east.Await(2)
-		top.root.try("rule set closed always --when true").exits(1).tells("apply nowhere")
+		top.root.try("rule set closed always --when true").exits(1).tells("stored, but every machine's own")
 	})
 }
 
@@ -95,7 +95,7 @@ func TestUnchangedRuleFollowsAReloadedPolicy(t *testing.T) {
 
 		s.root.do("rule set * always --when true")
 		reloadWith(onlyBob)
-		s.root.try("rule set * always --when true").exits(1).tells("apply nowhere")
+		s.root.try("rule set * always --when true").exits(1).tells("stored, but every machine's own")
 		reloadWith(everybody)
 		s.root.do("rule set * always --when true")
 		s.awaitRules("m1", "always")
@@ -114,7 +114,7 @@ func TestRuleCountsTheMembersThatExistAtEachLevel(t *testing.T) {
 		time.Sleep(2 * newsTime)
 
 		top.root.do("group set typo west-1,nosuch")
-		top.root.try("rule set typo one --when true").exits(1).tells("apply nowhere")
+		top.root.try("rule set typo one --when true").exits(1).tells("stored, but every machine's own")
 
 		top.root.do("group set both m1")
 		east.root.do("group set both east-1")
@@ -124,6 +124,6 @@ func TestRuleCountsTheMembersThatExistAtEachLevel(t *testing.T) {
 		top.root.do("group set below nosuch")
 		top.root.do("rule set below three --when true") // Machines may join an empty group later.
 		west.root.do("group set below west-1")
-		top.root.try("rule set below three --when true").exits(1).tells("apply nowhere")
+		top.root.try("rule set below three --when true").exits(1).tells("stored, but every machine's own")
 	})
 }

@@ -201,7 +201,7 @@ func TestRestoreStopsAndReturnsLaterSchedules(t *testing.T) {
 		f.wantScheduledRuns(corrected, 2)
 
 		f.root.do("recover --confirm --force").lacks("bad stopped")
-		f.root.sees("status", "newer has ended with a restore").lacks("bad has ended")
+		f.root.sees("status", "newer has ended because the overlord was restored").lacks("bad has ended")
 		f.root.sees("schedule show newer", "2 ok")
 		f.root.do("audit list --limit 1000").prints("schedule.returned")
 		f.root.do("schedule sign old")

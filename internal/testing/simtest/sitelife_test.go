@@ -128,7 +128,7 @@ func TestMachineMovesBetweenAnyTwoOverlordsAndKeepsTheTopsLabels(t *testing.T) {
 
 				f.wantSchedule("web1 web2 web3 web4")
 				top.root.wantReach(reach{target: selected, ran: "web2"})
-				top.root.try("status").lacks("has left", "is left out")
+				top.root.try("status").lacks("has left", "is excluded")
 				from = to
 			}
 		})
@@ -283,7 +283,7 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.bubble.Pass(5 * time.Minute)
 
 		top.root.wantReach(reach{target: "web*", ran: "web1 web3 web4", unreachable: "web2 web5 web6 web7"})
-		top.root.ends(3, "ping web*").tells("it has not enrolled at east again")
+		top.root.ends(3, "ping web*").tells("it has not re-enrolled at east")
 		top.root.do("machines web2").prints("unreachable")
 		top.root.do("maintenance set web7 --for 1h")
 		top.root.try("status").prints("4 machines have not enrolled again at their rebuilt sites: web[2,5-7]")
@@ -330,7 +330,7 @@ func TestMachinesOfARebuiltSiteEscapeNoExclusion(t *testing.T) {
 		wantProductionSpared()
 		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web3 web4 web5"})
 		f.wantSchedule("web1 web2 web3 web4 web5")
-		top.root.try("status").prints("it was rebuilt, and still lacks labels or groups of web4;")
+		top.root.try("status").prints("it was rebuilt, and is still missing labels or groups of web4;")
 		top.root.try("label list").prints("web4", "prod")
 
 		f.west.root.do("label set web4 env=prod")

@@ -146,7 +146,7 @@ func TestCopyWarnsOnlyOfRolloutsThatMayOverwriteIt(t *testing.T) {
 		job = s.root.do("copy " + old + " m[01,02]:" + to + " --canary 1 --confirm --async").word()
 		s.root.sees("job show "+job, "dominion job resume")
 		hotfix := "copy " + next + " m*:" + to
-		s.login("ann").do(hotfix).tells(warning + " " + job + " of root has yet to reach m02,")
+		s.login("ann").do(hotfix).tells(warning + " " + job + " by root has not yet reached m02,")
 		s.login("bob").do(hotfix).neverTells(warning)
 		s.login("eve").do(hotfix).neverTells(warning)
 		s.root.do("steps " + s.write("list.yaml", "- {copy: next, to: "+to+"}") + " m02").tells(warning)

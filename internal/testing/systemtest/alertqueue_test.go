@@ -70,7 +70,7 @@ func TestFleetOperatorSetsDestinations(t *testing.T) {
 		"- {operators: bob, methods: '*,overlord.*', targets: '*'}\n")
 	hooks := "hooks: {dir: " + t.TempDir() + ", allow_networks: [127.0.0.1/32]}\n"
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", hooks+"policy: "+rights+"\n"))
-	s.root.do("status --strict").prints("go to nobody")
+	s.root.do("status --strict").prints("no destination is configured")
 	s.root.do("group set some m01")
 	alice, bob := s.login("alice"), s.login("bob")
 	add := "hook add teams @" + s.write("url", web.URL+"/swordfish\n") +
@@ -148,7 +148,7 @@ func TestFleetHostsThatLoseTheirDatabasePageSomebody(t *testing.T) {
 	first.root.do("hook add slack --stored " + web.URL)
 
 	p.server.Stop("immediate")
-	first.overlord.awaitSaid("alert not delivered")
+	first.overlord.awaitSaid("cannot deliver the alert")
 	down.Store(false)
 	if code := first.overlord.code(); code != 1 || !web.Has("critical: overlord: overlord-store") {
 		t.Fatalf("the active host exits with %d, and the chat has %q", code, web.Posts())

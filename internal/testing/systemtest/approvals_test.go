@@ -65,7 +65,7 @@ func TestFleetOrderWaitsForASecondPerson(t *testing.T) {
 	s.approve(s.alice.start("copy", s.write("a", "some text"), "db1:"+s.dir+"/b"), "| some text").exits(0)
 	s.approve(s.alice.start("schedule", "set", "rare", "db*", "--every", "300d", "--", "sync"), `["sync"]`).exits(0)
 	s.loginPerson("safe").do("run db1 -- true").tells("emergencies")
-	s.until("the alarm comes", func() bool { return alerts.Has("safe uses the line for emergencies") })
+	s.until("the alarm comes", func() bool { return alerts.Has("safe used the roster's emergency access") })
 }
 
 func TestFleetRequestOutlastsItsAuthorAndTheOverlord(t *testing.T) {

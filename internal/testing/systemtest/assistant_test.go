@@ -294,7 +294,7 @@ func TestFleetAssistantCannotResumeItsApprovedWork(t *testing.T) {
 	set := s.bot.start("schedule", "set", "yearly", "web1", "--cron", "0 3 1 6 *", "--", "true")
 	s.bob.do("approve --yes " + set.awaitRequest())
 	set.exits(0)
-	s.bob.run("schedule", "remove", "monthly").exits(1).tells("there is no schedule", "reject its request")
+	s.bob.run("schedule", "remove", "monthly").exits(1).tells("unknown schedule", "reject its request")
 	s.root.do("schedule pause yearly --reason doubts")
 	s.bot.do("schedule pause yearly --reason none")
 	s.bot.run("schedule", "resume", "yearly").exits(1).tells("ask a person")

@@ -191,7 +191,7 @@ func TestFleetFinalStopsSayThatCleanupIsMissing(t *testing.T) {
 	removed := s.beginHeldSteps("m03")
 	s.root.do("minions remove m03").prints("NO CLEANUP", removed.job+" on m03")
 	s.awaitMissingCleanup("m[01-03]")
-	s.root.ends(2, "events close m01 dominion.maintenance").tells("closes by itself")
+	s.root.ends(2, "events close m01 dominion.maintenance").tells("closes automatically")
 	s.root.do("events close m01,m03 -o json").prints(`"closed"`, here.job)
 	s.awaitMissingCleanup("m02")
 }

@@ -96,7 +96,7 @@ func testDelegateResolve(t *testing.T, binary string) {
 	mid.overlord.kill()
 	top.await(1)
 	call("--delegate", "@web", "test.ping", "--dry-run").exits(3).prints("on 1 machine: top-1").tells("mid")
-	call("--delegate", "@nobody", "test.ping", "--dry-run").exits(2).tells("did not say whether it is known there")
+	call("--delegate", "@nobody", "test.ping", "--dry-run").exits(2).tells("did not report whether it exists there")
 }
 
 // One order reaches every level, and the answers are shown as those of direct machines.

@@ -207,7 +207,7 @@ func TestFleetRestoreLeavesEphemeralMachinesEphemeral(t *testing.T) {
 	})
 	s.root.do("call e* test.ping -o json").account("e1", "e2")
 
-	s.root.sees("status", "a restore has lost the ephemeral token "+later.id)
+	s.root.sees("status", "the ephemeral token "+later.id+" and the labels")
 	s.root.ends(2, "token create --cloud-init --succeeds "+later.id).tells("give --name")
 	s.root.do("token create --succeeds " + later.id + " --name e*")
 
@@ -260,7 +260,7 @@ func TestFleetReleasedProgramsMeetEphemeralMachines(t *testing.T) {
 	top.root.do("map build")
 	top.root.do("call --delegate e1 test.ping")
 	today.ends(1, "call --delegate e1 --connected test.ping").tells("too old")
-	if !low.machine("e1").Ephemeral || strings.Contains(low.overlord.said(), "background work failed") {
+	if !low.machine("e1").Ephemeral || strings.Contains(low.overlord.said(), "background task failed") {
 		t.Errorf("e1 is %v; the sub-overlord's log:\n%s", low.machine("e1"), low.overlord.tail())
 	}
 }

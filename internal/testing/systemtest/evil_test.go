@@ -269,9 +269,15 @@ func testEvilAnswers(t *testing.T, binary string) {
 		{"half of the results with the answer",
 			func(o evilOrder) { o.answerWith(eventBytes(t, fine("evil-1"))) }, "unreachable behind evil: it " +
 				"returned no result", 8 * time.Second},
-		{"garbage with the answer", func(o evilOrder) { o.answerWith([]byte("\x10what is this, an event?")) }, "unreachable behind evil: its answer cannot be read", 8 * time.Second},
-		{"less than it says with the answer", func(o evilOrder) { o.answerWith(framed(19<<20, make([]byte, 1<<10))) }, "unreachable behind evil: its answer cannot be read", 8 * time.Second},
-		{"a million names with the answer", func(o evilOrder) { o.answerWith(eventBytes(t, fine("x[000000-999999]"))) }, "unreachable behind evil: its answer cannot be read", 8 * time.Second},
+		{"garbage with the answer",
+			func(o evilOrder) { o.answerWith([]byte("\x10what is this, an event?")) }, "unreachable behind evil: " +
+				"cannot read its response", 8 * time.Second},
+		{"less than it says with the answer",
+			func(o evilOrder) { o.answerWith(framed(19<<20, make([]byte, 1<<10))) }, "unreachable behind evil: " +
+				"cannot read its response", 8 * time.Second},
+		{"a million names with the answer",
+			func(o evilOrder) { o.answerWith(eventBytes(t, fine("x[000000-999999]"))) }, "unreachable behind evil: " +
+				"cannot read its response", 8 * time.Second},
 		{"an empty group", func(o evilOrder) { o.answer(results(&apipb.ResultGroup{})) }, "unreachable behind evil", 8 * time.Second},
 		{"garbage", raw([]byte("\x10what is this, an event?")...), "unreachable behind evil", 8 * time.Second},
 		{"a false length", raw(framed(1<<40, []byte("x"))...), "unreachable behind evil", 8 * time.Second},

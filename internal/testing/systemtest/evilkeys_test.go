@@ -165,7 +165,7 @@ func testEvilCertificates(t *testing.T, binary string) {
 	file := top.write("plain.map", "top-2:\n    x-1: {}\n")
 	top.root.run("map", "show", "--map", file).exits(0)
 	run := top.root.run("call", "--map", file, "x-1", "test.ping", "--timeout", "5s").exits(3)
-	run.tells("it is not an overlord, so no machines are behind it")
+	run.tells("it is not an overlord, so it has no machines below it")
 	hop.does(func(o evilOrder) {
 		for _, name := range []string{"events", "output"} {
 			st, err := s.Open(t.Context(), o.id, name)

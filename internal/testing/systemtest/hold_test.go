@@ -67,7 +67,7 @@ func TestFleetRecoverNamesWhatASnapshotHasUndone(t *testing.T) {
 	s.root.do("recover --confirm").lacks(waiting).prints("request.rejected request/"+right, right+" stopped",
 		"rules.set fronts, by operator/alice; repeat it", "web1 restored: until", "policy.changed")
 	s.root.do("maintenance").prints("web1", "disk")
-	s.root.do("status").prints("rules for fronts are not in force, since they were deleted")
+	s.root.do("status").prints("rules for fronts are not in force, because they were deleted")
 	s.until("the machine has no rules", func() bool { return !s.keepsRules("web1") })
 	s.alice.do("rule sign --yes fronts")
 	s.until("the rules are back", func() bool { return s.keepsRules("web1") })

@@ -173,7 +173,7 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 	}
 	watch.awaitTells("cannot show the recent output of m02: the agent")
 	s.root.do("audit redact " + job)
-	watch.awaitTells("m[01-02]: the job is redacted") // An earlier problem of m02 does not hide this one.
+	watch.awaitTells("m[01-02]: the job has been redacted") // An earlier problem of m02 does not hide this one.
 	watch.signal(syscall.SIGINT)
 	watch.exits(130).silent()
 
@@ -181,7 +181,7 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 	s.until("the sub-overlord shows the secret", func() bool {
 		return strings.Contains(results(low.root).out.String(), "Hunter2")
 	})
-	results(s.root).exits(3).silent().tells("the job is redacted")
+	results(s.root).exits(3).silent().tells("the job has been redacted")
 	s.write("end", "")
 	low.root.do("job watch "+job).prints("    1\n    2\n", "bytes of output were not kept)\n", "    Hunter2\n    last\n")
 }

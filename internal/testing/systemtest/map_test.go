@@ -96,7 +96,7 @@ func TestFleetMap(t *testing.T) {
 	t.Parallel()
 	top, dc1, dc2, rack1 := branches(t, program.Today(t))
 	alice := top.login("alice")
-	top.root.run("map", "show").exits(1).silent().tells("make one with: dominion map build")
+	top.root.run("map", "show").exits(1).silent().tells("create one with: dominion map build")
 	alice.run(top.orders("map", "build", "-v")...).exits(0).prints("asking dc1/rack1", "dc1/rack1 answered: 2 "+
 		"machines", "merged dc1: 4 entries below it",
 		"wrote "+filepath.Join(top.state, "map")+": 8 machines, 3 of them overlords", "8 machines, 3 overlords among them, 3 levels")

@@ -23,7 +23,7 @@ func TestFleetHotfixAndPausedRolloutNameEachOther(t *testing.T) {
 	})
 
 	hotfix := s.root.run("copy", s.write("hotfix", "version 2"), "m02:"+live+"/index", "--async").exits(0)
-	hotfix.tells("warning: the older rollout " + rollout + " of root has yet to reach m02")
+	hotfix.tells("warning: the older rollout " + rollout + " by root has not yet reached m02")
 	newer := strings.TrimSpace(hotfix.out.String())
 	s.root.run("job", "watch", newer).exits(0)
 

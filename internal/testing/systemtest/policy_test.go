@@ -97,7 +97,7 @@ func TestFleetRestoreDoesNotDropThePolicy(t *testing.T) {
 	s.overlord.stop()
 	s.up() // A second start must not take the missing file for a removal.
 	alice.ends(1, "token create --name x").tells("only root on the overlord's host")
-	s.root.ends(3, "status").prints("has had a policy", "dominion reload --without-policy")
+	s.root.ends(3, "status").prints("had a policy before", "dominion reload --without-policy")
 	s.root.ends(1, "reload")
 	s.root.do("reload --without-policy")
 	alice.do("token create --name x")
@@ -118,7 +118,7 @@ func TestFleetStandbyHostWithoutThePolicyDenies(t *testing.T) {
 	a.overlord.stop()
 	b.overlord.awaitSaid("overlord ready")
 	p.alice.ends(1, "token create --name x").tells("only root on the overlord's host")
-	b.root.ends(3, "status").prints("has had a policy")
+	b.root.ends(3, "status").prints("had a policy before")
 	b.write("overlord/policy.yaml", onlyTests)
 	b.reload(b.overlord).exits(0)
 	b.root.do("status").prints("in force since")

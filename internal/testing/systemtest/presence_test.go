@@ -144,7 +144,7 @@ func TestFleetClones(t *testing.T) {
 			wait.Promise(t, "finding a clone", time.Since(began), time.Minute)
 			s.root.do("minions --state cloned").prints("at " + address + " and " + s.machine("m01").Address)
 			s.root.do("status").prints("CLONED")
-			s.root.ends(3, "inventory m01").tells("the name is cloned")
+			s.root.ends(3, "inventory m01").tells("two machines use this name")
 			s.root.run("run", "m01", "--", "true").exits(3).tells("--new-identity")
 			s.root.run("minion", "reset", "--state", state).exits(1).tells("stop it")
 			clone.stop()

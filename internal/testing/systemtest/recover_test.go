@@ -108,7 +108,7 @@ func TestFleetRestoreUndoesNoRefusal(t *testing.T) {
 			}
 			s.minion("m01")
 			if !way.noticed {
-				s.overlord.awaitSaid("starting again")
+				s.overlord.awaitSaid("restarting after a restore")
 				s.until("it serves again", func() bool {
 					return strings.Contains(s.root.run("recover").out.String(), "restored")
 				})

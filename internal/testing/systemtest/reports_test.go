@@ -95,7 +95,7 @@ func TestFleetStatusShowsTheHoldOfASubOverlord(t *testing.T) {
 			if c := top.root.do("status --strict --delegate"); name == "Today" {
 				c.lacks("unknown")
 			} else {
-				c.prints("mid/low: problems without an event are unknown")
+				c.prints("mid/low: runs an older version, so only problems that raise an event")
 			}
 			top.root.do("group set web low-1").tellsNothing()
 			top.root.do("group set web low-1,typo").tells("not enrolled: typo")

@@ -117,7 +117,7 @@ func TestFleetRevokeBelow(t *testing.T) {
 	top.overlord.stop()
 	low.root.run("cert", "revoke", "low-1").exits(0).tells("only this overlord refuses low-1")
 	low.await(1)
-	low.root.run("status").prints("revoked certificates that only this overlord refuses: 1")
+	low.root.run("status").prints("revoked certificates that so far only this overlord refuses: 1")
 	top.up()
 	low.until("the list names it", func() bool { st := low.status(); return st.RevocationNumber == 2 && st.StoreWarning == "" })
 }

@@ -246,7 +246,7 @@ func TestFleetDamagedRosterRefusesUntilItIsMended(t *testing.T) {
 	}
 	s.publish(s.version) // An older version must not take its place.
 	s.root.run("call", "db1", "test.ping").exits(3).tells("roster is damaged")
-	s.root.do("status").prints("db1 cannot use or keep the roster")
+	s.root.do("status").prints("db1 cannot use or store the roster")
 	s.alice.do("call * test.ping") // Her program brings the newer one.
 	s.write("new1.yaml", "roster: "+s.version.Digest)
 	s.startConfigured("new1")

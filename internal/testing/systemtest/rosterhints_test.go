@@ -86,7 +86,7 @@ func TestFleetHintsLeadToTheSubOverlord(t *testing.T) {
 	c := s.alice.try("run low-1 --async" + flag + " -- true")
 	id := c.awaitRequest()
 	s.bob.try("approve --yes "+id).exits(1).tells("at the overlord overlord", "--overlord")
-	s.root.sees("events --open", "it waits at the sub-overlord low")
+	s.root.sees("events --open", "is pending at the sub-overlord low")
 	hint := regexp.MustCompile(`dominion (approve .*)`).FindStringSubmatch(c.err.String())[1]
 	s.bob.try(hint).exits(1).tells("--context NAME") // His login is for the top.
 	s.bob.do(hint + " --context bob --yes")

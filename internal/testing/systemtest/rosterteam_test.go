@@ -220,7 +220,7 @@ func TestFleetOrderThatFallsBackOnAnEmergencyLineRaisesItsEvent(t *testing.T) {
 	const urgent = "{operators: alice, methods: '*', targets: '*', emergency: true}"
 	s := newRosterSite(t, openLine+", "+urgent)
 	job := s.alice.do("run db1 --at +30m -- true").word()
-	s.root.do("events").lacks("emergencies")
+	s.root.do("events").lacks("emergency access")
 
 	s.publish(rt.Next(s.version, "policy", "["+urgent+"]"))
 	s.until("the event is open", func() bool {

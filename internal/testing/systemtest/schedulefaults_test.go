@@ -118,7 +118,7 @@ func TestFleetSchedulesNameWhatAReleasedAgentLacks(t *testing.T) {
 	file := s.write("patch.yaml", fmt.Sprintf("- {run: [sh, -c, %q]}\n- {run: [sh, -c, %q], always: true}\n",
 		slow.held(), undrained.command(0)))
 	s.root.do("schedule set patch m01 --every 10s --steps " + file)
-	s.root.sees("schedule show patch", "may repeat a run after a snapshot").prints("skips the always steps")
+	s.root.sees("schedule show patch", "may repeat a run after a snapshot").prints("skips the cleanup steps")
 	revert := s.prepareHold(1)
 
 	s.until("the run has begun", func() bool { return len(slow.lines()) > 0 })

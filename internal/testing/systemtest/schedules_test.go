@@ -110,7 +110,7 @@ func (y *nightly) makeTrouble(after int) {
 		y.root.sees("events --open", "schedule-nightly").prints("m03", "was missed")
 		y.switchOn("m03")
 		y.runs["m03"]++ // It makes up for one of the two nights.
-		y.root.sees("events", "was in order")
+		y.root.sees("events", "was OK")
 	case 14:
 		if got := y.root.do("events --limit 1000").out.String(); strings.Count(got, "was missed") != 1 {
 			y.t.Errorf("want one event for a missed run:\n%s", got)

@@ -143,14 +143,14 @@ func TestFleetSignOnInBrowserAndByDeviceCode(t *testing.T) {
 	c.visit(c.signOn(bob, "--device"), "bob+web").exits(0).tells("confirm the code", "operator sso.bob")
 	bob.do("call m01 test.ping")
 	ann.do("call m01 test.ping")
-	c.visit(ann.start("login", "--sso"), "eve+canteen").exits(1).tells("in no admitted group", "canteen")
+	c.visit(ann.start("login", "--sso"), "eve+canteen").exits(1).tells("not in any group", "canteen")
 	ann.do("login --list").prints("sso.ann", "yes")
 	ann.do("logout")
 	ann.do("login --list -o json").prints("[]")
 
 	c.provider.kill()
 	c.root.do("reload")
-	c.root.sees("status", "cannot be asked")
+	c.root.sees("status", "cannot be queried")
 	bob.do("call m01 test.ping")
 }
 
@@ -168,23 +168,23 @@ func TestFleetSignOnRefusesWrongTokens(t *testing.T) {
 		changes claims
 		want    string
 	}{
-		{claims{"aud": "wiki"}, "another audience"},
-		{claims{"aud": []string{"wiki", "dominion"}, "azp": "wiki"}, "another audience"},
+		{claims{"aud": "wiki"}, "different audience"},
+		{claims{"aud": []string{"wiki", "dominion"}, "azp": "wiki"}, "different audience"},
 		{claims{"exp": time.Now().Unix() - 1}, "expired"},
 		{claims{"iss": "https://login.invalid"}, "not in overlord.yaml"},
-		{claims{"groups": []string{"db", "Web", "Admins", "/Database"}}, "no admitted group"},
-		{claims{"groups": nil}, "no admitted group"},
+		{claims{"groups": []string{"db", "Web", "Admins", "/Database"}}, "not in any group"},
+		{claims{"groups": nil}, "not in any group"},
 		{claims{"nonce": "other"}, "another key"},
 		{claims{"preferred_username": "ANN"}, "another account"},
-		{claims{"preferred_username": "only.test.ping"}, "cannot be an operator's name"},
-		{claims{"preferred_username": "ci@deploy"}, "cannot be an operator's name"},
-		{claims{"preferred_username": nil}, "lacks the claim"},
+		{claims{"preferred_username": "only.test.ping"}, "is not a valid operator name"},
+		{claims{"preferred_username": "ci@deploy"}, "is not a valid operator name"},
+		{claims{"preferred_username": nil}, "is missing the claim"},
 		{claims{"aud": "fleet", "project_id": 9007199254740992, "ref": "tags/1"}, "project_id="},
 		{claims{"aud": "fleet", "project_id": 9007199254740993, "ref": "heads/tags/1"}, "ref="},
 	} {
 		c.signOn(u, "--token-file", c.signToken("eve", test.changes)).exits(1).tells(test.want)
 	}
-	c.root.do("audit list --action denied").prints("no admitted group")
+	c.root.do("audit list --action denied").prints("not in any group")
 	job := claims{"aud": "fleet", "project_id": 9007199254740993, "ref": "tags/1"}
 	c.signOn(u, "--token-file", c.signToken("job", job)).exits(0).tells("sso.ci.deploy (teams: web)")
 
@@ -209,7 +209,7 @@ func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {
 		c.await(2 + i)
 	}
 	u := c.user("ann")
-	c.signOn(u, "--token-file", c.signToken("ann", nil), "--for", "2d").exits(1).tells("may log in for 12h")
+	c.signOn(u, "--token-file", c.signToken("ann", nil), "--for", "2d").exits(1).tells("may log in for at most 12h")
 	c.signOn(u, "--token-file", c.signToken("ann", nil)).exits(0)
 	u.do("run * --batch 2 -- true").tells("when your login expires")
 	u.run("run", "m01", "--wait-for", "24h", "--", "true").exits(2).tells("dominion login --sso --for")

@@ -57,7 +57,7 @@ func TestFleetSignOnWithClaimsOnlyAtUserInfo(t *testing.T) {
 	c := newOffice(t, program.Today(t), "client_id: dominion")
 	c.startProvider("thin")
 	ann := c.user("ann")
-	c.submitForms(c.signOn(ann), "ann+web").exits(1).tells("lacks the claim", "userinfo in overlord.yaml")
+	c.submitForms(c.signOn(ann), "ann+web").exits(1).tells("is missing the claim", "userinfo in overlord.yaml")
 
 	c.changeSignOn("client_id: dominion, userinfo: true")
 	refusal := c.signOn(ann).exits(1).tells("the access token; CHANGED", "nothing was sent").err.String()

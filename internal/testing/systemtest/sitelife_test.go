@@ -142,7 +142,7 @@ func TestFleetScheduleFollowsTheWholeLifeOfASite(t *testing.T) {
 	east.flags[slices.Index(east.flags, "--token-file")+1] = token
 	east.up()
 	east.root.sees("cert pending", "web2")
-	top.root.sees("machines web2", "it has not enrolled at east again")
+	top.root.sees("machines web2", "it has not re-enrolled at east")
 	top.root.ends(3, "call web2 test.ping")
 	f.wantSchedule("east was rebuilt", "web1 web3 web9")
 	east.root.do("cert sign web2")

@@ -210,7 +210,7 @@ func TestFleetReleasedSubOverlordGivesWay(t *testing.T) {
 	})
 	change(bobMay("*!low-1"))
 	low.awaitDrop("low-1", timed)
-	top.root.sees("job results -o json "+timed, "the program of low is too old to stop only one")
+	top.root.sees("job results -o json "+timed, "on low is too old to stop it for a single machine")
 	top.root.sees("job results -o json "+timed, "denied: the policy")
 	top.root.sees("job results -o json "+staged, "denied: the policy").lacks("too old")
 	if !top.keepsTimed("m01", timed) {

@@ -110,7 +110,7 @@ func TestFleetTeamSeesNothingOfTheOther(t *testing.T) {
 
 	f.ann.do("schedule set all *1 --every 300d -- true").prints("web1")
 	f.low.overlord.kill()
-	f.ann.sees("events --open", "out of reach")
+	f.ann.sees("events --open", "its machines are unreachable")
 
 	streams := []*command{
 		f.auditor.start("audit", "list", "--follow", "--from", "0"), f.auditor.start("job", "watch", f.open),

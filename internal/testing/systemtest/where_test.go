@@ -25,7 +25,7 @@ func testDelegateWhere(t *testing.T, binary string) {
 	call("*", "test.ping", "--dry-run", "--where", "facts.memory_bytes < 5").exits(4).tells(`no machine of the map matches "*" with --where`)
 	call("*", "test.ping", "--dry-run", "--where", `name.endsWith("-1") && has(facts.os)`).exits(0).prints("on 3 machines: low-1,mid-1,top-1")
 	call("*", "test.ping", "--dry-run", "--where", "facts.nosuch == 1").exits(2).tells("unknown fact facts.nosuch")
-	call("*", "test.ping", "--dry-run", "--where", `"nosuch" in groups`).exits(2).tells(`there is no group "nosuch"`)
+	call("*", "test.ping", "--dry-run", "--where", `"nosuch" in groups`).exits(2).tells(`unknown group "nosuch"`)
 	// Each overlord knows its own part of the group; what is known above counts below.
 	call("*", "test.ping", "--dry-run", "--where", `"web" in groups`).exits(0).prints("on 3 machines: low-1,mid-1,top-1")
 	top.root.run("group", "set", "some", "low-1,mid").exits(0)

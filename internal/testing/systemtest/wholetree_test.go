@@ -65,7 +65,8 @@ func showTreeWithoutMap(top *site) {
 	top.root.run("ping", "--delegate", "nobody").exits(3).tells("no machine of that name is enrolled")
 	top.root.run("ping", "--delegate", "no*").exits(4)
 	top.root.do("status --delegate --strict").
-		prints("8 connected of 8", "dc1/rack1: 2 connected of 2", " on 8: ", "there is none", "dominion map build")
+		prints("8 connected of 8", "dc1/rack1: 2 connected of 2", " on 8: ", "no map has been built", "dominion map "+
+			"build")
 }
 
 func filterTree(top, dc1 *site) {
@@ -129,7 +130,7 @@ func showHungBranch(top, rack1 *site) {
 	defer rack1.overlord.signal(syscall.SIGCONT)
 	ping, status := top.root.start("ping", "*"), top.root.start("status")
 	top.wantTree("rack1 connected dc1, rack1-1 unreachable dc1/rack1, rack1-2 unreachable dc1/rack1", "rack*").
-		prints("it does not list its machines", "sub-overlord rack1 does not answer")
+		prints("cannot list its machines", "sub-overlord rack1 does not answer")
 	ping.exits(3).prints("dc1-1: alive via dc1").
 		tells("3 of 9 machines unreachable", "sub-overlord rack1 does not answer")
 	status.exits(0).prints("7 connected of 9", "2 machines via dc1/rack1: sub-overlord rack1 does not answer")
@@ -155,7 +156,7 @@ func showStoppedBranch(top, dc1 *site) {
 	top.write("overlord/map", old)
 	top.root.do("cert revoke --role overlord dc1")
 	top.wantTree("dc2 connected, dc2-1 connected dc2, dc2-2 connected dc2, top-1 connected")
-	top.root.do("status").prints("5 machines of the map have left the fleet")
+	top.root.do("status").prints("5 machines in the map have left the fleet")
 }
 
 func TestFleetTreeHasTwinsAndTwoWays(t *testing.T) {
@@ -205,7 +206,7 @@ func TestFleetTreeWithReleasedOverlords(t *testing.T) {
 	top.root.do("ping --delegate old-1 -o jsonl").prints(`"rtt_ms":null`)
 	top.root.do("status --delegate").prints("3 connected of 4",
 		"old: 2 connected of 2; their versions and refusals are unknown",
-		"old, old/low: problems without an event are unknown")
+		"old, old/low: runs an older version, so only problems that raise an event")
 
 	atOld := *old.root
 	atOld.binary = today

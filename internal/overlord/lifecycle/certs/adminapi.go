@@ -140,7 +140,7 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	for _, n := range r.Msg.Networks {
 		p, err := netip.ParsePrefix(n)
 		if err != nil {
-			return nil, call.Errorf(call.Invalid, "%q is not a network such as 10.0.0.0/8", n)
+			return nil, call.Errorf(call.Invalid, "%q is not a valid network; use CIDR notation, such as 10.0.0.0/8", n)
 		}
 		spec.Networks = append(spec.Networks, p)
 	}
@@ -209,7 +209,8 @@ func (cm *Manager) RevokeToken(ctx context.Context, r *connect.Request[apipb.Rev
 }
 
 // errLocalOperator reserves the name root, which the policy and the log would confuse with local root.
-var errLocalOperator = call.Errorf(call.Conflict, "operator %q is root on the overlord's host; choose another name", caller.Root)
+var errLocalOperator = call.Errorf(call.Conflict, "the operator name %q is reserved for root on the overlord's "+
+	"host; choose another name", caller.Root)
 
 // AddOperator implements AdminServiceHandler.
 func (cm *Manager) AddOperator(ctx context.Context, r *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error) {
@@ -244,7 +245,7 @@ func (cm *Manager) Operators(ctx context.Context, _ *connect.Request[apipb.Opera
 func (cm *Manager) RenewOperator(ctx context.Context, r *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error) {
 	c := caller.From(ctx)
 	if c.Local {
-		return nil, call.Errorf(call.Invalid, "root's own certificate renews itself")
+		return nil, call.Errorf(call.Invalid, "root's certificate is renewed automatically")
 	}
 	if err := storage.TryBriefly(ctx, cm.Storage.CheckLease); err != nil { // A stop may be waiting behind this request.
 		return nil, err

@@ -110,11 +110,11 @@ func TestMistakesInRequestsAreNamed(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		ctx, network := o.asRoot(), &apipb.CreateTokenRequest{Name: "web1", Networks: []string{"10/8"}}
 		for text, err := range map[string]error{
-			"":                        errorOf(ask(ctx, o.Certs, &apipb.CertsRequest{Name: "web["})),
-			`"10/8" is not a network`: errorOf(ask(ctx, o.CreateToken, network)),
-			"renews itself":           errorOf(ask(ctx, o.RenewOperator, &apipb.RenewOperatorRequest{})),
-			`"a b" of role "minion"`:  errorOf(ask(ctx, o.RevokeCert, &revocation{Name: "a b"})),
-			`of role "king"`:          errorOf(ask(ctx, o.RevokeCert, &revocation{Name: "a", Role: "king"})),
+			"":                              errorOf(ask(ctx, o.Certs, &apipb.CertsRequest{Name: "web["})),
+			`"10/8" is not a valid network`: errorOf(ask(ctx, o.CreateToken, network)),
+			"renewed automatically":         errorOf(ask(ctx, o.RenewOperator, &apipb.RenewOperatorRequest{})),
+			`"a b" of role "minion"`:        errorOf(ask(ctx, o.RevokeCert, &revocation{Name: "a b"})),
+			`of role "king"`:                errorOf(ask(ctx, o.RevokeCert, &revocation{Name: "a", Role: "king"})),
 		} {
 			wantError(t, err, call.Invalid, text)
 		}

@@ -26,7 +26,7 @@ func TestNewListGoesToAllWhoMayHaveIt(t *testing.T) {
 		if wantError(t, sub.Err(), call.Revoked, ""); sub.lists == 0 {
 			t.Error("the revoked sub-overlord got no list for its machines")
 		}
-		o.wantLogged(`"revocation list not sent" machine=gone`)
+		o.wantLogged(`"cannot send the revocation list" machine=gone`)
 	})
 }
 
@@ -49,7 +49,7 @@ func TestMachineWithOtherListsIsAskedForThem(t *testing.T) {
 		if slices.Sort(got); !slices.Equal(got, []string{"newer", "others"}) {
 			t.Errorf("asked %q; want newer and others", got)
 		}
-		o.wantLogged(`"a minion does not accept the revocation list" machine=old`)
+		o.wantLogged(`"a machine rejected the revocation list" machine=old`)
 	})
 }
 

@@ -36,7 +36,7 @@ func (cm *Manager) RenewOwn(ctx context.Context, now time.Time) {
 	}
 	if err != nil {
 		cm.renewFailed = time.Now()
-		cm.Log.Error("own certificates not renewed", "error", err)
+		cm.Log.Error("cannot renew the overlord's own certificates", "error", err)
 		return // a new issuing CA must not sign until it is in the store
 	}
 	cm.Registrar.SetIssuing(cm.Keys.Issuing.Load())
@@ -49,7 +49,7 @@ func (cm *Manager) Relist(ctx context.Context) {
 	}
 	if err := cm.Registrar.Relist(ctx); err != nil && ctx.Err() == nil {
 		cm.unlisted.Store(true)
-		cm.Log.Warn("revocation list not compared with the store; trying again", "error", err)
+		cm.Log.Warn("cannot compare the revocation list with the store; retrying", "error", err)
 	}
 }
 

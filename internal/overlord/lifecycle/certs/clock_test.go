@@ -54,7 +54,7 @@ func TestRenewedIssuerSignsOnlyOnceItIsStored(t *testing.T) {
 		if !firstSigns() {
 			t.Error("an issuing CA signs that the store lacks")
 		}
-		o.wantLogged("own certificates not renewed")
+		o.wantLogged("cannot renew the overlord's own certificates")
 		o.faults.Mend()
 		if !firstSigns() {
 			t.Error("the renewal was tried again without a pause")

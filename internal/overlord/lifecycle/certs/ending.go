@@ -36,14 +36,16 @@ type endKind struct {
 // endKinds returns the kinds by the name that the API and the events use.
 func endKinds() map[string]endKind {
 	return map[string]endKind{
-		"root":           {"the root", "without it no certificate of this fleet is trusted"},
+		"root":           {"the root certificate", "without it no certificate of this fleet is trusted"},
 		"issuing-ca":     {"the issuing CA", "without it this overlord's machines are refused"},
 		"overlord":       {"the overlord's certificate", "without it machines and operators refuse this overlord"},
-		"local-operator": {"root's operator certificate", "without it root cannot give orders on this host"},
-		"log-key":        {"the root's statement about the log key", "without it machines refuse this overlord's orders"},
-		"sub-overlords":  {"sub-overlord", "without one a sub-overlord and the machines below it are out of reach"},
-		"machines":       {"machine", "without one a machine must enrol again"},
-		"operators":      {"operator", "without one an operator must log in with a new token; any command renews it in time"},
+		"local-operator": {"root's operator certificate", "without it root cannot send orders from this host"},
+		"log-key":        {"the certificate of the audit log key", "without it machines refuse this overlord's orders"},
+		"sub-overlords": {"sub-overlord", "without a certificate, a sub-overlord and the machines below it are " +
+			"unreachable"},
+		"machines": {"machine", "without a certificate, a machine must enrol again"},
+		"operators": {"operator", "without a certificate, an operator must log in with a new token; running " +
+			"any command before it expires renews it"},
 	}
 }
 
@@ -69,13 +71,13 @@ type ends struct {
 // CheckExpiries puts the newest root in force, and raises events for overdue certificates.
 func (cm *Manager) CheckExpiries(ctx context.Context, now time.Time) {
 	if err := cm.followRoot(); err != nil {
-		cm.Log.Error("the newest root is not in force", "error", err)
+		cm.Log.Error("cannot switch to the newest root certificate", "error", err)
 	}
 	if !cm.ReadEnds(ctx, now) {
 		return
 	}
 	if err := cm.raiseEndEvents(ctx, cm.ends.Load().late, now); err != nil && ctx.Err() == nil {
-		cm.Log.Warn("events about expiring certificates not raised", "error", err)
+		cm.Log.Warn("cannot raise events about expiring certificates", "error", err)
 	}
 }
 
@@ -85,7 +87,7 @@ func (cm *Manager) ReadEnds(ctx context.Context, now time.Time) bool {
 	e, err := cm.findEnds(ctx, now)
 	if err != nil {
 		if ctx.Err() == nil {
-			cm.Log.Warn("the expiry dates of certificates are not known", "error", err)
+			cm.Log.Warn("cannot read the expiry dates of the certificates", "error", err)
 		}
 		return false
 	}
@@ -167,7 +169,7 @@ func (cm *Manager) ownEnds(now time.Time) ([]ending, error) {
 	root := cm.Keys.NewestRoot()
 	statement, err := pki.OpenLogKey(root, cm.Storage.LogKeyStatement())
 	if err != nil {
-		return nil, fmt.Errorf("read the statement about the log key: %w", err)
+		return nil, fmt.Errorf("read the certificate of the audit log key: %w", err)
 	}
 	out := []ending{
 		{kind: "root", from: root.NotBefore, until: root.NotAfter, late: overdue(root.NotAfter.Add(-pki.RootLife), root.NotAfter, now)},
@@ -192,25 +194,26 @@ func (e *ending) subject() string {
 	case n == 1 && e.away == 0:
 		return one + " " + e.names[0]
 	case n == 1:
-		return one + " " + e.names[0] + " (away)"
+		return one + " " + e.names[0] + " (offline)"
 	case e.away == 0:
 		return fmt.Sprintf("%d %ss (%s)", n, one, truncate.Line(target.Fold(e.names), event.MaxText/2))
 	default:
-		return fmt.Sprintf("%d %ss (%s; %d away)", n, one, truncate.Line(target.Fold(e.names), event.MaxText/2), e.away)
+		return fmt.Sprintf("%d %ss (%s; %d offline)",
+			n, one, truncate.Line(target.Fold(e.names), event.MaxText/2), e.away)
 	}
 }
 
 // text describes the expiry and its consequence.
 func (e *ending) text(now time.Time) string {
-	what, verb := e.subject(), "ends"
+	what, verb := e.subject(), "expires"
 	switch n := len(e.names); {
 	case n == 1:
 		what = "the certificate of " + what
 	case n > 1:
-		what = "of the certificates of " + what + " the first"
+		what = "the first of the certificates of " + what
 	}
 	if !e.until.After(now) {
-		verb = "ended"
+		verb = "expired"
 	}
 	text := fmt.Sprintf("%s %s on %s", what, verb, e.until.UTC().Format(time.DateOnly))
 	if !e.late {
@@ -257,7 +260,10 @@ func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.T
 			}
 			return open.Text != text && now.Sub(open.RaisedAt) >= endsAgain
 		},
-		DescribeEnd: func(*eventstore.OpenProblem) string { return "the certificate was renewed, or no longer matters" },
+		DescribeEnd: func(*eventstore.OpenProblem) string {
+			return "the certificate was renewed, or is no longer " +
+				"needed"
+		},
 	}
 	return cm.Events.Sync(ctx, scope, problems, now)
 }

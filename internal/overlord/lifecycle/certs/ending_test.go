@@ -49,13 +49,13 @@ func TestOverdueCertificatesAreReportedByKind(t *testing.T) {
 		next, late := o.EndsPB()
 		var got []string
 		for _, e := range late {
-			text, _, _ := strings.Cut(e.Text, ", and its renewal is overdue; without one")
+			text, _, _ := strings.Cut(e.Text, ", and its renewal is overdue; without a certificate")
 			got = append(got, text)
 		}
 		if want := []string{
-			"of the certificates of 2 machines (web[1,2]; 1 away) the first ended on 1999-12-31",
-			"the certificate of operator web2 ends on 2000-01-03",
-			"the certificate of sub-overlord dc1 (away) ends on 2000-01-05",
+			"the first of the certificates of 2 machines (web[1,2]; 1 offline) expired on 1999-12-31",
+			"the certificate of operator web2 expires on 2000-01-03",
+			"the certificate of sub-overlord dc1 (offline) expires on 2000-01-05",
 		}; !slices.Equal(got, want) || next.GetKind() != "operators" {
 			t.Errorf("overdue %q, next %v; want %q, and the operator next", got, next, want)
 		}
@@ -74,7 +74,7 @@ func TestOwnCertificatesAreReported(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		o.ReadEnds(t.Context(), time.Now())
 		next, late := o.EndsPB()
-		if next.GetText() != "root's operator certificate ends on 2000-01-31" || len(late) > 0 {
+		if next.GetText() != "root's operator certificate expires on 2000-01-31" || len(late) > 0 {
 			t.Errorf("at the start: next %v, overdue %v", next, late)
 		}
 		o.ReadEnds(t.Context(), time.Now().Add(pki.RootLife+day))
@@ -138,10 +138,10 @@ func TestFailedLookAtExpiriesClosesNoEvent(t *testing.T) {
 		coretest.PutCert(t, o.Core, "minion/web1", "1", -3*day, 0, "")
 		o.faults.FailAll("findEnds")
 		o.checkExpiries(0)
-		o.wantLogged("the expiry dates of certificates are not known")
+		o.wantLogged("cannot read the expiry dates of the certificates")
 		o.faults.FailOnce("raiseEndEvents", 0)
 		o.checkExpiries(0)
-		o.wantLogged("events about expiring certificates not raised")
+		o.wantLogged("cannot raise events about expiring certificates")
 
 		o.checkExpiries(0)
 		o.faults.FailAll("findEnds")
@@ -153,7 +153,7 @@ func TestFailedLookAtExpiriesClosesNoEvent(t *testing.T) {
 		if o.checkExpiries(0); o.ReadEnds(t.Context(), time.Now()) {
 			t.Error("ReadEnds = true without the statement about the log key")
 		}
-		o.wantLogged(`"the newest root is not in force" error="read the statement about the log key`)
+		o.wantLogged(`"cannot switch to the newest root certificate" error="read the certificate of the audit log key`)
 	})
 }
 

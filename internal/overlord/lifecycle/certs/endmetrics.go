@@ -8,8 +8,10 @@ import (
 type endCollector struct{ cm *Manager }
 
 func endDescs() (next, late *prometheus.Desc) {
-	return prometheus.NewDesc("dominion_certificate_next_end_timestamp_seconds", "When the next certificate expires, and its kind.", []string{"kind"}, nil),
-		prometheus.NewDesc("dominion_certificates_overdue", "Certificates that were not renewed in time, or have ended.", []string{"kind"}, nil)
+	return prometheus.NewDesc("dominion_certificate_next_end_timestamp_seconds", "Time at which the next "+
+			"certificate expires, by kind of certificate.", []string{"kind"}, nil),
+		prometheus.NewDesc("dominion_certificates_overdue", "Certificates that were not renewed in time, or have "+
+			"expired.", []string{"kind"}, nil)
 }
 
 // Describe implements prometheus.Collector.

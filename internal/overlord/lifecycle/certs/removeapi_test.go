@@ -88,7 +88,7 @@ func TestOnlyMachinesThatAreKnownToBeOfflineAreRemoved(t *testing.T) {
 		o.wantRemoved(&removeRequest{Machines: all, Offline: true, OfflineMs: 4 * hour}, "")
 		o.wantRemoved(&removeRequest{Machines: all, Offline: true, OfflineMs: hour}, "never")
 		wantError(t, errorOf(ask(o.asRoot(), o.Removals.RemoveMachines, &removeRequest{Machines: all, OfflineMs: hour})),
-			call.Invalid, "needs offline")
+			call.Invalid, "requires offline")
 	})
 }
 

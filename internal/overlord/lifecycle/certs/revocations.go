@@ -63,7 +63,7 @@ func (cm *Manager) OnGranted(id pki.Identity) {
 // announce tells all parts of a change that stands whether or not they can follow it.
 func (cm *Manager) announce(kind directory.Kind, names ...string) {
 	if err := cm.Directory.Announce(cm.Life, directory.Change{Kind: kind, Names: nameset.Of(names...)}); err != nil {
-		cm.Log.Error("a part has not followed a machine", "step", kind, "error", err)
+		cm.Log.Error("cannot apply a machine's change of status everywhere in the overlord", "step", kind, "error", err)
 	}
 }
 
@@ -71,7 +71,7 @@ func (cm *Manager) announce(kind directory.Kind, names ...string) {
 // certificate they use.
 func (cm *Manager) DropRevoked(ids []pki.Identity) {
 	if err := cm.forgetFormerMembers(ids); err != nil {
-		cm.Log.Error("revoked machines not forgotten", "error", err)
+		cm.Log.Error("cannot remove revoked machines from the fleet", "error", err)
 		return
 	}
 	cm.Jobs.Review()
@@ -105,7 +105,7 @@ func (cm *Manager) forgetFormerMembers(ids []pki.Identity) error {
 func (cm *Manager) cutExpired(now time.Time) {
 	for _, s := range cm.Fleet.Sessions() {
 		if end := s.PeerCert().NotAfter; now.After(end) {
-			cm.Log.Warn("session cut: the machine's certificate expired", "machine", s.Peer().Name, "expired", end)
+			cm.Log.Warn("session closed: the machine's certificate expired", "machine", s.Peer().Name, "expired", end)
 			s.Close(call.Denied, "the certificate of this machine expired")
 		}
 	}
@@ -166,12 +166,12 @@ func (cm *Manager) PushRevocations() {
 	cm.lists.waiting.Store(false) // before reading the list, so that a newer one gets its own broadcast
 	send, err := cm.listCall()
 	if err != nil {
-		cm.Log.Error("encode revocation list", "error", err)
+		cm.Log.Error("cannot encode the revocation list", "error", err)
 		return
 	}
 	for _, s := range cm.Fleet.Sessions() {
 		if err := send(s); err != nil {
-			cm.Log.Debug("revocation list not sent", "machine", s.Peer().Name, "error", err)
+			cm.Log.Debug("cannot send the revocation list", "machine", s.Peer().Name, "error", err)
 		}
 	}
 	cm.lists.last = time.Now()
@@ -272,7 +272,7 @@ func (w *listSent) takeAnswer(s *session.Session, answer []byte, err error) {
 		(call.CodeOf(err) == call.Conflict || json.Unmarshal(answer, &told) == nil && told.Others) {
 		w.cm.AllParts.NoteOtherLists(s)
 	} else if err != nil {
-		w.cm.Log.Error("a minion does not accept the revocation list", "machine", s.Peer().Name, "why", err.Error())
+		w.cm.Log.Error("a machine rejected the revocation list", "machine", s.Peer().Name, "why", err.Error())
 	}
 }
 

@@ -85,7 +85,7 @@ func TestRevocationStandsAndItsCleanupCanBeRepeated(t *testing.T) {
 		if _, revoked := o.Access.IsRevoked(cert.Leaf); !revoked {
 			t.Error("the machine is not revoked")
 		}
-		o.wantLogged("not deleted after a revocation")
+		o.wantLogged("cannot delete groups, labels, facts or rules")
 
 		o.faults.FailOnce("readNameState", 1)
 		_, err = o.tryRevoke(&revocation{Name: "web1", Forget: true})
@@ -168,7 +168,7 @@ func TestNameCanBeRevokedAlthoughARestoreLostItsCertificate(t *testing.T) {
 		o.wantFault("SaveRestore", &revocation{Name: "unsaved"})
 		o.faults.FailAll("(*Storage).Record")
 		o.revoke(&revocation{Name: "unaudited"})
-		o.wantLogged("is not on the audit log")
+		o.wantLogged("could not be written to the audit log")
 		o.faults.Mend()
 
 		must(t, o.Storage.EndHold(t.Context(), func(*store.Tx) error { return nil }))

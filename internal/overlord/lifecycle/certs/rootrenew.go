@@ -61,7 +61,7 @@ func (cm *Manager) learntRoot(known *x509.Certificate) (*x509.Certificate, error
 func (cm *Manager) renewLogKeyCert(root *x509.Certificate) error {
 	now, err := pki.OpenLogKey(root, cm.Storage.LogKeyStatement())
 	if err != nil {
-		return fmt.Errorf("read the statement about the log key: %w", err)
+		return fmt.Errorf("read the certificate of the audit log key: %w", err)
 	}
 	if cm.Keys.Root != nil {
 		if now.NotAfter.Equal(root.NotAfter) {

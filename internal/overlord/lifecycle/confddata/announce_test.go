@@ -202,8 +202,8 @@ func TestOnlyOwnHeadersRaiseTheSerial(t *testing.T) {
 	faults.FailAll("raiseSerial")
 	for want, got := range map[string]string{
 		"it has data of cluster other": reasonFor(l.current(), foreign),
-		"our own header does not":      reasonFor(&damaged, ahead),
-		"no version above it could be": reasonFor(l.current(), ahead),
+		"the overlord's own cluster":   reasonFor(&damaged, ahead),
+		"newer version could not be":   reasonFor(l.current(), ahead),
 		"too high for this overlord":   reasonFor(l.current(), func(h *cluster.Header) { h.Serial = maxRaise + 1 }),
 	} {
 		if !strings.Contains(got, want) {

@@ -125,7 +125,8 @@ func (k *Keeper) SetMaster(ctx context.Context, r *connect.Request[apipb.Cluster
 func (k *Keeper) SetCandidates(ctx context.Context, r *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error) {
 	names := r.Msg.Nodes
 	if len(names) == 0 || len(names) > cluster.MaxCandidates {
-		return nil, call.Errorf(call.Invalid, "%d nodes; from 1 to %d are allowed", len(names), cluster.MaxCandidates)
+		return nil, call.Errorf(call.Invalid, "the request has %d nodes; specify between 1 and %d",
+			len(names), cluster.MaxCandidates)
 	}
 	verb := "cluster candidate add "
 	if r.Msg.Remove {
@@ -175,7 +176,8 @@ func (k *Keeper) RemoveNode(ctx context.Context, r *connect.Request[apipb.Cluste
 	if v := k.current(); v != nil {
 		if n, err := v.doc.Node(r.Msg.Node); err == nil {
 			if _, ok := k.Fleet.State(strings.ToLower(n.Name)); ok {
-				return nil, call.Errorf(call.Conflict, "node %s is an enrolled machine, and every one is a node; take it out of use with: dominion cluster node set %[1]s --role offline", n.Name)
+				return nil, call.Errorf(call.Conflict, "cannot remove node %s, because enrolled machines are always "+
+					"nodes; take it out of use with: dominion cluster node set %[1]s --role offline", n.Name)
 			}
 		}
 	}

@@ -96,7 +96,7 @@ func TestAutomaticChangesAreTriedAgainAfterAFault(t *testing.T) {
 	l.signAgain(t.Context())
 	l.sync(t.Context())
 	log := l.log.String()
-	if l.current() != before || !strings.Contains(log, "not signed again") || !strings.Contains(log, "not updated") {
+	if l.current() != before || !strings.Contains(log, "cannot sign the cluster") || !strings.Contains(log, "cannot update") {
 		t.Errorf("a version that is not stored is in force, or the log lacks a warning:\n%s", log)
 	}
 	faults.Mend()
@@ -160,11 +160,11 @@ func TestRefusedChangesSayWhy(t *testing.T) {
 	before, packed := l.current(), zipped(t, labData(t))
 	wantRefusal(t, try(t, l.RemoveNode, &apipb.ClusterRemoveNodeRequest{Node: "web1"}), call.Conflict, "enrolled")
 	long := make([]byte, cluster.MaxKey+1)
-	wantRefusal(t, try(t, l.RotateKey, &apipb.ClusterRotateKeyRequest{Key: long}), call.Invalid, "the key has")
+	wantRefusal(t, try(t, l.RotateKey, &apipb.ClusterRotateKeyRequest{Key: long}), call.Invalid, "the key is too long")
 	for want, data := range map[string][]byte{
-		"bytes compressed": make([]byte, cluster.MaxPacked+1),
-		"not compressed":   labData(t),
-		"unpack":           packed[:len(packed)-4],
+		"compressed file is too large": make([]byte, cluster.MaxPacked+1),
+		"not compressed":               labData(t),
+		"unpack":                       packed[:len(packed)-4],
 	} {
 		wantRefusal(t, try(t, l.Import, &apipb.ClusterImportRequest{Data: data, Replace: true}), call.Invalid, want)
 	}
@@ -190,14 +190,14 @@ func TestCandidatesAreLimitedInTotal(t *testing.T) {
 	more := manyNames(cluster.MaxCandidates)
 	l.enrol(more...)
 	err := try(t, l.SetCandidates, &apipb.ClusterSetCandidatesRequest{Nodes: more})
-	wantRefusal(t, err, call.TooMany, fmt.Sprintf("%d candidates are more", len(more)+1))
+	wantRefusal(t, err, call.TooMany, fmt.Sprintf("would have %d candidates", len(more)+1))
 }
 
 func TestSignedVersionMustHoldItsDocument(t *testing.T) {
 	t.Parallel()
 	l, _ := faultyLedger(t)
 	cert := l.Keys.Server.Load()
-	for want, doc := range map[string][]byte{"the document has the serial 42": labData(t), "": []byte("{}")} {
+	for want, doc := range map[string][]byte{"the document has the wrong serial 42": labData(t), "": []byte("{}")} {
 		h, row := l.verified(t).Header, store.ClusterVersion{Serial: 1, Data: zipped(t, doc)}
 		h.SetData(doc, row.Data)
 		row.Header = signedBy(t, cert, h)

@@ -51,9 +51,10 @@ func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult
 	size := int64(len(v.data))
 	switch {
 	case !bytes.Equal(in.Digest, c.digest[:]):
-		return nil, call.Errorf(call.NotFound, "these data are not the current ones, which have serial %d", v.serial)
+		return nil, call.Errorf(call.NotFound, "the requested cluster data is out of date; the current serial is %d",
+			v.serial)
 	case in.Offset < 0 || in.Offset >= size:
-		return nil, call.Errorf(call.Invalid, "offset %d of %d bytes", in.Offset, size)
+		return nil, call.Errorf(call.Invalid, "offset %d is outside the cluster data (%d bytes)", in.Offset, size)
 	}
 	b := v.data[in.Offset:min(in.Offset+session.MaxClusterPiece, size)]
 	h := c.holders[name]
@@ -67,7 +68,7 @@ func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult
 // requests, because there may be many pieces.
 func (k *Keeper) ServeData(s *session.Session, id uint64, c *fleetpb.Call) {
 	if !k.pulling.TryAcquire(1) {
-		k.Reply(s, id, nil, call.Errorf(call.Busy, "too many candidates pull cluster data at once"))
+		k.Reply(s, id, nil, call.Errorf(call.Busy, "too many candidates are downloading the cluster data at once"))
 		return
 	}
 	k.Background.Go(func() {

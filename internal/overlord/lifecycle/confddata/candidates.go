@@ -251,9 +251,11 @@ func (c *candidates) announceOnce(v *version, s *session.Session, name string, h
 	c.mu.Unlock()
 	switch {
 	case reason != "" && reason != was && serves:
-		c.k.Log.Warn("a candidate does not serve the current cluster data; announcing them again", "machine", name, "serial", v.serial, "why", reason)
+		c.k.Log.Warn("a candidate is not serving the current cluster data; announcing it again", "machine",
+			name, "serial", v.serial, "why", reason)
 	case done && serves:
-		c.k.Log.Info("cluster data served", "machine", name, "serial", v.serial, "listen", r.Listen, "took", time.Since(began).String())
+		c.k.Log.Info("a candidate is serving the cluster data", "machine", name, "serial", v.serial, "listen",
+			r.Listen, "took", time.Since(began).String())
 	}
 	return done
 }
@@ -267,12 +269,12 @@ func (c *candidates) noAnswer(s *session.Session, name string, h *candidate, err
 	}
 	reason := truncate.Bytes(err.Error(), 1000)
 	if done = call.CodeOf(err) == call.NotFound; done {
-		reason = "its agent keeps no cluster data: a newer one is needed"
+		reason = "its agent is too old to store cluster data; upgrade it"
 	}
 	c.mu.Lock()
 	h.reason, h.serving = reason, false
 	c.mu.Unlock()
-	c.k.Log.Warn("cluster data not announced", "machine", name, "error", err)
+	c.k.Log.Warn("cannot announce the cluster data", "machine", name, "error", err)
 	return done
 }
 
@@ -286,11 +288,11 @@ func (c *candidates) checkAnswer(v *version, r *session.ClusterResult, name stri
 	}
 	seen, err := cluster.Verify(c.k.Trust, r.Header, time.Time{})
 	if err != nil {
-		return nil, truncate.Bytes("it shows a header that does not verify: "+err.Error(), 1000)
+		return nil, truncate.Bytes("cannot verify the header of its cluster data: "+err.Error(), 1000)
 	}
 	mine, err := cluster.Verify(c.k.Trust, v.header, time.Time{})
 	if err != nil {
-		return seen, truncate.Bytes("our own header does not verify: "+err.Error(), 1000)
+		return seen, truncate.Bytes("cannot verify the header of the overlord's own cluster data: "+err.Error(), 1000)
 	}
 	switch {
 	case !v.sameOrigin(seen, mine.Signer):
@@ -300,7 +302,8 @@ func (c *candidates) checkAnswer(v *version, r *session.ClusterResult, name stri
 	case seen.Serial > mine.Serial:
 		return seen, c.raiseAboveCandidate(name, seen, "")
 	case seen.Serial == mine.Serial && !seen.Same(&mine.Header):
-		c.k.Log.Error("two versions of the cluster data have one serial: the store is an older copy; a newer version replaces both", "machine", name, "serial", seen.Serial)
+		c.k.Log.Error("two versions of the cluster data have the same serial, so the store is an older copy; "+
+			"replacing both with a newer version", "machine", name, "serial", seen.Serial)
 		return seen, c.raiseAboveCandidate(name, seen, "with other content ")
 	}
 	return seen, reason
@@ -314,8 +317,9 @@ func (v *version) sameOrigin(h *cluster.Signed, overlord string) bool {
 // raiseAboveCandidate makes a version above the one that a machine has. It returns the reason for a failure, or "".
 func (c *candidates) raiseAboveCandidate(name string, seen *cluster.Signed, how string) string {
 	if seen.Serial > maxRaise {
-		return fmt.Sprintf("it holds serial %d, signed by overlord/%s, which is too high for this overlord to make a "+
-			"newer version; stop its agent, remove cluster/header from its state directory and start it again",
+		return fmt.Sprintf("its cluster data has serial %d (signed by overlord/%s), which is too high for this "+
+			"overlord to create a newer version; stop its agent, remove cluster/header from its state directory and "+
+			"start it again",
 			seen.Serial, seen.Signer)
 	}
 	c.raising.Lock()
@@ -323,8 +327,10 @@ func (c *candidates) raiseAboveCandidate(name string, seen *cluster.Signed, how 
 	ctx, cancel := context.WithTimeout(c.k.Life, sessiontable.CallTimeout)
 	defer cancel()
 	if err := c.k.raiseSerial(ctx, seen.Serial, fmt.Sprintf("%s holds it %ssigned by %s", name, how, pki.Identity{Role: pki.Overlord, Name: seen.Signer})); err != nil {
-		c.k.Log.Error("no version of the cluster data above that of a candidate", "machine", name, "serial", seen.Serial, "error", err)
-		return truncate.Bytes(fmt.Sprintf("it holds serial %d, and no version above it could be made: %v", seen.Serial, err), 1000)
+		c.k.Log.Error("cannot create a version of the cluster data that is newer than a candidate's", "machine",
+			name, "serial", seen.Serial, "error", err)
+		return truncate.Bytes(fmt.Sprintf("its cluster data has serial %d, and a newer version could not be "+
+			"created: %v", seen.Serial, err), 1000)
 	}
 	return "" // the new version is announced
 }

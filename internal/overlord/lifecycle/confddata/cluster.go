@@ -102,7 +102,8 @@ func (k *Keeper) Load(ctx context.Context) error {
 	k.newest = row.Serial
 	v, signer, err := k.open(row, key)
 	if err != nil {
-		k.problem.Store(new(fmt.Sprintf("the stored cluster data cannot be used: %v; restore a backup, or give other data with: dominion cluster import --replace FILE", err)))
+		k.problem.Store(new(fmt.Sprintf("the stored cluster data cannot be used: %v; restore a backup, or replace "+
+			"the data with: dominion cluster import --replace FILE", err)))
 		k.Log.Error("stored cluster data cannot be used", "serial", row.Serial, "error", err)
 		if h, err := cluster.Verify(k.Trust, row.Header, time.Time{}); err == nil && h.KeyDigest == cluster.KeyDigest(key) {
 			k.spare = key // clients and candidates still use it
@@ -121,7 +122,8 @@ func (k *Keeper) open(row store.ClusterVersion, key []byte) (*version, *x509.Cer
 		return nil, nil, err
 	}
 	if h.Signer != k.Config.Name || h.Serial != row.Serial {
-		return nil, nil, fmt.Errorf("%w: version %d of %s in the place of version %d", cluster.ErrSnapshot, h.Serial, h.Signer, row.Serial)
+		return nil, nil, fmt.Errorf("%w: found version %d of %s, expected version %d",
+			cluster.ErrSnapshot, h.Serial, h.Signer, row.Serial)
 	}
 	if h.KeyDigest != cluster.KeyDigest(key) {
 		return nil, nil, fmt.Errorf("%w: the stored key does not match", cluster.ErrSnapshot)
@@ -135,7 +137,7 @@ func (k *Keeper) open(row store.ClusterVersion, key []byte) (*version, *x509.Cer
 		return nil, nil, err
 	}
 	if d.Serial() != row.Serial {
-		return nil, nil, fmt.Errorf("%w: the document has the serial %d", cluster.ErrSnapshot, d.Serial())
+		return nil, nil, fmt.Errorf("%w: the document has the wrong serial %d", cluster.ErrSnapshot, d.Serial())
 	}
 	return &version{serial: h.Serial, doc: d, made: h.Made, header: row.Header, data: row.Data, key: key, candidates: h.Candidates}, h.Leaf, nil
 }
@@ -152,7 +154,8 @@ type change struct {
 }
 
 func errNoCluster() error {
-	return call.Errorf(call.NotFound, "there is no cluster yet; make one with: dominion cluster set-master NODE, or dominion cluster import FILE")
+	return call.Errorf(call.NotFound, "there is no cluster yet; create one with: dominion cluster set-master NODE, "+
+		"or dominion cluster import FILE")
 }
 
 // apply makes a version, puts it in force and announces it. It returns the version in force and whether
@@ -201,7 +204,8 @@ func (k *Keeper) sign(v *version, doc *cluster.Document, key []byte) (*version, 
 		next.key = newClusterKey()
 	}
 	if len(next.candidates) > cluster.MaxCandidates {
-		return nil, nil, call.Errorf(call.TooMany, "%d candidates are more than %d", len(next.candidates), cluster.MaxCandidates)
+		return nil, nil, call.Errorf(call.TooMany, "the cluster would have %d candidates; the limit is %d",
+			len(next.candidates), cluster.MaxCandidates)
 	}
 	var err error
 	if next.data, err = cluster.Pack(doc.Bytes()); err != nil {
@@ -226,7 +230,7 @@ func (k *Keeper) signHeader(v *version) (*x509.Certificate, error) {
 	cert := k.Keys.Server.Load()
 	key, ok := cert.PrivateKey.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("a %T signs nothing", cert.PrivateKey)
+		return nil, fmt.Errorf("cannot sign with a key of type %T", cert.PrivateKey)
 	}
 	var err error
 	v.header, err = cluster.Sign(h, key, cert.Leaf)
@@ -279,7 +283,7 @@ func (k *Keeper) lock(ctx context.Context) error {
 	case k.turn <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for another change of the cluster: %w", context.Cause(ctx))
+		return fmt.Errorf("wait for another change to the cluster to finish: %w", context.Cause(ctx))
 	}
 }
 

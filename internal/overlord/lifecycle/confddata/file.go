@@ -75,7 +75,8 @@ func (k *Keeper) RemoveInstance(ctx context.Context, r *connect.Request[apipb.Cl
 // unzip decompresses a file that a client sent, within the size limits.
 func unzip(packed []byte) ([]byte, error) {
 	if len(packed) > cluster.MaxPacked {
-		return nil, call.Errorf(call.Invalid, "the file has %d bytes compressed, more than %d", len(packed), cluster.MaxPacked)
+		return nil, call.Errorf(call.Invalid, "the compressed file is too large: %d bytes (the limit is %d)",
+			len(packed), cluster.MaxPacked)
 	}
 	z, err := gzip.NewReader(bytes.NewReader(packed))
 	if err != nil {
@@ -86,7 +87,7 @@ func unzip(packed []byte) ([]byte, error) {
 		return nil, call.Errorf(call.Invalid, "unpack the file: %v", err)
 	}
 	if len(b) > cluster.MaxDocument {
-		return nil, call.Errorf(call.Invalid, "the file has more than %d bytes", cluster.MaxDocument)
+		return nil, call.Errorf(call.Invalid, "the file is larger than the limit of %d bytes", cluster.MaxDocument)
 	}
 	return b, nil
 }
@@ -121,10 +122,12 @@ func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImp
 		detail: fmt.Sprintf("cluster %s, %d nodes, serial %d in the file", doc.UUID(), len(doc.Nodes()), doc.Serial()),
 		make: func(v *version) (*cluster.Document, error) {
 			if v != nil && !r.Msg.Replace {
-				return nil, call.Errorf(call.Conflict, "a cluster, %q, already exists with serial %d; to replace it: dominion cluster import --replace FILE", v.doc.Name(), v.serial)
+				return nil, call.Errorf(call.Conflict, "cluster %q already exists with serial %d; to replace it: "+
+					"dominion cluster import --replace FILE", v.doc.Name(), v.serial)
 			}
 			if v != nil && v.doc.UUID() != doc.UUID() {
-				note = "the file belongs to another cluster: candidates that hold the old cluster's data refuse it, and name the file to remove"
+				note = "the file belongs to a different cluster: candidates that still have the old cluster's data " +
+					"will reject it, and report which file to remove"
 			}
 			return doc.Apply(time.Now(), k.inventory(), cluster.Raise(k.newest))
 		},
@@ -158,7 +161,8 @@ func (k *Keeper) Export(ctx context.Context, _ *connect.Request[apipb.ClusterExp
 // clusterKey validates and copies a key that the operator supplied. It returns nil if there is none.
 func clusterKey(key []byte) ([]byte, error) {
 	if len(key) > cluster.MaxKey {
-		return nil, call.Errorf(call.Invalid, "the key has %d bytes, more than %d", len(key), cluster.MaxKey)
+		return nil, call.Errorf(call.Invalid, "the key is too long: %d bytes (the limit is %d)",
+			len(key), cluster.MaxKey)
 	}
 	if len(key) == 0 {
 		return nil, nil
@@ -177,7 +181,8 @@ func (k *Keeper) ShowKey(ctx context.Context, _ *connect.Request[apipb.ClusterSh
 	case v == nil:
 		return nil, errNoCluster()
 	case len(v.key) == 0:
-		return nil, call.Errorf(call.NotFound, "there is no key yet: it is made with the first candidate")
+		return nil, call.Errorf(call.NotFound, "the cluster has no key yet; it is created when the first candidate "+
+			"is added")
 	}
 	if err := k.Storage.Record(ctx, &auditpb.Record{Actor: c.Actor(), Action: policy.ClusterKeyShow.Name, Subject: v.doc.Name()}); err != nil {
 		return nil, err

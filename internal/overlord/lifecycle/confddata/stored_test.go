@@ -180,7 +180,7 @@ func TestClusterImport(t *testing.T) {
 	}
 	other := bytes.Replace(labData(t), []byte("ffffffff-0000"), []byte("fffffffe-0000"), 1)
 	m, err = l.load(t, &apipb.ClusterImportRequest{Data: zipped(t, other), Replace: true})
-	if err != nil || m.Serial != 45 || !strings.Contains(m.Note, "to another cluster") {
+	if err != nil || m.Serial != 45 || !strings.Contains(m.Note, "to a different cluster") {
 		t.Errorf("import of another cluster: %v, %v", m, err)
 	}
 	exported, err := l.Export(root(t), connect.NewRequest(&apipb.ClusterExportRequest{}))

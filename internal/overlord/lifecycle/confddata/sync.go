@@ -144,7 +144,7 @@ func (k *Keeper) sync(ctx context.Context) {
 		},
 	})
 	if err != nil && ctx.Err() == nil {
-		k.Log.Warn("cluster data not updated from the inventory; trying again", "error", err)
+		k.Log.Warn("cannot update the cluster data from the inventory; retrying", "error", err)
 	}
 }
 
@@ -202,7 +202,7 @@ func (k *Keeper) signAgain(ctx context.Context) {
 		err = k.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetClusterHeader(ctx, next.serial, next.header) })
 	}
 	if err != nil {
-		k.Log.Warn("cluster data not signed again with the fresh certificate; trying again", "error", err)
+		k.Log.Warn("cannot sign the cluster data with the renewed certificate; retrying", "error", err)
 		return
 	}
 	k.signer = signer

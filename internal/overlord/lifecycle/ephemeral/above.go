@@ -97,7 +97,7 @@ func (k *Keeper) sendPage(ctx context.Context, page session.EphemeralArgs) error
 
 	spared, err := target.Unfold(answer.Spared)
 	if err != nil {
-		return call.Errorf(call.Invalid, "the parent's answer to %s: %v", session.MethodEphemeral, err)
+		return call.Errorf(call.Invalid, "the parent's response to %s is invalid: %v", session.MethodEphemeral, err)
 	}
 	spared = nameset.Sort(spared)
 	k.above.spared.Store(&spared)

@@ -35,7 +35,7 @@ func (k *Keeper) admit(ctx context.Context, s *session.Session) error {
 	// The store takes no record during a hold, but needs the machine as a witness.
 	m, hasRecord := k.Storage.Ephemeral.Own(name)
 	if hasRecord && m.Since.After(mark.Since) {
-		return call.Errorf(call.Denied, "the name %s has gone to another machine", name)
+		return call.Errorf(call.Denied, "the name %s now belongs to another machine", name)
 	}
 	if k.assumed == nil {
 		k.assumed = make(map[string]*x509.Certificate)

@@ -36,7 +36,7 @@ func checkPage(sub string, page session.EphemeralArgs) (put []session.EphemeralM
 		}
 		if len(hops) > call.MaxHops || slices.ContainsFunc(hops, isBad) ||
 			m.AfterMs <= 0 || m.AfterMs > enrol.MaxEphemeral.Milliseconds() {
-			return nil, nil, call.Errorf(call.Invalid, "the ephemeral machine %.80q is malformed", m.Name)
+			return nil, nil, call.Errorf(call.Invalid, "the record of the ephemeral machine %.80q is malformed", m.Name)
 		}
 		m.Via = path.Join(sub, m.Via)
 		put = append(put, m)
@@ -51,7 +51,7 @@ func checkPage(sub string, page session.EphemeralArgs) (put []session.EphemeralM
 func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.EphemeralArgs) (any, error) {
 	sub := s.Peer().Name
 	if !k.Fleet.IsSub(sub) {
-		return nil, call.Errorf(call.Denied, "only a sub-overlord reports ephemeral machines")
+		return nil, call.Errorf(call.Denied, "only a sub-overlord may report ephemeral machines")
 	}
 	if err := k.Storage.CheckNotHeld(); err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.E
 		}
 	}
 	if len(its) > maxPerSub {
-		return nil, call.Errorf(call.TooMany, "more than %d ephemeral machines", maxPerSub)
+		return nil, call.Errorf(call.TooMany, "a sub-overlord may report at most %d ephemeral machines", maxPerSub)
 	}
 
 	for _, at := range append(gone, k.below.trackListLocked(sub, page, put, its)...) {

@@ -63,7 +63,7 @@ func (k *Keeper) Part() core.Part {
 		Notices: k.listNotices,
 		Tasks: []core.Task{
 			core.Every(time.Second, "retire ephemeral machines", k.tend),
-			core.Every(time.Second, "tell the parent of ephemeral machines", k.report),
+			core.Every(time.Second, "report ephemeral machines to the parent", k.report),
 			core.Every(3*time.Second, "check the tokens of ephemeral machines", k.checkTokens),
 		},
 		FromMachines: []session.Route{session.HandleJSON(session.MethodEphemeral, k.receive)},

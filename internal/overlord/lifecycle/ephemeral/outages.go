@@ -135,11 +135,12 @@ func (o *outages) listNotices() (notices []*apipb.Notice) {
 	defer o.mu.Unlock()
 	for _, pool := range slices.Sorted(maps.Keys(o.open)) {
 		x := o.open[pool]
-		text := fmt.Sprintf("%d of the %d ephemeral machines of pool %s vanished together at %s, without shutting down: %s",
+		text := fmt.Sprintf("%d of the %d ephemeral machines of pool %s went offline together at %s, without "+
+			"shutting down: %s",
 			x.Lost, x.Size, pool, phrase.StampOf(&x.Since), x.Names)
 		if x.IsUnseen {
-			text = fmt.Sprintf("%d of the %d ephemeral machines of pool %s have not returned since the overlord came back "+
-				"at %s; unless the pool was scaled in meanwhile, they are lost: %s",
+			text = fmt.Sprintf("%d of the %d ephemeral machines of pool %s have not reconnected since the overlord "+
+				"came back at %s; unless the pool was scaled in meanwhile, they are lost: %s",
 				x.Lost, x.Size, pool, phrase.StampOf(&x.Since), x.Names)
 		}
 		notices = append(notices, &apipb.Notice{Subject: eventstore.OutageSubject, Level: apipb.NoticeWarning, Text: text})

@@ -138,7 +138,8 @@ func (k *Keeper) publishOffline(offline []sighting) {
 
 	var notices []*apipb.Notice
 	if len(names) > 0 {
-		text := "offline, and retired unless they return: " + truncate.Marked(phrase.ReadableNames(names), maxNoticeNames)
+		text := "these machines are offline, and will be retired unless they reconnect: " +
+			truncate.Marked(phrase.ReadableNames(names), maxNoticeNames)
 		notices = append(notices, &apipb.Notice{Subject: "ephemeral", Level: apipb.NoticeInfo, Text: text})
 	}
 	k.offlineNotice.Store(&notices)

@@ -39,7 +39,7 @@ func (t poolToken) describeEnd(now time.Time) (text string, isOver bool) {
 	case !now.Before(t.Expires):
 		return "expired at " + phrase.StampOf(&t.Expires), true
 	case t.isGone:
-		return "was revoked together with the operator who made it, or by a restore", true
+		return "was revoked, either together with the operator who created it or by a restore", true
 	case t.used >= t.Uses:
 		return "is used up", true
 	case t.Expires.Sub(now) < min(warnTime, t.Expires.Sub(t.Created)/10):
@@ -65,7 +65,7 @@ func describePool(tokens []poolToken, isInUse bool, now time.Time) string {
 
 	newest := slices.MaxFunc(tokens, func(a, b poolToken) int { return a.Created.Compare(b.Created) })
 	end, isOver := newest.describeEnd(now)
-	effect := "; then no new machine can enrol with it"
+	effect := "; after that, no new machine can enrol with it"
 	if isOver {
 		effect = ", so no new machine can enrol with it"
 	}
@@ -73,11 +73,12 @@ func describePool(tokens []poolToken, isInUse bool, now time.Time) string {
 		return ""
 	}
 	if newest.Name == "" {
-		return fmt.Sprintf("a restore has lost the ephemeral token %s, and the labels that it gave to its machines; set "+
-			"them again, and for a new token in its launch templates add its labels and networks to: "+
+		return fmt.Sprintf("the ephemeral token %s and the labels that it gave to its machines were lost in a "+
+			"restore; set the labels again, and create a new token for the launch templates by adding the old "+
+			"token's labels and networks to: "+
 			"dominion token create --cloud-init --succeeds %[1]s --name PATTERN --to user-data", newest.ID)
 	}
-	return fmt.Sprintf("the ephemeral token %s %s%s; for a new one in its launch templates: "+
+	return fmt.Sprintf("the ephemeral token %s %s%s; to create a new one for the launch templates: "+
 		"dominion token create --cloud-init --succeeds %[1]s --to user-data", newest.ID, end, effect)
 }
 

@@ -89,9 +89,10 @@ func readChanges(in []*apipb.LabelChange) (changes []storage.LabelChange, all []
 		case err != nil:
 			return nil, nil, call.Errorf(call.Invalid, "%v", err)
 		case len(c.Remove) > label.PerMachine:
-			return nil, nil, call.Errorf(call.Invalid, "remove at most %d labels at once", label.PerMachine)
+			return nil, nil, call.Errorf(call.Invalid, "cannot remove more than %d labels at once", label.PerMachine)
 		case len(all) > maxNamed || labels > maxLabels:
-			return nil, nil, call.Errorf(call.TooMany, "change at most %d machines and %d labels at once", maxNamed, maxLabels)
+			return nil, nil, call.Errorf(call.TooMany, "cannot change more than %d machines or %d labels at once",
+				maxNamed, maxLabels)
 		}
 		changes = append(changes, storage.LabelChange{Machines: names, Set: c.Set, Remove: c.Remove})
 	}

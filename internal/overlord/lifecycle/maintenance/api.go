@@ -69,7 +69,7 @@ func (s *Service) BeginMaintenance(
 		return nil, err
 	}
 	if unknown := s.Directory.Now().SelectUnknown(names); len(unknown) > 0 {
-		return nil, call.Errorf(call.NoMatch, "%s: not enrolled, so no maintenance has begun",
+		return nil, call.Errorf(call.NoMatch, "%s: not enrolled, so no maintenance was started",
 			foldShort(unknown))
 	}
 	length := time.Duration(min(r.Msg.LengthMs, uint64(maintenance.Longest.Milliseconds())+1)) * time.Millisecond

@@ -43,7 +43,7 @@ func (s *Service) Part() core.Part {
 		Life:    directory.Hooks{directory.Succeeded: s.dropMaintenance, directory.Removed: s.dropMaintenance},
 		Notices: s.Notices,
 		Tasks: []core.Task{
-			core.Every(time.Second, "begin and end maintenance", s.AdvanceMaintenance),
+			core.Every(time.Second, "start and finish maintenance periods", s.AdvanceMaintenance),
 		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewMaintenanceServiceHandler(s, options))

@@ -119,7 +119,7 @@ type absence struct {
 func absenceOf(name string, m sessiontable.State) absence {
 	a := absence{name: name, why: m.Reason, since: m.Since}
 	if m.Sub {
-		a.why += "; a sub-overlord: its machines are out of reach"
+		a.why += "; it is a sub-overlord, so its machines are unreachable"
 	}
 	return a
 }

@@ -76,7 +76,7 @@ func TestAwayEventOfASubOverlordMentionsItsMachines(t *testing.T) {
 	s := newScene(t)
 	s.leave(time.Hour, "dc1")
 	s.Fleet.EnrolledSub("dc1")
-	if got := s.wantRaised("it is away", "critical dc1"); !strings.Contains(got, "its machines are out of reach") {
+	if got := s.wantRaised("it is away", "critical dc1"); !strings.Contains(got, "its machines are unreachable") {
 		t.Errorf("the event says %q", got)
 	}
 }

@@ -22,7 +22,7 @@ const (
 // So two sessions that keep answering belong to two agents. Both then stay open, so that the machines do
 // not keep evicting each other.
 func (w *Watcher) RetireSession(old, newer *session.Session) {
-	defer old.Close(call.Conflict, "a newer session of this machine replaces it")
+	defer old.Close(call.Conflict, "replaced by a newer session of this machine")
 	ctx, stop := context.WithTimeout(w.Life, cloneProbe)
 	defer stop()
 	key := pki.FingerprintOf(newer.PeerCert())
@@ -30,7 +30,8 @@ func (w *Watcher) RetireSession(old, newer *session.Session) {
 		return
 	}
 	name := newer.Peer().Name
-	w.Log.Error("two machines use one certificate", "machine", name, "address", old.RemoteAddr().String(), "other_address", newer.RemoteAddr().String())
+	w.Log.Error("two machines are using the same certificate", "machine", name, "address",
+		old.RemoteAddr().String(), "other_address", newer.RemoteAddr().String())
 	twins, leave := w.Fleet.AddTwin(name, key, describeClone(old, newer))
 	defer leave()
 	w.jobs.StopClones(name)
@@ -46,7 +47,8 @@ func (w *Watcher) RetireSession(old, newer *session.Session) {
 // stopCopiedSteps keeps a clone from cleaning up while its original is still in the middle of the same steps.
 func (w *Watcher) stopCopiedSteps(ctx context.Context, clone *session.Session) {
 	name := clone.Peer().Name
-	why := &session.Refusal{Code: uint32(call.Denied), Detail: "this machine is a clone, and the original runs the steps"}
+	why := &session.Refusal{Code: uint32(call.Denied), Detail: "this machine is a clone; the steps run on the " +
+		"original machine"}
 	for _, r := range w.jobs.Table.All() {
 		p := r.Run.Plan
 		if p.Steps == nil || !r.Run.Awaits(name) || !w.Fleet.IsCopyOfWork(clone, p.Created) {
@@ -55,7 +57,7 @@ func (w *Watcher) stopCopiedSteps(ctx context.Context, clone *session.Session) {
 
 		args := session.JobArgs{Job: p.Order.Job.String(), Refuse: why}
 		if err := clone.Ask(ctx, session.MethodJob, args, nil); err != nil {
-			w.Log.Warn("steps of a clone not stopped", "machine", name, "job", args.Job, "error", err)
+			w.Log.Warn("cannot stop the steps on a cloned machine", "machine", name, "job", args.Job, "error", err)
 		}
 	}
 }

@@ -27,8 +27,8 @@ func (w *Watcher) classifyOffline(name string, now time.Time) string {
 
 // collectMetrics counts this overlord's own machines, among them its sub-overlords.
 func (w *Watcher) collectMetrics(_ context.Context, s *core.Scrape) {
-	addConnected := s.Gauge("dominion_machine_connected", "1 when the machine has a session.", "machine")
-	addOffline := s.Gauge("dominion_machine_offline", "1 while the machine has no session.", "machine", "reason")
+	addConnected := s.Gauge("dominion_machine_connected", "1 while the machine is online.", "machine")
+	addOffline := s.Gauge("dominion_machine_offline", "1 while the machine is offline.", "machine", "reason")
 	counts, now := map[string]int{offlineUnplanned: 0, offlineMaintenance: 0, offlineEphemeral: 0}, time.Now()
 	for _, name := range w.Fleet.Names() {
 		if w.Fleet.Session(name) != nil {
@@ -46,12 +46,12 @@ func (w *Watcher) collectMetrics(_ context.Context, s *core.Scrape) {
 		}
 	}
 
-	addCount := s.Gauge("dominion_minions_offline", "Machines of this overlord without a session.", "reason")
+	addCount := s.Gauge("dominion_minions_offline", "Machines of this overlord that are offline.", "reason")
 	for reason, n := range counts {
 		addCount(float64(n), reason)
 	}
 
 	subs := w.Fleet.Subs()
 	offlineSubs := len(subs) - len(w.Fleet.SessionsOf(subs))
-	s.Gauge("dominion_sub_overlords_offline", "Sub-overlords of this overlord without a session.")(float64(offlineSubs))
+	s.Gauge("dominion_sub_overlords_offline", "Sub-overlords of this overlord that are offline.")(float64(offlineSubs))
 }

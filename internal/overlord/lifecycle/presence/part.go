@@ -22,11 +22,11 @@ func (w *Watcher) Part() core.Part {
 		Collect: w.collectMetrics,
 		Tasks: []core.Task{
 			core.Every(time.Second/2, "store presence", w.Save),
-			core.Every(time.Second, "raise events about presence", w.Raise),
-			core.EveryDo(5*time.Minute, "ask refusing machines again", func(context.Context) {
+			core.Every(time.Second, "raise events about offline machines", w.Raise),
+			core.EveryDo(5*time.Minute, "recheck the machines that refuse orders", func(context.Context) {
 				w.Background.Go(w.CheckRefusals)
 			}),
-			core.EveryDo(10*time.Minute, "show a checkpoint to every machine", func(context.Context) {
+			core.EveryDo(10*time.Minute, "send an audit checkpoint to every machine", func(context.Context) {
 				w.Background.Go(w.ShowCheckpoints)
 			}),
 		},

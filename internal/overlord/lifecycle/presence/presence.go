@@ -122,7 +122,7 @@ func (w *Watcher) Stop(ctx context.Context) {
 	w.Background.Go(func() {
 		defer done()
 		if err := w.write(ctx); err != nil {
-			w.Log.Debug("presence not stored", "error", err)
+			w.Log.Debug("cannot store which machines are online", "error", err)
 		}
 	})
 	<-ctx.Done()

@@ -59,7 +59,7 @@ func TestStopLeavesAStoreWithAProblemAlone(t *testing.T) {
 		s := newScene(t)
 		s.faults.FailAll("(*Watcher).write")
 		s.Stop(t.Context())
-		s.wantLogged("presence not stored", 1)
+		s.wantLogged("cannot store which machines are online", 1)
 
 		checkpoint := filepath.Join(s.Dir.Path(), "checkpoint")
 		synctest.Wait()
@@ -68,7 +68,7 @@ func TestStopLeavesAStoreWithAProblemAlone(t *testing.T) {
 		s.must(s.Storage.Record(t.Context(), &auditpb.Record{Actor: "local/root", Action: "test"}))
 		wait.Until(t, "the store has a problem", func() bool { return s.Storage.Problem() != "" })
 		s.Stop(t.Context())
-		s.wantLogged("presence not stored", 1)
+		s.wantLogged("cannot store which machines are online", 1)
 		s.must(os.Remove(checkpoint))
 	})
 }

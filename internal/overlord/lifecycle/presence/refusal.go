@@ -23,10 +23,11 @@ func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.Chec
 	switch why := after.Why(now); {
 	case before.Since.IsZero() && why != "":
 		if others, ok := w.access.LogLimit.Take(); ok {
-			w.Log.Error("a minion refuses orders", "machine", s.Peer().Name, "why", why, "next", "dominion machines", "not_told_before", others)
+			w.Log.Error("a machine refuses orders", "machine", s.Peer().Name, "why", why, "next", "dominion machines",
+				"not_told_before", others)
 		}
 	case !before.Since.IsZero() && why == "":
-		w.Log.Info("a minion takes orders again", "machine", s.Peer().Name)
+		w.Log.Info("a machine accepts orders again", "machine", s.Peer().Name)
 	}
 }
 
@@ -78,7 +79,7 @@ func (w *Watcher) CheckRefusals() {
 	now := time.Now()
 	most := w.Fleet.RefusedByMost(now)
 	if err := w.raiseFleetRefusal(w.Life, most); err != nil {
-		w.Log.Warn("event about refused orders not stored; trying again", "error", err)
+		w.Log.Warn("cannot store the event about refused orders; retrying", "error", err)
 	}
 
 	var problems []eventstore.Problem
@@ -93,7 +94,7 @@ func (w *Watcher) CheckRefusals() {
 		switch {
 		case st.Refusal.Since.IsZero():
 			p.Level = event.OK
-			p.Text = "takes orders again"
+			p.Text = "accepts orders again"
 		case most == "" && st.Refusal.HasLasted(now):
 			p.Level = event.Critical
 			p.Text = st.Refusal.Why(now)
@@ -107,7 +108,7 @@ func (w *Watcher) CheckRefusals() {
 	}
 
 	if err := w.events.Sync(w.Life, refusalScope, problems, now); err != nil {
-		w.Log.Warn("events about refused orders not stored; trying again", "error", err)
+		w.Log.Warn("cannot store the events about refused orders; retrying", "error", err)
 		return
 	}
 	for _, p := range problems {
@@ -127,7 +128,7 @@ func (w *Watcher) raiseFleetRefusal(ctx context.Context, why string) error {
 		if isInherited && !w.IsSettled.Load() { // A refusal counts only once it has lasted.
 			return ""
 		}
-		return "most machines take orders"
+		return "most machines accept orders again"
 	}}
 	return w.events.Sync(ctx, scope, problems, time.Now())
 }

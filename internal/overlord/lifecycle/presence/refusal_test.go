@@ -55,7 +55,7 @@ func TestRefusalHasOneEventThatSurvivesARestart(t *testing.T) {
 	s.must(s.LoadRefusals(t.Context()))
 	s.wantChecked("it is mended", "ok web1")
 	s.wantChecked("it is still mended", "")
-	s.wantLogged("a minion takes orders again", 1)
+	s.wantLogged("a machine accepts orders again", 1)
 }
 
 func TestSilentMachineGetsNoEventAboutItsRefusal(t *testing.T) {
@@ -71,10 +71,10 @@ func TestEventAboutARefusalIsRaisedAgainAfterAFaultOfTheStore(t *testing.T) {
 	s.joinRefusing("web1")
 	s.faults.FailAll("(*Keeper).Raise")
 	s.wantChecked("the store fails", "")
-	s.wantLogged("events about refused orders not stored", 1)
+	s.wantLogged("cannot store the events about refused orders", 1)
 	s.faults.FailAll("raiseFleetRefusal")
 	s.wantChecked("only the overlord's own event cannot be read", "critical web1")
-	s.wantLogged("event about refused orders not stored", 1)
+	s.wantLogged("cannot store the event about refused orders", 1)
 }
 
 func TestOverlordGetsTheEventIfMostMachinesRefuse(t *testing.T) {
@@ -126,7 +126,7 @@ func TestResultsOfCallsUpdateARefusal(t *testing.T) {
 			t.Errorf("after %v the reason is %q; want one: %t", step.code, why, step.refuses)
 		}
 	}
-	s.wantLogged("a minion refuses orders", 1)
+	s.wantLogged("a machine refuses orders", 1)
 }
 
 // The agent refuses a proof if it has learnt another checkpoint since the question.

@@ -70,7 +70,7 @@ func (w *Watcher) checkMachineOnce(s *session.Session) (heard bool) {
 		w.NoteAnswer(s, truncate.Line(why, sessiontable.MaxRefusal), said)
 		return true
 	}
-	w.Log.Debug("checkpoint not shown", "machine", s.Peer().Name, "error", err)
+	w.Log.Debug("cannot send the audit checkpoint to the machine", "machine", s.Peer().Name, "error", err)
 	return false
 }
 

@@ -80,7 +80,7 @@ func newParentFiles(o *Service) *parentFiles {
 // look implements provision.Above.
 func (a *parentFiles) look(ctx context.Context, name string, hops int, stranger bool) (*provision.Remote, error) {
 	if hops > call.MaxHops {
-		return nil, call.Errorf(call.Invalid, "the question went through %d overlords", hops)
+		return nil, call.Errorf(call.Invalid, "the request passed through too many overlords (%d)", hops)
 	}
 	f, err := a.find(name, hops, stranger)
 	if err != nil {
@@ -108,7 +108,7 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 	there := old != nil && old.err == nil
 	_, isServed := a.served[name]
 	if stranger && !there && !isServed && !a.strangers.AllowN(now, 1) {
-		return nil, call.Errorf(call.Busy, "too many files are looked for at the overlord above")
+		return nil, call.Errorf(call.Busy, "too many file lookups at the parent overlord")
 	}
 	if len(a.known) >= maxAbove {
 		for n, f := range a.known {
@@ -117,7 +117,7 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 			}
 		}
 		if len(a.known) >= maxAbove {
-			return nil, call.Errorf(call.Busy, "too many files are looked for at the overlord above")
+			return nil, call.Errorf(call.Busy, "too many file lookups at the parent overlord")
 		}
 	}
 	f := &aboveReply{ready: make(chan struct{}), isForNode: !stranger}
@@ -131,7 +131,8 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 
 // ask runs one lookup and fills in f.
 func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
-	ctx, cancel := context.WithTimeoutCause(a.ns.Life, aboveTime, call.Errorf(call.Timeout, "the overlord above did not answer within %s", aboveTime))
+	ctx, cancel := context.WithTimeoutCause(a.ns.Life, aboveTime, call.Errorf(call.Timeout, "the parent overlord "+
+		"did not respond within %s", aboveTime))
 	defer cancel()
 	remote, err := a.remote(ctx, name, hops)
 	a.mu.Lock()
@@ -184,13 +185,14 @@ func (a *parentFiles) callLookup(ctx context.Context, name string, hops int) (in
 	case call.Denied:
 		return info, d, fmt.Errorf("overlord/%s denies it: %w: %w", p.Name, fs.ErrNotExist, err)
 	case call.NoSession, call.SessionLost:
-		return info, d, call.Errorf(call.Unavailable, "overlord/%s cannot be asked now: %v", p.Name, err)
+		return info, d, call.Errorf(call.Unavailable, "overlord/%s is currently unreachable: %v", p.Name, err)
 	default:
 		return info, d, err
 	}
 	d, err = blob.ParseDigest(out.Digest)
 	if err != nil || out.Size < 0 {
-		return info, d, call.Errorf(call.Internal, "overlord/%s answers with a file of %d bytes, digest %.80q", p.Name, out.Size, out.Digest)
+		return info, d, call.Errorf(call.Internal, "overlord/%s reported an invalid file size or digest: %d bytes, "+
+			"digest %.80q", p.Name, out.Size, out.Digest)
 	}
 	info = provision.FileInfo{Size: out.Size, Sum: d}
 	if out.MtimeMs != 0 {
@@ -222,7 +224,7 @@ func (a *parentFiles) forget(name string) {
 func (a *parentFiles) openStream(ctx context.Context, name string, hops int, d blob.Digest, offset int64) (io.ReadCloser, error) {
 	args, err := json.Marshal(session.BlobArgs{Digest: d.String(), Offset: offset})
 	if err != nil {
-		return nil, fmt.Errorf("encode the question: %w", err)
+		return nil, fmt.Errorf("encode the request: %w", err)
 	}
 	in, err := a.agent().Pull(ctx, session.MethodBlob, args, session.BlobStream)
 	if call.CodeOf(err) != call.Denied {
@@ -230,11 +232,11 @@ func (a *parentFiles) openStream(ctx context.Context, name string, hops int, d b
 	}
 	if _, now, err := a.callLookup(ctx, name, hops); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			err = call.Errorf(call.NotFound, "%s is gone at the overlord above", name)
+			err = call.Errorf(call.NotFound, "%s no longer exists on the parent overlord", name)
 		}
 		return nil, err
 	} else if now != d {
-		return nil, call.Errorf(call.NotFound, "%s has other content now", name)
+		return nil, call.Errorf(call.NotFound, "the content of %s has changed", name)
 	}
 	return a.agent().Pull(ctx, session.MethodBlob, args, session.BlobStream)
 }
@@ -246,11 +248,12 @@ func (ns *Service) describeFile(ctx context.Context, peer string, args []byte) (
 		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if len(in.Path) > session.MaxProvisionPath || in.Hops < 0 || in.Hops >= call.MaxHops {
-		return nil, call.Errorf(call.Invalid, "a path of %d bytes, through %d overlords", len(in.Path), in.Hops)
+		return nil, call.Errorf(call.Invalid, "the file request exceeds a limit: its path has %d bytes, and it "+
+			"passed through %d overlords", len(in.Path), in.Hops)
 	}
 	nodes, err := ns.service()
 	if err != nil {
-		return nil, call.Errorf(call.NotFound, "overlord/%s does not provision", ns.Config.Name)
+		return nil, call.Errorf(call.NotFound, "provisioning is not enabled on overlord/%s", ns.Config.Name)
 	}
 	info, err := nodes.Look(ctx, in.Path, in.Hops+1)
 	if err != nil {
@@ -273,7 +276,7 @@ func refusalToCallError(err error) error {
 	case f.Status == http.StatusNotFound:
 		return call.Errorf(call.NotFound, "%s", f.Detail)
 	case f.Status == http.StatusForbidden:
-		return call.Errorf(call.Denied, "no node may have that")
+		return call.Errorf(call.Denied, "nodes are not allowed to download this file")
 	}
 	return call.Errorf(call.Unavailable, "%s", f.Detail)
 }
@@ -282,12 +285,12 @@ func refusalToCallError(err error) error {
 // requests, because every file of a boot needs a lookup.
 func (ns *Service) ServeProvisionFile(s *session.Session, id uint64, c *fleetpb.Call) {
 	if s.Peer().Role != pki.Overlord {
-		ns.Reply(s, id, nil, call.Errorf(call.NotFound, "minions may not call %q", c.Method))
+		ns.Reply(s, id, nil, call.Errorf(call.NotFound, "machines may not call %q", c.Method))
 		return
 	}
 	peer := s.Peer().Name
 	if !ns.fileLookups.Take(peer, maxLooking, maxLookingSub) {
-		ns.Reply(s, id, nil, call.Errorf(call.Busy, "too many files are looked for at once"))
+		ns.Reply(s, id, nil, call.Errorf(call.Busy, "too many file lookups at once"))
 		return
 	}
 	ns.Background.Go(func() {
@@ -311,7 +314,7 @@ func (ns *Service) OpenBelow(ctx context.Context, peer, path string, d blob.Dige
 	}
 	if info.Sum != d {
 		body.Close()
-		return nil, 0, call.Errorf(call.NotFound, "%s has other content now", path)
+		return nil, 0, call.Errorf(call.NotFound, "the content of %s has changed", path)
 	}
 	if err := nodes.Handed(ctx, peer, path, info); err != nil {
 		body.Close()

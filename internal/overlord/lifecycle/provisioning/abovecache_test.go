@@ -63,8 +63,8 @@ func TestAnswerOfTheParentIsCachedButNoFailure(t *testing.T) {
 	}{
 		{fakeParent{}, "<nil>", 1},
 		{fakeParent{err: call.Errorf(call.NotFound, "none")}, fs.ErrNotExist.Error(), 1},
-		{fakeParent{err: call.Errorf(call.NoSession, "away")}, "overlord/top cannot be asked now", 2},
-		{fakeParent{size: -1}, "a file of -1 bytes", 2},
+		{fakeParent{err: call.Errorf(call.NoSession, "away")}, "overlord/top is currently unreachable", 2},
+		{fakeParent{size: -1}, "size or digest: -1 bytes", 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := filesOf(t, &c.parent)
@@ -135,8 +135,8 @@ func TestFileIsLookedUpAgainIfTheParentHasForgottenItsPermission(t *testing.T) {
 	}{
 		{fakeParent{content: "new", granted: true}, "<nil>", true},
 		{fakeParent{content: "old"}, "<nil>", true},
-		{fakeParent{content: "new"}, "image has other content now", false},
-		{fakeParent{err: call.Errorf(call.NotFound, "none")}, "image is gone", false},
+		{fakeParent{content: "new"}, "content of image has changed", false},
+		{fakeParent{err: call.Errorf(call.NotFound, "none")}, "image no longer exists", false},
 		{fakeParent{err: call.Errorf(call.Busy, "too many")}, "too many", true},
 	} {
 		p := &fakeParent{content: "old"}
@@ -165,11 +165,11 @@ func TestSubOverlordGetsAFileOnlyWithItsAuditRecord(t *testing.T) {
 	}
 	s.wantError("without provisioning", open("image"), call.Unavailable, noProvisioning)
 	_, err := s.describeFile(t.Context(), "dc1", []byte(`{"path":"image"}`))
-	s.wantError("a lookup without provisioning", err, call.NotFound, "does not provision")
+	s.wantError("a lookup without provisioning", err, call.NotFound, "is not enabled on overlord/")
 	s.configure()
 	s.must(s.Open())
 	s.putFile("image", "content")
-	s.wantError("a script", open("nodescripts/x"), call.Denied, "no node may have that")
+	s.wantError("a script", open("nodescripts/x"), call.Denied, "nodes are not allowed")
 	s.faults.Sweep(t, "OpenBelow", func() error { return open("image") })
 	if r, err := s.describeFile(t.Context(), "dc1", []byte(`{"path":"image"}`)); err != nil || r.MtimeMs == 0 {
 		t.Errorf("the file is described as %v, %v; want its time too", r, err)

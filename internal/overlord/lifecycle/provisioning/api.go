@@ -111,7 +111,7 @@ func listNames(nodes []provision.Node) (names []string) {
 }
 
 func errNoMatch(expr string) error {
-	return call.Errorf(call.NoMatch, "no node matches %q; dominion node list shows them", expr)
+	return call.Errorf(call.NoMatch, "no node matches %q; list the nodes with: dominion node list", expr)
 }
 
 // names resolves the target of a change. It returns the nodes' names and, folded, the literal names that

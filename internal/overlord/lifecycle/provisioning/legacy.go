@@ -56,7 +56,7 @@ func (ns *Service) ListenLegacy() (net.Listener, error) {
 	}
 	ln, err := net.Listen("tcp", ns.prov.cfg.LegacyListen)
 	if err != nil {
-		return nil, fmt.Errorf("listen for the old protocol of nodes: %w", err)
+		return nil, fmt.Errorf("listen for the legacy provisioning protocol: %w", err)
 	}
 	if err := ns.Dir.UpdateFile(fileLegacyAddress, []byte(ln.Addr().String()+"\n")); err != nil {
 		ln.Close()
@@ -67,6 +67,7 @@ func (ns *Service) ListenLegacy() (net.Listener, error) {
 
 // ServeLegacy serves the old protocol until ctx ends.
 func (ns *Service) ServeLegacy(ctx context.Context, ln net.Listener) error {
-	ns.Log.Warn("the old protocol is on: it has no authentication and no encryption", "address", ln.Addr().String(), "rules", cmp.Or(ns.prov.cfg.Rules, "documented"))
+	ns.Log.Warn("the legacy provisioning protocol is enabled; it has no authentication and no encryption", "address",
+		ln.Addr().String(), "rules", cmp.Or(ns.prov.cfg.Rules, "documented"))
 	return serving.IgnoreClosed(ns.prov.service.ServeLegacy(ctx, ln, time.Duration(ns.Config.Grace)))
 }

@@ -8,8 +8,8 @@ type collector struct{ ns *Service }
 func nodeDescs() []*prometheus.Desc {
 	return []*prometheus.Desc{
 		prometheus.NewDesc("dominion_nodes", "Nodes known to provisioning.", nil, nil),
-		prometheus.NewDesc("dominion_nodes_held", "Nodes that wait for approval.", nil, nil),
-		prometheus.NewDesc("dominion_nodes_claimed", "Nodes that somebody else wanted to boot as.", nil, nil),
+		prometheus.NewDesc("dominion_nodes_held", "Nodes that are waiting for approval.", nil, nil),
+		prometheus.NewDesc("dominion_nodes_claimed", "Nodes that another machine has tried to boot as.", nil, nil),
 	}
 }
 
@@ -26,7 +26,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	defer cancel()
 	n, err := c.ns.Counts(ctx)
 	if err != nil {
-		c.ns.Log.Warn("nodes not counted", "error", err) // an invalid metric would fail the whole scrape
+		c.ns.Log.Warn("cannot count the nodes", "error", err) // an invalid metric would fail the whole scrape
 		return
 	}
 	if n == nil {

@@ -23,13 +23,13 @@ func TestProvisioningStaysOffWithBadSettings(t *testing.T) {
 	good := s.Config.Provision
 	s.must(os.Symlink(s.Dir.Path(), good.Statedir+"/link"))
 	for want, change := range map[string]func(*settings.ProvisionConfig){
-		"the overlord's keys": func(c *settings.ProvisionConfig) { c.Statedir += "/link" },
-		"make the directory":  func(c *settings.ProvisionConfig) { c.Statedir += "/file" },
-		"newest":              func(c *settings.ProvisionConfig) { c.Rules = "newest" },
-		"panic":               func(c *settings.ProvisionConfig) { c.OnFailure = "panic" },
-		"an absolute path":    func(c *settings.ProvisionConfig) { c.Shell = "bash" },
-		"rule 1 is empty":     func(c *settings.ProvisionConfig) { c.Approve = settings.ApproveRules{{}} },
-		"states":              func(c *settings.ProvisionConfig) { c.States = []string{"a/b"} },
+		"the overlord's keys":  func(c *settings.ProvisionConfig) { c.Statedir += "/link" },
+		"create the directory": func(c *settings.ProvisionConfig) { c.Statedir += "/file" },
+		"newest":               func(c *settings.ProvisionConfig) { c.Rules = "newest" },
+		"panic":                func(c *settings.ProvisionConfig) { c.OnFailure = "panic" },
+		"an absolute path":     func(c *settings.ProvisionConfig) { c.Shell = "bash" },
+		"rule 1 is empty":      func(c *settings.ProvisionConfig) { c.Approve = settings.ApproveRules{{}} },
+		"states":               func(c *settings.ProvisionConfig) { c.States = []string{"a/b"} },
 	} {
 		s.Config.Provision = good
 		change(&s.Config.Provision)

@@ -31,7 +31,7 @@ func (ns *Service) Part() core.Part {
 			return ns.Open()
 		},
 		Notices: ns.listNotices,
-		Tasks:   []core.Task{core.Every(time.Second, "keep the parent's files for nodes", ns.above.keepServed)},
+		Tasks:   []core.Task{core.Every(time.Second, "cache the parent's boot files for nodes", ns.above.keepServed)},
 		FromMachines: []session.Route{
 			session.HandleOnReader(session.MethodProvisionFile, ns.ServeProvisionFile),
 			session.HandleJSON(session.MethodRestart, ns.answerRestart),

@@ -31,7 +31,7 @@ type powerOrder struct {
 func (ns *Service) admitPower(ctx context.Context, expr, action string) (o powerOrder, err error) {
 	o.target, o.action = expr, bmc.Action(action)
 	if o.service, o.by, err = ns.admit(ctx, policy.NodePower, expr); err == nil && !o.action.Valid() {
-		err = call.Errorf(call.Invalid, "the action %.40q is not status, on, off or cycle", action)
+		err = call.Errorf(call.Invalid, "unknown power action %.40q; use status, on, off or cycle", action)
 	}
 	return o, err
 }
@@ -125,7 +125,7 @@ func (ns *Service) Power(
 		}
 	}
 	for _, late := range open {
-		late.Error = "its BMC has not finished yet, and the overlord goes on; " +
+		late.Error = "its BMC has not finished yet, and the action continues in the background; " +
 			"for the result, run: dominion audit list --action node.power.result"
 	}
 	return connect.NewResponse(out), nil
@@ -151,7 +151,7 @@ func (ns *Service) StreamPower(
 ) error {
 	names := r.Msg.Nodes
 	if len(names) > provision.MaxNodes {
-		return call.Errorf(call.Invalid, "a request names at most %d nodes", provision.MaxNodes)
+		return call.Errorf(call.Invalid, "a request may name at most %d nodes", provision.MaxNodes)
 	}
 	o, err := ns.admitPower(ctx, truncate.Line(target.Fold(names), 200), r.Msg.Action)
 	if err != nil {

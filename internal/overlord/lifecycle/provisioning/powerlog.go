@@ -152,7 +152,7 @@ func (l powerLog) record(ctx context.Context, results []provision.PowerResult) {
 		return nil
 	})
 	if err != nil { // The operator still gets the results.
-		l.ns.Log.Error("results of a power action are not in the audit log", "action", l.action, "error", err)
+		l.ns.Log.Error("cannot write the results of a power action to the audit log", "action", l.action, "error", err)
 	}
 }
 

@@ -23,7 +23,7 @@ func leftOff(node string) provision.PowerResult {
 	return provision.PowerResult{Node: node, Begun: true, LeftOff: true, Err: errors.New("the BMC is silent")}
 }
 
-const notRecorded = "results of a power action are not in the audit log"
+const notRecorded = "cannot write the results of a power action to the audit log"
 
 func TestMachineThatWasLeftOffHasAnEventUntilItIsSeenOn(t *testing.T) {
 	t.Parallel()

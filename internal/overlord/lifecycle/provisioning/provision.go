@@ -32,7 +32,7 @@ const (
 	bootWrite      = 15 * time.Minute
 	bootHeaders    = 8 << 10
 	joinTokenLife  = time.Hour
-	noProvisioning = "this overlord does not provision; set provision: {enabled: true} in its configuration"
+	noProvisioning = "provisioning is not enabled on this overlord; set provision: {enabled: true} in its configuration"
 )
 
 // provisioning holds the state of provisioning while it is enabled.
@@ -56,7 +56,7 @@ func (ns *Service) Open() error {
 		return err
 	}
 	if err := os.MkdirAll(c.Statedir, 0o700); err != nil {
-		return fmt.Errorf("make the directory of node scripts: %w", err)
+		return fmt.Errorf("create the directory for node scripts: %w", err)
 	}
 	rules, err := nodescript.ParseRules(c.Rules)
 	if err != nil {
@@ -129,14 +129,14 @@ func (p *provisioning) proven(r *http.Request) {
 // nodePeer verifies a connection's certificate and returns the name of our minion that it belongs to.
 func (ns *Service) nodePeer(r *http.Request) (string, error) {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		return "", errors.New("without a certificate")
+		return "", errors.New("no client certificate was presented")
 	}
 	id, err := pki.IdentityOf(r.TLS.PeerCertificates[0])
 	if err != nil {
 		return "", err
 	}
 	if id.Role != pki.Minion {
-		return "", fmt.Errorf("%s is not a minion", id)
+		return "", fmt.Errorf("the certificate of %s is not a machine certificate", id)
 	}
 	if err := ns.access.VerifyMinion(*r.TLS); err != nil {
 		return "", err
@@ -190,7 +190,8 @@ func (ns *Service) ServeBoot(ctx context.Context, ln net.Listener) error {
 		Handler: p.CountBootFiles(p.BootHandler()), ReadHeaderTimeout: serving.HeaderTimeout, ReadTimeout: serving.HeaderTimeout, WriteTimeout: bootWrite, IdleTimeout: serving.IdleTimeout,
 		MaxHeaderBytes: bootHeaders, ErrorLog: serving.QuietLog(ns.Log),
 	}
-	ns.Log.Info("nodes boot here", "address", ln.Addr().String(), "statedir", ns.prov.cfg.Statedir, "rules", ns.prov.cfg.Rules)
+	ns.Log.Info("listening for booting nodes", "address", ln.Addr().String(), "statedir",
+		ns.prov.cfg.Statedir, "rules", ns.prov.cfg.Rules)
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return serving.IgnoreClosed(s.Serve(serving.NewListenerLimit(ln, ns.Log))) })
 	g.Go(func() error {

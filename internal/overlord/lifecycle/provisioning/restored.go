@@ -121,8 +121,8 @@ func (ns *Service) ListRestoreEffects(ctx context.Context) ([]*apipb.RestoreEffe
 // describeRestore never shortens the names, because the commands must work as they are printed.
 func (ns *Service) describeRestore(state restoreState) (effects []*apipb.RestoreEffect) {
 	if len(state.heldNodes) > 0 {
-		const advice = "release those that are installed with: dominion node set %s boot=local; " +
-			"release only the others, whose disks may be erased, with: dominion node set %[1]s boot=provision"
+		const advice = "to release the nodes that are already installed: dominion node set %s boot=local; " +
+			"only for the others, whose disks may be erased: dominion node set %[1]s boot=provision"
 		names := target.Fold(state.heldNodes)
 		effects = append(effects, &apipb.RestoreEffect{
 			Kind: "node", State: "held", Machines: names, Detail: fmt.Sprintf(advice, shellword.Quote(names)),
@@ -133,8 +133,9 @@ func (ns *Service) describeRestore(state restoreState) (effects []*apipb.Restore
 	if state.areRulesSuspended && hasRules {
 		effects = append(effects, &apipb.RestoreEffect{
 			Kind: "approval", Name: ApprovalRules, State: "suspended",
-			Detail: "give boot=local to each installed server that is unknown (node add) or waits for approval " +
-				"(node set); then resume the rules with: dominion recover --confirm --keep " + ApprovalRules,
+			Detail: "set boot=local for each installed server that is unknown (with node add) or is waiting for " +
+				"approval (with node set); then resume the rules with: dominion recover --confirm --keep " +
+				ApprovalRules,
 		})
 	}
 	return effects
@@ -146,7 +147,8 @@ func (ns *Service) listNotices() (notices []*apipb.Notice) {
 	}
 	for _, e := range ns.describeRestore(*ns.restore.now.Load()) {
 		what := cmp.Or(e.Name, e.Machines)
-		text := fmt.Sprintf("%s %s, because the backup may lack installations; %s", what, e.State, e.Detail)
+		text := fmt.Sprintf("%s %s, because nodes may have been installed since the backup; %s",
+			what, e.State, e.Detail)
 		notices = append(notices, &apipb.Notice{Subject: "restore", Level: apipb.NoticeWarning, Text: text})
 	}
 	return notices

@@ -68,7 +68,7 @@ func TestSiteAloneServesTheLastWholePair(t *testing.T) {
 	blobs.DropUnused(time.Now().Add(time.Hour))
 	for name, want := range map[string]string{
 		"boot/kernel": "old boot/kernel", "boot/initramfs": "old boot/initramfs",
-		"boot/absent": "does not exist", "vnfs/made-up/kernel": "cannot be asked now",
+		"boot/absent": "does not exist", "vnfs/made-up/kernel": "is currently unreachable",
 	} {
 		if got := read(name); !strings.Contains(got, want) {
 			t.Errorf("%s is %q; want %q", name, got, want)

@@ -136,7 +136,7 @@ func (rm *Remover) applyRemoval(ctx context.Context, w *removal) error {
 	}
 	w.failure = errors.Join(w.failure, rm.forgetMachines(ctx, c, accepted))
 	if w.failure != nil {
-		rm.Log.Error("groups, labels, facts or rules not deleted after a revocation", "error", w.failure)
+		rm.Log.Error("cannot delete groups, labels, facts or rules after a revocation", "error", w.failure)
 	}
 
 	for _, id := range ids {

@@ -32,15 +32,17 @@ const (
 
 // Why a machine is left out.
 const (
-	isSub       = "sub-overlord; to remove it and cut off its machines, give its name alone"
-	isHosted    = "on the overlord's host, or connected from there; give its name alone, or add --overlord-hosts"
-	isReturning = "the overlord has just started, so it may be about to reconnect; try again in two minutes"
-	isEphemeral = "ephemeral, so it is retired by itself; a removal would keep its pool from reusing the name"
-	isBelow     = "below a sub-overlord; remove it there"
-	isUnread    = "not a member of the fleet, and the store does not answer"
-	isUnknown   = "no machine of that name is enrolled at this overlord"
-	isResting   = "in maintenance, so it may be offline on purpose; give its name alone, without --offline"
-	isGone      = "already removed"
+	isSub    = "it is a sub-overlord; to remove it and cut off its machines, specify only its name"
+	isHosted = "it runs on the overlord's host, or connects from there; specify only its name, or add " +
+		"--overlord-hosts"
+	isReturning = "the overlord has just started, so the machine may be about to reconnect; try again in two minutes"
+	isEphemeral = "it is ephemeral, and is retired automatically; removing it would prevent its pool from reusing " +
+		"the name"
+	isBelow   = "it is below a sub-overlord; remove it there"
+	isUnread  = "it is not a member of the fleet, and the store is not responding"
+	isUnknown = "no machine of that name is enrolled at this overlord"
+	isResting = "it is in maintenance, so it may be offline on purpose; specify only its name, without --offline"
+	isGone    = "already removed"
 )
 
 // reasons has the names of machines by the reason for which they were not removed.
@@ -140,7 +142,7 @@ func (rm *Remover) chooseRemovals(
 	case err != nil:
 		return s, nil, nil, call.Errorf(call.Invalid, "machines: %v", err)
 	case r.OfflineMs > 0 && !r.Offline, r.OfflineMs > math.MaxInt64/uint64(time.Millisecond):
-		return s, nil, nil, call.Errorf(call.Invalid, "offline_ms needs offline, and may be at most 290 years")
+		return s, nil, nil, call.Errorf(call.Invalid, "offline_ms requires offline, and must not exceed 290 years")
 	case r.Offline && rm.Storage.Held(): // Every machine looks offline then.
 		return s, nil, nil, rm.Storage.CheckNotHeld()
 	}
@@ -178,8 +180,8 @@ func (rm *Remover) chooseRemovals(
 
 	s.leaveToSites(r, d.FindOwners(caller.ViewOf(ctx), below), below)
 	if n := len(chosen) + len(others); n > maxRemovals {
-		err = call.Errorf(call.TooMany, "%d names are more than the %d that one command can remove; "+
-			"narrow the target", n, maxRemovals)
+		err = call.Errorf(call.TooMany, "cannot remove %d machines with one command (the limit is %d); narrow the "+
+			"target", n, maxRemovals)
 	}
 	return s, chosen, others, err
 }

@@ -27,7 +27,7 @@ func (rm *Remover) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	role, asked := cmp.Or(pki.Role(r.Msg.Role), pki.Minion), cmp.Or(r.Msg.DryRunName, r.Msg.Name)
 	name, err := input.Name(asked)
 	if err != nil || !role.Valid() {
-		return nil, call.Errorf(call.Invalid, "%q of role %q is not an identity", asked, role)
+		return nil, call.Errorf(call.Invalid, "%q with role %q is not a valid identity", asked, role)
 	}
 	if role == pki.Minion && r.Msg.Forget && rm.isDeepOverlord(name) {
 		role = pki.Overlord
@@ -79,7 +79,7 @@ func (rm *Remover) describeAlone(ctx context.Context, w *removal) (*apipb.Revoke
 		case other.Site == "":
 			return nil, other.Err
 		default:
-			return nil, call.Errorf(call.Denied, "%s is revoked, but not %s below it: %s",
+			return nil, call.Errorf(call.Denied, "%s was revoked, but %s below it was not: %s",
 				m.Identity, other.Identity, call.DetailOf(other.Err))
 		}
 	}
@@ -183,7 +183,8 @@ func (rm *Remover) banUnknown(ctx context.Context, w *removal) error {
 		Actor: c.Actor(), Action: "restore.revoked", Subject: m.Identity.String(), Detail: "no certificate is on record",
 	})
 	if err != nil {
-		rm.Log.Error("the revocation of a name stands, and is not on the audit log", "name", m.Identity.String(), "error", err)
+		rm.Log.Error("the name was revoked, but the revocation could not be written to the audit log", "name",
+			m.Identity.String(), "error", err)
 	}
 
 	_, revoked := rm.Access.LostSubs()
@@ -192,7 +193,8 @@ func (rm *Remover) banUnknown(ctx context.Context, w *removal) error {
 	if w.isUnrecorded {
 		p.refusal = notRefused
 	}
-	m.Err = call.Errorf(call.NotFound, "%s; if %s was admitted after the last restored backup, it is refused from now on",
+	m.Err = call.Errorf(call.NotFound, "%s; if %s was enrolled after the restored backup was made, it is refused "+
+		"from now on",
 		call.DetailOf(m.Err), m.Identity)
 	return nil
 }

@@ -30,7 +30,8 @@ func (rm *Remover) findMoves(ctx context.Context, certs *enrol.Removals) map[str
 
 	moves, err := rm.Routes.FindMoves(ctx, keys)
 	if err != nil {
-		rm.Log.Warn("unknown whether offline machines have moved, so their keys stay valid elsewhere", "error", err)
+		rm.Log.Warn("cannot tell whether the offline machines have moved to another overlord, so their keys stay "+
+			"valid elsewhere", "error", err)
 	}
 	for i := range certs.All {
 		m := &certs.All[i]

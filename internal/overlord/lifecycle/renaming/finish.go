@@ -146,7 +146,7 @@ func (rn *Renamer) listNotices() (notices []*apipb.Notice) {
 		if !isUnfinished(r) || rn.Storage.Held() || time.Since(r.At) < renameTime {
 			continue
 		}
-		text := "%[1]s has not connected as %[2]s; both names exist until it returns"
+		text := "%[1]s has not yet connected under its new name %[2]s; both names exist until it does"
 		if r.Stage == storage.RenameCarried {
 			text = "%s is now %s, but its old name could not be removed; the overlord's log says why"
 		}

@@ -86,7 +86,7 @@ func (rn *Renamer) findRenameOrder(peer pki.Identity, job string) (r storage.Ren
 			return r, q, nil
 		}
 	}
-	return r, q, call.Errorf(call.Denied, "no open order renames this machine")
+	return r, q, call.Errorf(call.Denied, "no running order renames this machine")
 }
 
 // checkRename asks this overlord, and those that the order came through.
@@ -118,8 +118,8 @@ func (rn *Renamer) checkRename(ctx context.Context, r storage.Rename, asked poli
 		}
 	}
 	if len(others) > 0 {
-		return call.Errorf(call.Conflict, "other orders are bound to the name %s; wait for them to finish, or cancel "+
-			"them: %s",
+		return call.Errorf(call.Conflict, "other orders still target the name %s; wait for them to finish, or "+
+			"cancel them: %s",
 			r.Old, strings.Join(others[:min(len(others), 5)], ", "))
 	}
 	if err := rn.Schedules.CheckRename(ctx, r.Old, r.New); err != nil || !r.Above {
@@ -136,7 +136,7 @@ func operatorOf(r storage.Rename) caller.Caller {
 func (rn *Renamer) grantRename(ctx context.Context, r storage.Rename, csr []byte) ([][]byte, error) {
 	req, err := pki.ParseRequest(csr)
 	if err != nil || req.Identity != (pki.Identity{Role: pki.Minion, Name: r.New}) {
-		return nil, call.Errorf(call.Invalid, "the request is not for the certificate of %s", r.New)
+		return nil, call.Errorf(call.Invalid, "the certificate request is not for %s", r.New)
 	}
 	r.NewKey = pki.Fingerprint(req.PublicKey)
 	if err := rn.Storage.AdvanceRename(ctx, r, storage.RenameGranted); err != nil {

@@ -65,7 +65,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver, ek *eventstore
 		Core: co, access: ac, targets: tr, events: ek, hooks: hk,
 		stored: make(map[string]*destination), gone: make(map[string]bool),
 		lanes: make(map[store.AlertQueue]*lane), losses: make(map[string]loss),
-		dropped: co.Counter("dominion_alerts_dropped_total", "Alerts that were given up."),
+		dropped: co.Counter("dominion_alerts_dropped_total", "Alerts that were dropped without being delivered."),
 	}
 	co.Metrics.MustRegister(prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{Name: "dominion_alerts_waiting", Help: "Alerts that no destination has accepted yet."},
@@ -100,7 +100,7 @@ func (s *Service) Run(ctx context.Context) {
 		unmatched := s.matchLanes(ctx, &workers)
 		more, err := s.routeNext(ctx, last)
 		if err = errors.Join(unmatched, err, s.tidyQueues(ctx)); err != nil && !failed && ctx.Err() == nil {
-			s.Log.Error("alerts are waiting for the store", "error", err)
+			s.Log.Error("alerts are delayed until the store is available", "error", err)
 		}
 		if failed = err != nil; more && !failed {
 			continue
@@ -207,7 +207,7 @@ func (s *Service) expire(ctx context.Context, q store.AlertQueue, oldest time.Ti
 		return err
 	})
 	if s.recount.Store(true); err == nil { // Otherwise the next call does it.
-		s.noteLoss(q.Destination, n, "they waited for a day")
+		s.noteLoss(q.Destination, n, "they could not be delivered within a day")
 	}
 }
 

@@ -176,14 +176,14 @@ func TestFilteredDestinationLearnsHowItsAlertsEnd(t *testing.T) {
 		t.Errorf("it got %s\nwant   %s", got, want)
 	}
 	s.must(s.Storage.DeleteGroup(t.Context(), caller.Caller{}, "db"))
-	s.awaitNotice(apipb.NoticeWarning, "there is no group db")
+	s.awaitNotice(apipb.NoticeWarning, "the group db does not exist")
 	s.raise(event.Critical, "web1", "anybody")
 	wait.Until(t, "a missing group hides nothing", func() bool { return web.Has("anybody") })
 }
 
 func TestFailingDestinationDelaysNoOtherAndLosesNothing(t *testing.T) {
 	s := newScene(t)
-	s.awaitNotice(apipb.NoticeAdvice, "go to nobody")
+	s.awaitNotice(apipb.NoticeAdvice, "no destination is configured")
 	var down atomic.Bool
 	down.Store(true)
 	release := make(chan struct{})
@@ -276,7 +276,7 @@ func TestAlertsWaitForADay(t *testing.T) {
 	}
 	l.since = l.since.Add(-expireAfter)
 	s.deliverNext(t.Context(), l)
-	s.awaitNotice(apipb.NoticeWarning, "1 dropped, because they waited for a day")
+	s.awaitNotice(apipb.NoticeWarning, "1 dropped, because they could not be delivered within a day")
 	down.Store(false)
 	if s.deliverNext(t.Context(), l); told(web) != "ok db1 young" {
 		t.Errorf("it got %s", told(web))
@@ -297,17 +297,17 @@ func TestAlertsOfAMissingFileAreKeptAndShown(t *testing.T) {
 	s.must(os.Remove(file))
 	s.load()
 	s.start()
-	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting, but this host has no usable destination")
+	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting to be sent, but this host has no usable destination")
 	write()
 	s.awaitNotice(apipb.NoticeWarning, "403 Forbidden")
 	if err := s.trySet(true, "chat", notify.Hook{URL: web.URL}); call.CodeOf(err) != call.Conflict {
 		t.Errorf("a stored destination takes the name of a file: %v", err)
 	}
 	s.must(os.Rename(file, file+"~"))
-	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting, but this host has no usable destination")
+	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting to be sent, but this host has no usable destination")
 	_, err := s.RemoveDestination(s.as(true), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: "chat"}))
 	s.must(err)
-	s.awaitNotice(apipb.NoticeAdvice, "go to nobody")
+	s.awaitNotice(apipb.NoticeAdvice, "no destination is configured")
 	wait.Until(t, "its queue is empty", func() bool { return s.countWaiting() == 0 })
 }
 

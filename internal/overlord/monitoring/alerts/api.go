@@ -85,11 +85,12 @@ func (s *Service) fileOf(name string) string {
 }
 
 func errNoDestination(name string) error {
-	return call.Errorf(call.NotFound, "there is no alert destination %.80q; see: dominion alert list", name)
+	return call.Errorf(call.NotFound, "unknown alert destination %.80q; see: dominion alert list", name)
 }
 
 func errIsFile(name string) error {
-	return call.Errorf(call.Conflict, "%s is a file on the overlord's host; choose another name, or as root on that "+
+	return call.Errorf(call.Conflict, "the destination %s is defined by a file on the overlord's host; choose "+
+		"another name, or as root on that "+
 		"host run dominion alert set or dominion alert remove, without --stored", name)
 }
 
@@ -130,13 +131,13 @@ func (s *Service) planDestination(c caller.Caller, m *apipb.SetDestinationReques
 	s.mu.Unlock()
 	switch {
 	case event.CheckName(name) != nil:
-		err = call.Errorf(call.Invalid, "%.80q is no name: use letters, digits, dots and hyphens", name)
+		err = call.Errorf(call.Invalid, "%.80q is not a valid name: use letters, digits, dots and hyphens", name)
 	case s.fileOf(name) != "":
 		err = errIsFile(name)
 	case len(m.Only) > 0 && (old == nil || old.unread):
 		err = errNoDestination(name)
 	case old == nil && count >= maxStored:
-		err = call.Errorf(call.TooMany, "the overlord keeps at most %d destinations", maxStored)
+		err = call.Errorf(call.TooMany, "the limit of %d alert destinations has been reached", maxStored)
 	}
 	if err != nil {
 		return nil, nil, nil, err
@@ -153,7 +154,7 @@ func (s *Service) buildDestination(c caller.Caller, old *destination, m *apipb.S
 ) (d *destination, dropped []string, err error) {
 	d = newDestination(m.Name, "", settings{Hook: notify.FromAPI(m.Settings), SetBy: c.Actor(), Root: c.Local})
 	if missing := s.missingGroups(d.Hook); len(missing) > 0 {
-		return nil, nil, errors.New("there is no group " + truncate.Line(missing[0], 80) + "; see: dominion group list")
+		return nil, nil, errors.New("unknown group " + truncate.Line(missing[0], 80) + "; see: dominion group list")
 	}
 	if len(m.Only) == 0 {
 		err = d.Hook.Check()

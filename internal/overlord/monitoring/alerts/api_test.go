@@ -86,9 +86,9 @@ func TestOperatorWithoutTheRightChangesAndTestsNoDestination(t *testing.T) {
 func TestBadDestinationIsNotStored(t *testing.T) {
 	s := newScene(t)
 	for want, err := range map[string]error{
-		"is no name":           s.trySet(true, "a b", neverSent),
-		"there is no group db": s.trySet(true, "web", notify.Hook{URL: neverSent.URL, Groups: []string{"db"}}),
-		"not a valid kind":     s.trySet(true, "web", notify.Hook{URL: neverSent.URL, Service: "pigeon"}),
+		"is not a valid name": s.trySet(true, "a b", neverSent),
+		"unknown group db":    s.trySet(true, "web", notify.Hook{URL: neverSent.URL, Groups: []string{"db"}}),
+		"not a valid kind":    s.trySet(true, "web", notify.Hook{URL: neverSent.URL, Service: "pigeon"}),
 	} {
 		if call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("the error is %v; want that it is invalid: %s", err, want)
@@ -136,7 +136,7 @@ func TestFileHidesAStoredDestinationUntilThatIsRemoved(t *testing.T) {
 	s.set("chat", neverSent)
 	s.putFile("chat", notify.Hook{URL: "https://file.invalid/"}.Script("/nowhere"), 0o700)
 	s.rescan()
-	s.wantNotice(apipb.NoticeWarning, "hides the stored destination")
+	s.wantNotice(apipb.NoticeWarning, "overrides the stored destination")
 	r, err := s.RemoveDestination(s.as(true), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: "chat"}))
 	if err != nil || !strings.Contains(r.Msg.Destination.Does, "chat.invalid") {
 		t.Errorf("removed is %v, %v; want the stored one", r, err)
@@ -175,7 +175,7 @@ func TestPassedTestEndsThePauseOfItsQueue(t *testing.T) {
 		t.Errorf("the answer is %v, %v, and the lane is woken %d times", d, err, len(l.retry))
 	}
 	s.must(os.Symlink("/bin/false", s.hooksDir()+"/page"))
-	for name, want := range map[string]string{"page": "exit", "nosuch": "there is no alert destination"} {
+	for name, want := range map[string]string{"page": "exit", "nosuch": "unknown alert destination"} {
 		if _, err := s.tryTest(s.as(true), name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the test of %s ends with %v; want %q", name, err, want)
 		}

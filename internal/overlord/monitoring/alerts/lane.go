@@ -165,9 +165,9 @@ func (s *Service) attempt(ctx context.Context, l *lane, d *destination, alerts [
 	defer s.mu.Unlock()
 	switch {
 	case f == nil && l.failure != nil:
-		s.Log.Info("alerts are delivered again", "destination", d.name)
+		s.Log.Info("alerts are being delivered again", "destination", d.name)
 	case f != nil && (l.failure == nil || l.failure.Text != f.Text):
-		s.Log.Warn("alert not delivered; it is tried again", "destination", d.name, "error", f)
+		s.Log.Warn("cannot deliver the alert; retrying", "destination", d.name, "error", f)
 	}
 	if f != nil {
 		s.hooks.CountFailure()

@@ -60,7 +60,7 @@ func (s *Service) problemLocked(name string) (text string, passing bool) {
 	case d == nil && stored != nil && stored.unread:
 		return "its stored settings cannot be read; add it again", false
 	case d == nil && waiting > 0 && !s.gone[name]:
-		return fmt.Sprintf("%d waiting, but this host has no usable destination of that name; "+
+		return fmt.Sprintf("%d waiting to be sent, but this host has no usable destination of that name; "+
 			"add it, or run: dominion alert remove %s", waiting, name), false
 	case d == nil:
 		return "", false
@@ -84,9 +84,10 @@ func (s *Service) problemLocked(name string) (text string, passing bool) {
 		return fmt.Sprintf("%d dropped, because %s; read dominion events, then run: dominion alert test %s",
 			lost.count, lost.why, name), false
 	case len(missing) > 0:
-		return fmt.Sprintf("there is no group %s, so it gets the alerts of all machines", missing[0]), false
+		return fmt.Sprintf("the group %s does not exist, so this destination gets the alerts of all machines",
+			missing[0]), false
 	case slices.Contains(s.hidden, name):
-		return "the file " + d.file + " hides the stored destination of that name; remove one of them", false
+		return "the file " + d.file + " overrides the stored destination of the same name; remove one of them", false
 	}
 	return "", false
 }
@@ -115,7 +116,7 @@ func (s *Service) Notices() (out []*apipb.Notice) {
 		add(apipb.NoticeInfo, "go to "+truncate.Marked(strings.Join(working, ", "), 200))
 	}
 	if len(out) == 0 && s.programs == 0 && s.Parent == nil { // A sub-overlord's events go to its parent.
-		add(apipb.NoticeAdvice, "go to nobody; see: dominion alert add --help")
+		add(apipb.NoticeAdvice, "no destination is configured; see: dominion alert add --help")
 	}
 	return out
 }

@@ -71,7 +71,7 @@ func (o *outage) toAlert(id int64, now time.Time) notify.Alert {
 		ID: id, Machine: o.name, Name: awayEvent, Time: now.UTC(), Since: o.since.UTC(), Received: o.opened.UTC(),
 	}
 	if len(o.machines) == 0 {
-		a.Was, a.Text = event.Critical, "no machine of this outage is offline"
+		a.Was, a.Text = event.Critical, "none of the machines in this outage is offline any more"
 		return a
 	}
 

@@ -11,7 +11,7 @@ import (
 
 // metaOutages holds the open outages of each destination that has ever had one.
 var metaOutages = meta.NewFamily[storedOutages]("outages/", meta.JSON,
-	meta.Report("a destination's merged incidents are forgotten, and will be resolved early"))
+	meta.Report("cannot read the merged incidents of an alert destination, so they will be resolved early"))
 
 type storedOutages struct {
 	Destination string         `json:"destination"`

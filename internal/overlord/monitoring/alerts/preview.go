@@ -37,7 +37,7 @@ func (p *DestinationPreview) PreviewSetDestination(
 		return nil, err
 	}
 	if p.guesses.Wait(ctx) != nil {
-		return nil, call.Errorf(call.Busy, "there are too many previews of destinations; try again in a minute")
+		return nil, call.Errorf(call.Busy, "too many previews of alert destinations; try again in a minute")
 	}
 
 	old, next, _, err := s.planDestination(c, r.Msg)
@@ -65,7 +65,7 @@ func (p *DestinationPreview) PreviewRemoveDestination(
 		return nil, err
 	}
 
-	before := []preview.Field{{Name: "state", Value: "only its queue is left"}}
+	before := []preview.Field{{Name: "state", Value: "only its queued alerts remain"}}
 	if stored != nil {
 		before = stored.listFields()
 	}

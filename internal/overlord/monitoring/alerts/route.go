@@ -259,7 +259,8 @@ func (s *Service) findMembers(ctx context.Context, b *batch, group string, among
 	}
 	found, err := s.targets.FindOrAsk(ctx, group, unasked.List())
 	if err != nil {
-		s.Log.Warn("a group cannot be read, so its destinations get all alerts", "group", group, "error", err)
+		s.Log.Warn("cannot read a group, so the destinations that filter by it get all alerts", "group",
+			group, "error", err)
 		b.unreadable[group] = true
 		return among
 	}

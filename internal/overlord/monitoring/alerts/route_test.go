@@ -231,7 +231,7 @@ func TestFailingStoreIsLoggedOnceAndTriedAgain(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		faults.Mend()
 		time.Sleep(5 * time.Second)
-		if s.stop(); strings.Count(log.String(), "alerts are waiting for the store") != 1 || s.routing.cursor != 1 {
+		if s.stop(); strings.Count(log.String(), "alerts are delayed") != 1 || s.routing.cursor != 1 {
 			t.Errorf("the cursor is %d, and the log has:\n%s", s.routing.cursor, &log)
 		}
 	})

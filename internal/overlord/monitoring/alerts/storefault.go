@@ -34,7 +34,7 @@ func (f *storeFault) observe(problem string, now time.Time) (a notify.Alert, due
 		if f.first.IsZero() || now.Sub(f.last) < faultOver {
 			return a, false
 		}
-		a.Text, a.Was, due = "the store takes writes again", event.Critical, f.told
+		a.Text, a.Was, due = "the store accepts writes again", event.Critical, f.told
 		*f = storeFault{}
 		return a, due
 	}

@@ -74,9 +74,10 @@ func (a *Service) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	case !m.Follow:
 		return a.send(ctx, m, search, size, send)
 	case m.Newest || m.Limit > 0:
-		return call.Errorf(call.Invalid, "follow excludes newest and limit")
+		return call.Errorf(call.Invalid, "follow cannot be combined with newest or limit")
 	case m.From > uint64(size):
-		return call.Errorf(call.Conflict, "the audit log has %d records, so it cannot continue at %d; after a restore, start again with --from", size, m.From)
+		return call.Errorf(call.Conflict, "the audit log has only %d records, so it cannot be followed from record "+
+			"%d; after a restore, start again with --from", size, m.From)
 	}
 	for ; ; size = a.Storage.LogSize() {
 		if m.From < uint64(size) {
@@ -241,7 +242,7 @@ func (a *Service) ProveRecord(
 	ctx context.Context, r *connect.Request[apipb.ProveRecordRequest],
 ) (*connect.Response[apipb.ProveRecordResponse], error) {
 	if have := uint64(a.Storage.LogSize()); r.Msg.Index >= r.Msg.Size || r.Msg.Size > have {
-		const text = "record %d is not among the first %d of a log with %d records"
+		const text = "cannot prove that record %d is among the first %d records; the audit log has %d"
 		return nil, call.Errorf(call.Invalid, text, r.Msg.Index, r.Msg.Size, have)
 	}
 	proof, err := a.Storage.DB.ProveInclusion(ctx, int64(r.Msg.Index), int64(r.Msg.Size))

@@ -100,9 +100,9 @@ func TestAuditListSelectsRecords(t *testing.T) {
 		}
 	}
 	for want, r := range map[string]*apipb.AuditListRequest{
-		"--grep":                 {Search: &apipb.Search{Text: "("}},
-		"follow excludes":        {Follow: true, Newest: true},
-		"so it cannot continue ": {Follow: true, From: 5},
+		"--grep":                    {Search: &apipb.Search{Text: "("}},
+		"cannot be combined":        {Follow: true, Newest: true},
+		"so it cannot be followed ": {Follow: true, From: 5},
 	} {
 		_, err := list(r)
 		wantError(t, err, want)

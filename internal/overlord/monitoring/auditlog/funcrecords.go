@@ -85,21 +85,23 @@ func forwarded(ctx context.Context, r meta.Reader, machine, log string) (int64, 
 func funcRecords(machine string, in session.RecordsArgs) ([]*auditpb.Record, error) {
 	switch {
 	case in.Log == "" || len(in.Log) > maxLogID || strings.ContainsAny(in.Log, " \n"):
-		return nil, call.Errorf(call.Invalid, "the id of the machine's log has %d bytes", len(in.Log))
+		return nil, call.Errorf(call.Invalid, "the ID of the machine's log is invalid (%d bytes)", len(in.Log))
 	case len(in.Leaves) > session.MaxRecords || in.Next < 0 || in.Lost < 0:
-		return nil, call.Errorf(call.Invalid, "%d records up to %d, %d lost", len(in.Leaves), in.Next, in.Lost)
+		return nil, call.Errorf(call.Invalid, "malformed batch of audit records: %d records, next index %d, %d lost",
+			len(in.Leaves), in.Next, in.Lost)
 	}
 	size, last := 0, int64(-1)
 	var out []*auditpb.Record
 	for _, l := range in.Leaves {
 		size += len(l.Leaf)
 		if len(l.Leaf) > session.MaxRecordLeaf || size > session.MaxRecordsSize || l.Index <= last || l.Index >= in.Next {
-			return nil, call.Errorf(call.Invalid, "record %d of %d bytes is too large or out of order", l.Index, len(l.Leaf))
+			return nil, call.Errorf(call.Invalid, "record %d (%d bytes) is too large or out of order",
+				l.Index, len(l.Leaf))
 		}
 		last = l.Index
 		m, err := audit.DecodeMinion(l.Leaf)
 		if err != nil || m.Caller == "" || len(m.Job) != len(call.JobID{}) {
-			return nil, call.Errorf(call.Invalid, "record %d is not one of the Func interface: %v", l.Index, err)
+			return nil, call.Errorf(call.Invalid, "record %d is not a valid record of a Func call: %v", l.Index, err)
 		}
 		r := funcRecord(machine, l, m)
 		r.MinionLog = in.Log

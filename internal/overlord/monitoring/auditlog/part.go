@@ -19,7 +19,7 @@ import (
 func (a *Service) Part() core.Part {
 	return core.Part{
 		Tasks: []core.Task{
-			core.Every(3*time.Second, "append the records that waited for the audit log",
+			core.Every(3*time.Second, "append pending records to the audit log",
 				func(ctx context.Context) error { return a.Storage.DB.AppendOwed(ctx) }),
 			core.Every(keyring.ClockEvery, "index the audit log",
 				func(ctx context.Context) error { return a.Storage.DB.IndexLog(ctx) }),

@@ -38,7 +38,7 @@ func CompileSearch(ctx context.Context, tr *targets.Resolver, m *apipb.Search) (
 		s.Method = func(name string) bool { return glob.Match(name) || strings.HasPrefix(name, m.Method+".") }
 	}
 	if len(m.Text) > maxSearch {
-		return nil, call.Errorf(call.Invalid, "--grep takes at most %d bytes", maxSearch)
+		return nil, call.Errorf(call.Invalid, "the value of --grep is too long; the limit is %d bytes", maxSearch)
 	}
 	if m.Text != "" {
 		if s.Text, err = regexp.Compile("(?i)" + m.Text); err != nil {

@@ -28,10 +28,10 @@ func TestBadSearchNamesItsFault(t *testing.T) {
 	s := newScene(t)
 	s.Config.Groups.Dir = t.TempDir()
 	for text, in := range map[string]*apipb.Search{
-		"--method:":         {Method: "a,,b"},
-		"at most 256 bytes": {Text: strings.Repeat("x", maxSearch+1)},
-		"closing ): `(`":    {Text: "("},
-		`"web["`:            {Machine: "web["},
+		"--method:":          {Method: "a,,b"},
+		"limit is 256 bytes": {Text: strings.Repeat("x", maxSearch+1)},
+		"closing ): `(`":     {Text: "("},
+		`"web["`:             {Machine: "web["},
 	} {
 		_, err := CompileSearch(t.Context(), s.targets, in)
 		wantCodedError(t, err, call.Invalid, text)

@@ -37,7 +37,8 @@ func New(co *core.Core, events *eventstore.Keeper) *Keeper {
 	return &Keeper{
 		Core: co, events: events,
 		failed: co.Counter("dominion_event_hooks_failed_total", "Events for which a hook failed."),
-		late:   co.Counter("dominion_event_hooks_skipped_total", "Events that waited too long and reached no hook."),
+		late: co.Counter("dominion_event_hooks_skipped_total", "Events that were not passed to any hook because "+
+			"they waited too long."),
 	}
 }
 
@@ -71,10 +72,11 @@ func (hk *Keeper) WarnOfStrays() {
 	points := hookPoints()
 	files, err := hk.Runner.Strays(points...)
 	if err != nil {
-		hk.Log.Warn("hooks not checked", "error", err)
+		hk.Log.Warn("cannot check the hooks", "error", err)
 	}
 	if len(files) > 0 {
-		hk.Log.Warn("programs that never run: they are not in the directory of a hook point", "programs", len(files), "such_as", files[0], "points", points)
+		hk.Log.Warn("some hook programs never run, because they are not in the directory of a hook point", "programs",
+			len(files), "such_as", files[0], "points", points)
 	}
 }
 
@@ -85,7 +87,7 @@ func (hk *Keeper) ListNotices() (out []*apipb.Notice) {
 	failedAt := hk.failedAt
 	hk.mu.Unlock()
 	if !failedAt.IsZero() {
-		text := "a program failed for the last event, at " + failedAt.UTC().Format("2006-01-02 15:04 MST") +
+		text := "a hook failed for the last event, at " + failedAt.UTC().Format("2006-01-02 15:04 MST") +
 			"; the overlord's log has its output"
 		out = append(out, &apipb.Notice{Subject: "hooks", Level: apipb.NoticeInfo, Text: text})
 	}

@@ -40,7 +40,7 @@ func (hk *Keeper) Run(ctx context.Context) {
 		}
 		var again <-chan time.Time
 		if err != nil {
-			hk.Log.Error("event hooks are waiting for the store", "error", err)
+			hk.Log.Error("event hooks are delayed until the store is available", "error", err)
 			again = time.After(hookRetry)
 		}
 		select {
@@ -126,7 +126,8 @@ func (hk *Keeper) runHooksFor(ctx context.Context, rows []store.Event) {
 	wg.Wait()
 	if late > 0 {
 		hk.late.Add(float64(late))
-		hk.Log.Error("events were not given to the hooks: they waited too long", "events", late, "longer_than", hookLate.String())
+		hk.Log.Error("hooks were skipped for events that had waited too long", "events", late, "longer_than",
+			hookLate.String())
 	}
 }
 

@@ -112,7 +112,7 @@ func TestHooksGoOnAfterAFaultOfTheStore(t *testing.T) {
 		}
 		s.faults.Sweep(t, "eventhooks.(*Keeper).Run", func() error {
 			s.setCursor("0")
-			return s.logged("event hooks are waiting for the store", func() {
+			return s.logged("event hooks are delayed", func() {
 				if cursor := s.runHooks(hookRetry + time.Second); cursor != fmt.Sprint(hookWidth+1) {
 					t.Errorf("after the retry the cursor is %s; want it behind all events", cursor)
 				}
@@ -166,14 +166,14 @@ func TestProgramsThatNeverRunAreReported(t *testing.T) {
 	s := newScene(t)
 	s.putHook("events/first", failingProgram)
 	s.putHook("events/second", failingProgram)
-	if s.logged("programs that never run", s.WarnOfStrays) == nil {
+	if s.logged("hook programs never run", s.WarnOfStrays) == nil {
 		t.Errorf("the log has no warning: %s", &s.log)
 	}
 	if got := s.ListNotices(); len(got) != 1 || !strings.HasSuffix(got[0].Text, "hook point (and 1 more)") {
 		t.Errorf("the notices are %v; want one for both", got)
 	}
 	s.Config.Hooks.Dir += "/events/first"
-	if s.logged("hooks not checked", s.Prepare) == nil {
+	if s.logged("cannot check the hooks", s.Prepare) == nil {
 		t.Errorf("a file in the place of the directory gives no warning: %s", &s.log)
 	}
 }

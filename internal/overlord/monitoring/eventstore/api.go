@@ -28,7 +28,7 @@ const (
 func (ek *Keeper) Events(ctx context.Context, r *connect.Request[apipb.EventsRequest], out *connect.ServerStream[apipb.EventsResponse]) error {
 	m := r.Msg
 	if m.Level > uint32(event.Critical) {
-		return call.Errorf(call.Invalid, "level %d: the highest is %d", m.Level, event.Critical)
+		return call.Errorf(call.Invalid, "event level %d is out of range; the highest is %d", m.Level, event.Critical)
 	}
 	q := store.EventQuery{Level: int(m.Level), Open: m.Open}
 	if m.SinceMs > 0 {

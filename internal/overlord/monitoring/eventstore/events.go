@@ -162,7 +162,8 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 			return session.EventsResult{}, err
 		}
 		if n+int64(len(in.Events)) > most {
-			return session.EventsResult{}, call.Errorf(call.Busy, "%d events came from here within an hour; at most %d are taken", n, most)
+			return session.EventsResult{}, call.Errorf(call.Busy, "this machine has sent %d events within an hour; "+
+				"the limit is %d", n, most)
 		}
 	}
 	var next, last int64
@@ -170,7 +171,7 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 	err = db.Update(ctx, func(tx *store.Tx) error {
 		known, found, err := meta.GetCursor(ctx, tx, metaEvents.At(peer.Name), in.Feed)
 		if err != nil {
-			return fmt.Errorf("read the position in the events of %s: %w", peer.Name, err)
+			return fmt.Errorf("read the position in the event feed of %s: %w", peer.Name, err)
 		}
 		next, replays = 0, found && known.Feed != in.Feed
 		if known.Feed == in.Feed {
@@ -218,7 +219,8 @@ func readEvents(peer pki.Identity, raw []byte) (session.EventsArgs, error) {
 		return in, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if in.Feed == "" || len(in.Feed) > maxFeed || strings.ContainsAny(in.Feed, " \n") || len(in.Events) > session.MaxEvents {
-		return in, call.Errorf(call.Invalid, "%d events of a feed with an id of %d bytes", len(in.Events), len(in.Feed))
+		return in, call.Errorf(call.Invalid, "malformed batch of events: %d events, and a feed ID of %d bytes",
+			len(in.Events), len(in.Feed))
 	}
 	before := int64(-1)
 	for i := range in.Events {
@@ -227,7 +229,7 @@ func readEvents(peer pki.Identity, raw []byte) (session.EventsArgs, error) {
 			return in, call.Errorf(call.Invalid, "event %d: %v", one.Index, err)
 		}
 		if one.Index <= before || one.Machine != "" && peer.Role != pki.Overlord {
-			return in, call.Errorf(call.Invalid, "event %d is out of order, or of another machine", one.Index)
+			return in, call.Errorf(call.Invalid, "event %d is out of order, or belongs to another machine", one.Index)
 		}
 		before = one.Index
 		// With the peer added, the event's Way may be too long for this overlord's parent. The parent
@@ -272,7 +274,7 @@ func (ek *Keeper) Prune(ctx context.Context) {
 		})
 	}
 	if err != nil && ctx.Err() == nil {
-		ek.Log.Warn("old events not removed", "error", err)
+		ek.Log.Warn("cannot remove old events", "error", err)
 	}
 }
 
@@ -302,7 +304,7 @@ func (ek *Keeper) CloseAllOf(source string) {
 		return metaEvents.At(source).Set(ek.Life, tx, meta.Cursor{})
 	})
 	if err != nil {
-		ek.Log.Warn("events of a machine that is gone stay open", "machine", source, "error", err)
+		ek.Log.Warn("cannot close the events of a removed machine", "machine", source, "error", err)
 		return
 	}
 	ek.notify(last)
@@ -402,7 +404,8 @@ func eventPB(e store.Event) *apipb.Event {
 type collector struct{ ek *Keeper }
 
 func openDesc() *prometheus.Desc {
-	return prometheus.NewDesc("dominion_events_open", "Rules of machines whose state is not ok.", []string{"level"}, nil)
+	return prometheus.NewDesc("dominion_events_open", "Monitoring rules on machines whose state is not ok.",
+		[]string{"level"}, nil)
 }
 
 // Describe implements prometheus.Collector.
@@ -414,7 +417,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	defer cancel()
 	open, err := c.ek.Storage.DB.OpenEvents(ctx)
 	if err != nil {
-		c.ek.Log.Warn("open events not counted", "error", err) // an invalid metric would fail the whole scrape
+		c.ek.Log.Warn("cannot count the open events", "error", err) // an invalid metric would fail the whole scrape
 		return
 	}
 	for l := event.Warning; l <= event.Critical; l++ {

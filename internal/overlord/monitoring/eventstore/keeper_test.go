@@ -61,7 +61,7 @@ func TestFaultsOfTheStoreAreReportedAndEachEventIsStoredOnce(t *testing.T) {
 		{"SettleReplays", func() error { return s.SettleReplays(ctx, time.Now().Add(time.Hour)) }},
 		{"RaiseNotices", func() error { return s.RaiseNotices(ctx, warning) }},
 		{"Raise", func() error { return s.Raise(ctx, []store.Event{refusal}) }},
-		{"CloseAllOf", func() error { return s.logged("stay open", func() { s.CloseAllOf("db1") }) }},
+		{"CloseAllOf", func() error { return s.logged("cannot close the events", func() { s.CloseAllOf("db1") }) }},
 	} {
 		s.faults.Sweep(t, "(*Keeper)."+c.within, c.try)
 	}
@@ -119,7 +119,7 @@ func TestSubOverlordMayReportAndKeepMoreEventsThanAMachine(t *testing.T) {
 		t.Errorf("a sub-overlord is held to the limit of a machine: %v", err)
 	}
 	s.faults.Sweep(t, "(*Keeper).Prune", func() error {
-		return s.logged("old events not removed", func() { s.Prune(t.Context()) })
+		return s.logged("cannot remove old events", func() { s.Prune(t.Context()) })
 	})
 	for source, want := range map[string]int64{"db1": mostEventsOf, "dc1": mostEventsOf + 1} {
 		if n, err := s.Storage.DB.CountEvents(t.Context(), source, time.Time{}); err != nil || n != want {
@@ -198,7 +198,7 @@ func TestStatusNamesMachinesWhoseFilesAreNotInForce(t *testing.T) {
 		fault(s.Config.Name, noticePrefix+SubjectConfig, 0))
 	var got []*apipb.Notice
 	s.faults.Sweep(t, "NoticesFromBelow", func() error {
-		return s.logged("open events not read", func() { got = s.NoticesFromBelow(t.Context()) })
+		return s.logged("cannot read the open events", func() { got = s.NoticesFromBelow(t.Context()) })
 	})
 	if len(got) != 1 || !strings.HasPrefix(got[0].Text, "the policy file of db[1,2] is not in force") {
 		t.Errorf("the notices are %v; want one about the policy of two machines", got)

@@ -123,7 +123,7 @@ func (ek *Keeper) RaiseNotices(ctx context.Context, notices []*apipb.Notice) err
 		if kept[p.Name] {
 			return ""
 		}
-		return strings.TrimPrefix(p.Name, noticePrefix) + " is in order again"
+		return strings.TrimPrefix(p.Name, noticePrefix) + " is OK again"
 	}
 
 	var present []Problem

@@ -19,9 +19,10 @@ func (ek *Keeper) Part() core.Part {
 		Tasks: []core.Task{
 			core.Every(time.Second, "raise events after maintenance", ek.RaiseHeld),
 			core.EveryDo(10*time.Minute, "prune events", ek.Prune),
-			core.Every(time.Second, "correct events after a new feed", func(ctx context.Context) error {
-				return ek.SettleReplays(ctx, time.Now())
-			}),
+			core.Every(time.Second, "correct the events of machines whose state was reset",
+				func(ctx context.Context) error {
+					return ek.SettleReplays(ctx, time.Now())
+				}),
 		},
 		FromMachines: []session.Route{
 			session.Handle(session.MethodEvents, func(ctx context.Context, s *session.Session, b []byte) (any, error) {

@@ -39,7 +39,7 @@ func (ek *Keeper) NoticesFromBelow(ctx context.Context) (out []*apipb.Notice) {
 		for _, name := range kind.events {
 			open, err := ek.Storage.DB.MachinesWithEvent(ctx, name)
 			if err != nil {
-				ek.Log.Warn("open events not read", "error", err)
+				ek.Log.Warn("cannot read the open events", "error", err)
 			}
 			// An agent on this host may have the overlord's name, but it raises no events of notices.
 			machines = append(machines, slices.DeleteFunc(open, func(m string) bool {

@@ -80,7 +80,7 @@ func correctionsOf(rows []store.Event, now time.Time) (out []store.Event) {
 			if !isOpen {
 				state = newest
 				state.Level, state.Value, state.Since = int(event.OK), "", now
-				state.Text = newest.Source + " has started with a new state, and no longer reports this event"
+				state.Text = newest.Source + " has started with a new state directory, and no longer reports this event"
 			}
 			state.Time, state.Received = now, now
 			out = append(out, state)

@@ -89,6 +89,7 @@ func (u *uncheckedProblems) listNotices() []*apipb.Notice {
 	}
 
 	names := strings.Join(slices.Sorted(maps.Keys(u.byEvent)), ", ")
-	text := "not yet checked again after a start or restore: " + names + "; see: dominion events --open"
+	text := "these problems have not been rechecked since the last start or restore: " + names + "; see: dominion " +
+		"events --open"
 	return []*apipb.Notice{{Subject: "events", Level: apipb.NoticeInfo, Text: text}}
 }

@@ -121,7 +121,8 @@ func (k *Keeper) listStopNoticesLocked() []*apipb.Notice {
 	if names == "" {
 		return nil
 	}
-	text := "too old to stop a deleted rule before the restored overlord is recovered: " +
+	text := "these machines are too old to stop a deleted rule until the recovery of the restored overlord is " +
+		"finished: " +
 		truncate.Marked(names, maxNames)
 	return []*apipb.Notice{{Subject: "rules", Level: apipb.NoticeWarning, Text: text}}
 }

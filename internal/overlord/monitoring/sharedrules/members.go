@@ -56,7 +56,7 @@ func (k *Keeper) judgeParentsGroup(ctx context.Context, g *rules.DynamicGroup) (
 	group := compileParentsGroup(g)
 	above, err := targets.UnfoldLabels(g.Labels)
 	if err != nil || group.Invalid != nil || group.Condition == nil {
-		k.Log.Warn("the parent's group of some rules is invalid", "error", errors.Join(err, group.Invalid))
+		k.Log.Warn("the parent sent rules with an invalid group", "error", errors.Join(err, group.Invalid))
 		return nil, nil
 	}
 
@@ -136,7 +136,7 @@ func (k *Keeper) passConditionDown(d rules.Opened) *rules.DynamicGroup {
 	above, _ := targets.UnfoldLabels(inherited) // judgeParentsGroup reports the error.
 	labels, err := k.targets.FoldLabels(group.Condition, above)
 	if err != nil {
-		k.Log.Warn("rules do not reach the members below sub-overlords", "group", d.Group, "error", err)
+		k.Log.Warn("cannot send rules to the group's members below sub-overlords", "group", d.Group, "error", err)
 		return nil
 	}
 	return &rules.DynamicGroup{Target: group.Live, Where: group.Where, Labels: labels}

@@ -69,7 +69,7 @@ func (k *Keeper) explainStale(d groupRules, isRefused bool) string {
 		return "not in force: " + call.DetailOf(err)
 	}
 	if isRefused {
-		return "not in force: the own policy of each machine refuses them"
+		return "not in force: every machine's own policy refuses these rules"
 	}
 	// Machines may have kept a version from after the backup.
 	if k.Storage.Held() || !d.restore.Equal(k.Storage.Restore().Ended) {

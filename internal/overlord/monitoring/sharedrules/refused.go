@@ -134,6 +134,6 @@ func (k *Keeper) checkAccepted(ctx context.Context, doc rules.Opened) error {
 	if !k.isRefusedByAll(ctx, doc) {
 		return nil
 	}
-	return call.Errorf(call.Failed, "the rules for %s are stored, but apply nowhere: the own policy of each machine "+
-		"refuses them; it must let %s call %s", doc.Group, doc.Signer.Identity.Name, rules.Right)
+	return call.Errorf(call.Failed, "the rules for %s were stored, but every machine's own policy refuses them; "+
+		"that policy must allow %s to call %s", doc.Group, doc.Signer.Identity.Name, rules.Right)
 }

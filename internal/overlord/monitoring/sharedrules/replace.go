@@ -26,7 +26,8 @@ func (k *Keeper) checkReplacement(ctx context.Context, doc rules.Opened, members
 	if doc.Group == rules.Everybody {
 		members = protected // They include the machines of sub-overlords.
 	}
-	const fix = "a person of the roster who may call " + rules.Right + " there without an approval can make this change"
+	const fix = "this change must be made by a person in the roster who may call " + rules.Right + " there without " +
+		"approval"
 	return k.judge.CheckReplacement(ctx, recheck.Replacement{
 		Old: workOf(docs[at]), New: workOf(doc), Machines: members,
 		ListProtected: func(context.Context) []string { return protected },

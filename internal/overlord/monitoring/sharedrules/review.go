@@ -41,7 +41,7 @@ func (k *Keeper) Notices() (out []*apipb.Notice) {
 		err := k.whyNot(d, true)
 		if r := k.access.Roster.Load(); err == nil && len(d.Rules) > 0 && r != nil && r.CheckAuthor(d.Claim) != nil {
 			out = append(out, &apipb.Notice{Subject: roster.UnsignedSubject, Level: apipb.NoticeWarning, Text: fmt.Sprintf(
-				"machines with the roster ignore the rules for %s; to keep them, a person of the roster runs: "+
+				"machines with the roster ignore the rules for %s; to keep them, a person in the roster runs: "+
 					"dominion rule sign %s",
 				group, shellword.Quote(group))})
 		}
@@ -54,7 +54,7 @@ func (k *Keeper) Notices() (out []*apipb.Notice) {
 		} else if call.CodeOf(err) == call.Denied {
 			why = d.Signer.Identity.String() + " may no longer set rules"
 		}
-		text := fmt.Sprintf("the rules for %s are not in force, since %s; to keep them: dominion rule sign %s",
+		text := fmt.Sprintf("the rules for %s are not in force, because %s; to keep them: dominion rule sign %s",
 			group, why, shellword.Quote(group))
 		out = append(out, &apipb.Notice{Subject: "rules", Level: apipb.NoticeWarning, Text: text})
 	}

@@ -38,7 +38,8 @@ import (
 )
 
 // metaRules holds the signed rules, by group.
-var metaRules = meta.NewFamily[storedRules]("rules/", meta.JSON, meta.Report("stored rules not used"))
+var metaRules = meta.NewFamily[storedRules]("rules/", meta.JSON, meta.Report("ignoring stored rules that cannot "+
+	"be read"))
 
 // metaInherited holds the parent's rules, as received. Load verifies them again.
 var metaInherited = meta.NewKey[string]("rules_inherited", meta.Text, meta.Warn)
@@ -75,7 +76,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Keeper {
 		Method: session.MethodRules, Subject: "rules", Version: k.readVersion, Prepare: k.prepareMessages,
 		DuringHold: true,
 		LogFailure: func(machine string, err error) {
-			k.Log.Warn("a minion does not accept its rules", "machine", machine, "why", err.Error())
+			k.Log.Warn("a machine rejected its rules", "machine", machine, "why", err.Error())
 		},
 	})
 	return k
@@ -104,7 +105,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 	for _, s := range stored {
 		doc, err := s.Open(k.Trust)
 		if err != nil {
-			k.Log.Error("stored rules not used", "error", err)
+			k.Log.Error("ignoring stored rules that cannot be read", "error", err)
 			continue
 		}
 		k.own[doc.Group] = groupRules{doc, s.Revoked, s.Deleted, s.Restore}
@@ -114,7 +115,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 		return err
 	}
 	if k.inherited, err = k.openAll([]byte(text)); err != nil {
-		k.Log.Warn("stored rules of the parent not used until it sends them again", "error", err)
+		k.Log.Warn("ignoring the stored rules from the parent until it sends them again", "error", err)
 	}
 	return nil
 }
@@ -123,7 +124,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 func (k *Keeper) openAll(raw []byte) (docs []rules.Opened, err error) {
 	var list []rules.Signed
 	if err := json.Unmarshal(raw, &list); err != nil || len(list) > call.MaxHops*maxRuleGroups {
-		return nil, call.Errorf(call.Invalid, "the rules are no list, or too many")
+		return nil, call.Errorf(call.Invalid, "the list of rules is malformed or too long")
 	}
 	docs = make([]rules.Opened, len(list))
 	for i, s := range list {
@@ -221,7 +222,8 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	if doc.Signer.Identity != c.Identity {
-		return nil, call.Errorf(call.Denied, "the rules of %s were sent by %s", doc.Signer.Identity, c.Identity)
+		return nil, call.Errorf(call.Denied, "the rules were signed by %s, but sent by %s",
+			doc.Signer.Identity, c.Identity)
 	}
 
 	out, isRemoval, err := k.replaceRules(ctx, c, doc)
@@ -279,14 +281,15 @@ func (k *Keeper) checkPlaceLocked(doc rules.Opened, hasGroup bool) error {
 	}
 	switch {
 	case !hasGroup && !known:
-		return call.Errorf(call.NotFound, "no group %q; make it with dominion group set, or give '*' for all machines",
+		return call.Errorf(call.NotFound, "unknown group %q; create it with dominion group set, or use '*' for all "+
+			"machines",
 			doc.Group)
 	case doc.Overlord != k.Config.Name:
-		return call.Errorf(call.Invalid, "the rules are for another overlord, %.80q", doc.Overlord)
+		return call.Errorf(call.Invalid, "the rules were signed for a different overlord, %.80q", doc.Overlord)
 	case doc.Replaces != old.Serial || doc.Serial <= old.Serial:
-		return call.Errorf(call.Conflict, "somebody has just changed the rules of %s; try again", doc.Group)
+		return call.Errorf(call.Conflict, "someone else has just changed the rules for %s; try again", doc.Group)
 	case !known && len(k.own) >= maxRuleGroups, size > maxRuleBytes:
-		return call.Errorf(call.TooMany, "the overlord keeps rules for at most %d groups, and %d bytes of them",
+		return call.Errorf(call.TooMany, "the rules exceed the overlord's limit of %d groups or %d bytes in total",
 			maxRuleGroups, maxRuleBytes)
 	}
 	return nil

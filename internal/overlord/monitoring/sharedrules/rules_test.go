@@ -228,7 +228,8 @@ func TestDamagedRulesDoNotStopTheStart(t *testing.T) {
 	damage := func(tx *store.Tx) error { return metatest.Set(t.Context(), tx, "rules/db", "{}") }
 	must(t, s.Storage.DB.Update(t.Context(), damage))
 	must(t, s.restart())
-	if s.wantInForce("after a restart", "web:up"); len(s.own) != 1 || !strings.Contains(s.log.String(), "not used") {
+	if s.wantInForce("after a restart",
+		"web:up"); len(s.own) != 1 || !strings.Contains(s.log.String(), "ignoring stored rules") {
 		t.Errorf("%d groups have rules, and the log is: %s", len(s.own), &s.log)
 	}
 }
@@ -260,7 +261,7 @@ func TestRulesEndWithTheRightOfTheirSigner(t *testing.T) {
 	s.wantInForce("at first", "web:up", "*:all")
 	s.setPolicy("[]")
 	s.wantInForce("without the right", "*:all")
-	s.wantNotice("the rules for web are not in force, since operator/alice may no longer set rules")
+	s.wantNotice("the rules for web are not in force, because operator/alice may no longer set rules")
 	list, err := s.Rules(t.Context(), nil)
 	must(t, err)
 	if d := list.Msg.Documents; len(d) != 3 || d[0].Denied || !d[2].Denied || d[2].Revoked {

@@ -132,7 +132,7 @@ func TestMachineThatRefusesItsRulesIsLogged(t *testing.T) {
 	web.answer = call.Denied
 	s.set(s.alice, "web", "up")
 	s.wantSent("new rules", web, "web")
-	if !strings.Contains(s.log.String(), `does not accept its rules" machine=web1`) {
+	if !strings.Contains(s.log.String(), `rejected its rules" machine=web1`) {
 		t.Errorf("the log: %s", &s.log)
 	}
 }

@@ -34,7 +34,7 @@ var closable = []string{eventPrefix, "repeated-"}
 func (k *Keeper) ListNotices(ctx context.Context) []*apipb.Notice {
 	open, _, err := k.events.SelectOpen(ctx, "*", eventPrefix)
 	if err != nil {
-		k.Log.Warn("open events not read", "error", err) // Status reports the store's problem itself.
+		k.Log.Warn("cannot read the open events", "error", err) // Status reports the store's problem itself.
 	}
 	if len(open) == 0 {
 		return nil
@@ -49,10 +49,11 @@ func (k *Keeper) CloseEvents(
 	name := r.Msg.Name
 	isClosable := slices.ContainsFunc(closable, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	if name != "" && !isClosable {
-		return nil, call.Errorf(call.Invalid, "the event %.80q closes by itself when its cause is gone", name)
+		return nil, call.Errorf(call.Invalid, "the event %.80q cannot be closed manually; it closes automatically "+
+			"when its cause is resolved", name)
 	}
 	if r.Msg.Target == "" {
-		return nil, call.Errorf(call.Invalid, "give a target")
+		return nil, call.Errorf(call.Invalid, "a target is required")
 	}
 
 	open, machines, err := k.events.SelectOpen(ctx, r.Msg.Target, closable...)

@@ -26,7 +26,8 @@ func (k *Keeper) moveEvents(ctx context.Context, c directory.Change) error {
 			e.Time, e.Received = time.Now(), time.Now()
 			moved := e
 			moved.Machine, moved.Text = renamed, strings.Replace(e.Text, "close "+old+" ", "close "+renamed+" ", 1)
-			e.Level, e.Text = int(event.OK), "the machine is now "+renamed+", and the event is open there"
+			e.Level, e.Text = int(event.OK), "the machine was renamed to "+renamed+", and the event remains open "+
+				"under that name"
 			news = append(news, moved, e)
 			k.affected.Store(renamed, true)
 		}

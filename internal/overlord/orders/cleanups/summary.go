@@ -48,6 +48,6 @@ func (k *Keeper) SumUp(ctx context.Context) []*apipb.Notice {
 }
 
 func describeMachines(machines []string) []*apipb.Notice {
-	text := "steps with always are missing on " + foldShort(machines) + "; see: dominion events --open"
+	text := "cleanup steps (always) have not completed on " + foldShort(machines) + "; see: dominion events --open"
 	return []*apipb.Notice{{Subject: "cleanup", Level: apipb.NoticeWarning, Text: text}}
 }

@@ -71,7 +71,7 @@ func (sv *Service) writeAnswer(w http.ResponseWriter, r *http.Request, out any, 
 	if err != nil {
 		e, internal := apierr.ToPeer(err)
 		if internal {
-			sv.Log.Error("file not accepted", "path", truncate.Bytes(r.URL.Path, 100), "error", err)
+			sv.Log.Error("cannot accept the uploaded file", "path", truncate.Bytes(r.URL.Path, 100), "error", err)
 		}
 		status, out = http.StatusConflict, fileError{Code: uint32(call.CodeOf(err)), Detail: e.Message()}
 	}
@@ -129,7 +129,7 @@ func uploadNumber(r *http.Request) ([]byte, error) {
 	const size = len(blob.UploadID{})
 	number, err := hex.DecodeString(r.PathValue("id"))
 	if err != nil || len(number) != size {
-		return nil, call.Errorf(call.Invalid, "the upload's number is not %d hexadecimal digits", 2*size)
+		return nil, call.Errorf(call.Invalid, "the upload ID must be %d hexadecimal digits", 2*size)
 	}
 	return number, nil
 }

@@ -67,7 +67,8 @@ func TestFaultOfTheCacheIsLoggedAndNotShown(t *testing.T) {
 	sv.Log = slog.New(slog.NewTextHandler(&log, nil))
 	must(t, os.RemoveAll(filepath.Join(sv.Dir.Path(), dirBlobs)))
 	got := ask(t, sv, root, http.MethodPut, anUpload+"?offset=0", strings.NewReader("data"))
-	if !strings.Contains(got, "see the overlord's log") || !strings.Contains(log.String(), "file not accepted") {
+	if !strings.Contains(got, "see the overlord's log") || !strings.Contains(log.String(), "cannot accept the "+
+		"uploaded") {
 		t.Errorf("the answer is %s, and the log: %s", got, &log)
 	}
 }

@@ -80,7 +80,8 @@ func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, er
 func (sv *Service) receiveOutline(ctx context.Context, owner string, d blob.Digest, outline io.Reader) error {
 	have, err := sv.buildPack(ctx, owner, d, outline)
 	if err == nil && !have.All {
-		return call.Errorf(call.Conflict, "%d files of the pack %s are no longer here", len(have.Lacks), d)
+		return call.Errorf(call.Conflict, "%d files of the archive %s are no longer on the overlord",
+			len(have.Lacks), d)
 	}
 	return err
 }

@@ -134,7 +134,8 @@ func (sv *Service) acquireStream(peer pki.Identity) (leave func(), err error) {
 		most = maxSendingSub
 	}
 	if !sv.streams.Take(peer.Name, maxSending, most) {
-		return nil, call.Errorf(call.Busy, "too many files are sent at once: the limit is %d in all, and %d to %s", maxSending, most, peer.Name)
+		return nil, call.Errorf(call.Busy, "too many file transfers at once: the limit is %d in total, and %d to %s",
+			maxSending, most, peer.Name)
 	}
 	return func() { sv.streams.Free(peer.Name) }, nil
 }
@@ -168,7 +169,7 @@ func (sv *Sender) sendRequested(ctx context.Context, s *session.Session, id uint
 	case stream == nil:
 		return err
 	case err != nil:
-		stream.CloseWithReason("it cannot be sent to its end")
+		stream.CloseWithReason("the file could not be sent completely")
 		return err
 	}
 	return stream.Close()
@@ -178,13 +179,13 @@ func (sv *Sender) sendRequested(ctx context.Context, s *session.Session, id uint
 func parseBlobArgs(args []byte) (in session.BlobArgs, digests []blob.Digest, err error) {
 	const mostBytes = 100 * bundle.MaxMore // An empty digest takes more memory than it has bytes.
 	if len(args) > mostBytes {
-		return in, nil, call.Errorf(call.Invalid, "arguments of more than %d bytes", mostBytes)
+		return in, nil, call.Errorf(call.Invalid, "the arguments are larger than the limit of %d bytes", mostBytes)
 	}
 	if err := json.Unmarshal(args, &in); err != nil {
 		return in, nil, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if len(in.More) > bundle.MaxMore {
-		return in, nil, call.Errorf(call.Invalid, "more than %d further files", bundle.MaxMore)
+		return in, nil, call.Errorf(call.Invalid, "the request names more than %d additional files", bundle.MaxMore)
 	}
 	for _, text := range append([]string{in.Digest}, in.More...) {
 		d, err := blob.ParseDigest(text)
@@ -207,7 +208,7 @@ func (sv *Sender) sendFile(
 	}
 	defer file.Close()
 	if in.Offset < 0 || in.Offset > size {
-		return call.Errorf(call.Invalid, "offset %d of %d bytes", in.Offset, size)
+		return call.Errorf(call.Invalid, "offset %d is outside the file (%d bytes)", in.Offset, size)
 	}
 	if _, err := file.Seek(in.Offset, io.SeekStart); err != nil {
 		return err
@@ -235,7 +236,7 @@ func (sv *Sender) openFor(ctx context.Context, peer pki.Identity, d blob.Digest,
 	}
 	path, ok := sv.granted(peer.Name, d)
 	if peer.Role != pki.Overlord || !ok {
-		return nil, 0, call.Errorf(call.Denied, "%s may not read %s now", peer, d)
+		return nil, 0, call.Errorf(call.Denied, "%s is not currently allowed to read the file %s", peer, d)
 	}
 	return sv.openNodeFile(ctx, peer.Name, path, d)
 }
@@ -266,9 +267,9 @@ func (sv *Service) send(st *session.Stream, from io.Reader, rest int64) error {
 // errCutOff returns the error that a machine gets for a file that cannot be read to its end.
 func errCutOff(err error) error {
 	if call.CodeOf(err) == call.Internal {
-		return call.Errorf(call.Unavailable, "the file cannot be read to its end: %v", err)
+		return call.Errorf(call.Unavailable, "cannot read the whole file: %v", err)
 	}
-	return fmt.Errorf("the file cannot be read to its end: %w", err)
+	return fmt.Errorf("cannot read the whole file: %w", err)
 }
 
 // ServeBlob answers session.blob. It is exempt from the usual rate limit, as there may be many files.

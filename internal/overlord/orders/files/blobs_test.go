@@ -128,7 +128,7 @@ func TestFileThatBreaksOffIsNotTakenForWhole(t *testing.T) {
 		code call.Code
 		text string
 	}{
-		{fileOf("ker"), call.Unavailable, "to its end: unexpected EOF"},
+		{fileOf("ker"), call.Unavailable, "whole file: unexpected EOF"},
 		{nodeFile{iotest.ErrReader(call.Errorf(call.Denied, "withdrawn")), fileOf("")}, call.Denied, "withdrawn"},
 		{nodeFile{fileOf("kernel"), brokenSeeker{}}, call.Failed, "no seeking"},
 	} {

@@ -150,7 +150,7 @@ func (sv *Sender) openCopied(ctx context.Context, peer pki.Identity, d blob.Dige
 func (all Copies) Open(
 	ctx context.Context, peer pki.Identity, d blob.Digest, text string,
 ) (io.ReadSeekCloser, int64, error) {
-	var denied error = call.Errorf(call.Denied, "%s may not read %s now: no open order names it", peer, d)
+	var denied error = call.Errorf(call.Denied, "%s may not read the file %s: no running order refers to it", peer, d)
 	for _, c := range all {
 		listed, ok, err := c.findFile(ctx, d, text)
 		if err != nil && blob.Lasting(denied) {
@@ -200,7 +200,7 @@ func (c *Copy) openPacked(ctx context.Context, listed listedFile, job string) (_
 	pack := listed.pack
 	c.prepareToSend(ctx, pack.Digest, job)
 	if _, here := c.b.Blobs.Has(pack.Digest); !here && c.unpacked.Load() {
-		return nil, call.Errorf(call.NotFound, "the files of this order are not packed")
+		return nil, call.Errorf(call.NotFound, "the files of this order are not available as an archive")
 	}
 	defer func() {
 		if blob.Lasting(err) {
@@ -233,7 +233,7 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 	if sv.Parent == nil {
 		r, err := sv.Blobs.Open(d)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, call.Errorf(call.NotFound, "%s is no longer here; give the order again", d)
+			return nil, call.Errorf(call.NotFound, "the file %s is no longer on the overlord; send the order again", d)
 		}
 		return r, err
 	}
@@ -250,7 +250,7 @@ func (sv *Service) askParent(ctx context.Context, list []blob.Digest, offset int
 	}
 	args, err := json.Marshal(in)
 	if err != nil {
-		return nil, fmt.Errorf("encode the question: %w", err)
+		return nil, fmt.Errorf("encode the request: %w", err)
 	}
 	return sv.Parent.Agent.Pull(ctx, session.MethodBlob, args, session.BlobStream)
 }

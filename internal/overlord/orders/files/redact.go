@@ -40,7 +40,7 @@ func (sv *Service) DescribeCache() []string {
 	if _, files := sv.Blobs.Used(); files == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the files in %s that open or recent jobs use; repeat this command an hour after "+
+	return []string{fmt.Sprintf("the files in %s that running or recent jobs use; repeat this command an hour after "+
 		"those jobs have finished",
 		filepath.Join(sv.Dir.Path(), dirBlobs))}
 }

@@ -90,7 +90,7 @@ func (sv *Service) readPart(d blob.Digest, offset, size int64) []byte {
 	return content
 }
 
-var errOutline = call.Errorf(call.Invalid, "the outline of the pack is malformed or too large")
+var errOutline = call.Errorf(call.Invalid, "the archive's list of files is malformed or too large")
 
 // fillOutline reads a pack in which files may be replaced by their digests. It returns the pack, or else the positions
 // of the files that find lacks.
@@ -127,7 +127,7 @@ func (sv *Service) repack(w http.ResponseWriter, r *http.Request) (any, error) {
 func (sv *Service) buildPack(ctx context.Context, owner string, d blob.Digest, outline io.Reader) (haveFile, error) {
 	defer sv.repacks.Add(-1)
 	if sv.repacks.Add(1) > maxRepacks {
-		return haveFile{}, call.Errorf(call.Busy, "%d packs are already being built; upload this pack in full",
+		return haveFile{}, call.Errorf(call.Busy, "%d archives are already being built; upload this archive in full",
 			maxRepacks)
 	}
 	pack, lacks, err := fillOutline(bufio.NewReader(outline), sv.readSmall)

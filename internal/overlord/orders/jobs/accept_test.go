@@ -36,9 +36,9 @@ func TestBadOrderIsRefusedAndStartsNoJob(t *testing.T) {
 			{"bad names", order{}, func(r *request) { r.Names = "[" }, call.Invalid, "names: ", 0},
 			{"endless", order{}, func(r *request) { r.TimeoutMs = math.MaxUint64 }, call.Invalid, "too long", 0},
 			{"other arguments", order{}, func(r *request) { r.Args = nil }, call.BadOrder, "not those", 0},
-			{"of another operator", order{by: "bob"}, nil, call.Denied, "was sent by", 1},
-			{"expired", order{age: 2 * time.Hour}, nil, call.Expired, "before it had begun", 0},
-			{"unknown method", order{method: "test.none"}, nil, call.NotFound, "no method", 0},
+			{"of another operator", order{by: "bob"}, nil, call.Denied, "but sent by", 1},
+			{"expired", order{age: 2 * time.Hour}, nil, call.Expired, "before it started", 0},
+			{"unknown method", order{method: "test.none"}, nil, call.NotFound, "unknown method", 0},
 			{"against the policy", order{behind: "m2"}, nil, call.Denied, "may not call test.ping on m2", 1},
 			{"unconfirmed", order{method: "reboot.now"}, nil, call.Unconfirmed, "needs confirmation", 1},
 			{"bad arguments", order{args: `{"colour":1}`}, nil, call.Invalid, "colour", 0},
@@ -71,7 +71,7 @@ func TestOnlyAStoredOrderTakesASlot(t *testing.T) {
 		g.faults.Mend()
 		g.start(order{to: "m1"})
 		second := g.request(order{to: "m2", by: "root"})
-		g.wantError("a second job", g.give("root", second), call.Busy, "1 jobs are running")
+		g.wantError("a second job", g.give("root", second), call.Busy, "limit of 1 running jobs")
 		m1.reply(call.OK, "{}")
 		if g.Table.Count() != 0 || len(g.Table.shares) != 0 {
 			t.Errorf("%d jobs and the shares %v are left", g.Table.Count(), g.Table.shares)

@@ -51,7 +51,8 @@ func (jm *Manager) Call(ctx context.Context, r *connect.Request[apipb.CallReques
 // acceptOrder starts an order, in stages if rules is set, and streams its events.
 func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rules *rollout.Rules, out *connect.ServerStream[apipb.CallEvent]) error {
 	if problem := jm.Storage.AuditProblem(); problem != "" {
-		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no order is taken: %s; for details: dominion audit verify", problem)
+		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no orders are accepted: %s; for "+
+			"details: dominion audit verify", problem)
 	}
 	open := access.RequestFrom(ctx)
 	done, err := open.Acquire(ctx)
@@ -209,7 +210,7 @@ func (r *Running) progressTicker() (tick *time.Ticker, stop func()) {
 }
 
 // ErrStopping ends a watch when the overlord stops and leaves the job open.
-var ErrStopping = call.Errorf(call.Unavailable, "the overlord is stopping; the job goes on when it is back")
+var ErrStopping = call.Errorf(call.Unavailable, "the overlord is stopping; the job continues when it is back")
 
 // abandons reports whether the overlord is stopping and does not wait for that job.
 func (jm *Manager) abandons(r *Running) bool {
@@ -275,9 +276,10 @@ func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, 
 		case err != nil || !j.Closed.IsZero():
 			return nil, j, err
 		case jm.isHeld(id) && jm.Storage.Held():
-			return nil, j, call.Errorf(call.Unavailable, "job %s is held since a restore; see: dominion recover", id)
+			return nil, j, call.Errorf(call.Unavailable, "job %s is on hold after a restore; see: dominion recover", id)
 		case attempt == 20:
-			return nil, j, call.Errorf(call.Unavailable, "job %s is open and waits: %s", id, cmp.Or(jm.Storage.AuditProblem(), "for the overlord to start it"))
+			return nil, j, call.Errorf(call.Unavailable, "job %s is pending: %s",
+				id, cmp.Or(jm.Storage.AuditProblem(), "the overlord has not started it yet"))
 		}
 		if await.Sleep(ctx, 50*time.Millisecond) != nil {
 			return nil, j, ctx.Err()
@@ -458,8 +460,9 @@ func (jm *Manager) jobPB(j store.Job) *apipb.Job {
 // noJob returns the error for a job that is not in the store.
 func (jm *Manager) noJob(id call.JobID) error {
 	if schedules.IsRun(id) && time.Since(id.Time()) < call.MaxLife {
-		return call.Errorf(call.NotFound, "no job %s yet; a run becomes a job when its machines have reported "+
-			"or timed out; until then only removing the schedule cancels it; see: dominion schedule list", id)
+		return call.Errorf(call.NotFound, "no job %s yet; a scheduled run becomes a job once its machines have "+
+			"reported or timed out; until then, it can be cancelled only by removing the schedule; see: dominion "+
+			"schedule list", id)
 	}
 	if kept := jm.Config.Retention.ResultsFor(); kept > 0 && time.Since(id.Time()) > kept {
 		return call.Errorf(call.NotFound, "no job %s; jobs and their results are kept for %s (retention in overlord.yaml)", id, kept)

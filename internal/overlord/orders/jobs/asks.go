@@ -94,11 +94,11 @@ func (r *Running) Ask(machine string, number uint64, cancel bool) error {
 	}
 	args, err := json.Marshal(session.JobArgs{Job: r.Run.Plan.Order.Job.String(), Cancel: cancel})
 	if err != nil {
-		return call.Errorf(call.Internal, "encode the question: %v", err)
+		return call.Errorf(call.Internal, "encode the request: %v", err)
 	}
 	body, err := proto.Marshal(&fleetpb.Call{Method: session.MethodJob, Args: args})
 	if err != nil {
-		return call.Errorf(call.Internal, "encode the question: %v", err)
+		return call.Errorf(call.Internal, "encode the request: %v", err)
 	}
 	a := &question{r: r, machine: machine, number: number, id: r.jm.CallID.Add(1), session: s, birth: birth}
 	_, a.isHandedOver = r.jm.restarts.Load(nameRestart(r.Run.Plan.Order.Job.String(), machine))
@@ -175,7 +175,7 @@ func (a *question) Lost(_ *session.Session, _ uint64, err error) { a.tell(nil, e
 func (a *question) awaitOutput(stream uint64) {
 	out, err := a.r.jm.outputs.wait(a.session, a.id, stream)
 	if err != nil && !errors.Is(err, errTooLong) {
-		err = call.Errorf(call.SessionLost, "its answer arrived incomplete: %v", err)
+		err = call.Errorf(call.SessionLost, "its response was incomplete: %v", err)
 	}
 	a.tell(out, err)
 }
@@ -259,7 +259,7 @@ func (jm *Manager) takeFinished(s *session.Session, jobs [][]byte) {
 	jm.Background.Go(func() {
 		defer jm.finishing.Release(int64(len(closed)))
 		if err := jm.Storage.CheckLease(jm.Life); err != nil {
-			jm.Log.Debug("results not given up", "machine", s.Peer().Name, "error", err)
+			jm.Log.Debug("cannot tell the machine to discard its results", "machine", s.Peer().Name, "error", err)
 			return
 		}
 		for _, id := range closed {

@@ -117,7 +117,7 @@ func (r *Running) Send(machine string, again bool, shared, part []byte) error {
 func (r *Running) Cancel(machine string) {
 	for _, s := range r.jm.Fleet.AllSessionsOf(machine) {
 		if err := s.Cancel(r.idOf(machine), "withdrawn"); err != nil {
-			r.jm.Log.Debug("cancel not sent", "machine", machine, "error", err)
+			r.jm.Log.Debug("cannot send the cancellation", "machine", machine, "error", err)
 		}
 	}
 }
@@ -155,9 +155,9 @@ func (r *Running) awaitOutput(s *session.Session, id, stream uint64, res call.Re
 	out, err := r.jm.outputs.wait(s, id, stream)
 	switch {
 	case errors.Is(err, errTooLong):
-		res.Code, res.Detail = call.Internal, "its output was not taken: "+err.Error()
+		res.Code, res.Detail = call.Internal, "its output was rejected: "+err.Error()
 	case err != nil:
-		r.jm.Log.Debug("output did not arrive whole", "machine", res.Machine, "error", err)
+		r.jm.Log.Debug("the machine's output was incomplete", "machine", res.Machine, "error", err)
 		r.Run.Lost(res.Machine)
 		return
 	}
@@ -172,7 +172,7 @@ func (r *Running) opened(s *session.Session, st *session.Stream) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ended || !r.Run.Awaits(machine) {
-		st.CloseWithReason("no answer of this machine is awaited")
+		st.CloseWithReason("no response is expected from this machine")
 		return
 	}
 	switch key := (streamKey{machine, st.Name()}); key.name {
@@ -180,7 +180,7 @@ func (r *Running) opened(s *session.Session, st *session.Stream) {
 		r.jm.outputs.expect(s, st, maxResult)
 	case "stdout", "stderr":
 		if r.streams[key] != nil {
-			st.CloseWithReason("a second stream of one name")
+			st.CloseWithReason("a stream with this name is already open")
 			return
 		}
 		if r.streams == nil {
@@ -245,7 +245,7 @@ func (r *Running) endStreams() {
 	r.ended, r.streams = true, nil
 	r.mu.Unlock()
 	for _, st := range streams {
-		st.Abandon("the job is closed")
+		st.Abandon("the job has finished")
 	}
 }
 
@@ -302,11 +302,12 @@ func (jm *Manager) plan(ctx context.Context, msg *apipb.CallRequest, rules *roll
 		return nil, err
 	}
 	if schedules.IsRun(p.Order.Job) { // A machine's history would fold the order as a scheduled run.
-		return nil, call.Errorf(call.Invalid, "the id %s is that of a scheduled run; use a UUIDv7", p.Order.Job)
+		return nil, call.Errorf(call.Invalid, "the job ID %s is reserved for a scheduled run; use a UUIDv7",
+			p.Order.Job)
 	}
 	m, ok := jm.Methods.Lookup(p.Order.Method)
 	if !ok {
-		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
+		return nil, call.Errorf(call.NotFound, "unknown method %q; see: dominion modules", p.Order.Method)
 	}
 	rights := p.PolicyRequest()
 	rights.Who = c.Subject()
@@ -336,7 +337,8 @@ func (jm *Manager) checkConfirmed(e module.Effect, order *call.Order) *call.Erro
 	if !grave || order.Confirmed == order.Count {
 		return nil
 	}
-	return call.Errorf(call.Unconfirmed, "%s (its effect: %s) on %d machines needs confirmation", order.Method, e, order.Count)
+	return call.Errorf(call.Unconfirmed, "%s (effect: %s) on %d machines needs confirmation",
+		order.Method, e, order.Count)
 }
 
 // begin starts a job for an operator. The job outlives the request and runs until it or the overlord ends.
@@ -401,7 +403,7 @@ func (jm *Manager) carryOut(r *Running) {
 	defer r.forgetIDs()
 	defer r.endStreams()
 	if err := r.Run.Do(jm.Life, r, jobKeeper{jm.Storage, r}); err != nil {
-		jm.Log.Info("job goes on at the next start", "job", id.String(), "why", err)
+		jm.Log.Info("the job will continue at the next start", "job", id.String(), "why", err)
 		return
 	}
 	if len(r.copied) > 0 {
@@ -440,7 +442,7 @@ func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Co
 }
 
 // ErrNotBegun is the error for an order that was withdrawn before a sub-overlord began it.
-var ErrNotBegun = call.Errorf(call.Cancelled, "the order is withdrawn, and had not begun here")
+var ErrNotBegun = call.Errorf(call.Cancelled, "the order was withdrawn before it started on this overlord")
 
 // CheckExpiry returns an error if an order has expired. Such an order must not begin: it may have run already,
 // and its job may have been pruned from the store.
@@ -449,6 +451,7 @@ func CheckExpiry(order *call.Order) error {
 	if !now.After(order.Expiry.Add(call.Tolerance)) {
 		return nil
 	}
-	return call.Errorf(call.Expired, "the order expired at %s, before it had begun here, where the clock shows %s",
+	return call.Errorf(call.Expired, "the order expired at %s, before it started on this overlord, whose clock "+
+		"shows %s",
 		order.Expiry.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 }

@@ -160,7 +160,7 @@ func (jm *Manager) Withdraw(r *Running, overlord string) {
 	}
 	_, _, err := r.cancel(caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: overlord}})
 	if err != nil && call.CodeOf(err) != call.NotFound {
-		jm.Log.Error("withdrawal not stored yet", "job", r.Run.Plan.ID.String(), "error", err)
+		jm.Log.Error("the cancellation of the job could not be stored yet", "job", r.Run.Plan.ID.String(), "error", err)
 	}
 }
 

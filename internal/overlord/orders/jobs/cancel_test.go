@@ -84,7 +84,7 @@ func TestCancelTakesEffectEvenIfTheStoreFails(t *testing.T) {
 		m1.reply(call.Cancelled, "")
 
 		g.Withdraw(g.start(order{to: "m1", fromParent: true}), "top")
-		g.wantLogged("withdrawal not stored")
+		g.wantLogged("the cancellation of the job could not be stored")
 		m1.want("call", "cancel", "withdraw")
 		m1.reply(call.Cancelled, "")
 
@@ -129,7 +129,7 @@ func TestCancelReachesMachinesThatAnOpenJobGaveUpOn(t *testing.T) {
 		m1.want("withdraw")
 		g.faults.FailAll("stopGivenUp")
 		g.wantCancel(second, "m2", "m2")
-		g.wantLogged("lost machines not told")
+		g.wantLogged("cannot notify unreachable machines")
 	})
 }
 

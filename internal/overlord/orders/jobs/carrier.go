@@ -92,7 +92,7 @@ func (r *Running) delegateOnce(
 		return call.Errorf(call.NoSession, "%s", r.jm.Fleet.WhyAway(hop))
 	}
 	if s.Peer().Role != pki.Overlord {
-		return call.Errorf(call.Denied, "it is not an overlord, so no machines are behind it")
+		return call.Errorf(call.Denied, "it is not an overlord, so it has no machines below it")
 	}
 	if err := cmp.Or(r.awaitTime(ctx, s, withdraw), r.jm.checkSession(s), r.jm.Fleet.CloneError(hop)); err != nil {
 		return err
@@ -136,7 +136,8 @@ func (c *hopCall) start(d *fleetpb.Delegate) (long []byte, err error) {
 		return nil, call.Errorf(call.Internal, "encode the order: %v", err)
 	}
 	if len(args) > MaxOrder {
-		return nil, call.Errorf(call.Invalid, "the order has %d bytes with its machines; at most %d can be passed on", len(args), MaxOrder)
+		return nil, call.Errorf(call.Invalid, "the order and its list of machines are too large to forward: %d "+
+			"bytes (the limit is %d)", len(args), MaxOrder)
 	}
 	if len(args) > maxInline {
 		long = args
@@ -163,7 +164,8 @@ func (c *hopCall) send(ctx context.Context, long []byte) {
 		}
 	}
 	if err != nil && ctx.Err() == nil {
-		c.r.jm.Log.Debug("order not passed on whole", "hop", c.hop, "job", c.r.Run.Plan.ID.String(), "error", err)
+		c.r.jm.Log.Debug("cannot forward the complete order", "hop", c.hop, "job", c.r.Run.Plan.ID.String(), "error",
+			err)
 	}
 }
 
@@ -172,7 +174,7 @@ func (c *hopCall) opened(s *session.Session, st *session.Stream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.over || s != c.session || c.took[st.Name()] {
-		st.CloseWithReason("no such stream is awaited")
+		st.CloseWithReason("this stream was not expected")
 		return
 	}
 	switch st.Name() {
@@ -216,14 +218,14 @@ func (r *Running) forwardBelow(hop string, st *session.Stream) {
 		if err != nil {
 			if !errors.Is(err, io.EOF) {
 				r.jm.Log.Debug("live output ended", "hop", hop, "error", err)
-				st.CloseWithReason("it cannot be read")
+				st.CloseWithReason("cannot read the stream")
 			}
 			return
 		}
 		out := ev.GetOutput()
 		if out == nil || len(out.Data) > outputChunk || out.Stream != "stdout" && out.Stream != "stderr" {
-			r.jm.Log.Debug("live output ended", "hop", hop, "error", "an event that is none of live output")
-			st.CloseWithReason("it is no live output")
+			r.jm.Log.Debug("live output ended", "hop", hop, "error", "received an event that is not live output")
+			st.CloseWithReason("the stream does not contain live output")
 			return
 		}
 		switch {
@@ -233,7 +235,7 @@ func (r *Running) forwardBelow(hop string, st *session.Stream) {
 			passed()
 		case !r.Run.Routes.Leads(out.Machine, hop):
 			r.Run.Routes.NoteForeign(hop, out.Machine)
-			st.CloseWithReason("it is of a machine that you were not sent the order for")
+			st.CloseWithReason("the output is from a machine that was not in the order sent to this sub-overlord")
 			return
 		default: // the machine has been rerouted
 		}
@@ -266,7 +268,7 @@ func (c *hopCall) refusal(code call.Code, detail string) error {
 	case call.NoSession, call.SessionLost, call.NoAnswer, call.Repeated: // these describe the link to the sub-overlord
 		return call.Errorf(call.NoAnswer, "it answered %s: %s", code, detail)
 	case call.NotFound:
-		detail = "its program is too old to pass orders on: " + detail
+		detail = "its version of Dominion is too old to forward orders: " + detail
 	}
 	return &call.Error{Code: code, Node: c.hop, Detail: detail}
 }
@@ -287,7 +289,7 @@ func (c *hopCall) end() {
 	c.r.offline.forget(c)
 	select {
 	case st := <-c.events:
-		st.CloseWithReason("not awaited any more")
+		st.CloseWithReason("the stream is no longer needed")
 	default:
 	}
 }
@@ -357,7 +359,7 @@ func (c *hopCall) takeInline(events []byte, take func(job.HopResults)) error {
 			return nil
 		}
 		if err != nil {
-			return call.Errorf(call.NoAnswer, "its answer cannot be read: %v", err)
+			return call.Errorf(call.NoAnswer, "cannot read its response: %v", err)
 		}
 		take(g)
 	}
@@ -370,9 +372,9 @@ func streamError(err error) error {
 	case err == nil:
 		return nil
 	case closed:
-		return call.Errorf(call.Unavailable, "its answer broke off: %v", err)
+		return call.Errorf(call.Unavailable, "its response was interrupted: %v", err)
 	case errors.Is(err, errEvent) && call.CodeOf(err) != call.SessionLost:
-		return call.Errorf(call.NoAnswer, "its answer cannot be read: %v", err)
+		return call.Errorf(call.NoAnswer, "cannot read its response: %v", err)
 	}
-	return call.Errorf(call.SessionLost, "its answer arrived incomplete: %v", err)
+	return call.Errorf(call.SessionLost, "its response was incomplete: %v", err)
 }

@@ -71,9 +71,10 @@ func TestAnswerOfASubOverlordIsJudged(t *testing.T) {
 			cancels bool
 		}{
 			{"results in the answer", answers(call.OK, both), call.OK, "", 2, false},
-			{"a damaged answer", answers(call.OK, both+"\x01\xff"), call.NoAnswer, "cannot be read", 2, false},
+			{"a damaged answer", answers(call.OK, both+"\x01\xff"), call.NoAnswer, "cannot read its response",
+				2, false},
 			{"a refusal", answers(call.Denied, ""), call.Denied, "", 0, false},
-			{"an old program", answers(call.NotFound, ""), call.NotFound, "too old to pass orders on", 0, false},
+			{"an old program", answers(call.NotFound, ""), call.NotFound, "too old to forward orders", 0, false},
 			{"a code that only the link can have", answers(call.NoSession, ""), call.NoAnswer, "it answered", 0, false},
 			{"a cancellation of its own", answers(call.Cancelled, ""), call.NoAnswer, "it answered", 0, false},
 			{"a cancellation that was ordered", func(d *delegation) {
@@ -82,7 +83,7 @@ func TestAnswerOfASubOverlordIsJudged(t *testing.T) {
 			}, call.Cancelled, "", 0, true},
 			{"results in a stream", func(*delegation) {
 				st := rack.send(StreamEvents, both)
-				g.wantClosed(rack.send(StreamEvents, ""), "no such stream is awaited")
+				g.wantClosed(rack.send(StreamEvents, ""), "this stream was not expected")
 				g.wantClosed(rack.send("stdout", ""), "no such stream")
 				st.Close()
 				rack.reply(call.OK, "")
@@ -92,13 +93,13 @@ func TestAnswerOfASubOverlordIsJudged(t *testing.T) {
 				rack.reply(call.OK, "")
 			}, call.Unavailable, "its store is away", 2, false},
 			{"a damaged stream", func(*delegation) {
-				g.wantClosed(rack.send(StreamEvents, both+"\x01\xff"), "it cannot be read")
-			}, call.NoAnswer, "cannot be read", 2, true},
+				g.wantClosed(rack.send(StreamEvents, both+"\x01\xff"), "cannot read the stream")
+			}, call.NoAnswer, "cannot read its response", 2, true},
 			{"a timeout", func(d *delegation) { d.end(job.ErrGivenUp) }, call.Internal, "given up", 0, true},
 			{"an overlord that stops", func(d *delegation) {
 				st := rack.send(StreamEvents, both)
 				d.end(ErrStopping)
-				g.wantClosed(st, "not awaited any more")
+				g.wantClosed(st, "no longer needed")
 			}, call.Unavailable, "is stopping", 2, false},
 			{"a lost session", func(*delegation) {
 				rack.send(StreamEvents, both)
@@ -145,7 +146,7 @@ func TestOrderIsPassedOnlyToAnOverlordThatCanTakeIt(t *testing.T) {
 		refused("rack1", nil, call.NoSession, "not connected")
 		m1, rack := g.connect("m1"), g.connect("rack1")
 		refused("m1", nil, call.Denied, "not an overlord")
-		refused("rack1", func(d *fleetpb.Delegate) { d.Args = make([]byte, MaxOrder) }, call.Invalid, "at most")
+		refused("rack1", func(d *fleetpb.Delegate) { d.Args = make([]byte, MaxOrder) }, call.Invalid, "too large")
 		refused("rack1", func(d *fleetpb.Delegate) { d.Target = "\xff" }, call.Internal, "encode the order")
 
 		r.unsent.set([]string{"rack1"})
@@ -196,11 +197,11 @@ func TestSubOverlordPassesOnLiveOutputOnlyOfItsOwnMachines(t *testing.T) {
 			return string(framed(t, &apipb.CallEvent{Event: &apipb.CallEvent_Output{Output: out}}))
 		}
 		for _, tt := range []struct{ event, reason string }{
-			{"\x01\xff", "it cannot be read"},
-			{g.reporting("m1", call.OK), "it is no live output"},
-			{printing("m1", "stdin", 1), "it is no live output"},
-			{printing("m1", "stdout", outputChunk+1), "it is no live output"},
-			{printing("m2", "stdout", 1), "it is of a machine that you were not sent the order for"},
+			{"\x01\xff", "cannot read the stream"},
+			{g.reporting("m1", call.OK), "does not contain live output"},
+			{printing("m1", "stdin", 1), "does not contain live output"},
+			{printing("m1", "stdout", outputChunk+1), "does not contain live output"},
+			{printing("m2", "stdout", 1), "from a machine that was not in the order"},
 		} {
 			g.startLive(order{behind: "m1", to: "m2", stream: true}, live)
 			g.wantClosed(rack.send(StreamOutput, printing("m1", "stderr", 3)+tt.event), tt.reason)
@@ -226,11 +227,11 @@ func TestEventsOfASubOverlordAreBounded(t *testing.T) {
 	for _, tt := range []struct{ name, events, want string }{
 		{"a cut length", "\x80", "unexpected EOF"},
 		{"a missing body", "\x05", "unexpected EOF"},
-		{"a huge length", "\xff\xff\xff\x7f", "are allowed"},
+		{"a huge length", "\xff\xff\xff\x7f", "the limit is"},
 		{"no message", "\x01\xff", "invalid wire-format"},
 		{"bad names", group(&apipb.ResultGroup{Names: "m["}), `"m["`},
 		{"no names", group(&apipb.ResultGroup{}), "0 machines"},
-		{"an absurd cut", group(&apipb.ResultGroup{Names: "m1", Cut: maxCut + 1}), "not kept"},
+		{"an absurd cut", group(&apipb.ResultGroup{Names: "m1", Cut: maxCut + 1}), "bytes dropped"},
 		{"too many names", group(&apipb.ResultGroup{Names: "x[1-1003]"}), "more machines"},
 		{"endless chatter", strings.Repeat("\x00", maxSurplus+3), "more machines"},
 	} {

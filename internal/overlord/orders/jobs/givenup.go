@@ -23,7 +23,7 @@ import (
 
 // RefuseUnstarted ends the calls that have not started, because the parent has given up on the job.
 func (r *Running) RefuseUnstarted(parent string) {
-	why := call.Errorf(call.Denied, "overlord/%s has given up on the order", parent)
+	why := call.Errorf(call.Denied, "overlord/%s has abandoned the order", parent)
 	machines := r.Run.Plan.Machines()
 	if p := r.Run.Plan; p.Steps != nil && !p.Order.Early(time.Now()) { // A refusal would end a list in its middle.
 		machines = slices.DeleteFunc(slices.Clone(machines), func(m string) bool {
@@ -109,7 +109,8 @@ func (r *Running) stopGivenUp() []string {
 		err = r.jm.tellGivenUp(j, machines)
 	}
 	if err != nil {
-		r.jm.Log.Warn("lost machines not told of a cancellation", "job", r.Run.Plan.ID.String(), "error", err)
+		r.jm.Log.Warn("cannot notify unreachable machines of a cancellation", "job", r.Run.Plan.ID.String(), "error",
+			err)
 		return nil
 	}
 	return machines

@@ -29,7 +29,8 @@ func hideServices(ctx context.Context, g *apipb.ResultGroup) *apipb.ResultGroup 
 
 	machines, err := target.Unfold(g.Names)
 	if _, hidden := caller.ViewOf(ctx).Split(policy.Facts, machines); len(hidden) > 0 || err != nil {
-		g.Detail = errtext.RanBut + "then a service failed or kept being restarted; its name needs the right read: facts"
+		g.Detail = errtext.RanBut + "then a service failed or kept being restarted; to see its name, you need the " +
+			"right read: facts"
 	}
 	return g
 }

@@ -41,7 +41,7 @@ func (jm *Manager) Redact(ctx context.Context, r *connect.Request[apipb.RedactRe
 		Line:  done.Line, Details: uint64(done.Details), OutputBytes: uint64(done.OutputBytes), Open: done.Arguments,
 		NotReached: []string{
 			"the machines' own logs and journals, and the recordings of terminals",
-			"other overlords that carried the job; run this command on each",
+			"other overlords that forwarded the job; run this command on each",
 			"backups, and exported copies of the audit log",
 		},
 	}
@@ -51,7 +51,8 @@ func (jm *Manager) Redact(ctx context.Context, r *connect.Request[apipb.RedactRe
 	}
 	if run := jm.Table.job(done.Job); run != nil {
 		run.redactedBy.Store(by)
-		out.NotReached = append(out.NotReached, "results in the overlord's memory and those to come, until the job ends")
+		out.NotReached = append(out.NotReached, "results in the overlord's memory, and further results until the "+
+			"job finishes")
 	} else if done.Arguments { // it has ended meanwhile
 		jm.redactRest(ctx, by)
 	}
@@ -122,7 +123,7 @@ func (jm *Manager) removeCopies(r *Running) {
 		ctx, stop := context.WithTimeout(context.WithoutCancel(jm.Life), readerPatience)
 		defer stop()
 		if err := jm.Storage.DB.DropQuotingLog(ctx, id); err != nil {
-			jm.Log.Warn("a stored log of a machine may quote a redacted order", "job", id.String(), "error", err)
+			jm.Log.Warn("a machine's stored log may still contain a redacted order", "job", id.String(), "error", err)
 		}
 	})
 }
@@ -147,7 +148,7 @@ func (jm *Manager) redactRest(ctx context.Context, by *redactor) {
 		err = jm.Storage.DB.Scrub(ctx)
 	}
 	if err != nil && call.CodeOf(err) != call.NotFound {
-		jm.Log.Warn("a redaction did not reach everything", "record", by.record, "error", err)
+		jm.Log.Warn("the redaction is incomplete", "record", by.record, "error", err)
 	}
 }
 

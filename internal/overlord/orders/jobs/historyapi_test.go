@@ -88,7 +88,7 @@ func TestRedactedJobLosesItsResultsAndFilesWhenItEnds(t *testing.T) {
 		m1 := g.connect("m1")
 		id := g.start(g.upload("secret")).Run.Plan.ID
 		got := g.redact(id)
-		if !got.Open || !strings.Contains(strings.Join(got.NotReached, "\n"), "until the job ends") {
+		if !got.Open || !strings.Contains(strings.Join(got.NotReached, "\n"), "until the job finishes") {
 			t.Errorf("Redact = %v; want it to say that the job is open", got)
 		}
 		g.wantFiles("while the job runs,", 1)
@@ -101,7 +101,7 @@ func TestRedactedJobLosesItsResultsAndFilesWhenItEnds(t *testing.T) {
 		g.redact(g.start(order{to: "m1"}).Run.Plan.ID)
 		g.faults.FailAll("redactRest")
 		m1.reply(call.OK, `"secret"`)
-		g.wantLogged("a redaction did not reach everything")
+		g.wantLogged("the redaction is incomplete")
 	})
 }
 
@@ -124,7 +124,7 @@ func TestLogThatQuotesARedactedOrderIsKeptOnlyForItsReader(t *testing.T) {
 		}
 		g.faults.FailAll("DropQuotingLog")
 		for method, want := range map[string]bool{"test.ping": false, store.MethodMachineLog: true} {
-			if run(method).WatcherLeft(); g.logged("may quote a redacted order") != want {
+			if run(method).WatcherLeft(); g.logged("may still contain a redacted order") != want {
 				t.Errorf("after %s without a store, the log warns: %t", method, !want)
 			}
 		}

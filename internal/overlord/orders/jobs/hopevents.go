@@ -38,7 +38,7 @@ func (t *groupReader) next(in *bufio.Reader) (job.HopResults, error) {
 			}
 		}
 		if t.names += max(len(g.At)+len(g.Others), 1); t.names > most+maxSurplus {
-			return g, fmt.Errorf("%w: it reports more machines than the order has", errEvent)
+			return g, fmt.Errorf("%w: it reports more machines than the order targets", errEvent)
 		}
 		if ev.GetResults() != nil {
 			return g, nil
@@ -63,7 +63,7 @@ func (c *hopCall) readEvents(st *session.Stream) *eventReader {
 
 func (er *eventReader) stop() {
 	close(er.done)
-	er.st.CloseWithReason("not awaited any more")
+	er.st.CloseWithReason("the stream is no longer needed")
 }
 
 func (er *eventReader) read() {
@@ -75,7 +75,7 @@ func (er *eventReader) read() {
 		}
 		if err != nil {
 			er.err = err
-			er.st.CloseWithReason("it cannot be read")
+			er.st.CloseWithReason("cannot read the stream")
 			return
 		}
 		select {
@@ -99,7 +99,7 @@ func readEvent(in *bufio.Reader, limit uint64) (*apipb.CallEvent, error) {
 		return nil, fmt.Errorf("%w: %w", errEvent, err)
 	}
 	if n > limit {
-		return nil, fmt.Errorf("%w: of %d bytes; at most %d are allowed", errEvent, n, limit)
+		return nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d", errEvent, n, limit)
 	}
 	var b []byte
 	for len(b) < int(n) { // allocate in step with the data that arrives
@@ -154,7 +154,8 @@ func toldOfPB(scope *job.Scope, p *apipb.ResultGroup) (job.HopResults, error) {
 	}
 	names := len(at) + len(others)
 	if names == 0 || len(p.Output) > maxResult || p.Cut > maxCut {
-		return job.HopResults{}, fmt.Errorf("%w: %d machines with %d bytes of output, and %d that were not kept", errEvent, names, len(p.Output), p.Cut)
+		return job.HopResults{}, fmt.Errorf("%w: invalid counts (%d machines, %d bytes of output, %d bytes dropped)",
+			errEvent, names, len(p.Output), p.Cut)
 	}
 	g := job.HopResults{At: at, Others: others, Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Cut: p.Cut}
 	if len(p.TookUs) == len(at) && len(others) == 0 {

@@ -73,7 +73,7 @@ func New(
 		fetching:     semaphore.NewWeighted(maxFetching),
 		judge:        recheck.New(ac),
 		ordersTotal:  co.Counter("dominion_orders_total", "Orders accepted."),
-		resultsTotal: co.Counter("dominion_results_total", "Answers of minions received."),
+		resultsTotal: co.Counter("dominion_results_total", "Results received from machines."),
 	}
 	jm.shared.Budget.Spare = jm.spareForOutputs
 	jm.shared.Budget.Full = func() bool { return jm.DiskProblem() != "" }

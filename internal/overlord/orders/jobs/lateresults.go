@@ -105,7 +105,8 @@ func (jm *Manager) collectLate(s *session.Session, id, order call.JobID) {
 			}
 		}
 		if err != nil {
-			jm.Log.Debug("no late result", "machine", s.Peer().Name, "job", id.String(), "error", err)
+			jm.Log.Debug("cannot fetch a late result from the machine", "machine", s.Peer().Name, "job",
+				id.String(), "error", err)
 		}
 	})
 }
@@ -166,7 +167,8 @@ func (jm *Manager) collectBelow(ctx context.Context, j store.Job) {
 	subquery.AskEach(ctx, wait, slices.Values(ways.Reach.GetBelow()), func(ctx context.Context, branch *fleetpb.Branch) {
 		names := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !leadsTo(branch, name) })
 		if err := jm.collectFrom(ctx, branch.Name, j.ID, names); err != nil {
-			jm.Log.Debug("no late results", "hop", branch.Name, "job", j.ID.String(), "error", err)
+			jm.Log.Debug("cannot fetch late results from the sub-overlord", "hop", branch.Name, "job",
+				j.ID.String(), "error", err)
 		}
 	})
 }

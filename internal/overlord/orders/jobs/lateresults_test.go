@@ -51,7 +51,7 @@ func TestMachineThatWasGivenUpKeepsItsResultUntilItIsStored(t *testing.T) {
 		if pass(5 * time.Second); !g.faults.Struck() || m1.mayDiscard(id) {
 			t.Error("the machine is not polled, or may discard a result that is not stored")
 		}
-		g.wantLogged("no late result")
+		g.wantLogged("cannot fetch a late result")
 		g.faults.Mend()
 		m1.announce(id)
 		if got := g.wantLate(id, "m1")["m1"]; string(got.Output) != `"late"` || !m1.mayDiscard(id) {
@@ -117,7 +117,7 @@ func TestSubOverlordIsHeardOnlyAboutItsMissingMachines(t *testing.T) {
 			ended("m2", call.SessionLost), ended("m1", call.NoAnswer)).ID
 		g.faults.FailOnce("keepLate", 0)
 		g.wantLate(id)
-		g.wantLogged("no late results")
+		g.wantLogged("cannot fetch late results")
 		g.wantLate(id, "m2", "m4")
 		rack.want(session.MethodLate, session.MethodLate)
 		g.wantLate(id, "m2", "m4")

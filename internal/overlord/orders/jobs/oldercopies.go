@@ -25,7 +25,7 @@ func (jm *Manager) warnOfOlderRollouts(ctx context.Context, p *job.Plan) (warnin
 			return !isShared || r.Run.Awaits(machine)
 		})
 		if len(unsent) > 0 && jm.mayReadArguments(ctx, older) {
-			const text = "the older rollout %s of %s has yet to reach %s, and may overwrite this copy there; " +
+			const text = "the older rollout %s by %s has not yet reached %s, and may overwrite this copy there; " +
 				"stop it with: dominion job cancel %[1]s"
 			warnings = append(warnings, fmt.Sprintf(text, older.ID, older.Operator, phrase.ReadableNames(unsent)))
 		}

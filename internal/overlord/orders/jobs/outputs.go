@@ -16,7 +16,7 @@ type outputs struct {
 }
 
 // errTooLong is wrapped by the error of an output that is refused for its size.
-var errTooLong = errors.New("it is too long")
+var errTooLong = errors.New("the output is too long")
 
 type outputKey struct {
 	session *session.Session
@@ -40,7 +40,7 @@ func (o *outputs) expect(s *session.Session, st *session.Stream, limit int64) {
 	}
 	if o.pending[key] != nil {
 		o.mu.Unlock()
-		st.CloseWithReason("a second result for one call")
+		st.CloseWithReason("this call already has a result")
 		return
 	}
 	o.pending[key] = out
@@ -63,12 +63,12 @@ func (o *outputs) wait(s *session.Session, callID, stream uint64) ([]byte, error
 	out := o.pending[key]
 	o.mu.Unlock()
 	if out == nil || out.stream.ID() != stream {
-		return nil, errors.New("it was never sent")
+		return nil, errors.New("the output was never sent")
 	}
 	select {
 	case <-out.done:
 	case <-s.Done():
-		return nil, errors.New("the connection ended")
+		return nil, errors.New("the connection was closed")
 	}
 	o.mu.Lock()
 	delete(o.pending, key)
@@ -88,7 +88,7 @@ func (o *outputs) forget(callID uint64) {
 	}
 	o.mu.Unlock()
 	for _, out := range late {
-		out.stream.CloseWithReason("the job is closed")
+		out.stream.CloseWithReason("the job has finished")
 	}
 }
 

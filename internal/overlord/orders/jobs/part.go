@@ -25,9 +25,9 @@ func (jm *Manager) Part() core.Part {
 		},
 		Notices: jm.Notices,
 		Tasks: []core.Task{
-			core.Every(time.Second, "review the open jobs", jm.ReviewChanges),
-			core.Every(RetellEvery, "tell machines to stop", jm.Retell),
-			core.Every(time.Second, "follow the restarts of nodes", jm.followRestarts),
+			core.Every(time.Second, "recheck the permissions of running jobs", jm.ReviewChanges),
+			core.Every(RetellEvery, "tell machines to stop cancelled jobs", jm.Retell),
+			core.Every(time.Second, "track the restarts of nodes", jm.followRestarts),
 			core.Every(time.Second, "store the extended deadlines", jm.storeWaited),
 		},
 		FromMachines: []session.Route{

@@ -156,7 +156,7 @@ func (r *Running) fetchRecent(ctx context.Context, asked map[string]session.Offs
 	}
 	if r.redactedBy.Load() != nil { // That may have happened meanwhile.
 		for name := range asked {
-			out[name] = session.RecentOutput{Problem: "the job is redacted"}
+			out[name] = session.RecentOutput{Problem: "the job has been redacted"}
 		}
 	}
 	return out
@@ -218,7 +218,7 @@ func (r *Running) askByRoutes(
 // withinLimit refuses an answer that has more than was asked for.
 func withinLimit(answer session.RecentOutput, limit int) session.RecentOutput {
 	if max(len(answer.Data[0]), len(answer.Data[1])) > limit {
-		return session.RecentOutput{Problem: "the answer is too long"}
+		return session.RecentOutput{Problem: "the response is too long"}
 	}
 	return answer
 }
@@ -229,11 +229,11 @@ func (jm *Manager) askPeer(ctx context.Context, peer, method string, args, answe
 	case subquery.Answered:
 		return ""
 	case subquery.Offline:
-		return "is not connected"
+		return "is offline"
 	case subquery.TooOld:
-		return "is too old for that; upgrade it"
+		return "is too old to show the output of running jobs; upgrade it"
 	}
-	return "does not answer"
+	return "is not responding"
 }
 
 // OutputsForParent answers session.outputs.
@@ -248,7 +248,8 @@ func (jm *Manager) OutputsForParent(ctx context.Context, raw []byte) (session.Ou
 	}
 	n := len(in.Machines)
 	if n > session.MaxRecentMachines || in.Limit < 0 || in.Limit > session.MaxRecentPage/max(n, 1) {
-		return nil, call.Errorf(call.Invalid, "%d bytes of each of %d machines are too many", in.Limit, n)
+		return nil, call.Errorf(call.Invalid, "the request for %d bytes of output from each of %d machines exceeds "+
+			"the limit", in.Limit, n)
 	}
 	out := make(session.OutputsResult)
 	for _, r := range jm.Table.Of(id) {

@@ -32,14 +32,15 @@ func TestRecentOutputSaysWhyAMachineShowsNone(t *testing.T) {
 		both(printed("one"), session.OutputsResult{"m1": printed("forged"), "m2": printed("two")},
 			"recent m1 one", "recent m2 two")
 		long := printed(strings.Repeat("x", recentFirst+1))
-		both(long, session.OutputsResult{"m2": long}, "recent m[1,2] the answer is too long")
+		both(long, session.OutputsResult{"m2": long}, "recent m[1,2] the response is too long")
 		both(call.Errorf(call.NotFound, "no method"), nil,
-			"recent m2 overlord/rack1 does not answer", "recent m1 the agent is too old for that; upgrade it")
+			"recent m2 overlord/rack1 is not responding", "recent m1 the agent is too old to show the output of "+
+				"running jobs; upgrade it")
 		m1.leave()
-		both(nil, session.OutputsResult{}, "recent m1 the agent is not connected")
+		both(nil, session.OutputsResult{}, "recent m1 the agent is offline")
 		g.redact(id)
 		rack.forget()
-		both(nil, session.OutputsResult{"m2": printed("secret")}, "recent m[1,2] the job is redacted")
+		both(nil, session.OutputsResult{"m2": printed("secret")}, "recent m[1,2] the job has been redacted")
 		rack.want()
 	})
 }
@@ -113,7 +114,7 @@ func TestParentGetsRecentOutputOnlyOfItsOwnJobs(t *testing.T) {
 			}
 		}
 		args.Limit = session.MaxRecentPage
-		for raw, text := range map[string]string{"{": "arguments", "{}": "job", string(g.encode(args)): "too many"} {
+		for raw, text := range map[string]string{"{": "arguments", "{}": "job", string(g.encode(args)): "exceeds"} {
 			_, err := g.OutputsForParent(t.Context(), []byte(raw))
 			g.wantError("a bad request", err, call.Invalid, text)
 		}

@@ -45,7 +45,8 @@ func (c *hopCall) giveWay() {
 
 // tooOld explains to the other machines of a job why it has given way.
 func (c *hopCall) tooOld() string {
-	return "the order was stopped for another machine, and the program of " + c.hop + " is too old to stop only one"
+	return "the order was stopped for another machine, and the version of Dominion on " + c.hop + " is too old to " +
+		"stop it for a single machine"
 }
 
 // explainResults wraps take, so that the results of an order that has given way say why.

@@ -80,7 +80,7 @@ func (jm *Manager) TakeRestart(
 	ctx context.Context, s *session.Session, args steps.Restart,
 ) (out session.RestartResult, err error) {
 	if !jm.resumed.Load() {
-		return out, call.Errorf(call.Unavailable, "the overlord has not resumed its jobs")
+		return out, call.Errorf(call.Unavailable, "the overlord has not resumed its jobs yet")
 	}
 	args.Detail = truncate.Bytes(args.Detail, session.MaxDetail)
 	re := restart{Restart: args, Machine: s.Peer().Name}

@@ -161,7 +161,8 @@ func (jm *Manager) withdrawStray(s *session.Session, id call.JobID, hasBegun boo
 // NoteWithdrawn logs and lists an order that was withdrawn from a machine or sub-overlord after a restore.
 func (jm *Manager) NoteWithdrawn(order call.JobID, from string) {
 	if jm.withdrawn.Add(order, from) {
-		jm.Log.Warn("waiting order withdrawn: a restore may have lost its cancellation", "job", order.String(),
+		jm.Log.Warn("withdrew a pending order, because its cancellation may have been lost in a restore", "job",
+			order.String(),
 			"machine", from)
 		// the end of the hold repeats it
 		jm.Background.Go(func() { _ = jm.Storage.Record(jm.Life, WithdrawnRecord(jm.Actor(), order.String(), from)) })

@@ -46,9 +46,10 @@ func (jm *Manager) load(ctx context.Context, chosen func(call.JobID) bool) (load
 			return loaded, err
 		}
 		if err != nil {
-			jm.Log.Error("open job cannot go on", "job", j.ID.String(), "error", err)
+			jm.Log.Error("cannot resume the job", "job", j.ID.String(), "error", err)
 			if err := jm.closeUnreadable(ctx, j, err); err != nil { // one bad row must not keep the overlord from starting
-				jm.Log.Error("it cannot be closed either; trying again at the next start", "job", j.ID.String(), "error", err)
+				jm.Log.Error("cannot close the job that could not be resumed; retrying at the next start", "job",
+					j.ID.String(), "error", err)
 			}
 			continue
 		}
@@ -78,7 +79,8 @@ func (jm *Manager) start(loaded []*Running) {
 	job.ReclaimTurns(runs)
 
 	for _, r := range loaded {
-		jm.Log.Info("job goes on", "job", r.Run.Plan.ID.String(), "method", r.Run.Plan.Order.Method, "waiting", len(r.Run.Waiting(call.MaxMachines)))
+		jm.Log.Info("resuming the job", "job", r.Run.Plan.ID.String(), "method", r.Run.Plan.Order.Method, "waiting",
+			len(r.Run.Waiting(call.MaxMachines)))
 		r.refuseAgain()
 		r.review()
 		jm.Background.Go(func() { jm.carryOut(r) })
@@ -159,7 +161,8 @@ func (jm *Manager) closeUnreadable(ctx context.Context, j store.Job, why error) 
 	}
 	lost := job.Group{
 		Number: next, Count: len(missing), Folded: target.Fold(slices.Collect(maps.Keys(missing))), Status: call.StatusOf(call.SessionLost), Code: call.SessionLost,
-		Detail: "the overlord ended before the answer; whether the call ran is not known", Took: make([]time.Duration, len(missing)),
+		Detail: "the overlord stopped before the result arrived; whether the call ran is not known",
+		Took:   make([]time.Duration, len(missing)),
 	}
 	rest := counts.Targeted - counts.Done()
 	if readable && rest > 0 && rest == len(missing) {

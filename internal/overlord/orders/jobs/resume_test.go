@@ -42,7 +42,7 @@ func TestDamagedJobIsClosedWithItsReason(t *testing.T) {
 
 		g.faults.FailAll("closeUnreadable")
 		g.boot()
-		g.wantLogged("cannot be closed either")
+		g.wantLogged("cannot close the job")
 		g.faults.Mend()
 		g.boot()
 		for id, reason := range map[call.JobID]string{args: "arguments", routes: "routes", results: "[", unsent: "["} {

@@ -240,7 +240,7 @@ func (r *Running) refuse(f recheck.Refusal) {
 		return
 	}
 	for m := range holders {
-		detail := f.Why.Detail + " while it may have had the call; whether the call ran is not known"
+		detail := f.Why.Detail + " after the call may have reached it; whether the call ran is not known"
 		r.Run.End(m, call.Result{Code: call.SessionLost, Detail: detail})
 	}
 }

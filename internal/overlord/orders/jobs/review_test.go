@@ -105,7 +105,7 @@ func TestOlderAgentIsToldToStopOnlyIfItsCallWaits(t *testing.T) {
 		id := g.start(order{to: "m1"}).Run.Plan.ID
 		g.restrict("other")
 		old.want("call")
-		g.wantNotices("only waiting calls; to stop running calls too: dominion job cancel " + id.String())
+		g.wantNotices("only the pending calls; to stop running calls too: dominion job cancel " + id.String())
 		old.announce(id)
 		old.want("withdraw")
 		g.wantNotices()
@@ -122,7 +122,7 @@ func TestStopIsRepeatedUntilTheMachineConfirms(t *testing.T) {
 		m2.says(session.MethodJob, call.Errorf(call.Unavailable, "later"))
 		g.restrict("other")
 		g.wantNotices("m[1,2] may still run the stopped job " + id.String() +
-			" (test.ping of alice); reconnect or shut down before it starts")
+			" (test.ping of alice); reconnect or shut down the affected machines before it starts")
 		m2.reply(call.OK, "{}")
 		pass(time.Second)
 		g.wantUnconfirmed(id, "m1")
@@ -176,7 +176,7 @@ func TestOrderNamesTheMachinesThatWereRefusedWhileItWaited(t *testing.T) {
 		old := g.connectWith("rack1")
 		old.want("cancelled order")
 		old.reply(call.Cancelled, "")
-		g.wantResult(id, "m2", call.Cancelled, "rack1 is too old to stop only one")
+		g.wantResult(id, "m2", call.Cancelled, "rack1 is too old to stop it for a single machine")
 	})
 }
 
@@ -192,7 +192,7 @@ func TestOlderSubOverlordGivesUpAllOfAWaitingOrder(t *testing.T) {
 		if got := g.wantResult(id, "m2", call.Denied, ""); got.Detail != noRight {
 			t.Errorf("a call that had started ends with %q", got.Detail)
 		}
-		g.wantResult(id, "m3", call.Cancelled, "rack1 is too old to stop only one")
+		g.wantResult(id, "m3", call.Cancelled, "rack1 is too old to stop it for a single machine")
 	})
 }
 
@@ -214,7 +214,7 @@ func TestCallsOfPeersThatLeftTheFleetEnd(t *testing.T) {
 		g.Fleet.Forget("m1")
 		g.Fleet.Forget("m2")
 		g.Review()
-		g.wantResult(r.Run.Plan.ID, "m1", call.SessionLost, "was revoked while it may have had the call")
+		g.wantResult(r.Run.Plan.ID, "m1", call.SessionLost, "was revoked after the call may have reached it")
 		g.wantResult(r.Run.Plan.ID, "m2", call.Revoked, neverStarted)
 		g.wantPending(r, "m3")
 
@@ -265,7 +265,8 @@ func TestReplacedMachineLosesOnlyItsTimedOrders(t *testing.T) {
 		g.wantPending(plain, "m[1,2]")
 		g.connect("m1").want()
 		starts := timed.Run.Plan.Order.NotBefore.UTC().Format("2006-01-02 15:04 UTC")
-		g.wantNotices("the machine that was replaced has the order; reconnect or shut down that one before " + starts)
+		g.wantNotices("the machine that was replaced still has the order; reconnect it or shut it down before " +
+			starts)
 
 		g.revoke(m2.near.PeerCert())
 		g.StopReplaced(m2.near.Peer())
@@ -358,7 +359,8 @@ func TestDamagedStopIsLeftOut(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		for _, row := range []string{"{", `{"refused":[{"machines":"["}]}`, `{"open":{"":"["}}`} {
 			g.write(func(ctx context.Context, tx *store.Tx) error { return metatest.Set(ctx, tx, "stops/x", row) })
-			if err := g.LoadStops(t.Context()); err != nil || len(g.stops.byJob) > 0 || !g.logged("not used") {
+			if err := g.LoadStops(t.Context()); err != nil || len(g.stops.byJob) > 0 || !g.logged("ignoring the "+
+				"stored") {
 				t.Errorf("the row %s: %v, and %d stops; want it logged and left out", row, err, len(g.stops.byJob))
 			}
 		}
@@ -373,9 +375,9 @@ func TestStopIsSavedAgainAfterAFault(t *testing.T) {
 		g.stops.add(head, recheck.Refusal{Machines: []string{"m1"}, Why: whyDenied},
 			map[string]string{"m1": "m1"})
 		g.Review()
-		g.wantLogged("refusals not stored")
+		g.wantLogged("cannot store the stop requests")
 		g.awaitStops(t.Context(), 0, func(*stop, string) bool { return true })
-		g.wantLogged("refusals not stored")
+		g.wantLogged("cannot store the stop requests")
 		g.faults.Mend()
 		pass(time.Second)
 		g.must(g.Retell(t.Context()))
@@ -408,7 +410,7 @@ func TestParentThatGivesUpEndsTheCallsThatHaveNotStarted(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		r := g.start(order{to: "m1", wait: true, fromParent: true})
 		r.RefuseUnstarted("top")
-		got := g.wantResult(r.Run.Plan.ID, "m1", call.Denied, "overlord/top has given up")
+		got := g.wantResult(r.Run.Plan.ID, "m1", call.Denied, "overlord/top has abandoned")
 		if !job.IsRefused(got.Code, got.Detail) {
 			t.Errorf("%q does not count as a refusal", got.Detail)
 		}

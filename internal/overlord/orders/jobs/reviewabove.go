@@ -24,7 +24,7 @@ func (jm *Manager) reviewAbove(ctx context.Context, path string) {
 	ctx, stop := context.WithTimeout(ctx, reviewAboveTime)
 	defer stop()
 	if err := jm.Parent.Agent.Ask(ctx, session.MethodReview, session.ReviewArgs{Path: path}, &struct{}{}); err != nil {
-		jm.Log.Debug("the parent did not review its jobs", "error", err)
+		jm.Log.Debug("the parent did not recheck the permissions of its jobs", "error", err)
 	}
 }
 

@@ -27,7 +27,7 @@ import (
 // RollOut implements FleetServiceHandler.
 func (jm *Manager) RollOut(ctx context.Context, r *connect.Request[apipb.RollOutRequest], out *connect.ServerStream[apipb.CallEvent]) error {
 	if r.Msg.Call == nil {
-		return call.Errorf(call.Invalid, "there is no order")
+		return call.Errorf(call.Invalid, "the request contains no order")
 	}
 	rules, err := rollout.Parse(r.Msg.Rules)
 	if err != nil {
@@ -208,9 +208,10 @@ func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now
 	id := run.Run.Plan.ID
 	switch {
 	case now.Stage == now.Stages:
-		return call.Errorf(call.Conflict, "the last stage of job %s has begun; to stop: dominion job cancel %[1]s", id)
+		return call.Errorf(call.Conflict, "the last stage of job %s has already started; to stop the job: dominion "+
+			"job cancel %[1]s", id)
 	case now.PausedBy != "":
-		return call.Errorf(call.Conflict, "job %s is paused already, by %s", id, now.PausedBy)
+		return call.Errorf(call.Conflict, "job %s was already paused by %s", id, now.PausedBy)
 	}
 	return jm.holdRollout(ctx, c, run)
 }
@@ -230,7 +231,8 @@ func (jm *Manager) goOn(ctx context.Context, c caller.Caller, run *Running, now 
 	switch now.Step {
 	case rollout.Ask, rollout.Paused:
 		if confirmed = now.Stage + 1; stage != 0 && stage != confirmed {
-			return call.Errorf(call.Conflict, "job %s waits before stage %d, not %d; somebody else resumed it", id, confirmed, stage)
+			return call.Errorf(call.Conflict, "job %s is waiting before stage %d, not %d; someone else has "+
+				"resumed it", id, confirmed, stage)
 		}
 	default:
 		if now.PausedBy == "" {
@@ -238,7 +240,8 @@ func (jm *Manager) goOn(ctx context.Context, c caller.Caller, run *Running, now 
 		}
 	}
 	if jm.Storage.Stops.Await(ctx) != nil { // A queued pause would overwrite this.
-		return call.Errorf(call.Unavailable, "no job can be resumed until earlier stops are stored; see: dominion status")
+		return call.Errorf(call.Unavailable, "cannot resume a job until earlier cancellations and pauses have been "+
+			"stored; see: dominion status")
 	}
 	if err := jm.Storage.SteerRollout(ctx, c, "job.resume", id, "", confirmed); err != nil {
 		return err

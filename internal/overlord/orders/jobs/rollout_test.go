@@ -25,7 +25,7 @@ func TestRolloutNeedsAnOrderAndRulesThatFit(t *testing.T) {
 		many.Names, bad.Names = "m[0-10000]", "["
 		_, errGlob := target.Glob("[")
 		for text, req := range map[string]*apipb.RollOutRequest{
-			"there is no order":  {Rules: "--batch 1"},
+			"contains no order":  {Rules: "--batch 1"},
 			"rollout option":     {Call: req, Rules: "--colour red"},
 			"this fact or group": {Call: req, Rules: "--order-by facts.rack"},
 			"names: ":            {Call: bad, Rules: "--batch 1"},
@@ -92,7 +92,7 @@ func TestRolloutIsPausedAndResumedOnlyWhenThatMakesSense(t *testing.T) {
 		g.wantError("a pause without a store", g.steer("alice", id, pause, 0), call.Unavailable, "not stored yet")
 		m1.reply(call.OK, "{}")
 		pass(time.Second)
-		g.wantError("a resume without a store", g.steer("alice", id, resume, 0), call.Unavailable, "earlier stops")
+		g.wantError("a resume without a store", g.steer("alice", id, resume, 0), call.Unavailable, "until earlier")
 		g.faults.Mend()
 		pass(time.Second)
 		if row, err := g.Storage.DB.Rollout(t.Context(), id); err != nil || row.PausedBy != "alice" {
@@ -101,7 +101,7 @@ func TestRolloutIsPausedAndResumedOnlyWhenThatMakesSense(t *testing.T) {
 		g.faults.FailAll("SteerRollout")
 		g.wantError("a resume that fails", g.steer("alice", id, resume, 0), call.Unavailable, faulttest.Text)
 		g.faults.Mend()
-		g.wantError("a second pause", g.steer("root", id, pause, 0), call.Conflict, "paused already, by alice")
+		g.wantError("a second pause", g.steer("root", id, pause, 0), call.Conflict, "already paused by alice")
 		g.wantError("another stage", g.steer("alice", id, resume, 3), call.Conflict, "before stage 2, not 3")
 		m2.want()
 		g.must(g.steer("alice", id, resume, 2))

@@ -20,7 +20,8 @@ import (
 )
 
 // metaStops holds the stops, by job.
-var metaStops = meta.NewFamily[storedStop]("stops/", meta.JSON, meta.Report("stored refusals of a job not used"))
+var metaStops = meta.NewFamily[storedStop]("stops/", meta.JSON, meta.Report("ignoring the stored stop requests of a "+
+	"job, which cannot be read"))
 
 const (
 	maxReason = 600 // It bounds the bytes of a reason that the parent gives.
@@ -279,7 +280,7 @@ func (jm *Manager) LoadStops(ctx context.Context) error {
 	for _, row := range rows {
 		st, err := decodeStop(row)
 		if err != nil {
-			jm.Log.Error("stored refusals of a job not used", "error", err)
+			jm.Log.Error("ignoring the stored stop requests of a job, which cannot be read", "error", err)
 			continue
 		}
 		id, _ := call.ParseJobID(st.Job) // A damaged id is not found.
@@ -321,7 +322,7 @@ func (t *stopTable) takeChanges(now time.Time, sure bool) map[*stop]*storedStop 
 func (jm *Manager) keepStops() {
 	jm.saveStops()
 	if err := jm.Storage.Stops.Await(jm.Life); err != nil {
-		jm.Log.Warn("refusals not stored; trying again", "error", err)
+		jm.Log.Warn("cannot store the stop requests of jobs; retrying", "error", err)
 	}
 }
 

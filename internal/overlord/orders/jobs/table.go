@@ -32,7 +32,7 @@ const (
 )
 
 // ownerAbove is the owner of the jobs that come from the parent.
-const ownerAbove = "the overlord above"
+const ownerAbove = "the parent overlord"
 
 // ticket is a job's claim on the table.
 type ticket struct {
@@ -59,10 +59,11 @@ func (t *Table) reserve(most int, x ticket) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.shares[x.owner]; x.owner != "" && s.jobs > 0 && (s.jobs >= most/2 || s.cost+x.cost > maxOwnerCost) {
-		return call.Errorf(call.Busy, "the jobs that %s began here are too many, or too large; try again later", x.owner)
+		return call.Errorf(call.Busy, "%s has too many running jobs here, or they are too large; try again later",
+			x.owner)
 	}
 	if t.reserved >= most {
-		return call.Errorf(call.Busy, "%d jobs are running; try again later", most)
+		return call.Errorf(call.Busy, "the limit of %d running jobs has been reached; try again later", most)
 	}
 	t.takeLocked(1, x)
 	return nil

@@ -98,7 +98,7 @@ func (jm *Manager) stopOnMachine(
 	}
 	var doc json.RawMessage
 	if err := s.Ask(ctx, session.MethodJob, args, &doc); err != nil {
-		jm.Log.Debug("machine not told to stop", "machine", s.Peer().Name, "job", h.Job, "error", err)
+		jm.Log.Debug("cannot tell the machine to stop the job", "machine", s.Peer().Name, "job", h.Job, "error", err)
 		return false
 	}
 	if r := jm.running(h); r != nil && why.Code != call.Cancelled { // The run itself follows up a cancellation.
@@ -168,7 +168,7 @@ func (jm *Manager) stopBelow(ctx context.Context, s *session.Session, h stopHead
 	var out session.StopResult
 	if err := s.Ask(ctx, session.MethodStop, session.StopArgs{Job: h.Order, Refused: refusals},
 		&out); err != nil {
-		jm.Log.Debug("sub-overlord not told to stop", "hop", hop, "job", h.Job, "error", err)
+		jm.Log.Debug("cannot tell the sub-overlord to stop the job", "hop", hop, "job", h.Job, "error", err)
 		return nil
 	}
 	known, errKnown := target.Expand(out.Known)
@@ -205,7 +205,8 @@ func (jm *Manager) StopForParent(ctx context.Context, parent string, raw []byte)
 	}
 	order, err := call.ParseJobID(in.Job)
 	if err != nil || len(in.Refused) > MaxRefusals {
-		return out, call.Errorf(call.Invalid, "an invalid job, or more than %d reasons", MaxRefusals)
+		return out, call.Errorf(call.Invalid, "the stop request has an invalid job ID, or more than %d reasons",
+			MaxRefusals)
 	}
 	var known []string
 	var stopping sync.WaitGroup // No stage of the order may wait for the write of another.
@@ -338,7 +339,7 @@ func (jm *Manager) checkSession(s *session.Session) error {
 }
 
 // errCloned is the reason for a timed order that was copied with its machine's state directory.
-var errCloned = call.Errorf(call.Denied, "two machines use this certificate, and both had the order")
+var errCloned = call.Errorf(call.Denied, "two machines use this certificate, and both received the order")
 
 // StopClones stops the timed orders of machines that share one certificate.
 func (jm *Manager) StopClones(name string) {

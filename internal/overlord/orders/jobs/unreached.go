@@ -136,12 +136,12 @@ func (jm *Manager) findCause(r *Running, peer string) int {
 func adviceFor(cause int, u *apipb.Unreached) string {
 	switch cause {
 	case peerTooOld:
-		return "its agent or sub-overlord is too old to cancel only waiting calls; " +
+		return "its agent or sub-overlord is too old to cancel only the pending calls; " +
 			"to stop running calls too: dominion job cancel " + u.Job
 	case peerReplaced:
-		return "the machine that was replaced has the order; reconnect or shut down that one before " + deadlineOf(u)
+		return "the machine that was replaced still has the order; reconnect it or shut it down before " + deadlineOf(u)
 	}
-	return "reconnect or shut down before " + deadlineOf(u)
+	return "reconnect or shut down the affected machines before " + deadlineOf(u)
 }
 
 func deadlineOf(u *apipb.Unreached) string {

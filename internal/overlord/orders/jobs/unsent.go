@@ -86,7 +86,8 @@ func (r *Running) writeUnsent() {
 			return tx.ChangeUnsent(r.jm.Life, r.Run.Plan.ID, target.Fold(left))
 		})
 		if err != nil {
-			r.jm.Log.Debug("the store does not know yet who is sent an order", "job", r.Run.Plan.ID.String(), "error", err)
+			r.jm.Log.Debug("cannot store which machines the order is being sent to", "job",
+				r.Run.Plan.ID.String(), "error", err)
 			select {
 			case <-r.jm.Life.Done():
 			case <-r.Run.Closed():
@@ -125,5 +126,5 @@ func (r *Running) awaitClaim(ctx context.Context, name string) error {
 
 // errUnclaimed returns the error for a call whose claim is not stored yet.
 func errUnclaimed() error {
-	return call.Errorf(call.Unavailable, "the store has not yet recorded that this machine gets the call")
+	return call.Errorf(call.Unavailable, "the store has not yet recorded that the call is being sent to this machine")
 }

@@ -82,7 +82,8 @@ func (r *Running) barLaterStages(skipped []string) {
 				defer end()
 				err := s.Ask(ctx, session.MethodJob, args, nil)
 				if err != nil {
-					r.jm.Log.Warn("later stage not cancelled", "machine", peer, "job", args.Job, "error", err)
+					r.jm.Log.Warn("cannot cancel a later stage of the rollout on the machine", "machine", peer, "job",
+						args.Job, "error", err)
 				}
 			})
 		}

@@ -81,7 +81,7 @@ func (v *jobView) narrowNotes(all *apipb.JobNotes) {
 	}
 }
 
-const endedEarly = "the job has ended early"
+const endedEarly = "the job was stopped early"
 
 func (v *jobView) narrowReason(reason string) string {
 	if reason != "" && v.mixed {

@@ -207,13 +207,13 @@ func TestOnlyTheWatcherOfLiveOutputSendsHeartbeats(t *testing.T) {
 			return err
 		}
 		g.must(beat("alice", id))
-		g.wantError("another operator", beat("bob", id), call.NotFound, "no live output")
+		g.wantError("another operator", beat("bob", id), call.NotFound, "not receiving the live output")
 		g.wantError("a bad id", beat("alice", "?"), call.Invalid, "")
 		m1.send("stdout", "text")
 		if err := <-over; !errors.Is(err, errWatcherGone) {
 			t.Errorf("a watcher that cannot take output: %v", err)
 		}
-		g.wantError("after the watch", beat("alice", id), call.NotFound, "no live output")
+		g.wantError("after the watch", beat("alice", id), call.NotFound, "not receiving the live output")
 	})
 }
 
@@ -239,7 +239,7 @@ func TestFindSaysWhyAJobCannotBeWatched(t *testing.T) {
 		g.wantError("a bad id", find(ctx, "?"), call.Invalid, "")
 		pruned := call.NewJobID(time.Now().AddDate(-2, 0, 0)).String()
 		g.wantError("a pruned job", find(ctx, pruned), call.NotFound, "kept for")
-		g.wantError("a job that is not loaded", find(ctx, open), call.Unavailable, "for the overlord to start it")
+		g.wantError("a job that is not loaded", find(ctx, open), call.Unavailable, "has not started it yet")
 		if err := find(g.briefly(10*time.Millisecond), open); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("an operator who leaves meanwhile: %v", err)
 		}

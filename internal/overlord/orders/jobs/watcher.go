@@ -21,7 +21,7 @@ const (
 // errSilent ends the stream of a watcher that was dropped. Clients answer its code by watching again, and tell
 // their users that live output is lost.
 var errSilent = call.Errorf(call.Unavailable,
-	"this command took no output for %s, so it missed some live output; the job was not interrupted", watcherSilence)
+	"this command read no output for %s, so it missed some live output; the job was not interrupted", watcherSilence)
 
 // liveWatcher sends events to the operator who gets a job's live output. The machines write at that operator's
 // pace, so a silent one must not be waited for. A blocked write alone cannot tell a closed laptop from a pager;
@@ -44,7 +44,8 @@ func (jm *Manager) watchLive(r *Running, out eventSender) (w *liveWatcher, done 
 		if await.Closed(r.Run.Closed()) {
 			return false // The last output may wait for its reader.
 		}
-		jm.Log.Info("watcher is silent; the job goes on without it", "job", p.ID.String(), "operator", p.Operator)
+		jm.Log.Info("the client watching the job is not responding; the job continues without it", "job",
+			p.ID.String(), "operator", p.Operator)
 		r.WatcherLeft()
 		return true
 	}}
@@ -106,7 +107,7 @@ func (jm *Manager) Heartbeat(
 	}
 	found, _ := jm.watchers.Load(id)
 	if w, ok := found.(*liveWatcher); !ok || w.operator != caller.From(ctx).Name || !w.noteHeartbeat() {
-		return nil, call.Errorf(call.NotFound, "you get no live output of job %s", id)
+		return nil, call.Errorf(call.NotFound, "you are not receiving the live output of job %s", id)
 	}
 	return connect.NewResponse(&apipb.HeartbeatResponse{}), nil
 }

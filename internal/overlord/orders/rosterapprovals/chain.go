@@ -35,7 +35,7 @@ import (
 
 // metaVersions holds the signed versions, by serial. The draft has the serial 0.
 var metaVersions = meta.NewFamily[[]byte]("roster/", meta.Base64,
-	meta.Report("a stored version of the roster is not used"))
+	meta.Report("ignoring an invalid stored version of the roster"))
 
 func keyOf(serial uint64) meta.Key[[]byte] { return metaVersions.At(fmt.Sprint(serial)) }
 
@@ -97,7 +97,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 		v, err := roster.Follow(k.newest(), encoded)
 		if err != nil {
 			if len(encoded) > 0 {
-				k.Log.Error("a stored version of the roster is not used", "error", err)
+				k.Log.Error("ignoring an invalid stored version of the roster", "error", err)
 			}
 			break
 		}
@@ -107,7 +107,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 	if draft, bad := roster.Open(encoded); bad == nil && draft.CheckPlace(k.newest()) == nil {
 		k.draft = draft
 	} else if bad != nil && hasDraft {
-		k.Log.Warn("the stored draft of the roster is not used", "error", bad)
+		k.Log.Warn("ignoring the invalid stored draft of the roster", "error", bad)
 	}
 	return cmp.Or(err, k.loadRequests(ctx), k.loadFindings(ctx))
 }
@@ -160,7 +160,7 @@ func (k *Keeper) Inherit(encoded []byte) uint64 {
 	defer k.changing.Unlock()
 	if v, err := roster.Follow(k.newest(), encoded); err == nil { // Others are for the embedded agent.
 		if err := k.save(k.Life, "overlord/"+k.Parent.Name, v, false); err != nil {
-			k.Log.Error("roster not stored; the parent sends it again after a restart", "error", err)
+			k.Log.Error("cannot store the roster; the parent will send it again after a restart", "error", err)
 		}
 		k.extend(v)
 	}
@@ -190,7 +190,8 @@ func (k *Keeper) ProposeRoster(
 	}
 	isDraft := v.CheckQuorums(k.newest()) != nil
 	if isDraft && k.Parent != nil {
-		return nil, call.Errorf(call.Invalid, "the top overlord keeps the roster's drafts; give the command there")
+		return nil, call.Errorf(call.Invalid, "drafts of the roster are kept on the top overlord; run the command "+
+			"there")
 	}
 	if err := k.save(ctx, caller.From(ctx).Actor(), v, isDraft); err != nil {
 		return nil, err
@@ -213,11 +214,11 @@ func (k *Keeper) admitVersionLocked(ctx context.Context, v *roster.Version) (err
 	switch {
 	case k.draft != nil && k.draft.Digest == v.Digest && len(v.Signatures()) > 0:
 	case newest == nil && k.Parent != nil:
-		err = call.Errorf(call.Invalid, "the roster comes from the top overlord; give the command there")
+		err = call.Errorf(call.Invalid, "the roster comes from the top overlord; run the command there")
 	case newest == nil:
 		_, err = k.Access.Admit(ctx, policy.BeginRoster, v.Digest)
 	case len(v.SignedBy(newest.Roster)) == 0 && !slices.Contains(newest.Keepers, caller.From(ctx).Name):
-		err = call.Errorf(call.Denied, "only a keeper may propose a version")
+		err = call.Errorf(call.Denied, "only a keeper may propose a new version of the roster")
 	}
 	return err
 }

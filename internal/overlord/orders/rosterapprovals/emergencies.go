@@ -15,7 +15,7 @@ func (k *Keeper) raiseEmergency(ctx context.Context, p *job.Plan, claim roster.C
 	if _, isRaised := k.emergencies.Load(claim.ID()); isRaised {
 		return nil
 	}
-	text := fmt.Sprintf("%s uses the line for emergencies: %s on %.300s; job %s",
+	text := fmt.Sprintf("%s used the roster's emergency access: %s on %.300s; job %s",
 		p.Operator, p.Order.Method, p.FoldedMachines(), p.Order.Job)
 	err := k.raiseAlarm(ctx, "emergency-"+claim.ID(), text)
 	if err == nil {

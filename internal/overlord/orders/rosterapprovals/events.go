@@ -20,11 +20,11 @@ const (
 )
 
 // expiredText closes the event of an old alarm, or of a request that is no longer kept.
-const expiredText = "it is more than a day old"
+const expiredText = "expired after one day"
 
 // raiseAlarm opens a critical event for a day.
 func (k *Keeper) raiseAlarm(ctx context.Context, name, text string) error {
-	k.Log.Error("alarm of the roster", "what", text)
+	k.Log.Error("the roster raised an alarm", "what", text)
 	now := time.Now()
 	alarm := store.Event{
 		Name: alarmEvent + name, Level: int(event.Critical), Text: truncate.Line(text, event.MaxText), Since: now,
@@ -81,8 +81,9 @@ func (k *Keeper) describeWayTo(id string) string {
 	case k.Parent == nil:
 		return see
 	case k.Config.Address == "":
-		return fmt.Sprintf("it waits at the sub-overlord %s, so add --overlord with its address; %s", k.Config.Name, see)
+		return fmt.Sprintf("the request is pending at the sub-overlord %s, so add --overlord with its address; %s",
+			k.Config.Name, see)
 	}
-	return fmt.Sprintf("it waits at the sub-overlord %s; %s --overlord %s",
+	return fmt.Sprintf("the request is pending at the sub-overlord %s; %s --overlord %s",
 		k.Config.Name, see, shellword.Quote(k.Config.Address))
 }

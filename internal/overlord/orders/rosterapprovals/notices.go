@@ -21,7 +21,7 @@ import (
 
 // metaFindings holds the findings across restarts.
 var metaFindings = meta.NewKey[storedFindings]("roster_findings", meta.JSON,
-	meta.Report("the stored problems of the roster are not used"))
+	meta.Report("ignoring the stored list of roster problems, which cannot be read"))
 
 // findings holds the problems that must outlast a session and a restart.
 type findings struct {
@@ -120,7 +120,7 @@ func (k *Keeper) loadFindings(ctx context.Context) error {
 	for _, h := range stored.Faulty {
 		names, err := target.Unfold(h.Machines)
 		if err != nil {
-			k.Log.Warn("some machines' problems with the roster are unknown until they connect", "error", err)
+			k.Log.Warn("the roster problems of some machines are unknown until they connect", "error", err)
 		}
 		for _, name := range names {
 			k.findings.faulty[name] = h.State
@@ -141,7 +141,7 @@ func (k *Keeper) NoteRemoved(ctx context.Context, name string) {
 	}
 	k.findings.setRemoved(name, keys)
 	if err := k.saveFindings(context.WithoutCancel(ctx)); err != nil {
-		k.Log.Warn("the keys of a removed operator are not stored yet", "operator", name, "error", err)
+		k.Log.Warn("the keys of a removed operator could not be stored yet", "operator", name, "error", err)
 	}
 }
 
@@ -202,9 +202,9 @@ func (k *Keeper) reviewMachines(newest *roster.Version) (texts []string) {
 		switch {
 		case state.IsAway && state.IsUnknown:
 		case state.Problem != "":
-			what = "%s cannot use or keep the roster; see: dominion roster status"
+			what = "%s cannot use or store the roster; see: dominion roster status"
 		case state.Serial > 0 && findDigest(chain, state.Digest) == 0:
-			what = "this overlord lacks the roster of %s; see: dominion roster status"
+			what = "this overlord does not have the roster version used by %s; see: dominion roster status"
 		case state.Serial == 0 && newest != nil:
 			what = "the roster does not protect %s; see: dominion roster status"
 			names = slices.DeleteFunc(names, newest.IsExempt)

@@ -13,9 +13,9 @@ const rosterEvent = "overlord-roster"
 
 func TestEventStaysOpenWhileItsMachineIsOffline(t *testing.T) {
 	for want, state := range map[string]roster.State{
-		"the roster does not protect db1;":       {},
-		"db1 cannot use or keep the roster":      {Problem: "its roster is damaged"},
-		"this overlord lacks the roster of db1;": {Serial: 7, Digest: roster.DigestOf(nil)},
+		"the roster does not protect db1;":   {},
+		"db1 cannot use or store the roster": {Problem: "its roster is damaged"},
+		"the roster version used by db1;":    {Serial: 7, Digest: roster.DigestOf(nil)},
 	} {
 		t.Run(want, func(t *testing.T) {
 			onSite(t, func(_ *testing.T, s *site) {

@@ -20,7 +20,7 @@ func (k *Keeper) Part() core.Part {
 		Life:           directory.Hooks{directory.Retired: k.forgetPeers, directory.Removed: k.forgetPeers},
 		Notices:        k.Notices,
 		RestoreEffects: k.listRestoreEffects,
-		Tasks:          []core.Task{core.Every(time.Second, "tend the roster and its requests", k.Tend)},
+		Tasks:          []core.Task{core.Every(time.Second, "maintain the roster and its approval requests", k.Tend)},
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodRoster, func(_ context.Context, s *session.Session, state []byte) error {
 				k.Learn(s, state)

@@ -97,7 +97,7 @@ func (p *peer) Result(s *session.Session, _ uint64, body []byte) {
 	if call.Code(r.GetCode()) == call.Busy {
 		p.wasBusy.Store(true)
 	} else if why := sessiontable.ResultError(body); why != "" {
-		p.k.Log.Warn("a machine refuses a version of the roster", "machine", s.Peer().Name, "why", why)
+		p.k.Log.Warn("a machine rejected a version of the roster", "machine", s.Peer().Name, "why", why)
 	}
 	p.inFlight.Add(-1)
 }

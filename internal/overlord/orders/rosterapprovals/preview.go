@@ -94,7 +94,7 @@ func (k *Keeper) findLoss(ctx context.Context, change *roster.Change, p recheck.
 	})
 	if first.Machines != nil && goesOn && !first.IsUncertain {
 		first.IsUncertain = true
-		first.Why = fmt.Sprintf("some runs are denied, as that of %s: %s", phrase.StampOf(&firstAt), first.Why)
+		first.Why = fmt.Sprintf("some runs are denied, such as the one at %s: %s", phrase.StampOf(&firstAt), first.Why)
 	}
 	return first
 }
@@ -177,7 +177,7 @@ func (k *Keeper) tryRequest(stored *apipb.ApprovalRequest, r *roster.Roster) *ro
 	case err != nil:
 		return &roster.Verdict{Denied: whole, Why: call.DetailOf(err)}
 	case stored.State == roster.Approved && m.State != roster.Approved:
-		return &roster.Verdict{Denied: whole, Why: "it would wait again, since " + m.Detail}
+		return &roster.Verdict{Denied: whole, Why: "it would need approval again, because " + m.Detail}
 	}
 	return new(roster.Verdict)
 }

@@ -49,7 +49,7 @@ func (k *Keeper) AskApproval(
 	if err != nil {
 		return nil, err
 	} else if opened.Author != c.Name {
-		return nil, call.Errorf(call.Denied, "the request of %s was sent by %s", opened.Author, c.Identity)
+		return nil, call.Errorf(call.Denied, "the request was signed by %s, but sent by %s", opened.Author, c.Identity)
 	}
 	if opened.Kind == roster.Right {
 		if err := k.checkRightInPolicy(c.Subject(), opened.Evidence); err != nil {
@@ -109,7 +109,8 @@ func (k *Keeper) checkShareLocked(author string) error {
 		}
 	}
 	if open >= maxOpen || kept >= maxKept {
-		return call.Errorf(call.TooMany, "%s has %d waiting requests, and %d in two days; see: dominion approve",
+		return call.Errorf(call.TooMany, "%s has too many requests: %d pending, and %d in the last two days; see: "+
+			"dominion approve",
 			author, open, kept)
 	}
 	return nil
@@ -135,11 +136,11 @@ func (k *Keeper) findLocked(ctx context.Context, word string) (*request, error) 
 	if len(found) > 1 || word == "" {
 		return nil, call.Errorf(call.Invalid, "%.40q is too short to identify one request; see: dominion approve", word)
 	} else if len(found) == 0 && (k.Parent != nil || len(k.Fleet.Subs()) > 0) {
-		return nil, call.Errorf(call.NotFound, "there is no request %.40q for you at the overlord %s; "+
-			"if it was made at another, add --overlord with that one's address; "+
-			"its event names it: dominion events --open", word, k.Config.Name)
+		return nil, call.Errorf(call.NotFound, "no request %.40q was found for you at the overlord %s; if it was "+
+			"made at another overlord, add --overlord with its address; the request's event names that overlord: "+
+			"dominion events --open", word, k.Config.Name)
 	} else if len(found) == 0 {
-		return nil, call.Errorf(call.NotFound, "there is no request %.40q for you; see: dominion approve", word)
+		return nil, call.Errorf(call.NotFound, "no request %.40q was found for you; see: dominion approve", word)
 	}
 	return found[0], nil
 }
@@ -178,9 +179,10 @@ func (k *Keeper) AnswerRequest(
 	switch c := caller.From(ctx); {
 	case err != nil:
 	case r.stored.State == roster.Started || k.hasStarted(ctx, r):
-		err = call.Errorf(call.Conflict, "its order has started; to stop it: dominion job cancel %s", r.stored.Job)
+		err = call.Errorf(call.Conflict, "the request's order has already started; to stop it: dominion job "+
+			"cancel %s", r.stored.Job)
 	case !r.isOpen() || len(req.Msg.Approval) > 0 && r.stored.State != roster.Waiting:
-		err = call.Errorf(call.Conflict, "the request %s no longer waits: %s", r.id, r.stored.Detail)
+		err = call.Errorf(call.Conflict, "the request %s is no longer pending: %s", r.id, r.stored.Detail)
 	case len(req.Msg.Approval) > 0:
 		err = k.approveLocked(ctx, r, req.Msg.Approval)
 	default:
@@ -232,7 +234,7 @@ func (k *Keeper) ReadRequestFile(
 ) (*connect.Response[apipb.ReadRequestFileResponse], error) {
 	digest, err := blob.ParseDigest(req.Msg.Digest)
 	if err != nil || req.Msg.Offset < 0 {
-		return nil, call.Errorf(call.Invalid, "give a digest and an offset")
+		return nil, call.Errorf(call.Invalid, "a valid digest and offset are required")
 	}
 	copies, order, err := k.findFiles(ctx, req.Msg.Id)
 	if err != nil {
@@ -275,12 +277,12 @@ func (k *Keeper) AdmitOrder(ctx context.Context, p *job.Plan) error {
 		stages = p.Rollout.Rules.String()
 	}
 	if claim.Evidence != nil && (claim.Stages != stages || claim.DuringMaintenance != p.DuringMaintenance) {
-		err = call.Errorf(call.Denied, "the stages or --during-maintenance are not as they were signed")
+		err = call.Errorf(call.Denied, "the stages or --during-maintenance differ from what was signed")
 	}
 	for e := claim.Evidence; e != nil; e = e.Right {
 		err = cmp.Or(k.checkNotRestored(k.newest(), e, p.Order), err)
 		if why, is := k.Access.EndedRequests.Load(e.ID()); is {
-			err = call.Errorf(call.Denied, "the request %s is over: %s", e.ID(), why)
+			err = call.Errorf(call.Denied, "the request %s is no longer valid: %s", e.ID(), why)
 		}
 	}
 	if err != nil {

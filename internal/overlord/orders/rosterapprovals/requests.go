@@ -27,7 +27,8 @@ import (
 )
 
 // metaRequests holds each apipb.ApprovalRequest, sealed, by its id.
-var metaRequests = meta.NewFamily[[]byte]("request/", meta.Base64, meta.Report("a stored request is not used"))
+var metaRequests = meta.NewFamily[[]byte]("request/", meta.Base64, meta.Report("ignoring a stored approval request "+
+	"that cannot be read"))
 
 const (
 	// requestPrefix begins the subject of a request's audit records. Requests are also sealed for this text.
@@ -75,7 +76,7 @@ func (k *Keeper) loadRequests(ctx context.Context) error {
 		bad = cmp.Or(bad, proto.Unmarshal(plain, m))
 		e, invalid := roster.OpenEvidence(m.Evidence)
 		if bad = cmp.Or(bad, invalid); bad != nil {
-			k.Log.Error("a stored request is not used", "error", bad)
+			k.Log.Error("ignoring a stored approval request that cannot be read", "error", bad)
 			continue
 		}
 		r := &request{id: e.ID(), evidence: e}
@@ -177,15 +178,15 @@ func (k *Keeper) assess(m *apipb.ApprovalRequest, v *roster.Version) (*approval.
 	}
 	switch {
 	case !isOfUse:
-		return nil, call.Errorf(call.Invalid, "no approval would give %s more of these methods on these machines; "+
-			"see: dominion roster show", opened.Author)
+		return nil, call.Errorf(call.Invalid, "an approval would not give %s any additional rights for these "+
+			"methods on these machines; see: dominion roster show", opened.Author)
 	case verdict.IsHopeless:
 		return nil, verdict.Err()
 	}
 	given := slices.Sorted(maps.Keys(v.ListApprovals(opened.Evidence)))
 	if m.State, m.Detail = roster.Approved, "approved by "+strings.Join(given, ", "); verdict.Denied == nil {
 		if given == nil {
-			m.Detail = "the roster no longer wants an approval"
+			m.Detail = "the roster no longer requires an approval"
 		}
 		m.Approvers = slices.DeleteFunc(slices.Clone(m.Approvers), func(name string) bool { return !v.Has(name) })
 		return opened, nil

@@ -152,9 +152,9 @@ func TestRequestThatNoApprovalHelpsIsRefused(t *testing.T) {
 
 		s.wantError("no line", s.tryAsk("bob", s.newOrder("bob")), call.Denied, "does not let bob")
 		s.wantError("a stranger", s.tryAsk("eve", s.newOrder("eve")), call.Denied, "signed with is not in the roster")
-		s.wantError("another sender", s.tryAsk("bob", s.newOrder("alice")), call.Denied, "was sent by operator/bob")
+		s.wantError("another sender", s.tryAsk("bob", s.newOrder("alice")), call.Denied, "but sent by operator/bob")
 		s.wantError("other arguments", s.tryAsk("alice", altered), call.Invalid, "do not match the signature")
-		s.wantError("a useless right", s.tryAsk("alice", s.newRight("alice", "file.*")), call.Invalid, "no approval would")
+		s.wantError("a useless right", s.tryAsk("alice", s.newRight("alice", "file.*")), call.Invalid, "would not give")
 	})
 }
 
@@ -167,7 +167,7 @@ func TestAuthorHasALimitOfWaitingRequests(t *testing.T) {
 			s.ask(s.newOrder("alice"))
 		}
 
-		s.wantError("one more", s.tryAsk("alice", s.newOrder("alice")), call.TooMany, fmt.Sprint(maxOpen, " waiting"))
+		s.wantError("one more", s.tryAsk("alice", s.newOrder("alice")), call.TooMany, fmt.Sprint(maxOpen, " pending"))
 		s.must(s.tryAsk("alice", first))
 		s.must(s.tryAsk("bob", s.newOrder("bob")))
 		s.must(s.reject("alice", id, ""))
@@ -194,7 +194,8 @@ func TestRejectionOutlastsARestartAndDropsTheArguments(t *testing.T) {
 
 		m.Call.Evidence = rt.Vouch(s.requests.all[id].evidence.Statement, "alice", "bob").Encoded
 		plan := rt.Must(s.Jobs.PlanAhead(s.as("alice"), m.Call, ""))
-		s.wantError("its order, even with an approval", s.AdmitOrder(s.as("alice"), plan), call.Denied, "is over")
+		s.wantError("its order, even with an approval",
+			s.AdmitOrder(s.as("alice"), plan), call.Denied, "is no longer valid")
 	})
 }
 
@@ -242,7 +243,7 @@ func TestOrderIsAdmittedByTheRoster(t *testing.T) {
 
 		s.must(admit("alice", true, false))
 		s.must(admit("eve", false, false)) // Machines with the roster refuse it themselves.
-		s.wantError("an unsigned flag", admit("alice", true, true), call.Denied, "not as they were signed")
+		s.wantError("an unsigned flag", admit("alice", true, true), call.Denied, "differ from what was signed")
 		s.wantError("no line", admit("carol", true, false), call.Denied, "does not let carol")
 		s.wantError("no approval", admit("bob", true, false), call.Denied, "requires 1 approval")
 		s.wantError("no signature, to avoid the approval", admit("bob", false, false), call.Denied, "personal signature")
@@ -250,7 +251,7 @@ func TestOrderIsAdmittedByTheRoster(t *testing.T) {
 
 		s.must(admit("safe", true, false))
 		s.pass(23 * time.Hour)
-		s.wantEvent("on the day of an emergency", alarmEvent, "safe uses the line for emergencies")
+		s.wantEvent("on the day of an emergency", alarmEvent, "safe used the roster's emergency access")
 		s.pass(2 * time.Hour)
 		s.wantEvent("a day later", alarmEvent, "")
 	})

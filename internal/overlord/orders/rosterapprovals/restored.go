@@ -41,7 +41,7 @@ func (k *Keeper) checkNotRestored(v *roster.Version, e *roster.Evidence, order *
 	}
 
 	if askedMs < k.Storage.Restore().Ended.UnixMilli() && v != nil && len(v.ListApprovals(e)) > 0 {
-		return call.Errorf(call.Denied, "the request %s is over: %s", e.ID(), whyRestored)
+		return call.Errorf(call.Denied, "the request %s is no longer valid: %s", e.ID(), whyRestored)
 	}
 	return nil
 }

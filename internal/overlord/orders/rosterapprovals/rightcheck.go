@@ -30,8 +30,8 @@ func (k *Keeper) checkRightInPolicy(who policy.Subject, right *roster.Evidence) 
 			return errNoMethod(entry)
 		}
 		if !slices.ContainsFunc(matching, mayCall) {
-			return call.Errorf(call.Denied, "the overlord's policy does not let %s call %.100s there, and no approval "+
-				"changes that; see: dominion whoami", who.Name, entry)
+			return call.Errorf(call.Denied, "the overlord's policy does not let %s call %.100s there, even with an "+
+				"approval; see: dominion whoami", who.Name, entry)
 		}
 	}
 	return nil

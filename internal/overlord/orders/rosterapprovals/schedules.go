@@ -32,7 +32,7 @@ func (k *Keeper) AdmitSchedule(e *roster.Evidence, signed, removed time.Time) er
 	default:
 		return nil
 	}
-	return call.Errorf(call.Denied, "the request %s is over: %s", e.ID(), why)
+	return call.Errorf(call.Denied, "the request %s is no longer valid: %s", e.ID(), why)
 }
 
 // isVoidedByRemoval reports whether a request is unused, and AdmitSchedule would refuse it because of a removal.
@@ -45,7 +45,8 @@ func (k *Keeper) rejectScheduleLocked(ctx context.Context, r *request, actor, de
 	k.Access.EndedRequests.Store(r.id, detail) // From now on AdmitSchedule refuses it, so the answer below stays true.
 	if k.IsScheduleSet(r.id) {
 		k.Access.EndedRequests.Delete(r.id)
-		return call.Errorf(call.Conflict, "the schedule is approved and set; see: dominion schedule remove")
+		return call.Errorf(call.Conflict, "the schedule has already been approved and set; see: dominion schedule "+
+			"remove")
 	}
 	k.closeLocked(ctx, r, actor, roster.Rejected, detail)
 	return nil

@@ -115,10 +115,10 @@ func TestLossByRenamesLastsUntilTheNextSignature(t *testing.T) {
 		s.Fleet.Load([]string{"m1", "x2"}, nil)
 		s.restart()
 		s.pass(time.Second)
-		s.wantInNotices("ping has lost x2 by a rename", true)
+		s.wantInNotices("ping no longer covers x2 after a rename", true)
 
 		s.must(s.set("ping", 365*day))
-		s.wantInNotices("by a rename", false)
+		s.wantInNotices("after a rename", false)
 	})
 }
 

@@ -88,7 +88,8 @@ func (k *Keeper) describeEntry(p *plan, e *entry) *apipb.Schedule {
 
 	out.Unprotected = p.findUnprotected(e)
 	if unasked := fold(e.Among(k.peers.findUnasked(p))); unasked != "" && e.State == restored {
-		out.Unprotected["offline or too old to tell whether it had a newer version, from after the backup"] = unasked
+		out.Unprotected["offline or too old to report whether it has a version of the schedule that is newer than "+
+			"the backup"] = unasked
 	}
 
 	add := func(s summary, job string) {

@@ -42,7 +42,7 @@ func (x *exchange) encodeOffer() []byte {
 func (x *exchange) readReceipt(answer []byte) (delivery.Outcome, error) {
 	var receipt schedules.Receipt
 	if err := json.Unmarshal(answer, &receipt); err != nil {
-		return 0, call.Errorf(call.Invalid, "the answer to %s: %v", session.MethodSchedules, err)
+		return 0, call.Errorf(call.Invalid, "the response to %s is invalid: %v", session.MethodSchedules, err)
 	}
 
 	k, p := x.k, x.k.readOfferedPlan()

@@ -41,7 +41,7 @@ func (x *exchange) takeHoldings(answer schedules.Holdings) {
 			return
 		}
 		if err := k.takeBack(x.peer, q.text); err != nil {
-			k.Log.Warn("schedule not taken back", "machine", x.peer.Name, "error", err)
+			k.Log.Warn("cannot recover a schedule from the machine", "machine", x.peer.Name, "error", err)
 		}
 	}
 

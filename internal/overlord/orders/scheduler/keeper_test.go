@@ -166,7 +166,7 @@ func TestFullOverlordStillReplacesASchedule(t *testing.T) {
 func TestScheduleWarnsBeforeItsEnd(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		s.must(s.set("short", 10*day))
-		if s.pass(9*day + time.Hour); !strings.Contains(fmt.Sprint(s.Notices()), "short ends at") {
+		if s.pass(9*day + time.Hour); !strings.Contains(fmt.Sprint(s.Notices()), "short expires at") {
 			t.Error(s.Notices())
 		}
 		if s.pass(day); s.find("short").State != ended || len(s.Notices()) > 0 {

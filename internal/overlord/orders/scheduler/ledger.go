@@ -67,7 +67,7 @@ func (l *ledger) settle(ctx context.Context) (err error) {
 
 func (l *ledger) storeReport(ctx context.Context, in *intake) error {
 	if l.waiting.Load() > maxWaiting {
-		return call.Errorf(call.Unavailable, "too many results of schedules wait here")
+		return call.Errorf(call.Unavailable, "too many results of scheduled runs are queued on this overlord")
 	}
 	for i := range in.results {
 		if l.waiting.Load() > maxWaitingOutputs {

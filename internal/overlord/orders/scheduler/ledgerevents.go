@@ -56,7 +56,7 @@ func (e *entry) describeProblem(r schedules.Run) (value, text string) {
 	case r.Changed && e.DryRun:
 		return "drift" + name(steps.Outcome.Changed), run + " would change something" + see
 	}
-	return "", run + " was in order"
+	return "", run + " was OK"
 }
 
 // raiseEvents raises an event for each machine whose newest result differs in kind from its last one.

@@ -89,7 +89,7 @@ func (in *intake) recordRepeat(ctx context.Context, tx *store.Tx, r schedules.Ru
 
 	name, now := repeatPrefix+doc.Name, time.Now()
 	text := fmt.Sprintf("the run of %s was repeated or resumed (%s), so the machine was reverted or cloned; "+
-		"check it, and then: dominion events close %s %s", slot, r.Code, r.Machine, name)
+		"check the machine, then run: dominion events close %s %s", slot, r.Code, r.Machine, name)
 	in.lastEvent, err = tx.AddNewEvent(ctx, store.Event{
 		Source: eventstore.OwnSource, Machine: r.Machine, Name: name, Level: int(event.Warning),
 		Text: truncate.Line(text, event.MaxText), Value: slot, Time: now, Since: now, Received: now,

@@ -23,7 +23,7 @@ import (
 )
 
 // whyAbsent is the detail of a run that an ephemeral machine was not there for.
-const whyAbsent = "the machine is ephemeral, and was not there for this run"
+const whyAbsent = "the machine is ephemeral, and was not available for this run"
 
 // isExcusedAsEphemeral reports whether an ephemeral machine is offline, or may have got the schedule only after a slot.
 func (l *ledger) isExcusedAsEphemeral(name string, slot time.Time) bool {
@@ -46,7 +46,7 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 	wasRestored := p.Restore.Held() || r.Slot.Before(p.Restore.Ended) && !e.Restore.Equal(p.Restore.Ended)
 	var news []schedules.Run
 	for _, name := range r.awaited {
-		absent := schedules.Run{Slot: r.Slot, Machine: name, Code: call.NoAnswer, Detail: "no result has come"}
+		absent := schedules.Run{Slot: r.Slot, Machine: name, Code: call.NoAnswer, Detail: "no result was received"}
 		switch hasBegun := l.findBegun(e, name).isOf(id, r.Slot); {
 		case e.State == replaced && l.findReported(e.Name, name).Finished >= r.Slot.UnixMilli():
 			total.Counts.Targeted-- // It has run the next version, so a rerun of this job must leave it out.
@@ -56,7 +56,7 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 		case l.isExcusedAsEphemeral(name, r.Slot) && !hasBegun:
 			absent.Code, absent.Detail = call.Stopped, whyAbsent
 		case hasBegun:
-			absent.Detail = "it has begun the run, and no result has come"
+			absent.Detail = "the machine started the run, but no result was received"
 			if wasRestored {
 				absent.Detail += errtext.BeforeRestore
 			}
@@ -87,7 +87,7 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 		return errors.Join(e.addJob(ctx, tx, r.Slot, results), tx.DeleteRuns(ctx, reported),
 			tx.SetScheduleState(ctx, e.ID, text))
 	}); err != nil {
-		return fmt.Errorf("close a run of schedule %s: %w", e.Name, err)
+		return fmt.Errorf("finish a run of schedule %s: %w", e.Name, err)
 	}
 	e.book.Store(next)
 	l.arrived.Store(true) // That measures the waiting results again.

@@ -11,8 +11,8 @@ import (
 	"dominion/internal/work/steps"
 )
 
-const whyMoving = "not connected to the overlord that brings the schedules; " +
-	"if it has moved, remove it at the old one: dominion machines remove"
+const whyMoving = "not connected to the overlord that delivers its schedules; if the machine has moved, remove it " +
+	"at the old overlord: dominion machines remove"
 
 // TellOfMaintenance waits until some sorted machines have heard of their maintenance, so that not even a short one
 // passes a run by. It returns what may run nevertheless.

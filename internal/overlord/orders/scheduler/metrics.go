@@ -73,17 +73,20 @@ func (l *ledger) collectMetrics(_ context.Context, s *core.Scrape) {
 	}
 
 	add := s.Gauge("dominion_schedules_problems",
-		"Machines of the tree whose last run has a problem, summed over the active schedules.", "problem")
+		"Machines, including those below sub-overlords, whose last run had a problem, summed over the active "+
+			"schedules.", "problem")
 	for kind, n := range totals {
 		add(float64(n), kind)
 	}
 }
 
 func (m *measured) addSeries(s *core.Scrape, name string) {
-	s.Gauge("dominion_schedule_state", "1 for the state that the schedule has.", "schedule", "state")(1, name, m.state)
+	s.Gauge("dominion_schedule_state", "1 for the current state of the schedule.", "schedule",
+		"state")(1, name, m.state)
 
 	addProblem := s.Gauge("dominion_schedule_problems",
-		"Machines of the tree whose last run of the schedule has a problem.", "schedule", "problem")
+		"Machines, including those below sub-overlords, whose last run of the schedule had a problem.", "schedule",
+		"problem")
 	if m.state == active {
 		for kind, n := range m.problems {
 			addProblem(float64(n), name, kind)
@@ -98,7 +101,8 @@ func (m *measured) addSeries(s *core.Scrape, name string) {
 	addTime(float64(m.lastRun.Slot.Unix()), name)
 
 	addResult := s.Gauge("dominion_schedule_last_run_machines",
-		"Machines of the tree by their result in the last finished run.", "schedule", "result")
+		"Machines, including those below sub-overlords, by their result in the last finished run.", "schedule",
+		"result")
 	counts := m.lastRun.Counts
 	addResult(float64(counts.Answered), name, "ok")
 	addResult(float64(counts.Failed), name, "failed")

@@ -47,7 +47,7 @@ func (k *Keeper) publishNotices() {
 	defer k.mu.Unlock()
 	p := k.plan.Load()
 	if p.unreadable > 0 {
-		warn("%s of the store cannot be read; see the overlord's log", phrase.Plural(p.unreadable, "schedule"))
+		warn("cannot read %s from the store; see the overlord's log", phrase.Plural(p.unreadable, "schedule"))
 	}
 	for _, e := range p.entries {
 		if e.State == paused {
@@ -89,18 +89,18 @@ func (k *Keeper) publishNotices() {
 func (k *Keeper) describeEnd(p *plan, e *entry, now time.Time) string {
 	switch {
 	case e.State == revoked:
-		return "has ended, since " + e.Signer.Identity.String() + " was revoked" + p.describeRenewal(e, "")
+		return "has ended because " + e.Signer.Identity.String() + " was revoked" + p.describeRenewal(e, "")
 	case e.State == restored:
-		return "has ended with a restore" + p.describeRenewal(e, "")
+		return "has ended because the overlord was restored" + p.describeRenewal(e, "")
 	case !e.isLive():
 	case e.lease.End().Sub(now) < warnTime && k.Keys.Root == nil:
 		return "runs only until " + e.lease.End().Format(time.DateOnly) +
-			", unless the host with the root key is active again"
+			", unless the host with the root key becomes active again"
 	case e.lease.End().Sub(now) < warnTime:
-		return "runs only until " + e.lease.End().Format(time.DateOnly) + ", since the login of " + e.Operator() +
-			" has ended" + p.describeRenewal(e, "")
+		return "runs only until " + e.lease.End().Format(time.DateOnly) + ", because the login of " + e.Operator() +
+			" has expired" + p.describeRenewal(e, "")
 	case e.Until.Sub(now) < min(warnTime, e.Until.Sub(e.From)/10):
-		return "ends at " + phrase.Stamp(e.Until.UnixMilli()) + p.describeRenewal(e, " --until 1y")
+		return "expires at " + phrase.Stamp(e.Until.UnixMilli()) + p.describeRenewal(e, " --until 1y")
 	}
 	return ""
 }
@@ -153,13 +153,14 @@ func (p *plan) describeDifferences(e *entry) (texts []string) {
 
 	c := e.comparison.Load()
 	if c.problem != "" {
-		texts = append(texts, "keeps its machines, but its target is no longer valid; see: dominion schedule show "+e.Name)
+		texts = append(texts, "still runs on the same machines, but its target is no longer valid; see: dominion "+
+			"schedule show "+e.Name)
 	} else if text := schedules.DescribeDifference(fold(c.gains), fold(c.loses)); text != "" {
-		texts = append(texts, text+"; to sign it for today's machines"+sign)
+		texts = append(texts, text+"; to sign it for the machines that match now"+sign)
 	}
 	if lost := p.listRenamedOut(e); len(lost) > 0 {
-		texts = append(texts, "has lost "+truncate.Marked(fold(lost), 200)+
-			" by a rename; set it again with a wider target, or to accept that"+sign)
+		texts = append(texts, "no longer covers "+truncate.Marked(fold(lost), 200)+
+			" after a rename; set it again with a wider target, or to accept the change"+sign)
 	}
 	return texts
 }
@@ -174,6 +175,6 @@ func (p *plan) describeOverlooked(e *entry) string {
 	if next.Name != e.Name || !next.isLive() || next.IsReturned || next.Since.Before(p.Restore.Ended) {
 		return ""
 	}
-	return fmt.Sprintf("was signed before a machine returned the version of %s, which a restore had lost; set or sign "+
-		"it again after you have read: dominion schedule show %s", phrase.StampOf(&e.From), e.ID)
+	return fmt.Sprintf("was signed before its version of %s, lost in a restore, was recovered from a machine; set "+
+		"or sign it again after you review that version: dominion schedule show %s", phrase.StampOf(&e.From), e.ID)
 }

@@ -33,7 +33,7 @@ func (k *Keeper) newSender() *delivery.Sender {
 			return k.composeOffer, nil
 		},
 		LogFailure: func(machine string, err error) {
-			k.Log.Warn("schedules not delivered", "machine", machine, "error", err)
+			k.Log.Warn("cannot deliver schedules to the machine", "machine", machine, "error", err)
 		},
 	})
 }

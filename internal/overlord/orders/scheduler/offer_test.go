@@ -94,7 +94,7 @@ func TestUnableMachineIsAskedAgainAfterAMinute(t *testing.T) {
 		a := s.connect("m1", session.FeatureSchedules)
 		a.isFull.Store(true)
 		s.wantOffers(a, "1/0", "1/1")
-		s.wantUnable("map[the document was not accepted:[m1]]")
+		s.wantUnable("map[the schedule was not accepted:[m1]]")
 
 		a.isFull.Store(false)
 		s.pass(time.Minute)

@@ -39,11 +39,11 @@ func (p *plan) findUnprotected(e *entry) map[string]string {
 		}
 	}
 
-	add(outdated, "an agent or sub-overlord of version 0.3.0 may repeat a run after a snapshot, make up for a skipped "+
-		"one, overlap with schedule run, and miss a stop after a restore")
+	add(outdated, "an agent or sub-overlord of version 0.3.0 may repeat a run after a snapshot is restored, catch "+
+		"up on a skipped run, overlap with a manual run, and miss a stop after a restore")
 	if plan, _ := e.readSteps(); plan != nil && plan.HasCleanup() {
-		add(outdated, "with version 0.3.0, a maintenance or a freeze during a run skips the always steps, "+
-			"and a run that never finishes opens no event for them")
+		add(outdated, "with version 0.3.0, a maintenance or a freeze during a run skips the cleanup steps (always), "+
+			"and a run that never finishes raises no event about them")
 	}
 	add(filter(outdated, func(name string) bool { return p.via[name] != name && p.outdated[p.via[name]] }),
 		"a sub-overlord of version 0.3.0 neither pauses nor stops a cloned machine")

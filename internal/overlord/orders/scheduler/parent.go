@@ -43,7 +43,7 @@ func (k *Keeper) Inherit(ctx context.Context, raw []byte) (schedules.Receipt, er
 	ctx, stop := context.WithTimeout(ctx, saveTime)
 	defer stop()
 	if err := awaitStored(ctx); err != nil {
-		k.Log.Warn("schedules of the parent not all stored", "error", err)
+		k.Log.Warn("cannot store all schedules from the parent", "error", err)
 	}
 
 	receipt := k.makeReceipt(p)
@@ -135,7 +135,7 @@ func (k *Keeper) adoptDocuments(offer schedules.Offer, documents []schedules.Sig
 	case <-time.After(adoptTime):
 	}
 	if err != nil {
-		k.Log.Warn("schedules of the parent not all stored", "error", err)
+		k.Log.Warn("cannot store all schedules from the parent", "error", err)
 	}
 	k.change(func(d *draft) {
 		if d.above.Now.Equal(offer.Now) {

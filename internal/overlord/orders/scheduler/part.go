@@ -22,9 +22,9 @@ func (k *Keeper) Part() core.Part {
 		Collect:        k.ledger.collectMetrics,
 		RestoreEffects: k.listRestoreEffects,
 		Tasks: []core.Task{
-			core.Every(time.Second, "tend the schedules", k.Tend),
+			core.Every(time.Second, "maintain the schedules", k.Tend),
 			core.Every(time.Second, "forward the results of schedules", k.Forward),
-			core.Every(time.Second, "compare the targets of schedules", k.compareDueTargets),
+			core.Every(time.Second, "check whether the targets of schedules have changed", k.compareDueTargets),
 		},
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodRuns, k.answerRuns),

@@ -112,7 +112,8 @@ func (k *Keeper) findControlled(ctx context.Context, name string) (*entry, error
 		return nil, errNoSchedule(name)
 	}
 	if e.State == stopped {
-		return nil, call.Errorf(call.NotFound, "%s was stopped, and its steps are gone; see: dominion schedule set", name)
+		return nil, call.Errorf(call.NotFound, "the schedule %s was stopped, and its steps were deleted; see: "+
+			"dominion schedule set", name)
 	}
 	return e, nil
 }
@@ -131,8 +132,8 @@ func (k *Keeper) admitResume(ctx context.Context, seen *entry) error {
 	case e == nil:
 		return errNoSchedule(seen.Name)
 	case !e.isLive():
-		return call.Errorf(call.Conflict, "%s has the state %s, and needs a new signature first; "+
-			"see: dominion schedule show %[1]s", e.Name, e.State)
+		return call.Errorf(call.Conflict, "the schedule %s is in the state %s, and must be signed again first; see: "+
+			"dominion schedule show %[1]s", e.Name, e.State)
 	case !e.lease.Covers(time.Now()):
 		return call.Errorf(call.Conflict, "the lease of %s has expired%s", e.Name, p.describeRenewal(e, ""))
 	case caller.From(ctx).Name == e.Operator(): // Each plan checks the signer's rights.

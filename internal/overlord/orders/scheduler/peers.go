@@ -130,7 +130,8 @@ func classifyExcuses(excuses []schedules.Excuse) {
 // boundReceipt keeps only what a peer of its role may say.
 func boundReceipt(r schedules.Receipt, name string, isSub bool) schedules.Receipt {
 	for _, id := range r.Lacks {
-		r.Unable = append(r.Unable, schedules.Excuse{ID: id, Machines: r.Machines, Why: "the document was not accepted"})
+		r.Unable = append(r.Unable, schedules.Excuse{ID: id, Machines: r.Machines, Why: "the schedule was not " +
+			"accepted"})
 	}
 	r.Lacks, r.Unable = nil, r.Unable[:min(len(r.Unable), 10*schedules.Max)]
 	r.Holdings, r.Renames = schedules.Holdings{}, r.Renames[:min(len(r.Renames), schedules.MaxRenames)]

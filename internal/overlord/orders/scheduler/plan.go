@@ -224,7 +224,7 @@ func describeStop(e *entry, why string, unsigned bool, verdict *roster.Verdict) 
 	fix := fmt.Sprintf("%s runs: dominion schedule sign %s", e.Operator(), e.Name)
 	switch {
 	case unsigned:
-		fix = "a person of the roster repeats its dominion schedule set"
+		fix = "a person in the roster must repeat its dominion schedule set command"
 	case verdict.IsHopeless:
 		fix = fmt.Sprintf("a keeper gives %s the right with: dominion roster edit", e.Operator())
 	}

@@ -98,9 +98,9 @@ func (k *Keeper) explainStale(p *plan, e *entry) string {
 	case e.isBlocked:
 		return schedules.Blocked
 	case len(p.listRenamedOut(e)) > 0:
-		return "has lost a machine by a rename"
+		return "no longer covers a machine that was renamed"
 	case len(e.unable[recheck.ErrListed.Detail]) > 0:
-		return "lists an ephemeral machine that has enrolled since"
+		return "names an ephemeral machine that enrolled after it was signed"
 	}
 	return ""
 }

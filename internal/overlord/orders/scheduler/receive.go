@@ -66,8 +66,8 @@ func (k *Keeper) sortOut(from pki.Identity, report schedules.Report) (*intake, e
 		}
 	}
 	if len(in.strange) > 0 && k.peers.awaitsHoldings(p, from.Name) {
-		return nil, call.Errorf(call.Busy, "the overlord has not yet recovered the schedules of these results from "+
-			"the machines")
+		return nil, call.Errorf(call.Busy, "these results belong to schedules that the overlord has not yet "+
+			"recovered from the machines")
 	}
 	return in, nil
 }

@@ -51,7 +51,7 @@ func (k *Keeper) RedactSchedule(
 	sum := &apipb.RedactResponse{Line: true, NotReached: append(left,
 		"the machines' own logs and journals",
 		"other overlords that have had the schedule; run this command on each",
-		"backups, states that a restore has set aside, and exported copies of the audit log",
+		"backups, old state that a restore has set aside, and exported copies of the audit log",
 	)}
 	for _, run := range runs {
 		sum.Details += uint64(run.Details)
@@ -59,7 +59,7 @@ func (k *Keeper) RedactSchedule(
 		if run.Arguments {
 			sum.Open = true
 			sum.NotReached = append(sum.NotReached,
-				fmt.Sprintf("the coming results of an open job; when it has finished: dominion audit redact %s",
+				fmt.Sprintf("further results of a running job; when it has finished: dominion audit redact %s",
 					run.Job))
 		}
 	}
@@ -84,7 +84,7 @@ func (k *Keeper) redactVersions(ctx context.Context, name string) (isKnown bool,
 
 	isInRun := func(e *entry) bool { return e.Name == name && (len(e.book.Load().Open) > 0 || e.Kept != nil) }
 	if slices.ContainsFunc(p.entries, isInRun) {
-		left = append(left, "the steps and results of a run under way, until it becomes a job")
+		left = append(left, "the steps and results of a run in progress, until it becomes a job")
 	}
 	if newest.signed.Args != nil {
 		left = append(left, "the signed steps, which machines still run and log; "+

@@ -68,13 +68,14 @@ func (k *Keeper) PreviewRename(
 ) (*connect.Response[apipb.PreviewRenameResponse], error) {
 	r := schedules.Rename{Old: req.Msg.OldName, New: req.Msg.NewName}
 	if !r.IsValid() {
-		return nil, call.Errorf(call.Invalid, "a rename needs two names of machines")
+		return nil, call.Errorf(call.Invalid, "a rename requires two valid machine names")
 	}
 
 	c := caller.From(ctx)
 	asked := policy.Request{Who: c.Subject(), Calls: policy.CallsOf(session.OrderRename), Count: 1}
 	if !c.Local && len(k.Access.Policy().Check(asked, []string{r.Old, r.New}).Denied) > 0 {
-		return nil, call.Errorf(call.Denied, "operator %q needs %s on both names", c.Name, session.OrderRename)
+		return nil, call.Errorf(call.Denied, "operator %q needs the right to call %s on both names",
+			c.Name, session.OrderRename)
 	}
 
 	e := k.findRenameEffect(ctx, r)

@@ -26,7 +26,7 @@ func (k *Keeper) takeBack(from pki.Identity, text []byte) error {
 	case p.findEntry(e.ID) != nil:
 		return nil
 	case e.Overlord != k.Config.Name, from.Role != pki.Overlord && !e.Names(from.Name):
-		return errors.New("it is for another overlord or machine")
+		return errors.New("the schedule is for a different overlord or machine")
 	case len(p.entries) >= 2*maxVersions:
 		return errors.New("the overlord has too many versions of schedules")
 	}

@@ -47,6 +47,6 @@ func (k *Keeper) checkReplacement(ctx context.Context, e *entry) error {
 		ListProtected: k.AllParts.Roster().ListProtected,
 	}
 	return k.judge.CheckReplacement(ctx, x, "the schedule "+e.Name,
-		"a person of the roster who has the right can make this change; "+
+		"this change must be made by a person in the roster who has the right to do so; "+
 			"to remove the schedule: dominion schedule remove "+e.Name)
 }

@@ -36,7 +36,7 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 		{name: "approved", lines: guarded, key: "ann", approver: "bob", state: active},
 		{name: "outside its window now", lines: onMonday, key: "ann", state: active},
 		{
-			name: "window closed for good", key: "ann", state: "blocked", says: []string{"no coming run is allowed"},
+			name: "window closed for good", key: "ann", state: "blocked", says: []string{"no future run is allowed"},
 			lines: `{operators: ann, methods: '*', targets: '*', when: 'now < timestamp("1999-01-01T00:00:00Z")'}`,
 		},
 		{

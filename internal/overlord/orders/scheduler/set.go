@@ -102,7 +102,8 @@ func (k *Keeper) checkCanSet() error {
 		return err
 	}
 	if k.Keys.Root == nil {
-		return call.Errorf(call.Unavailable, "a schedule needs the root key, which this standby host lacks")
+		return call.Errorf(call.Unavailable, "setting a schedule requires the root key, which this standby host "+
+			"does not have")
 	}
 	return nil
 }
@@ -110,9 +111,9 @@ func (k *Keeper) checkCanSet() error {
 func (k *Keeper) checkAddressAndTime(e *entry) error {
 	switch now := time.Now(); {
 	case e.Overlord != k.Config.Name:
-		return call.Errorf(call.Invalid, "the schedule is for another overlord, %.80q", e.Overlord)
+		return call.Errorf(call.Invalid, "the schedule was signed for a different overlord, %.80q", e.Overlord)
 	case now.Sub(e.From).Abs() > call.Tolerance+e.Spread+e.timeForApproval() || e.Serial > 1<<53:
-		return call.Errorf(call.ClockSkew, "it was signed at %s, and the overlord's clock shows %s",
+		return call.Errorf(call.ClockSkew, "the schedule was signed at %s, but the overlord's clock shows %s",
 			phrase.StampOf(&e.From), phrase.StampOf(&now))
 	}
 	return nil
@@ -128,7 +129,8 @@ func (e *entry) timeForApproval() time.Duration {
 
 func (k *Keeper) checkIsTop() error {
 	if k.Parent != nil {
-		return call.Errorf(call.Invalid, "the top overlord keeps all schedules, also for the machines of this one")
+		return call.Errorf(call.Invalid, "schedules are managed on the top overlord, including those for this "+
+			"overlord's machines")
 	}
 	return nil
 }
@@ -153,7 +155,7 @@ func (k *Keeper) admitVersion(ctx context.Context, p *plan, e *entry) error {
 }
 
 func errJustChanged(name string) error {
-	return call.Errorf(call.Conflict, "somebody has just changed the schedule %s; try again", name)
+	return call.Errorf(call.Conflict, "someone else has just changed the schedule %s; try again", name)
 }
 
 // admitSteps returns nil if the caller may call each step on some machines.
@@ -179,5 +181,5 @@ func (k *Keeper) admitOwner(ctx context.Context, e *entry) (err error) {
 }
 
 func errNoSchedule(name string) error {
-	return call.Errorf(call.NotFound, "there is no schedule %.60q; see: dominion schedule list", name)
+	return call.Errorf(call.NotFound, "unknown schedule %.60q; see: dominion schedule list", name)
 }

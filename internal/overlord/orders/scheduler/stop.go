@@ -93,11 +93,12 @@ func (k *Keeper) findOwned(ctx context.Context, name string) (*plan, *entry, err
 	case e != nil:
 		return p, e, k.admitOwner(ctx, e)
 	case len(unasked) > 0:
-		return p, nil, call.Errorf(call.NotFound, "there is no schedule %.60q in the backup, and nothing was stopped; "+
-			"it MAY RUN until the hold ends on machines that are offline or too old to tell: %.300s", name, fold(unasked))
+		return p, nil, call.Errorf(call.NotFound, "the schedule %.60q is not in the backup, and nothing was "+
+			"stopped; until the hold ends, it MAY RUN on these machines, which are offline or too old to report it: "+
+			"%.300s", name, fold(unasked))
 	case p.Roster != nil:
-		return p, nil, call.Errorf(call.NotFound, "there is no schedule %.60q; see: dominion schedule list; to stop "+
-			"one that is approved but not set yet, reject its request, which this lists: dominion approve --all", name)
+		return p, nil, call.Errorf(call.NotFound, "unknown schedule %.60q; see: dominion schedule list; to stop one "+
+			"that is approved but not set yet, reject its request; to list the requests: dominion approve --all", name)
 	}
 	return p, nil, errNoSchedule(name)
 }
@@ -142,7 +143,7 @@ func (k *Keeper) Revoke(ctx context.Context, names []string) (mayRun map[string]
 	awaitStored := k.saveStops()
 	p := k.awaitPeers(ctx, confirmTime)
 	if err := awaitStored(ctx); err != nil {
-		k.Log.Error("end of schedules not stored yet", "error", err)
+		k.Log.Error("the revocation of schedules could not be stored yet", "error", err)
 	}
 
 	mayRun = make(map[string]string)

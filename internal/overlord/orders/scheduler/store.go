@@ -76,7 +76,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 			e, err := k.readRow(row)
 			if err != nil {
 				d.unreadable++
-				k.Log.Error("stored schedule not used", "id", row.ID, "error", err)
+				k.Log.Error("ignoring a stored schedule that cannot be read", "id", row.ID, "error", err)
 				continue
 			}
 			k.written.rows[e.ID] = d.addEntry(e).describeRow()
@@ -201,7 +201,7 @@ func (k *Keeper) saveAtShutdown(ctx context.Context) {
 
 	k.readPlan()
 	if err := k.lockAndSave(store.Urgent(ctx)); err != nil {
-		k.Log.Warn("latest state of the schedules not stored", "error", err)
+		k.Log.Warn("cannot store the latest state of the schedules", "error", err)
 	}
 }
 

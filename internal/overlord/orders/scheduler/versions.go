@@ -86,7 +86,8 @@ func (v *versions) findRoom(replacing *entry) (oldest *entry, _ error) {
 	}
 	switch full := len(v.entries) >= maxVersions; {
 	case count >= schedules.Max, full && oldest == nil:
-		return nil, call.Errorf(call.TooMany, "the overlord keeps at most %d schedules; see: dominion schedule remove",
+		return nil, call.Errorf(call.TooMany, "the limit of %d schedules has been reached; see: dominion schedule "+
+			"remove",
 			schedules.Max)
 	case full:
 		return oldest, nil

@@ -50,7 +50,7 @@ func (k *Keeper) describeForCaller(ctx context.Context, p *plan, e *entry) *apip
 		maps.DeleteFunc(byReason, func(_, machines string) bool { return machines == "" })
 	}
 	if out.TargetProblem != "" && caller.From(ctx).Name != e.Operator() { // The text is for the signer's view.
-		out.TargetProblem = "its signer can see why"
+		out.TargetProblem = "only the operator who signed the schedule can see why"
 	}
 	return out
 }

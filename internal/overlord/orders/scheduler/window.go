@@ -38,7 +38,7 @@ func (k *Keeper) findClosedWindow(e *entry) closedWindow {
 			found.until = at
 		}
 		found.machines = denied
-		found.why = fmt.Sprintf("%sno coming run is allowed: %s; to fix it, a keeper runs: dominion roster edit",
+		found.why = fmt.Sprintf("%sno future run is allowed: %s; to fix it, a keeper runs: dominion roster edit",
 			errtext.StoppedByRoster, verdict.Why)
 		return len(denied) > 0
 	})

@@ -65,7 +65,7 @@ func answer(w http.ResponseWriter, status int, body any) {
 // serveStream takes the connection over from HTTP, and carries the stream on it.
 func (sv *Service) serveStream(w http.ResponseWriter, r *http.Request, rt route) error {
 	if r.ProtoMajor != 1 || r.Header.Get("Upgrade") != stream.Protocol {
-		return call.Errorf(call.Invalid, "a stream needs HTTP/1.1 with the header Upgrade: %s", stream.Protocol)
+		return call.Errorf(call.Invalid, "a stream requires HTTP/1.1 with the header Upgrade: %s", stream.Protocol)
 	}
 	below, err := sv.attach(r.Context(), rt, session.MaxDuplexWindow)
 	if err != nil {

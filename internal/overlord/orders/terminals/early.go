@@ -111,11 +111,11 @@ func (sv *Service) awaitDetour(ctx context.Context, rt route) error {
 		case <-ctx.Done():
 			return nil
 		case <-rt.job.Run.Closed():
-			return call.Errorf(call.Denied, "the job has ended without its stream")
+			return call.Errorf(call.Denied, "the job finished before its stream was opened")
 		case <-time.After(routeEvery):
 		}
 		if sv.Fleet.Session(rt.job.Run.NextHop(rt.machine)) != rt.next {
-			return call.Errorf(call.NoSession, "the way to %s has changed", rt.machine)
+			return call.Errorf(call.NoSession, "the route to %s has changed", rt.machine)
 		}
 	}
 }

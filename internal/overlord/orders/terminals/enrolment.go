@@ -27,7 +27,7 @@ func (sv *Service) enrolment(ctx context.Context, rt route, in stream.EnrolmentA
 	var b []byte
 	err = rt.next.Ask(ctx, session.MethodEnrolment, in, &b)
 	if err == nil && json.Unmarshal(b, &out) != nil {
-		err = call.Errorf(call.Unavailable, "the answer of %s cannot be read", rt.next.Peer())
+		err = call.Errorf(call.Unavailable, "cannot read the response from %s", rt.next.Peer())
 	}
 	return out, err
 }

@@ -67,11 +67,12 @@ func (sv *Service) routeOf(order string, mayUse func(*job.Plan) bool) (route, er
 		rt := route{job: r, machine: p.Machines()[0]}
 		hop := r.Run.NextHop(rt.machine)
 		if rt.next = sv.Fleet.Session(hop); rt.next == nil {
-			return route{}, call.Errorf(call.NoSession, "%s has no session with overlord/%s", hop, sv.Config.Name)
+			return route{}, call.Errorf(call.NoSession, "%s is not connected to overlord/%s", hop, sv.Config.Name)
 		}
 		return rt, nil
 	}
-	return route{}, call.Errorf(call.Denied, "overlord/%s has no open job %s of yours that waits for a stream", sv.Config.Name, id)
+	return route{}, call.Errorf(call.Denied, "overlord/%s has no running job %s of yours that is waiting for a "+
+		"stream", sv.Config.Name, id)
 }
 
 // attach takes one of the operator's slots, and opens the stream to the next hop. Call detach afterwards.
@@ -80,7 +81,8 @@ func (sv *Service) attach(ctx context.Context, rt route, maxWindow int) (*sessio
 	if err := sv.reserve(rt.job); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, hopTime, call.Errorf(call.NoAnswer, "%s did not take the stream within %s", rt.next.Peer().Name, hopTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, hopTime, call.Errorf(call.NoAnswer, "%s did not accept the stream "+
+		"within %s", rt.next.Peer().Name, hopTime))
 	defer cancel()
 	args := session.AttachArgs{Job: rt.job.Run.Plan.Order.Job.String(), Window: min(sv.chooseWindow(rt.next), maxWindow)}
 	if rt.isEarly {
@@ -94,7 +96,8 @@ func (sv *Service) attach(ctx context.Context, rt route, maxWindow int) (*sessio
 		sv.release(rt.job)
 	}
 	if call.CodeOf(err) == call.NotFound { // only a program without the method answers so
-		err = call.Errorf(call.Unavailable, "the program of %s is too old for terminals and tunnels; upgrade it first", rt.next.Peer())
+		err = call.Errorf(call.Unavailable, "the version of Dominion on %s is too old for terminals and tunnels; "+
+			"upgrade it first", rt.next.Peer())
 	}
 	return below, err
 }
@@ -120,7 +123,7 @@ func (sv *Service) reserve(r *jobs.Running) error {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	if _, taken := sv.open[r]; taken {
-		return call.Errorf(call.Conflict, "the job has its stream already")
+		return call.Errorf(call.Conflict, "the job already has a stream")
 	}
 	operator, n := r.Run.Plan.Operator, 0
 	for other := range sv.open {
@@ -133,7 +136,7 @@ func (sv *Service) reserve(r *jobs.Running) error {
 	}
 	if limit := sv.Config.Streams.PerOperator; n >= stream.Places(r.Run.Plan.Order.Method, limit) {
 		return call.Errorf(call.Busy, "operator %q has %d terminals and tunnels at overlord/%s, and the rest of the "+
-			"limit of %d is for terminals (streams: per_operator)", operator, n, sv.Config.Name, limit)
+			"limit of %d is reserved for terminals (streams: per_operator)", operator, n, sv.Config.Name, limit)
 	}
 	sv.open[r] = struct{}{}
 	return nil
@@ -168,14 +171,14 @@ func (sv *Service) relay(ctx context.Context, rt route, above io.ReadWriteCloser
 	case <-rt.job.Unwatched():
 		end(errOperatorGone)
 	case <-sv.Stopping:
-		end(fmt.Errorf("overlord/%s stops", sv.Config.Name))
+		end(fmt.Errorf("overlord/%s is stopping", sv.Config.Name))
 	}
 	sv.detach(rt, below, reasonOf(context.Cause(ctx)))
 	above.Close()
 	wg.Wait()
 }
 
-var errOperatorGone = errors.New("the operator's program is gone, or its connection was closed on the way")
+var errOperatorGone = errors.New("the operator's client has exited, or its connection was interrupted")
 
 func reasonOf(err error) error {
 	if errors.Is(err, io.EOF) {

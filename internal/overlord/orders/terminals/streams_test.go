@@ -164,7 +164,7 @@ func TestOperatorKeepsAPlaceForATerminal(t *testing.T) {
 	}{
 		{"a tunnel", first, call.OK, ""},
 		{"the same job again", first, call.Conflict, ""},
-		{"a second tunnel", running("alice", stream.MethodTunnel), call.Busy, "is for terminals"},
+		{"a second tunnel", running("alice", stream.MethodTunnel), call.Busy, "reserved for terminals"},
 		{"a terminal", running("alice", stream.MethodTerminal), call.OK, ""},
 		{"a second terminal", running("alice", stream.MethodTerminal), call.Busy, "has reached the limit of 2"},
 		{"another operator", running("bob", stream.MethodTunnel), call.OK, ""},
@@ -230,7 +230,7 @@ func TestMachineLearnsWhyItsStreamEnds(t *testing.T) {
 		_, above = net.Pipe()
 		machine = relayed(t, sv, above)
 		close(sv.Stopping)
-		wantReason(t, machine, "overlord/low stops")
+		wantReason(t, machine, "overlord/low is stopping")
 	})
 }
 

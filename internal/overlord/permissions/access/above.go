@@ -42,7 +42,7 @@ func (ac *Control) limitsForSubs() session.PolicyLimits {
 func (ac *Control) useLimits(text []byte) error {
 	var above session.PolicyLimits
 	if err := json.Unmarshal(text, &above); err != nil {
-		return call.Errorf(call.Invalid, "the limits of the parent: %v", err)
+		return call.Errorf(call.Invalid, "the policy limits from the parent are invalid: %v", err)
 	}
 	ac.limits.above.Store(above)
 	return nil
@@ -65,7 +65,7 @@ func (ac *Control) InheritLimits(ctx context.Context, args []byte) error {
 	above := ac.limitsAbove()
 	switch stored, _, err := metaLimits.Get(ctx, ac.Storage.DB); {
 	case errors.Is(err, meta.ErrDamaged):
-		ac.Log.Warn("the stored limits of the parent are replaced", "error", err)
+		ac.Log.Warn("replacing the stored policy limits from the parent, which are damaged", "error", err)
 	case err != nil || stored == above:
 		return err
 	}
@@ -91,8 +91,8 @@ func (ac *Control) newLimitSender() *delivery.Sender {
 // checkLimitsAbove returns an error if this overlord must serve no operator over the network.
 func (ac *Control) checkLimitsAbove() error {
 	if above, p := ac.limitsAbove(), ac.Policy(); above.Calls && p == nil || above.Reading && !p.LimitsReading() {
-		return call.Errorf(call.Denied, "overlord/%s has no policy like its parent's, so it serves only root and the "+
-			"parent; go through the parent with --delegate, or copy the policy here", ac.Config.Name)
+		return call.Errorf(call.Denied, "overlord/%s has no policy as strict as its parent's, so it serves only "+
+			"root and the parent; go through the parent with --delegate, or copy the policy here", ac.Config.Name)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (ac *Control) LimitNotices() (out []*apipb.Notice) {
 	}
 	if older := ac.limits.sender.ListTooOld(); older != nil {
 		out = append(out, &apipb.Notice{Subject: "policy", Level: apipb.NoticeWarning, Text: "teams, conditions and " +
-			"rights to read are not enforced for operators who connect to " + target.Fold(older) + "; upgrade it"})
+			"read rights are not enforced for operators who connect to " + target.Fold(older) + "; upgrade it"})
 	}
 	return out
 }

@@ -77,7 +77,8 @@ func (ac *Control) callerOf(r *http.Request) (caller.Caller, error) {
 		return caller.Caller{Identity: id, Local: true, Cert: ac.Keys.Operator.Load()}, nil
 	}
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		return caller.Caller{}, call.Errorf(call.Denied, "an operator's certificate is needed; dominion login gives one")
+		return caller.Caller{}, call.Errorf(call.Denied, "an operator's certificate is needed; get one with: "+
+			"dominion login")
 	}
 	v, err := ac.verify(r.TLS.PeerCertificates)
 	if err != nil {

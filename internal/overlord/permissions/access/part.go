@@ -15,7 +15,7 @@ func (ac *Control) Part() core.Part {
 		Run:     ac.RelistUnlisted,
 		Notices: func() []*apipb.Notice { return slices.Concat(ac.PolicyNotices(), ac.LimitNotices()) },
 		Tasks: []core.Task{
-			core.Every(time.Second, "note the policy in the store", ac.SavePolicy),
+			core.Every(time.Second, "record the policy in the store", ac.SavePolicy),
 		},
 		FromParent: []session.Route{core.ReceiveFromParent(session.MethodLimits, ac.InheritLimits)},
 	})

@@ -67,8 +67,8 @@ func (ac *Control) AdmitResume(ctx context.Context, action, subject string) erro
 		return nil
 	}
 	ac.AuditDenied(ctx, c, action, subject, "policy")
-	return call.Errorf(call.Denied, "operator %q may resume nothing, because policy line %d has roster: approvals; "+
-		"ask a person to resume it", c.Name, line)
+	return call.Errorf(call.Denied, "operator %q may not resume anything, because policy line %d has roster: "+
+		"approvals; ask a person to resume it", c.Name, line)
 }
 
 // Policy returns the policy in force, or nil if there is no policy file.

@@ -29,7 +29,7 @@ const filePolicy = "had-policy"
 // metaPolicy holds the record of the policy that was last in force.
 var metaPolicy = meta.NewKey[policyRecord]("policy", meta.JSON, meta.Fail)
 
-const onlyRoot = "only root on the overlord's host may order or administer"
+const onlyRoot = "only root on the overlord's host may send orders or change settings"
 
 // policyRecord is what the store remembers of the policy.
 type policyRecord struct {
@@ -65,7 +65,8 @@ func FindPolicy(configured, state string) string {
 func ReadPolicy(configured, state string) (*policy.Policy, error) {
 	p, err := minion.LoadPolicy(FindPolicy(configured, state))
 	if p == nil && err == nil && configured != "" {
-		err = fmt.Errorf("policy %s: there is no such file; to run without one, remove policy: from the configuration",
+		err = fmt.Errorf("policy %s: no such file; to run without a policy, remove the key policy from the "+
+			"configuration",
 			configured)
 	}
 	return p, err
@@ -108,14 +109,14 @@ func (ac *Control) OpenPolicy(ctx context.Context) error {
 		ac.Log.Warn("the policy was removed, so every operator may do everything", "path", ac.policyPath())
 	}
 	if err := ac.SavePolicy(ctx); err != nil {
-		ac.Log.Warn("policy not noted in the store; trying again", "error", err)
+		ac.Log.Warn("cannot record the policy in the store; retrying", "error", err)
 	}
 	return nil
 }
 
 func (ac *Control) errMissing() error {
-	return fmt.Errorf("this fleet has had a policy, and %s is missing; to allow everything, run: "+
-		"dominion reload --without-policy", ac.policyPath())
+	return fmt.Errorf("this fleet had a policy before, but %s is missing; to allow everything, run: dominion reload "+
+		"--without-policy", ac.policyPath())
 }
 
 // LoadPolicy reloads the policy file. After an error the old policy stays in force. If there is no old one, all
@@ -138,7 +139,8 @@ func (ac *Control) LoadPolicy() error {
 // DropPolicy lets every operator do everything, if there is no policy file.
 func (ac *Control) DropPolicy() error {
 	if ac.Config.Policy != "" {
-		return errors.New("the configuration names a policy; remove the key policy there, and restart the overlord")
+		return errors.New("the configuration names a policy file; remove the key policy from the configuration, and " +
+			"restart the overlord")
 	}
 	if p, err := ac.readPolicy(); p != nil || err != nil {
 		return fmt.Errorf("to run without a policy, remove %s first", ac.policyPath())
@@ -232,9 +234,9 @@ func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 		add(apipb.NoticeInfo, "%s, %d lines, in force since %s", path, p.Lines(), stamp(since))
 	case ac.checkLimitsAbove() != nil:
 	case p == nil && since.IsZero():
-		add(apipb.NoticeAdvice, "none, so every operator may do everything; to limit them, write %s", path)
+		add(apipb.NoticeAdvice, "none, so every operator may do everything; to limit them, create %s", path)
 	case p == nil:
-		add(apipb.NoticeAdvice, "removed on %s, so every operator may do everything; to limit them, write %s",
+		add(apipb.NoticeAdvice, "removed on %s, so every operator may do everything; to limit them, create %s",
 			stamp(since), path)
 	}
 	for _, text := range p.UnknownGroups() {
@@ -245,16 +247,16 @@ func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 	}
 	switch digest, err := policy.DigestOf(path); {
 	case refused != nil:
-		add(apipb.NoticeFailure, "%v; once the file is right, run: dominion reload", refused)
+		add(apipb.NoticeFailure, "%v; after you fix the file, run: dominion reload", refused)
 	case err != nil:
 		add(apipb.NoticeWarning, "the next start would fail: %v", err)
 	case digest == "" && p != nil:
-		add(apipb.NoticeWarning, "%s is gone, and a restart would allow everything; put it back", path)
+		add(apipb.NoticeWarning, "%s is missing, and a restart would allow everything; restore the file", path)
 	case digest != p.Digest():
 		add(apipb.NoticeWarning, "%s has changed and is not in force; run: dominion reload", path)
 	case foreign:
-		add(apipb.NoticeWarning, "%s differs from the policy that the store had on another host, or before a restore; "+
-			"check it, then run: dominion reload", path)
+		add(apipb.NoticeWarning, "%s differs from the policy that was in force on another host, or before a "+
+			"restore; check it, then run: dominion reload", path)
 	}
 	return out
 }

@@ -108,7 +108,7 @@ func TestConfiguredPolicyMustExist(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.Config.Policy = filepath.Join(t.TempDir(), "policy.yaml")
-	if err := h.restart(); err == nil || !strings.Contains(err.Error(), "there is no such file") {
+	if err := h.restart(); err == nil || !strings.Contains(err.Error(), "no such file; to run") {
 		t.Errorf("OpenPolicy = %v", err)
 	}
 	if err := h.DropPolicy(); err == nil || !strings.Contains(err.Error(), "the configuration names a policy") {
@@ -144,7 +144,7 @@ func TestHostWithoutThePolicyOfItsStoreServesOnlyRoot(t *testing.T) {
 	h.remove(filePolicy)
 	for range 2 {
 		must(t, h.restart())
-		h.wantPolicy("", apipb.NoticeFailure, "this fleet has had a policy")
+		h.wantPolicy("", apipb.NoticeFailure, "this fleet had a policy before")
 	}
 	must(t, h.DropPolicy())
 	h.faults.Sweep(t, "access.(*Control).SavePolicy", func() error { return h.SavePolicy(t.Context()) })
@@ -167,7 +167,7 @@ func TestHostWithAnotherPolicyThanItsStoreWarns(t *testing.T) {
 	h.remove(filePolicy)
 	h.writePolicy(onlyAlice)
 	must(t, h.restart())
-	h.wantPolicy("alice", apipb.NoticeWarning, "differs from the policy that the store had")
+	h.wantPolicy("alice", apipb.NoticeWarning, "differs from the policy that was in force")
 }
 
 func TestPolicyTakesEffectWhileTheStoreCannotNoteIt(t *testing.T) {
@@ -182,7 +182,7 @@ func TestPolicyTakesEffectWhileTheStoreCannotNoteIt(t *testing.T) {
 	h.faults.FailAll("access.(*Control).SavePolicy")
 	must(t, h.restart())
 	h.wantPolicy("alice", apipb.NoticeInfo, "in force since")
-	h.wantLogged("policy not noted in the store")
+	h.wantLogged("cannot record the policy in the store")
 	h.faults.Mend()
 	must(t, h.SavePolicy(t.Context()))
 	if h.remove(filePolicy); h.SavePolicy(t.Context()) != nil {

@@ -110,8 +110,8 @@ func (r *request) hold(n int64) error {
 	mine, all := r.held.Add(n), r.share.bytes.Add(n)
 	if all > operatorBytes && all > mine {
 		r.Release()
-		return call.Errorf(call.Busy, "the open requests of operator %q have more than %d MiB together; "+
-			"try again when one has finished", r.operator, operatorBytes>>20)
+		return call.Errorf(call.Busy, "the running requests of operator %q exceed %d MiB in total; try again when "+
+			"one has finished", r.operator, operatorBytes>>20)
 	}
 	return nil
 }

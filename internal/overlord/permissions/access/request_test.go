@@ -232,7 +232,7 @@ func TestFloodOfDenialsIsCountedAndSlowedDown(t *testing.T) {
 		eve := callerWith(t, h.Control, "eve")
 		h.faults.FailOnce("access.(*Control).AuditDenied", 0)
 		h.AuditDenied(t.Context(), eve, "made.up", "", "policy")
-		h.wantLogged("denial not on the audit log")
+		h.wantLogged("cannot write a denied request")
 		h.Log = slog.New(slog.DiscardHandler)
 		for range deniedPerMinute {
 			h.denials.Take(time.Now(), eve.Actor(), deniedPerMinute)

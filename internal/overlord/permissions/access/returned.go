@@ -38,7 +38,7 @@ func (ac *Control) NoteListNumber(s *session.Session, theirs uint64) {
 	if _, is := r.Ahead[name]; is || ac.Parent != nil || theirs <= known || len(r.Ahead) >= maxAhead {
 		return
 	}
-	ac.Log.Error("an agent has a newer revocation list than this overlord, and gets none", "machine", name,
+	ac.Log.Error("an agent has a newer revocation list than this overlord, so it is not sent updates", "machine", name,
 		"its_number", theirs, "number", known, "next", "dominion recover")
 	ac.Storage.ChangeRestore(func(r *store.Restore) {
 		if r.Ahead == nil {

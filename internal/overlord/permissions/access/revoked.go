@@ -123,7 +123,7 @@ func (ac *Control) RelistUnlisted(ctx context.Context) {
 			continue
 		}
 		if err := ac.Registrar.Relist(ctx); err != nil {
-			ac.Log.Debug("revoked certificates are not on the list yet", "error", err)
+			ac.Log.Debug("cannot add the revoked certificates to the revocation list yet", "error", err)
 		}
 	}
 }
@@ -134,8 +134,8 @@ func (ac *Control) UnlistedWarning() string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("revoked certificates that only this overlord refuses: %d; the other overlords learn of them "+
-		"when the host with the root key answers", n)
+	return fmt.Sprintf("revoked certificates that so far only this overlord refuses: %d; the other overlords will "+
+		"learn of them when the host with the root key is reachable", n)
 }
 
 // CutRevokedRequests ends the open requests of revoked operators.

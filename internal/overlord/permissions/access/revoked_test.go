@@ -84,7 +84,7 @@ func TestUnlistedRevocationIsTriedAgain(t *testing.T) {
 		cert, _ := issue(t, h.Control, "minion/web1")
 		h.AddUnlisted(listOf(cert).Entries())
 		run()
-		h.wantLogged("not on the list yet")
+		h.wantLogged("cannot add the revoked certificates")
 	})
 }
 

@@ -19,7 +19,7 @@ import (
 func (ac *Control) VerifySigner(c caller.Caller, p *job.Plan) error {
 	id, err := ac.VerifyOrder(p.Signed)
 	if err == nil && id != c.Identity {
-		return call.Errorf(call.Denied, "the order of %s was sent by %s", id, c.Identity)
+		return call.Errorf(call.Denied, "the order was signed by %s, but sent by %s", id, c.Identity)
 	}
 	return err
 }
@@ -55,7 +55,7 @@ func (ac *Control) verifyOrderAt(s call.Signed, now time.Time) (pki.Identity, er
 	}
 	pub, ok := v.Leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok {
-		return v.Identity, call.Errorf(call.BadOrder, "the operator's key is not ECDSA")
+		return v.Identity, call.Errorf(call.BadOrder, "the operator's key is not an ECDSA key")
 	}
 	if err := call.VerifySignature(pub, s.Order, s.Signature); err != nil {
 		return v.Identity, call.Errorf(call.BadOrder, "%v", err)
@@ -99,7 +99,7 @@ func (ac *Control) AuditDenied(ctx context.Context, c caller.Caller, action, sub
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTime)
 	defer cancel()
 	if err := ac.Storage.Record(last, rec); err != nil {
-		ac.Log.Error("denial not on the audit log", "error", err)
+		ac.Log.Error("cannot write a denied request to the audit log", "error", err)
 	}
 }
 

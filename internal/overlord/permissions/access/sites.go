@@ -50,8 +50,9 @@ func (ac *Control) ListSiteNotices(ctx context.Context, states map[string]sessio
 	add(session.PolicyOpen, apipb.NoticeWarning,
 		"no policy, so every operator who connects there may do everything; "+advice)
 	add(session.PolicyClosed, apipb.NoticeAdvice,
-		"no policy like this one, so nobody can give orders there while the link is down; copy the policy there")
+		"no policy as strict as this overlord's, so nobody can send orders there while the link is down; copy the "+
+			"policy there")
 	add(session.PolicyUnknown, apipb.NoticeAdvice,
-		"whether there is a policy is unknown, because of an older version; see there: dominion policy show")
+		"cannot tell whether it has a policy, because it runs an older version; see there: dominion policy show")
 	return out
 }

@@ -88,7 +88,7 @@ func (ac *Control) AdoptCert(ctx context.Context, leaf *x509.Certificate) {
 		return err
 	})
 	if err != nil {
-		ac.Log.Debug("certificate not recorded yet", "error", err)
+		ac.Log.Debug("the certificate could not be recorded yet", "error", err)
 	}
 }
 

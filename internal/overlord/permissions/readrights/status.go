@@ -18,7 +18,8 @@ func NarrowStatus(co *core.Core, v *policy.View, all *apipb.StatusResponse) *api
 		DelegateViews: all.DelegateViews, SubOverlords: all.SubOverlords, StrictOrders: all.StrictOrders,
 		OneFleet: all.OneFleet,
 		Notices: []*apipb.Notice{{
-			Subject: "policy", Level: apipb.NoticeInfo, Text: "you see a part of the fleet; see: dominion whoami",
+			Subject: "policy", Level: apipb.NoticeInfo, Text: "you can see only part of the fleet; see: dominion " +
+				"whoami",
 		}},
 	}
 	if all.AuditProblem != "" {

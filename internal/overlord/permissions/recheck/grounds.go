@@ -131,7 +131,7 @@ func (j Moment) refuseDenied(w *Work, machines []string, isFreeze bool) Refusal 
 	why := call.Errorf(call.Denied, "the policy no longer lets operator %q call %s on this machine",
 		w.Operator, strings.Join(d.rights, " or "))
 	if d.unmet != 0 {
-		why.Detail += fmt.Sprintf("; see the condition of its line %d", d.unmet)
+		why.Detail += fmt.Sprintf("; see the condition on line %d of the policy", d.unmet)
 	}
 	return Refusal{Machines: denied, Why: why, AllowsCleanup: isFreeze}
 }

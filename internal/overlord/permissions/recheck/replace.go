@@ -51,7 +51,7 @@ func (j *Judge) CheckReplacement(ctx context.Context, x Replacement, what, fix s
 	if lost == nil {
 		return nil
 	}
-	return call.Errorf(call.Denied, "nothing was changed, since that would stop %s on %s: %s; %s",
+	return call.Errorf(call.Denied, "nothing was changed, because the change would stop %s on %s: %s; %s",
 		what, describeMachines(ctx, lost), why, fix)
 }
 

@@ -12,9 +12,10 @@ import (
 var (
 	ErrRetired   = call.Errorf(call.Denied, "the machine was retired")
 	ErrStopped   = call.Errorf(call.Denied, "the ephemeral machine has shut down")
-	ErrSuccessor = call.Errorf(call.Denied, "the order is older than this machine, which has taken over the name")
+	ErrSuccessor = call.Errorf(call.Denied, "the order was created before this machine took over the name")
 	ErrListed    = call.Errorf(call.Denied,
-		"the schedule lists this name, but is older than the ephemeral machine; use a pattern, or sign it again")
+		"the schedule lists this name, but was signed before this ephemeral machine enrolled; use a pattern, or "+
+			"sign the schedule again")
 )
 
 // refuseRetired gives up on an own machine. A sub-overlord knows better what has become of the calls of its machines.

@@ -11,7 +11,7 @@ import (
 )
 
 var errTooOld = call.Errorf(call.Denied, "the order needs an approval, and this machine's agent or its sub-overlord "+
-	"is too old to check one; upgrade it, or name the machine under exempt in the roster")
+	"is too old to check one; upgrade it, or list the machine under exempt in the roster")
 
 // rosterVerdict caches what one version of the roster says of some work.
 type rosterVerdict struct {
@@ -93,7 +93,8 @@ func (j Moment) refuseByRoster(w *Work, machines []string) Refusal {
 	if e := w.Claim.Evidence; e != nil && e.Right != nil {
 		if why, isOver := j.access.EndedRequests.Load(e.Right.ID()); isOver {
 			guarded := filter(machines, func(m string) bool { return nameset.Contains(found.guarded, m) })
-			return Refusal{Machines: guarded, Why: call.Errorf(call.Denied, "the right %s is over: %s", e.Right.ID(), why)}
+			return Refusal{Machines: guarded, Why: call.Errorf(call.Denied, "the temporary right %s is no longer "+
+				"valid: %s", e.Right.ID(), why)}
 		}
 	}
 	if denied := filter(machines, func(m string) bool { return nameset.Contains(found.Denied, m) }); denied != nil {

@@ -21,7 +21,7 @@ const runnerPrefix = pki.SignOnPrefix + "ci."
 // identify finds the name, the teams and the usual life of a verified token's login. accessToken may be empty.
 func (c *setup) identify(ctx context.Context, t openid.Token, accessToken string) (login enrol.Login, err error) {
 	login = enrol.Login{Issuer: t.Issuer, Subject: t.Subject, Token: t.Digest, TokenEnds: t.Expiry}
-	err = call.Errorf(call.Denied, "the token is for another audience, %.200q", strings.Join(t.Audience, " "))
+	err = call.Errorf(call.Denied, "the token is for a different audience, %.200q", strings.Join(t.Audience, " "))
 	for _, r := range c.Runners {
 		if r.Issuer != t.Issuer || !slices.Contains(t.Audience, r.Audience) {
 			continue
@@ -58,14 +58,15 @@ func (c *setup) chooseTeams(p person, name string) ([]string, error) {
 	}
 
 	if !from.Has(claim) && (p.token.IsLeftOut(claim) || from.IsLeftOut(claim)) {
-		return nil, call.Errorf(call.Denied, "the provider has left out the claim %s of %s, as Entra ID does above 200 "+
-			"groups (overage); have it send only the groups that are assigned to the application, or roles", claim, name)
+		return nil, call.Errorf(call.Denied, "the provider omitted the claim %s for %s, as Entra ID does above 200 "+
+			"groups (overage); configure it to send only the groups that are assigned to the application, or roles",
+			claim, name)
 	}
 	has := strings.Join(groups, ", ")
 	if !from.Has(claim) {
 		has = "nothing; see " + p.suggestKeys("groups_claim")
 	}
-	return nil, call.Errorf(call.Denied, "%s is in no admitted group; the claim %s of %s has: %.300s",
+	return nil, call.Errorf(call.Denied, "%s is not in any group that may log in; the claim %s of %s contains: %.300s",
 		name, claim, from.name, cmp.Or(has, "nothing"))
 }
 
@@ -76,7 +77,7 @@ func checkClaims(r settings.Runner, claims openid.Claims) error {
 		prefix, isOpen := strings.CutSuffix(value, "*")
 		fits := func(got string) bool { return got == value || isOpen && strings.HasPrefix(got, prefix) }
 		if !slices.ContainsFunc(claims.List(key), fits) {
-			return call.Errorf(call.Denied, "no runner is admitted with %s=%.200q", key, claims.Text(key))
+			return call.Errorf(call.Denied, "no CI runner with %s=%.200q may log in", key, claims.Text(key))
 		}
 	}
 	return nil
@@ -94,7 +95,7 @@ func (c *setup) chooseName(p person) (string, error) {
 	given := from.Text(claim)
 	switch {
 	case given == "" || from.Text("sub") == "":
-		return "", call.Errorf(call.Denied, "%s lacks the claim sub or %s; see %s", from.name, claim,
+		return "", call.Errorf(call.Denied, "%s is missing the claim sub or %s; see %s", from.name, claim,
 			p.suggestKeys("name_claim"))
 	case claim == emailClaim && p.token.Text(verifiedClaim) == "false":
 		return "", refuseAddress(given)
@@ -102,7 +103,8 @@ func (c *setup) chooseName(p person) (string, error) {
 	name, err := call.ParseName(pki.SignOnPrefix + spellName(given))
 	if _, limited := policy.Limit(name); err != nil || limited || strings.HasPrefix(name, runnerPrefix) ||
 		!strings.HasPrefix(name, pki.SignOnPrefix) {
-		return "", call.Errorf(call.Denied, "%.100q cannot be an operator's name; see name_claim in overlord.yaml", given)
+		return "", call.Errorf(call.Denied, "%.100q is not a valid operator name; see name_claim in overlord.yaml",
+			given)
 	}
 	return name, nil
 }

@@ -39,15 +39,15 @@ func TestTokenGetsItsNameAndTeams(t *testing.T) {
 	}{
 		{"person", people, "dominion", ann("azp", "dominion"), "sso.ann [web]", ""},
 		{"renamed group", people, "dominion", ann("groups", []any{"web", "/Database Admins", "x"}), "sso.ann [db web]", ""},
-		{"team's name as a group", people, "dominion", ann("groups", "db"), "", "no admitted group"},
-		{"another client's token", people, "wiki", ann("azp", ""), "", "another audience"},
-		{"token that another client has asked for", people, "dominion", ann("azp", "wiki"), "", "another audience"},
-		{"person from the runners' issuer", platform, "dominion", ann("azp", ""), "", "another audience"},
+		{"team's name as a group", people, "dominion", ann("groups", "db"), "", "not in any group"},
+		{"another client's token", people, "wiki", ann("azp", ""), "", "different audience"},
+		{"token that another client has asked for", people, "dominion", ann("azp", "wiki"), "", "different audience"},
+		{"person from the runners' issuer", platform, "dominion", ann("azp", ""), "", "different audience"},
 		{"first runner that fits", platform, "dc1", job("7", "tags/v1"), "sso.ci.release [web]", ""},
 		{"runner with one of two claims", platform, "dc1", job("7", "heads/tags/v1"), "sso.ci.check [ci]", ""},
-		{"project with a longer number", platform, "dc1", job("70", "tags/v1"), "", `admitted with project="70"`},
-		{"runner for another audience", platform, "dc2", job("7", "tags/v1"), "", "another audience"},
-		{"runner from the people's issuer", people, "dc1", job("7", "tags/v1"), "", "another audience"},
+		{"project with a longer number", platform, "dc1", job("70", "tags/v1"), "", `no CI runner with project="70"`},
+		{"runner for another audience", platform, "dc2", job("7", "tags/v1"), "", "different audience"},
+		{"runner from the people's issuer", people, "dc1", job("7", "tags/v1"), "", "different audience"},
 	} {
 		token := &oidc.IDToken{Issuer: tt.issuer, Subject: "1", Audience: []string{tt.audience}}
 		login, err := c.identify(t.Context(), openid.Token{IDToken: token, Claims: tt.claims}, "")
@@ -89,7 +89,7 @@ func TestNamesWithoutASCIIStayDistinct(t *testing.T) {
 func TestNameNeedsASubjectAndAVerifiedAddress(t *testing.T) {
 	c := setup{SSOConfig: settings.SSOConfig{NameClaim: "email"}}
 	_, err := c.chooseName(person{token: openid.Claims{"email": "ann@example.org"}})
-	wantError(t, "no subject", err, call.Denied, "lacks the claim sub")
+	wantError(t, "no subject", err, call.Denied, "is missing the claim sub")
 	_, err = c.chooseName(person{token: openid.Claims{"sub": "1", "email": "ann@example.org", "email_verified": false}})
 	wantError(t, "an unverified address", err, call.Denied, "has not verified")
 	wantError(t, "its advice", err, call.Denied, "Authentik")

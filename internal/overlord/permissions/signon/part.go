@@ -14,7 +14,7 @@ import (
 func (s *Service) Part() core.Part {
 	return core.Part{
 		Notices: s.Notices,
-		Tasks:   []core.Task{core.Every(time.Second, "ask the providers of single sign-on", s.Refresh)},
+		Tasks:   []core.Task{core.Every(time.Second, "refresh the data of the single sign-on providers", s.Refresh)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewSignOnServiceHandler(s, options, connect.WithReadMaxBytes(MaxRequest)))
 		},

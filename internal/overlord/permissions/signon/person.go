@@ -64,7 +64,7 @@ func (p person) suggestKeys(key string) string {
 
 func refuseAddress(address string) error {
 	return call.Errorf(call.Denied, "the provider has not verified the address %.100q; it must send %s: true, which "+
-		"Authentik does not by default, or overlord.yaml must name another claim", address, verifiedClaim)
+		"Authentik does not do by default, or overlord.yaml must name another claim", address, verifiedClaim)
 }
 
 // askUserInfo demands at_hash by default. Only that claim shows that the access token is for our client, and a provider
@@ -72,8 +72,8 @@ func refuseAddress(address string) error {
 func (c *setup) askUserInfo(ctx context.Context, t openid.Token, accessToken string) (openid.Claims, error) {
 	switch {
 	case accessToken == "":
-		return nil, call.Errorf(call.Denied, "the ID token lacks claims, and UserInfo needs an access token; "+
-			"log in without --token-file or DOMINION_TOKEN, and with a dominion newer than 0.3.0")
+		return nil, call.Errorf(call.Denied, "the ID token is missing claims, and UserInfo requires an access "+
+			"token; log in without --token-file or DOMINION_TOKEN, and with a version of dominion newer than 0.3.0")
 	case t.AccessTokenHash == "" && !c.UserInfoAnyClient:
 		return nil, call.Errorf(call.Denied, "the ID token has no at_hash, so the access token for UserInfo may be "+
 			"another application's; see userinfo_any_client in overlord.yaml")
@@ -86,7 +86,7 @@ func (c *setup) askUserInfo(ctx context.Context, t openid.Token, accessToken str
 	defer i.waiting.Release(1)
 	claims, err := i.AskUserInfo(ctx, t, accessToken)
 	if err != nil {
-		return nil, call.Errorf(call.Denied, "ask the provider's UserInfo: %.400v", err)
+		return nil, call.Errorf(call.Denied, "query the provider's UserInfo endpoint: %.400v", err)
 	}
 	return claims, nil
 }

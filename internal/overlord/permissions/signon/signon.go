@@ -37,7 +37,7 @@ const (
 	runnerLogin = time.Hour
 )
 
-var errCrowded = call.Errorf(call.Busy, "too many logins wait for the provider; try again")
+var errCrowded = call.Errorf(call.Busy, "too many logins are waiting for the provider; try again")
 
 // Service serves dominion.v1.SignOnService.
 type Service struct {
@@ -111,7 +111,8 @@ func (s *Service) Notices() (out []*apipb.Notice) {
 	for _, url := range slices.Sorted(maps.Keys(c.issuers)) {
 		n := &apipb.Notice{Subject: "sso", Level: apipb.NoticeInfo, Text: url}
 		if c.issuers[url].Problem() != nil { // The error has port numbers, and each new text would be a new alert.
-			n.Level, n.Text = apipb.NoticeWarning, url+" cannot be asked, so new logins may fail; the overlord's log says why"
+			n.Level, n.Text = apipb.NoticeWarning, url+" cannot be queried, so new logins may fail; the overlord's "+
+				"log says why"
 		}
 		out = append(out, n)
 	}
@@ -126,11 +127,12 @@ func (s *Service) checkReady(c *setup) error {
 	case s.Parent != nil:
 		return call.Errorf(call.Denied, "this is a sub-overlord; log in at overlord/%s", s.Parent.RootHost)
 	case !c.IsOn():
-		return call.Errorf(call.Denied, "this overlord has no single sign-on; it needs the key sso in overlord.yaml")
+		return call.Errorf(call.Denied, "single sign-on is not configured on this overlord; set the key sso in "+
+			"overlord.yaml")
 	case s.access.Policy().Digest() == "":
 		return call.Errorf(call.Denied, "single sign-on is refused while no policy is in force; see: dominion help policy")
 	case s.Keys.Root == nil:
-		return call.Errorf(call.Unavailable, "logins wait until the host with the root key is active again")
+		return call.Errorf(call.Unavailable, "logins are unavailable until the host with the root key is active again")
 	}
 	return nil
 }
@@ -212,10 +214,11 @@ func (s *Service) checkFresh(token openid.Token, csr []byte) error {
 	restored := s.Storage.Restore().Ended.Truncate(time.Second)
 	switch {
 	case token.Nonce != "" && ofRequest != openid.NonceOf(csr, ""):
-		return call.Errorf(call.Denied, "the token was made for another key")
+		return call.Errorf(call.Denied, "the token was issued for a different key")
 	case challenge != s.makeChallenge() && token.IssuedAt.Before(restored):
-		return call.Errorf(call.Denied, "the token is older than the last restore, and may have been used; get a new "+
-			"one. Entra ID dates its tokens 5 minutes back: wait that long after a restore, or log in without --device")
+		return call.Errorf(call.Denied, "the token was issued before the last restore, and may already have been "+
+			"used; get a new one. Entra ID backdates its tokens by 5 minutes: wait that long after a restore, or "+
+			"log in without --device")
 	}
 	return nil
 }
@@ -224,7 +227,8 @@ func (s *Service) checkFresh(token openid.Token, csr []byte) error {
 func chooseLife(p *policy.Policy, login *enrol.Login, askedMs uint64) error {
 	longest := p.LongestLogin(policy.Subject{Name: login.Name, Teams: login.Teams, SignedOn: true}, login.Life)
 	if askedMs > uint64(longest.Milliseconds()) {
-		return call.Errorf(call.Denied, "%s may log in for %s; for longer, the policy needs a line with the key login",
+		return call.Errorf(call.Denied, "%s may log in for at most %s; to allow longer logins, add a line with the "+
+			"key login to the policy",
 			login.Name, phrase.Duration(longest))
 	}
 	login.Life = cmp.Or(time.Duration(askedMs)*time.Millisecond, min(login.Life, longest))

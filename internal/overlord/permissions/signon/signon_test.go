@@ -122,7 +122,7 @@ func TestTokenGivesOneShortLoginWithItsTeams(t *testing.T) {
 	csr := s.newCSR()
 	token := s.signToken(s.key, openid.Claims{"nonce": openid.NonceOf(csr, "")})
 	_, err := s.signOn(token, s.newCSR())
-	wantError(t, "with another key", err, call.Denied, "made for another key")
+	wantError(t, "with another key", err, call.Denied, "issued for a different key")
 
 	cert, err := s.signOn(token, csr)
 	noError(t, err)
@@ -151,8 +151,8 @@ func TestOnlyRefusalsOfVerifiedTokensAreAudited(t *testing.T) {
 		{"unknown issuer", s.signToken(s.key, openid.Claims{"iss": "https://a.invalid"}), call.Denied, "not in overlord", 0},
 		{"forged", s.signToken(newKey(t), nil), call.Denied, "signature", 0},
 		{"expired", s.signToken(s.key, openid.Claims{"exp": 1}), call.Denied, "expired", 0},
-		{"no group", s.signToken(s.key, openid.Claims{"groups": "sales"}), call.Denied, "no admitted group", 1},
-		{"another client", s.signToken(s.key, openid.Claims{"aud": "wiki"}), call.Denied, "another audience", 1},
+		{"no group", s.signToken(s.key, openid.Claims{"groups": "sales"}), call.Denied, "not in any group", 1},
+		{"another client", s.signToken(s.key, openid.Claims{"aud": "wiki"}), call.Denied, "different audience", 1},
 	} {
 		before := s.Storage.LogSize()
 		_, err := s.signOn(tt.token, s.newCSR())
@@ -205,7 +205,7 @@ func TestReloadWithoutAProviderAdmitsNobody(t *testing.T) {
 	s := newSite(t)
 	noError(t, s.Configure(settings.SSOConfig{}))
 	_, err := s.signOn(s.signToken(s.key, nil), s.newCSR())
-	wantError(t, "SignOn", err, call.Denied, "has no single sign-on")
+	wantError(t, "SignOn", err, call.Denied, "single sign-on is not configured")
 	if notices := s.Notices(); len(notices) > 0 {
 		t.Errorf("the notices are %v", notices)
 	}
@@ -242,11 +242,11 @@ func TestOnlyANewChallengeAdmitsABackdatedTokenAfterARestore(t *testing.T) {
 		refusal     string
 	}{
 		{"the new challenge", openid.NonceOf(csr, after), backdated, ""},
-		{"the old challenge", openid.NonceOf(csr, before), backdated, "older than the last restore"},
-		{"a released client", openid.NonceOf(csr, ""), backdated, "older than the last restore"},
+		{"the old challenge", openid.NonceOf(csr, before), backdated, "before the last restore"},
+		{"a released client", openid.NonceOf(csr, ""), backdated, "before the last restore"},
 		{"a device code", "", backdated, "wait that long"},
-		{"another key", openid.NonceOf(s.newCSR(), after), backdated, "another key"},
-		{"only the challenge", "." + after, backdated, "another key"},
+		{"another key", openid.NonceOf(s.newCSR(), after), backdated, "different key"},
+		{"only the challenge", "." + after, backdated, "different key"},
 		{"the old challenge with a new date", openid.NonceOf(csr, before), restored, ""},
 	} {
 		token := s.signToken(s.key, openid.Claims{"nonce": tt.nonce, "iat": tt.issued.Unix()})

@@ -114,7 +114,7 @@ func TestBadOrderStartsNoJob(t *testing.T) {
 		{func(d *fleetpb.Delegate) { d.Order = []byte("damaged") }, call.BadOrder, ""},
 		{func(d *fleetpb.Delegate) { d.Signature = s.order("m1").Signature }, call.BadOrder, "signature"},
 		{func(d *fleetpb.Delegate) { d.Names = "m1,nobody" }, call.BadOrder, "sent 2 machine names, but the order was signed for 1"},
-		{func(d *fleetpb.Delegate) { d.Cancel = true }, call.Cancelled, "had not begun here"},
+		{func(d *fleetpb.Delegate) { d.Cancel = true }, call.Cancelled, "withdrawn before it started"},
 		{func(d *fleetpb.Delegate) {
 			d.Refused = slices.Repeat([]*fleetpb.Refusal{{}}, jobs.MaxRefusals+1)
 		}, call.Invalid, "cannot be read"},
@@ -193,7 +193,7 @@ func TestOrderGoesOnWhenTheParentLeaves(t *testing.T) {
 	r := s.begin(d)
 	ctx, leave := context.WithCancel(t.Context())
 	leave()
-	wantCode(t, "the answer", errorOf(s.delegated(ctx, sentOn(up, d))), call.Unavailable, "the job goes on")
+	wantCode(t, "the answer", errorOf(s.delegated(ctx, sentOn(up, d))), call.Unavailable, "the job continues")
 	if r.Run.Cancelled() {
 		t.Error("the job is cancelled")
 	}

@@ -21,7 +21,7 @@ const (
 )
 
 // errLong stops a program that prints too much.
-var errLong = fmt.Errorf("it prints more than %d MiB", maxOutput>>20)
+var errLong = fmt.Errorf("the program printed more than %d MiB", maxOutput>>20)
 
 // bounded keeps the first most bytes that are written. It calls over, if set, when more arrive.
 type bounded struct {
@@ -41,7 +41,7 @@ func (b *bounded) Write(p []byte) (int, error) {
 
 // run runs a program and returns its output.
 func (s *Sources) run(ctx context.Context, file string, args ...string) ([]byte, error) {
-	late := fmt.Errorf("it did not answer within %s", s.opt.Timeout)
+	late := fmt.Errorf("the program did not finish within %s", s.opt.Timeout)
 	ctx, stop := context.WithTimeoutCause(ctx, s.opt.Timeout, late)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -137,7 +137,7 @@ func (s *Sources) List(ctx context.Context) ([]Listing, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look for sources of groups: %w", err)
+		return nil, fmt.Errorf("list the group sources: %w", err)
 	}
 	var out []Listing
 	for _, e := range entries {
@@ -145,7 +145,7 @@ func (s *Sources) List(ctx context.Context) ([]Listing, error) {
 			continue
 		}
 		if len(out) == maxSources {
-			out = append(out, Listing{Name: e.Name(), File: filepath.Join(s.opt.Dir, e.Name()), Err: fmt.Errorf("there are more than %d sources", maxSources)})
+			out = append(out, Listing{Name: e.Name(), File: filepath.Join(s.opt.Dir, e.Name()), Err: fmt.Errorf("there are more than %d group sources", maxSources)})
 			break
 		}
 		out = append(out, Listing{Name: e.Name(), File: filepath.Join(s.opt.Dir, e.Name())})
@@ -176,7 +176,7 @@ func (s *Sources) list(ctx context.Context, source string) ([]string, error) {
 			line, _, _ = strings.Cut(line, "#")
 			for _, w := range strings.FieldsFunc(line, func(r rune) bool { return r == ',' || r == ' ' || r == '\t' || r == '\r' || r == '\n' }) {
 				if _, err := target.GroupRef(source + "/" + w); err != nil {
-					return nil, 0, fmt.Errorf("it lists %.80q, which cannot be the name of a group", w)
+					return nil, 0, fmt.Errorf("it lists %.80q, which is not a valid group name", w)
 				}
 				names = append(names, w)
 			}
@@ -241,7 +241,7 @@ func (s *Sources) ask(ctx context.Context, k key, f func(context.Context) ([]str
 }
 
 // errLeft marks a call whose caller gave up. The other waiters then retry.
-var errLeft = errors.New("it was not waited for")
+var errLeft = errors.New("the lookup was cancelled")
 
 // fill calls f and publishes the result in a.
 func (s *Sources) fill(ctx context.Context, k key, a *answer, f func(context.Context) ([]string, time.Duration, error)) {
@@ -293,7 +293,7 @@ func (s *Sources) key(source string) (key, error) {
 	file := filepath.Join(s.opt.Dir, source)
 	fi, err := process.SafeFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return key{}, fmt.Errorf("source %s: %w: there is no %s", source, ErrNoGroup, file)
+		return key{}, fmt.Errorf("source %s: %w: %s does not exist", source, ErrNoGroup, file)
 	}
 	if err != nil {
 		return key{}, fmt.Errorf("source %s: %s cannot be run: %w", source, file, err)

@@ -50,7 +50,7 @@ func TestMembers(t *testing.T) {
 		{"bad", "", "line 1"},
 		{"env", "", "exit status 1: LC_ALL.C PATH.^^ /"},
 		{"long", "", "more than 16 MiB"},
-		{"late", "", "did not answer within 1s: waiting"},
+		{"late", "", "did not finish within 1s: waiting"},
 		{"child", "web1", ""},
 		{"-x", "", "no such group"},
 		{"a b", "", "no such group"},

@@ -60,7 +60,7 @@ func (a *Answer) AddUnknown(reason string, machines ...string) {
 	a.addNote(note{kind: apipb.InventoryUnknown, reason: reason}, machines...)
 }
 
-var errMalformed = errors.New("its answer is malformed, or names machines of others")
+var errMalformed = errors.New("its response is malformed, or names machines that it was not asked about")
 
 // Merge adds the encoded response of a sub-overlord that was asked about some sorted machines, whole or not at all.
 func (a *Answer) Merge(encoded []byte, asked []string) error {

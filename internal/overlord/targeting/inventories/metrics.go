@@ -40,8 +40,8 @@ func (k *Keeper) collectMetrics(ctx context.Context, s *core.Scrape) {
 	}
 
 	addState := s.Gauge("dominion_machine_security_state",
-		"1 for the state of the machine's security updates.", "machine", "state")
-	addUpdates := s.Gauge("dominion_machine_security_updates", "Packages that lack a security fix.", "machine")
+		"1 for the current state of the machine's security updates.", "machine", "state")
+	addUpdates := s.Gauge("dominion_machine_security_updates", "Packages with a pending security update.", "machine")
 	counts := map[string]int{securityPending: 0, securityCurrent: 0, securityOldLists: 0, securityUnknown: 0}
 	oldestDate := time.Now().Add(-inventory.OldLists).UTC().Format(time.DateOnly)
 	for _, name := range k.Fleet.Names() {

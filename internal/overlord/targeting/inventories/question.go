@@ -24,7 +24,7 @@ const (
 )
 
 // ErrTooLarge is the error of a question that asks for too much.
-var ErrTooLarge = call.Errorf(call.TooMany, "the answer is too large; give a narrower pattern, or fewer machines")
+var ErrTooLarge = call.Errorf(call.TooMany, "the result is too large; use a narrower pattern, or fewer machines")
 
 // Question is a checked request for the items of a section, or for changes.
 type Question struct {
@@ -47,9 +47,10 @@ func NewQuestion(r *apipb.InventoryRequest, forChanges bool) (*Question, error) 
 	case err != nil:
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	case !forChanges && len(q.sections) != 1:
-		return nil, call.Errorf(call.Invalid, "name one section of %s", strings.Join(inventory.Sections(), ", "))
+		return nil, call.Errorf(call.Invalid, "specify exactly one of these sections: %s",
+			strings.Join(inventory.Sections(), ", "))
 	case r.Limit > maxChanges || len(r.Pattern) > maxPattern:
-		return nil, call.Errorf(call.Invalid, "the limit is at most %d, and a pattern has at most %d bytes",
+		return nil, call.Errorf(call.Invalid, "the limit must be at most %d, and the pattern at most %d bytes long",
 			maxChanges, maxPattern)
 	case r.Pattern == "":
 		q.match = func(string) bool { return true }

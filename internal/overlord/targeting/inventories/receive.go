@@ -23,7 +23,7 @@ const (
 // Receive stores a report of session.inventory.
 func (k *Keeper) Receive(ctx context.Context, machine string, args []byte) (inventory.Receipt, error) {
 	if !k.storing.TryAcquire(1) {
-		return inventory.Receipt{}, call.Errorf(call.Busy, "other machines are reporting their inventory")
+		return inventory.Receipt{}, call.Errorf(call.Busy, "too many machines are reporting their inventory at once")
 	}
 	defer k.storing.Release(1)
 	report, err := inventory.ParseReport(args)

@@ -109,7 +109,7 @@ func (k *Keeper) refreshSecurity(ctx context.Context) {
 
 	k.security.isChanged.Store(true)
 	if ctx.Err() == nil {
-		k.Log.Warn("security updates not counted", "error", err)
+		k.Log.Warn("cannot count the security updates", "error", err)
 	}
 }
 

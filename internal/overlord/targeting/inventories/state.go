@@ -24,9 +24,9 @@ type State struct {
 const (
 	whyNoInventory = "the agent is too old, or has inventory: off"
 	whyNoReport    = "there is no report yet; ask for one with the method agent.inventory"
-	whyLater       = "the history begins later"
-	whyCloned      = "the name is cloned, so the report may be the other machine's"
-	whyGap         = "no record was kept at that time"
+	whyLater       = "the inventory history does not go back that far"
+	whyCloned      = "two machines use this name, so the report may come from the other one"
+	whyGap         = "no inventory was recorded at that time"
 )
 
 // readRows returns a state without items for each machine. atMs is zero for the present.

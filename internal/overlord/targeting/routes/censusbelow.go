@@ -27,22 +27,25 @@ func digestNames(names []string) []byte {
 // decodeCensus checks the census of a page, and expands it. known has the names that the question has named by digest.
 func decodeCensus(page session.MapResult, known []string) (*census, error) {
 	in := page.Census
-	malformed := func(what string) error { return call.Errorf(call.Invalid, "its census is malformed: %s", what) }
+	malformed := func(what string) error {
+		return call.Errorf(call.Invalid, "its list of machines is malformed: %s",
+			what)
+	}
 	if page.More || len(in.Classes) > session.MaxMapPage {
-		return nil, malformed("it has a further page, or too many classes")
+		return nil, malformed("it has an unexpected further page, or too many categories of machines")
 	}
 
 	c := &census{names: known, classes: in.Classes, rows: page.Machines}
 	if !in.IsKnown {
 		var err error
 		if c.names, err = target.Unfold(in.Names); err != nil {
-			return nil, malformed("its names cannot be expanded")
+			return nil, malformed("the machine names cannot be expanded")
 		}
 	}
 
 	var isValid bool
 	if c.classOf, isValid = decodeRuns(in.Runs, len(c.classes), len(c.names)); !isValid {
-		return nil, malformed("its runs do not give each name one class")
+		return nil, malformed("it does not assign exactly one category to each machine")
 	}
 	isBadKey := func(key string) bool { return label.CheckKey(key) != nil }
 	for i := range c.classes {

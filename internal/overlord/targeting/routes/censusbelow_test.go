@@ -193,12 +193,12 @@ func TestBadCensusSpoilsOnlyItsBranch(t *testing.T) {
 			want   string
 		}{
 			{counted("x[", 0), "cannot be expanded"},
-			{counted("x,y", 0), "each name one class"},
-			{counted("x", 1), "each name one class"},
+			{counted("x,y", 0), "exactly one category"},
+			{counted("x", 1), "exactly one category"},
 			{twice, "twice"},
-			{huge, "more than 32 MiB"},
+			{huge, "limit of 32 MiB"},
 			{counted("a1", 0), "does not answer"}, // The key of a name that occurs twice is missing.
-			{counted("x", 0), "the key fingerprint"},
+			{counted("x", 0), "invalid key fingerprint"},
 		} {
 			census = tt.census
 			got := must(top.list(nil)).Msg
@@ -236,7 +236,7 @@ func FuzzCensus(f *testing.F) {
 		}
 		c, err := decodeCensus(page, []string{"k1", "k2"})
 		if err != nil {
-			wantCode(t, err, call.Invalid, "its census is malformed")
+			wantCode(t, err, call.Invalid, "its list of machines is malformed")
 			return
 		}
 

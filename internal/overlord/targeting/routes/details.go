@@ -147,7 +147,8 @@ func (rt *Router) foldedGroups(ctx context.Context) (map[string]string, error) {
 	for name, members := range all {
 		out[name] = target.Fold(members)
 		if size += len(name) + len(out[name]) + 6; size > maxGroupsBytes {
-			return nil, call.Errorf(call.TooMany, "the members of its groups take more than %d bytes", maxGroupsBytes)
+			return nil, call.Errorf(call.TooMany, "the member lists of its groups exceed the limit of %d bytes",
+				maxGroupsBytes)
 		}
 	}
 	return out, nil

@@ -56,7 +56,7 @@ func (rt *Router) nameLeftOut(
 		})
 		missed := nameset.Of(slices.Concat(found.Names, found.Conflicts, found.Unjudged, found.Undecided)...).
 			Without(nameset.Of(routes.Index.Names()...)).Without(unfoldAll(answer.Unknown))
-		hints = addLeftOut(hints, "the map lacks them", missed, "run: dominion map build --append")
+		hints = addLeftOut(hints, "they are missing from the map", missed, "run: dominion map build --append")
 	}
 
 	d := rt.Directory.Last()
@@ -95,13 +95,13 @@ func (rt *Router) Hint(ctx context.Context, name string) string {
 
 func (rt *Router) groupHint(ctx context.Context, name string) string {
 	if !caller.ViewOf(ctx).Has(policy.Names, name) {
-		return "you have no right on a machine of that name; see: dominion whoami"
+		return "you have no rights on a machine of that name; see: dominion whoami"
 	}
 	if _, fixed := rt.Storage.Group(name); fixed || rt.Storage.LiveGroup(name) != nil {
 		return "it is a group; did you mean @" + name + "?"
 	}
 	if name == "all" {
-		return "for all machines, write '*'"
+		return "for all machines, use '*'"
 	}
 	return ""
 }

@@ -37,7 +37,7 @@ func TestOrderByTheMapNamesWhatItMisses(t *testing.T) {
 		must(top.summary())
 
 		const unheard = "the machines below offline are not known yet"
-		const lacks, fix = "left out, because the map lacks them: ", "; run: dominion map build --append"
+		const lacks, fix = "left out, because they are missing from the map: ", "; run: dominion map build --append"
 		for target, want := range map[string][]string{
 			"*":         {lacks + "db1,web[2,3]" + fix, unheard},
 			"*!@spared": {lacks + "db1,web2" + fix, unheard},

@@ -69,13 +69,13 @@ func (a InventoryAPI) answer(
 		return nil, call.Errorf(call.NoMatch, "no machine matches %q", which.Target)
 	}
 	answer := inventories.NewAnswer(q)
-	answer.AddUnknown("the condition cannot be decided", found.unjudged...)
+	answer.AddUnknown("the condition cannot be evaluated", found.unjudged...)
 	answer.AddUnknown(errtext.Undecided, found.undecided...)
 	answer.AddUnknown(detailClash, found.conflicts...)
 	view := caller.ViewOf(ctx)
 	keepReadable := func(names []string) []string {
 		seen, hidden := view.Split(policy.Facts, names)
-		answer.AddUnknown("you lack the right read: facts on this name", hidden...)
+		answer.AddUnknown("you do not have the right read: facts on this machine", hidden...)
 		return seen
 	}
 	for at, names := range found.below {
@@ -178,7 +178,7 @@ func (rt *Router) InventoriesBelow(ctx context.Context, args []byte) ([]byte, er
 	var request apipb.InventoryRequest
 	if json.Unmarshal(args, &in) != nil || subquery.CheckDepth(len(in.Path)) != nil ||
 		proto.Unmarshal(in.Request, &request) != nil {
-		return nil, call.Errorf(call.Invalid, "the question about inventories is malformed")
+		return nil, call.Errorf(call.Invalid, "the inventory request is malformed")
 	}
 	if len(in.Path) > 0 {
 		return subquery.Relay(ctx, in.Path[0], in, rt.inventoriesFrom)

@@ -46,7 +46,8 @@ func (rt *Router) NewPingingProbe(warn func(text string)) delegation.Probe {
 			if subquery.OutcomeOf(err) == subquery.TooOld {
 				why = "it or an overlord above it is older than 0.3.0"
 			}
-			warn(fmt.Sprintf("%s did not ping its machines, so those with a session stay in the map: %s", path, why))
+			warn(fmt.Sprintf("%s did not ping its machines, so those that are connected stay in the map: %s",
+				path, why))
 		}
 
 		for i := range answer.Machines {

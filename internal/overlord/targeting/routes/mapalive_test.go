@@ -23,7 +23,7 @@ func TestPingingProbeFindsHungMachinesAtEveryLevel(t *testing.T) {
 			wantLines(t, "alive", delegation.OnlyAlive(m).Index().Names(),
 				"a1", "b1", "c1", "low", "mid", "o1", "old", "twin")
 
-			const text = " did not ping its machines, so those with a session stay in the map: " +
+			const text = " did not ping its machines, so those that are connected stay in the map: " +
 				"it or an overlord above it is older than 0.3.0"
 			got := []string{<-warnings, <-warnings}
 			slices.Sort(got)

@@ -126,7 +126,7 @@ func (rt *Router) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRe
 		go func() { // ends with the build
 			select {
 			case <-rt.Stopping:
-				cancel(call.Errorf(call.Unavailable, "the overlord is stopping; the map stays as it was"))
+				cancel(call.Errorf(call.Unavailable, "the overlord is stopping; the map was not changed"))
 			case <-over:
 			}
 		}()
@@ -184,7 +184,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 			case !n.Overlord:
 				b.say(false, "%s did not answer: %s", path, n.Problem)
 			case !b.req.Append:
-				b.say(true, "%s is left out with all its machines: %s", path, n.Problem)
+				b.say(true, "skipped %s and all its machines: %s", path, n.Problem)
 			}
 		}
 		found := m.Count().Machines
@@ -198,7 +198,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	}
 	pb := apimap.Encode(m, conflicts...)
 	for _, conflict := range pb.Conflicts {
-		b.say(false, "machines with different keys share the name %s, so it is not routed", conflict.Name)
+		b.say(false, "machines with different keys share the name %s, so orders are not routed to it", conflict.Name)
 	}
 	if err := b.finish(ctx, c, m, pb); err != nil {
 		return nil, err
@@ -239,11 +239,12 @@ func (b *mapBuild) merge(fresh delegation.Map) delegation.Map {
 		return fresh
 	case err != nil:
 		b.say(true, "the old map could not be read, and the fresh one replaces it: %v", err)
-		b.rt.Log.Warn("old map not read; a fresh one replaces it", "error", err)
+		b.rt.Log.Warn("cannot read the old map; replacing it with a new one", "error", err)
 		return fresh
 	}
 	m := delegation.Merge(old, fresh)
-	b.say(false, "merged with the map that was there: %d machines then, %d found, %d now", old.Count().Machines, fresh.Count().Machines, m.Count().Machines)
+	b.say(false, "merged with the existing map: %d machines before, %d found, %d now",
+		old.Count().Machines, fresh.Count().Machines, m.Count().Machines)
 	return m
 }
 
@@ -262,7 +263,7 @@ func (b *mapBuild) finish(ctx context.Context, c caller.Caller, m delegation.Map
 		return context.Cause(ctx)
 	}
 	if !b.req.Dry && len(found) > maxMapFound {
-		return call.Errorf(call.Failed, "the map of %d machines is too large to be kept", n.Machines)
+		return call.Errorf(call.Failed, "the map of %d machines is too large to store", n.Machines)
 	}
 	err = b.rt.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "map.build", Subject: "map", Detail: detail})
@@ -330,6 +331,7 @@ func (rt *Router) LoadStoredMap(ctx context.Context) error {
 	if here, err := rt.readBuildFindings(); err == nil && here.GetBuiltMs() == built.GetBuiltMs() {
 		return nil // same build; keep any later edits to the file
 	}
-	rt.Log.Info("the map comes from another host of this overlord", "built", time.UnixMilli(built.GetBuiltMs()).UTC().Format(time.RFC3339))
+	rt.Log.Info("loading the map that another host of this overlord built", "built",
+		time.UnixMilli(built.GetBuiltMs()).UTC().Format(time.RFC3339))
 	return rt.writeMap(m, built.GetMap(), found)
 }

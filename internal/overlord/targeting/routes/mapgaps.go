@@ -40,7 +40,7 @@ func (rt *Router) findGaps() gaps {
 	case d.File != nil:
 		g.Gaps = d.Gaps()
 	case len(rt.Fleet.Subs()) > 0 || rt.Config.Delegate:
-		g.problem = "there is none, so orders by the map reach no machine; run: dominion map build"
+		g.problem = "no map has been built, so orders routed by the map reach no machine; run: dominion map build"
 	}
 	return g
 }
@@ -66,19 +66,22 @@ func (g gaps) listNotices(named bool) (out []*apipb.Notice) {
 
 	add(g.level, g.Missing, "machine is missing from the map", "machines are missing from the map",
 		"run: dominion map build --append")
-	add(g.level, g.conflicts, "name is not routed, because machines with different keys share it",
-		"names are not routed, because machines with different keys share them", "see: dominion machines --delegate")
-	add(g.level, g.refused, "machine is left out, because it claims the name of another",
-		"machines are left out, because they claim the names of others",
+	add(g.level, g.conflicts, "name cannot be routed, because machines with different keys share it",
+		"names cannot be routed, because machines with different keys share them", "see: dominion machines --delegate")
+	add(g.level, g.refused, "machine is excluded, because it claims the name of another machine",
+		"machines are excluded, because they claim the names of other machines",
 		"rename it, or remove the other; if it has moved, run: dominion map build")
-	add(g.level, g.departed, "machine has left its site, but its name keeps its labels, groups or maintenance here",
-		"machines have left their sites, but their names keep their labels, groups or maintenance here",
-		"drop those with: dominion machines remove NAME; or confirm a new machine of that name with: dominion map build")
+	add(g.level, g.departed, "machine has left its site, but labels, groups or maintenance are still set for its "+
+		"name here",
+		"machines have left their sites, but labels, groups or maintenance are still set for their names here",
+		"remove those settings with: dominion machines remove NAME; or confirm a new machine of that name with: "+
+			"dominion map build")
 	add(g.level, g.awaited, "machine has not enrolled again at its rebuilt site",
 		"machines have not enrolled again at their rebuilt sites",
-		"sign the requests at the site; or drop those that will not return with: dominion machines remove NAME")
-	add(apipb.NoticeAdvice, g.Gone, "machine of the map has left the fleet",
-		"machines of the map have left the fleet", "run: dominion map build")
+		"sign their enrolment requests at the site, or remove the machines that will not return with: dominion "+
+			"machines remove NAME")
+	add(apipb.NoticeAdvice, g.Gone, "machine in the map has left the fleet",
+		"machines in the map have left the fleet", "run: dominion map build")
 	return out
 }
 

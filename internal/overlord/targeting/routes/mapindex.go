@@ -53,7 +53,7 @@ func stampOf(path string) (fileStamp, error) {
 		return fileStamp{}, nil
 	}
 	if err != nil {
-		return fileStamp{}, fmt.Errorf("look at the map: %w", err)
+		return fileStamp{}, fmt.Errorf("check the map file: %w", err)
 	}
 	s := fileStamp{size: info.Size(), mtime: info.ModTime()}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
@@ -92,7 +92,7 @@ func (rt *Router) isLive(choice string) bool {
 }
 
 func errNoMap() error {
-	return call.Errorf(call.NotFound, "this overlord has no map yet; make one with: dominion map build")
+	return call.Errorf(call.NotFound, "this overlord has no map yet; create one with: dominion map build")
 }
 
 // findRoutes returns the routes of a map that came with a request, or this overlord's if text is empty. Without a map
@@ -116,7 +116,7 @@ func (rt *Router) parseRoutes(text []byte, barred nameset.Set) (*directory.Route
 		m, err = rt.ownMap(m)
 	}
 	if err != nil {
-		return nil, call.Errorf(call.Invalid, "the map that came with the request: %v", err)
+		return nil, call.Errorf(call.Invalid, "the map sent with the request is invalid: %v", err)
 	}
 	return &directory.Routes{Index: m.Index(barred.List()...)}, nil
 }
@@ -156,7 +156,7 @@ func (rt *Router) readBuildFindings() (*apipb.MapResponse, error) {
 		return out, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the findings of the map's build: %w", err)
+		return nil, fmt.Errorf("read the results of the last map build: %w", err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxMapFound))

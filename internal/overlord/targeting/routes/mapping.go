@@ -38,13 +38,16 @@ func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult,
 		return session.MapResult{}, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if subquery.CheckDepth(len(in.Path)) != nil {
-		return session.MapResult{}, call.Errorf(call.Invalid, "a path of %d overlords; at most %d are allowed", len(in.Path), call.MaxHops)
+		return session.MapResult{}, call.Errorf(call.Invalid, "the path has %d overlords; the limit is %d",
+			len(in.Path), call.MaxHops)
 	}
 	if len(in.After) > call.MaxName {
-		return session.MapResult{}, call.Errorf(call.Invalid, "after a name of %d bytes", len(in.After))
+		return session.MapResult{}, call.Errorf(call.Invalid, "the machine name at which the page starts is too "+
+			"long: %d bytes", len(in.After))
 	}
 	if len(in.Names) > maxAskedNames {
-		return session.MapResult{}, call.Errorf(call.Invalid, "names of %d bytes", len(in.Names))
+		return session.MapResult{}, call.Errorf(call.Invalid, "the list of machine names is too long: %d bytes",
+			len(in.Names))
 	}
 	if len(in.Path) == 0 {
 		return rt.mapPage(ctx, in)
@@ -194,10 +197,11 @@ func (rt *Router) mapFrom(ctx context.Context, in session.MapArgs) (session.MapR
 func decodePage(b []byte, hop string) (session.MapResult, error) {
 	var out session.MapResult
 	if err := json.Unmarshal(b, &out); err != nil {
-		return out, call.Errorf(call.Invalid, "the answer of %s is malformed: %v", hop, err)
+		return out, call.Errorf(call.Invalid, "the response from %s is malformed: %v", hop, err)
 	}
 	if len(out.Machines) > session.MaxMapPage || out.More && len(out.Machines) == 0 {
-		return out, call.Errorf(call.Invalid, "the answer of %s is malformed: a page of %d machines", hop, len(out.Machines))
+		return out, call.Errorf(call.Invalid, "the response from %s is malformed: a page has %d machines",
+			hop, len(out.Machines))
 	}
 	return out, nil
 }
@@ -245,7 +249,8 @@ func allPages(ask func(after string) (session.MapResult, error)) (delegation.Ans
 		}
 		for _, m := range page.Machines {
 			if m.Name <= after {
-				return delegation.Answer{}, call.Errorf(call.Invalid, "its answer is malformed: %.80q comes after %.80q", m.Name, after)
+				return delegation.Answer{}, call.Errorf(call.Invalid, "its response is malformed: %.80q is out of "+
+					"order after %.80q", m.Name, after)
 			}
 			after = m.Name
 		}
@@ -254,7 +259,8 @@ func allPages(ask func(after string) (session.MapResult, error)) (delegation.Ans
 			return out, nil
 		}
 		if len(out.Machines) > delegation.MaxNodes {
-			return delegation.Answer{}, call.Errorf(call.TooMany, "it names more than %d machines", delegation.MaxNodes)
+			return delegation.Answer{}, call.Errorf(call.TooMany, "its response lists more than %d machines",
+				delegation.MaxNodes)
 		}
 	}
 }

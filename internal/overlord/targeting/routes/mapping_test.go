@@ -83,7 +83,7 @@ func TestMapPagesThatDoNotEnd(t *testing.T) {
 		t.Errorf("after %d machines: %v", n, err)
 	}
 	for _, text := range []string{"", "[]", `{"machines":7}`, `{"more":true}`} {
-		if _, err := decodePage([]byte(text), "mid"); call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), "the answer of mid is malformed") {
+		if _, err := decodePage([]byte(text), "mid"); call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), "the response from mid is malformed") {
 			t.Errorf("decodePage(%q) = %v", text, err)
 		}
 	}

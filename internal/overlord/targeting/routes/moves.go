@@ -39,7 +39,8 @@ func (rt *Router) FindMoves(ctx context.Context, keys map[string]string) (map[st
 			}
 			for _, overlord := range append([]string{move.Overlord}, move.Sites...) {
 				if _, err := call.ParseName(overlord); err != nil {
-					return nil, call.Errorf(call.Invalid, "the parent's answer to %s: %v", session.MethodMoves, err)
+					return nil, call.Errorf(call.Invalid, "the parent's response to %s is invalid: %v",
+						session.MethodMoves, err)
 				}
 			}
 			moves[name] = move
@@ -55,7 +56,8 @@ func (rt *Router) answerMoves(ctx context.Context, s *session.Session, in sessio
 		return session.MovesResult{}, call.Errorf(call.Denied, "%.80q is not a sub-overlord", in.Path)
 	}
 	if len(in.Keys) > session.MaxMoves {
-		return session.MovesResult{}, call.Errorf(call.Invalid, "more than %d machines", session.MaxMoves)
+		return session.MovesResult{}, call.Errorf(call.Invalid, "the request names more than %d machines",
+			session.MaxMoves)
 	}
 	return rt.askForMoves(ctx, in)
 }

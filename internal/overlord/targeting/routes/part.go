@@ -25,8 +25,8 @@ func (rt *Router) Part() core.Part {
 		},
 		Notices: rt.Notices,
 		Tasks: []core.Task{
-			core.Every(time.Second, "store the directory", rt.settleDirectory),
-			core.Every(time.Minute, "compare the map with the tree", rt.CheckMap),
+			core.Every(time.Second, "store the list of machines below sub-overlords", rt.settleDirectory),
+			core.Every(time.Minute, "check that the map is up to date", rt.CheckMap),
 		},
 		FromMachines: []session.Route{session.HandleJSON(session.MethodMoves, rt.answerMoves)},
 		FromParent: []session.Route{

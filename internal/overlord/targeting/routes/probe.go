@@ -88,7 +88,7 @@ func (rt *Router) probeAt(ctx context.Context, in session.PingsArgs) []probe.Rep
 		case subquery.OutcomeOf(err) == subquery.TooOld:
 			reports[i] = probe.NewReport(probe.Unprobed, "overlord/"+overlord+" cannot ping: "+call.DetailOf(err))
 		default:
-			reports[i] = probe.NewReport(probe.Silent, "overlord/"+overlord+" is silent: "+call.DetailOf(err))
+			reports[i] = probe.NewReport(probe.Silent, "overlord/"+overlord+" is not responding: "+call.DetailOf(err))
 		}
 		if err == nil && len(in.Path) > 0 {
 			reports[i].SiteUptime = pingTimeout(answer.UptimeMs)

@@ -28,16 +28,16 @@ func TestParentsBadQuestionIsRefused(t *testing.T) {
 	for _, method := range []string{session.MethodMap, session.MethodPings} {
 		ask := func(args []byte) error { return errOf(s.answer(t.Context(), method, args)) }
 		wantCode(t, ask([]byte("7")), call.Invalid, "arguments: ")
-		wantCode(t, ask(path(slices.Repeat([]string{"low"}, call.MaxHops+1)...)), call.Invalid, "at most")
+		wantCode(t, ask(path(slices.Repeat([]string{"low"}, call.MaxHops+1)...)), call.Invalid, "the limit")
 		wantCode(t, ask(path("../x")), call.Invalid, "path: ")
 		wantCode(t, ask(path("web")), call.NotFound, "web is not a sub-overlord of overlord/mid")
 		wantCode(t, ask(path("low")), call.NoSession, "low has no session with overlord/mid")
 		wantCode(t, errOf(s.answer(late, method, path("low"))), call.Timeout, "no time was left")
 	}
 	after := encoded(session.MapArgs{After: strings.Repeat("a", call.MaxName+1)})
-	wantCode(t, errOf(s.MapBelow(t.Context(), after)), call.Invalid, "after a name of")
+	wantCode(t, errOf(s.MapBelow(t.Context(), after)), call.Invalid, "page starts is too long")
 	many := encoded(session.PingsArgs{Names: make([]string, session.MaxPings+1)})
-	wantCode(t, errOf(s.PingBelow(t.Context(), many)), call.Invalid, "at most")
+	wantCode(t, errOf(s.PingBelow(t.Context(), many)), call.Invalid, "the limit")
 }
 
 func TestRestoredOverlordTellsOnlyNamesAndStates(t *testing.T) {
@@ -84,9 +84,9 @@ func TestNamesThatDoNotFitInAnAnswerAreRefused(t *testing.T) {
 	s.setLiveGroup("all", "*", "")
 	coretest.SetGroup(t, s.Core, "listed", names...)
 	coretest.WriteFile(t, s.Core, fileMap, "{low: {a1}}")
-	wantCode(t, errOf(s.foldedGroups(t.Context())), call.TooMany, "the members of its groups")
-	wantCode(t, errOf(s.byMap("*", `"listed" in groups`)), call.TooMany, "name them in the target, as in @listed")
-	wantCode(t, errOf(s.targets.GroupsBelow(t.Context(), []byte(`{"where":"name != \"\""}`))), call.TooMany, "the names of")
+	wantCode(t, errOf(s.foldedGroups(t.Context())), call.TooMany, "lists of its groups")
+	wantCode(t, errOf(s.byMap("*", `"listed" in groups`)), call.TooMany, "target instead, as in @listed")
+	wantCode(t, errOf(s.targets.GroupsBelow(t.Context(), []byte(`{"where":"name != \"\""}`))), call.TooMany, "machine names")
 }
 
 func TestMalformedPongsAreRefused(t *testing.T) {

@@ -36,17 +36,18 @@ func TestResolveBelow(t *testing.T) {
 	}{
 		{"everything", &apipb.ResolveRequest{Target: "*"}, &apipb.ResolveResponse{
 			Names: "db1,dc[1,2],mail1,ns1,rack1,web[1,2]", Conflicts: "web[8,9]",
-			Hints: []string{"left out, because the map lacks them: stray; run: dominion map build --append"},
+			Hints: []string{"left out, because they are missing from the map: stray; run: dominion map build --append"},
 		}, 0, ""},
 		{"a glob", &apipb.ResolveRequest{Target: "WEB*", Exclude: "web2"}, &apipb.ResolveResponse{Names: "web1", Conflicts: "web[8,9]"}, 0, ""},
 		{"names", &apipb.ResolveRequest{Target: "db1,stray,web8"}, &apipb.ResolveResponse{Names: "db1", Unknown: "stray", Conflicts: "web8"}, 0, ""},
 		{"the limit is of those that are reached", &apipb.ResolveRequest{Target: "web*", Limit: 2}, &apipb.ResolveResponse{Names: "web[1,2]", Conflicts: "web[8,9]"}, 0, ""},
 		{"more than the limit", &apipb.ResolveRequest{Target: "*", Limit: 5}, nil, call.TooMany, "names 8 machines"},
 		{"an own group", &apipb.ResolveRequest{Target: "@site,mail1"}, &apipb.ResolveResponse{Names: "mail1,web2", Unknown: "stray", UsesGroups: true, Silent: "dc[1,2]"}, 0, ""},
-		{"no group", &apipb.ResolveRequest{Target: "@site,@none"}, nil, call.Invalid, `group "none" not found; see: dominion group list (and dc[1,2] did not say`},
+		{"no group", &apipb.ResolveRequest{Target: "@site,@none"}, nil, call.Invalid, `group "none" not found; see: dominion group list (and dc[1,2] did not report`},
 		{"another map", &apipb.ResolveRequest{Target: "*", Map: []byte("web1: {}\nweb9: {}\n")}, &apipb.ResolveResponse{Names: "web1", Conflicts: "web9"}, 0, ""},
 		{"a conflict that another map does not know", &apipb.ResolveRequest{Target: "web*,web8", Map: []byte("web1: {}\n")}, &apipb.ResolveResponse{Names: "web1", Unknown: "web8"}, 0, ""},
-		{"no map", &apipb.ResolveRequest{Target: "*", Map: []byte("- x\n")}, nil, call.Invalid, "the map that came with the request"},
+		{"no map", &apipb.ResolveRequest{Target: "*", Map: []byte("- x\n")}, nil, call.Invalid, "the map sent with " +
+			"the request"},
 		{"no target", &apipb.ResolveRequest{Target: "web["}, nil, call.Invalid, ""},
 		{"nothing to leave out", &apipb.ResolveRequest{Target: "*", Exclude: "web["}, nil, call.Invalid, "exclude"},
 	} {

@@ -135,7 +135,8 @@ func (p *prober) askForRows(
 				return err
 			}
 			if !isFingerprint(row.Fingerprint) {
-				return call.Errorf(call.Invalid, "its answer is malformed: the key fingerprint of %.80q", row.Name)
+				return call.Errorf(call.Invalid, "its response is malformed: invalid key fingerprint for %.80q",
+					row.Name)
 			}
 			if take(row) { // The census has paid for a part of it.
 				_ = p.spend(r.path[0], -machineSize(&session.MapMachine{Name: row.Name}))

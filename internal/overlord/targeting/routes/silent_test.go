@@ -30,7 +30,7 @@ func TestHungSubOverlordIsReportedInTime(t *testing.T) {
 			t.Errorf("after the last hop %q is silent; want nobody asked", got.Silent)
 		}
 		row := must(s.list(&apipb.MinionsRequest{Target: "hung"})).Msg.Minions[0].Minion
-		if !row.Connected || !strings.HasPrefix(row.Problem, "it does not list its machines: ") {
+		if !row.Connected || !strings.HasPrefix(row.Problem, "cannot list its machines: ") {
 			t.Errorf("the list has %v; want it connected, with a problem", row)
 		}
 	})
@@ -44,6 +44,6 @@ func TestMachinesAndGroupsCountAgainstTheirBranch(t *testing.T) {
 		p := &prober{spent: map[string]int{"mid": branchBytes}}
 		p.opt.ask.Groups = true
 		err := p.keepPage(delegation.Path{"mid"}, &report{groups: make(map[string][]string)}, page)
-		wantCode(t, err, call.TooMany, "the answers from mid")
+		wantCode(t, err, call.TooMany, "the responses from mid")
 	}
 }

@@ -17,7 +17,8 @@ const retrySurvey = time.Minute
 // LoadDirectory reads the map and the stored directory.
 func (rt *Router) LoadDirectory(ctx context.Context) error {
 	if err := rt.LoadStoredMap(ctx); err != nil {
-		rt.Log.Warn("going on with this host's own map", "error", err, "next", "dominion map build")
+		rt.Log.Warn("cannot load the map from the store; using this host's own map", "error", err, "next",
+			"dominion map build")
 	}
 	_, _ = rt.readDirectory() // Orders and the status report an unreadable map.
 	return rt.Directory.Load(ctx)

@@ -80,14 +80,15 @@ func (rt *Router) listSubNotices(ctx context.Context, s *survey) (out []*apipb.N
 			if counts[branch] < maxBranchNotices {
 				add(apipb.NoticeWarning, sub.via+": "+text)
 			} else if counts[branch] == maxBranchNotices {
-				add(apipb.NoticeWarning, branch+": more problems are below it; see there: dominion status --delegate")
+				add(apipb.NoticeWarning, branch+": there are more problems below this sub-overlord; see there: "+
+					"dominion status --delegate")
 			}
 		}
 	}
 
 	if len(tooOld) > 0 {
 		add(apipb.NoticeAdvice, truncate.Marked(strings.Join(tooOld, ", "), maxNoticeNames)+
-			": problems without an event are unknown, because of an older version; see there: dominion status")
+			": runs an older version, so only problems that raise an event are shown here; see there: dominion status")
 	}
 	return out
 }

@@ -188,7 +188,7 @@ func addAwaited(at *delegation.Node, via string, known *directory.Directory) {
 		i, isBack := sort.Find(len(at.Below), func(i int) int { return strings.Compare(m.Name, at.Below[i].Name) })
 		if !isBack {
 			n := m.ToNode()
-			n.Problem = "it has not enrolled at " + at.Name + " again"
+			n.Problem = "it has not re-enrolled at " + at.Name
 			at.Below = slices.Insert(at.Below, i, n)
 		}
 	}
@@ -257,7 +257,7 @@ func (p *prober) askBelow(ctx context.Context, path delegation.Path) (*report, e
 	ask.Path, ask.Census, ask.Known = path, true, r.known.digest
 	err := p.askForPages(ctx, ask, func(page session.MapResult) error {
 		if page.Census != nil && len(r.machines) > 0 {
-			return call.Errorf(call.Invalid, "its answer is malformed: a census follows a page")
+			return call.Errorf(call.Invalid, "its response is malformed: it mixes two formats of the machine list")
 		}
 		if err := p.keepPage(path, r, page); err != nil || page.Census == nil {
 			return err
@@ -294,7 +294,8 @@ func (p *prober) keepPage(path delegation.Path, r *report, page session.MapResul
 	for i := range page.Machines {
 		m := &page.Machines[i]
 		if size += machineSize(m); m.Name != strings.ToLower(m.Name) {
-			return call.Errorf(call.Invalid, "its answer is malformed: %.80q has capitals", m.Name)
+			return call.Errorf(call.Invalid, "its response is malformed: the name %.80q contains upper-case letters",
+				m.Name)
 		}
 	}
 	if r.problems == nil && page.Problems != nil {
@@ -310,7 +311,7 @@ func (p *prober) keepPage(path delegation.Path, r *report, page session.MapResul
 	for group, folded := range page.Groups {
 		members, err := target.Unfold(folded)
 		if low, bad := target.GroupRef(group); bad != nil || low != group || err != nil {
-			return call.Errorf(call.Invalid, "its answer is malformed: the group %.80q", group)
+			return call.Errorf(call.Invalid, "its response is malformed: invalid group %.80q", group)
 		}
 		if err := p.spend(branch, len(members)*(memberBytes+len(group))); err != nil {
 			return err
@@ -327,7 +328,7 @@ func (p *prober) spend(branch string, n int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.spent[branch] += n; p.spent[branch] > branchBytes {
-		return call.Errorf(call.TooMany, "the answers from %s have more than %d MiB", branch, branchBytes>>20)
+		return call.Errorf(call.TooMany, "the responses from %s exceed the limit of %d MiB", branch, branchBytes>>20)
 	}
 	return nil
 }

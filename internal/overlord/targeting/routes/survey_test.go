@@ -89,11 +89,11 @@ func TestNoticesSayWhatOrdersByTheMapWouldMiss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		top, _ := mixedTree(t)
-		const clash = ": 1 name is not routed, because machines with different keys share it"
+		const clash = ": 1 name cannot be routed, because machines with different keys share it"
 		wantLines(t, "the summary", noticeLines(must(top.summary()).Msg.Notices),
 			apipb.NoticeAdvice+": 1 machine is missing from the map: c1",
 			apipb.NoticeAdvice+clash+": twin",
-			apipb.NoticeAdvice+": 1 machine of the map has left the fleet: gone")
+			apipb.NoticeAdvice+": 1 machine in the map has left the fleet: gone")
 		wantLines(t, "the status of an overlord that does not delegate", noticeLines(top.Notices()))
 
 		top.Config.Delegate = true
@@ -101,7 +101,7 @@ func TestNoticesSayWhatOrdersByTheMapWouldMiss(t *testing.T) {
 		wantLines(t, "the status", noticeLines(top.Notices()),
 			apipb.NoticeWarning+": 1 machine is missing from the map",
 			apipb.NoticeWarning+clash,
-			apipb.NoticeAdvice+": 1 machine of the map has left the fleet")
+			apipb.NoticeAdvice+": 1 machine in the map has left the fleet")
 	})
 }
 
@@ -116,7 +116,7 @@ func TestOverlordWithoutTreeAndMapHasNothingToSurvey(t *testing.T) {
 	s.faults.Mend()
 	s.Fleet.EnrolledSub("mid")
 	wantLines(t, "with a sub-overlord", noticeLines(must(s.summary()).Msg.Notices),
-		apipb.NoticeAdvice+": there is none, so orders by the map reach no machine")
+		apipb.NoticeAdvice+": no map has been built, so orders routed by the map reach no machine")
 }
 
 func pong(name, via string, code call.Code, unmeasured bool, detail string) string {
@@ -151,7 +151,7 @@ func TestPingReachesEveryLevel(t *testing.T) {
 			pong("twin", "", call.UnknownName, false, detailClash+"; see: dominion machines --delegate"))
 		wantLines(t, "hints", got.Hints,
 			"dead,low,old did not report the members of its groups: machines may be missing",
-			"no answer from bare, and no machine is known below: machines may be missing")
+			"no answer from bare, and the machines below are unknown, so some may be missing")
 
 		// A machine that hangs must not cost the answers of the others when the parent has little time.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -218,7 +218,7 @@ func TestTreeRefusesABadSelection(t *testing.T) {
 		{"web[", "", "web["},
 		{"*", `"no such" in groups`, "a space"},
 		{"@none", "", `group "none" not found`},
-		{"*", `"none" in groups`, `there is no group "none"`},
+		{"*", `"none" in groups`, `unknown group "none"`},
 	} {
 		coretest.WriteFile(t, s.Core, fileMap, "{a1}")
 		req := &apipb.ResolveRequest{Target: tt.target, Where: tt.where}
@@ -272,5 +272,5 @@ func TestSurveyLeavesABranchThatIsTooDeepOrTooLarge(t *testing.T) {
 	deep := slices.Repeat(delegation.Path{"mid"}, call.MaxHops+1)
 	wantCode(t, errOf(s.Probe(t.Context(), deep)), call.TooMany, "behind more than")
 	wantCode(t, errOf(p.probe(t.Context(), deep)), call.TooMany, "behind more than")
-	wantCode(t, errOf(p.probe(t.Context(), delegation.Path{"large", "low"})), call.TooMany, "the answers from large")
+	wantCode(t, errOf(p.probe(t.Context(), delegation.Path{"large", "low"})), call.TooMany, "the responses from large")
 }

@@ -179,7 +179,7 @@ func (s *survey) describePlace(p place, clashes, groups bool) *apipb.TreeMinion 
 	}
 	note := func(text string) { m.Problem = strings.TrimPrefix(m.Problem+"; "+text, "; ") }
 	if m.Connected && p.node.Overlord && p.node.Problem != "" {
-		note("it does not list its machines: " + p.node.Problem)
+		note("cannot list its machines: " + p.node.Problem)
 	}
 	if own := s.reports[append(slices.Clone(p.at.path), m.Name).String()].find(m.Name); own != nil && !own.Alive {
 		note("the agent on its host is offline")

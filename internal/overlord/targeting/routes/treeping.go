@@ -117,7 +117,7 @@ func (s *survey) listBlindSpots(silent string) (out []string) {
 	}
 	if len(unmapped) > 0 {
 		out = append(out, "no answer from "+truncate.Marked(target.Fold(unmapped), maxNoticeNames)+
-			", and no machine is known below: machines may be missing")
+			", and the machines below are unknown, so some may be missing")
 	}
 	return out
 }
@@ -191,10 +191,11 @@ func (rt *Router) pingsFrom(ctx context.Context, in session.PingsArgs) (session.
 
 func decodePongs(b []byte, want int) (out session.PingsResult, err error) {
 	if err := json.Unmarshal(b, &out); err != nil {
-		return out, call.Errorf(call.Invalid, "its answer is malformed: %v", err)
+		return out, call.Errorf(call.Invalid, "its response is malformed: %v", err)
 	}
 	if len(out.Pongs) != want {
-		return out, call.Errorf(call.Invalid, "its answer is malformed: %d results, not %d", len(out.Pongs), want)
+		return out, call.Errorf(call.Invalid, "its response is malformed: got %d results, expected %d",
+			len(out.Pongs), want)
 	}
 	return out, nil
 }
@@ -207,11 +208,11 @@ func (rt *Router) PingBelow(ctx context.Context, args []byte) (out session.Pings
 	}
 	if subquery.CheckDepth(len(in.Path)) != nil || len(in.Names) > session.MaxPings {
 		return out, call.Errorf(call.Invalid,
-			"a ping of %d machines through %d overlords; at most %d and %d are allowed",
+			"cannot ping %d machines through %d overlords; the limits are %d machines and %d overlords",
 			len(in.Names), len(in.Path), session.MaxPings, call.MaxHops)
 	}
 	if in.Probe && len(in.Names) > session.MaxProbes {
-		const text = "a probe of %d machines; at most %d are allowed"
+		const text = "cannot probe %d machines at once; the limit is %d"
 		return out, call.Errorf(call.Invalid, text, len(in.Names), session.MaxProbes)
 	}
 	if len(in.Path) > 0 {

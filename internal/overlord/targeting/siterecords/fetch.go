@@ -66,7 +66,7 @@ func (k *Keeper) fetchPages(ctx context.Context, via, known string) (pages []ses
 		isValid := page.Version != "" && (known != "" || !page.IsChange)
 		switch {
 		case !isValid, page.Last != "" && page.Last <= ask.After:
-			return nil, call.Errorf(call.Invalid, "its records are malformed: the pages do not fit together")
+			return nil, call.Errorf(call.Invalid, "its records are malformed: the pages are inconsistent")
 		case page.Last == "":
 			return pages, nil
 		}
@@ -104,7 +104,8 @@ func (k *Keeper) fetchFromReleased(ctx context.Context, via string) ([]session.D
 
 		knowsDetails := page.Problems != nil || rows.Detailed
 		if knowsDetails && !page.Detailed {
-			return nil, call.Errorf(call.Unavailable, "it was restored, or cannot read its store")
+			return nil, call.Errorf(call.Unavailable, "the sub-overlord was restored from a backup, or cannot read "+
+				"its store")
 		}
 		if ask.After == "" {
 			rows = page

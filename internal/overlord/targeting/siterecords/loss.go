@@ -19,7 +19,7 @@ func (e *lossError) Error() string {
 	if len(e.machines) > 0 {
 		missing = append(missing, "labels or groups of "+phrase.ReadableNames(e.machines))
 	}
-	return "it was rebuilt, and still lacks " + strings.Join(missing, ", and ")
+	return "it was rebuilt, and is still missing " + strings.Join(missing, ", and ")
 }
 
 // refuseLoss returns a *lossError if a sub-overlord has a new key, and lacks a label or group that it had.

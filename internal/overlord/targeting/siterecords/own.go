@@ -216,7 +216,7 @@ func (s *snapshot) makePage(in session.DirectoryArgs) session.DirectoryResult {
 func (k *Keeper) answerParent(ctx context.Context, args []byte) (json.RawMessage, error) {
 	var in session.DirectoryArgs
 	if json.Unmarshal(args, &in) != nil || subquery.CheckDepth(len(in.Path)) != nil {
-		return nil, call.Errorf(call.Invalid, "the question about records is malformed")
+		return nil, call.Errorf(call.Invalid, "the request for labels and groups is malformed")
 	}
 	if len(in.Path) > 0 {
 		return subquery.Relay(ctx, in.Path[0], in, k.askForPage)

@@ -301,7 +301,8 @@ func (k *Keeper) listNotices() (notices []*apipb.Notice) {
 		case call.CodeOf(s.err) == call.TooMany:
 			reason = call.DetailOf(directory.ErrTooManyRecords()) + "; remove some there"
 		case isLoss(s.err):
-			reason = s.err.Error() + "; set them again there, as dominion label list and dominion group list show them here"
+			reason = s.err.Error() + "; set them again there, using the values that dominion label list and " +
+				"dominion group list show here"
 		default:
 			continue
 		}

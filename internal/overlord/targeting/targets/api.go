@@ -171,7 +171,8 @@ func (tr *Resolver) admitAmong(
 	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
 		req.live = storage.NewLiveGroup(store.Group{Name: name, Live: m.Members, Where: m.Where}, e)
 	case m.Live || m.Where != "":
-		return req, call.Errorf(call.Invalid, "a condition needs --dynamic, and a dynamic group is set as a whole")
+		return req, call.Errorf(call.Invalid, "a condition requires --dynamic, and members cannot be added to or "+
+			"removed from a dynamic group")
 	}
 	return req, nil
 }
@@ -199,7 +200,7 @@ func parseGroupChange(r *apipb.SetGroupRequest) (string, *target.Expr, error) {
 		return "", nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	if e.UsesGroups() {
-		const text = "a group's members are names, ranges and globs; %q names a group"
+		const text = "a group's members must be names, ranges or globs, but %q refers to a group"
 		return "", nil, call.Errorf(call.Invalid, text, r.Members)
 	}
 	return name, e, nil

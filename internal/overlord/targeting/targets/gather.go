@@ -211,7 +211,8 @@ func (tr *Resolver) describeCondition(cond *where.Expr, members map[string][]str
 		question.Members[text] = target.Fold(nameset.Of(names...).List())
 		size += len(question.Members[text])
 		if size > maxMembers {
-			const format = "--where: the members of its groups take more than %d bytes; name them in the target, as in @%s"
+			const format = "--where: the member lists of its groups exceed the limit of %d bytes; put the groups in " +
+				"the target instead, as in @%s"
 			return question, call.Errorf(call.TooMany, format, maxMembers, text)
 		}
 	}
@@ -366,7 +367,7 @@ func (s *selector) askForCondition(ctx context.Context, cond *where.Expr, member
 
 	question, err := s.tr.describeCondition(cond, members)
 	if err != nil { // The machines stay undecided, unless their records decide.
-		s.tr.Log.Warn("a condition was not sent to the sub-overlords", "error", err)
+		s.tr.Log.Warn("cannot send a condition to the sub-overlords", "error", err)
 		return answer
 	}
 	answer.ask(ctx, hops, question)

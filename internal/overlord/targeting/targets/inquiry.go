@@ -23,7 +23,7 @@ import (
 const groupsTime = 4500 * time.Millisecond
 
 // errGroups is wrapped by every error about an answer to session.groups.
-var errGroups = errors.New("not an answer about groups")
+var errGroups = errors.New("malformed response about groups")
 
 // groupsAnswer is a sub-overlord's answer to session.groups.
 type groupsAnswer struct {
@@ -68,7 +68,7 @@ func (tr *Resolver) askHopForGroups(ctx context.Context, hop string, args []byte
 func decodeGroups(b []byte) (session.GroupsResult, error) {
 	var r session.GroupsResult
 	if len(b) > session.MaxGroupsAnswer {
-		return r, fmt.Errorf("%w: %d bytes are more than %d", errGroups, len(b), session.MaxGroupsAnswer)
+		return r, fmt.Errorf("%w: it has %d bytes, and the limit is %d", errGroups, len(b), session.MaxGroupsAnswer)
 	}
 	if err := json.Unmarshal(b, &r); err != nil {
 		return session.GroupsResult{}, fmt.Errorf("%w: %v", errGroups, err)
@@ -85,12 +85,12 @@ func checkGroups(r session.GroupsResult, depth int) error {
 	}
 	for name := range r.Groups {
 		if low, err := target.GroupRef(name); err != nil || low != name {
-			return fmt.Errorf("%w: %.80q is not a group", errGroups, name)
+			return fmt.Errorf("%w: %.80q is not a valid group name", errGroups, name)
 		}
 	}
 	for hop, below := range r.Below {
 		if low, err := call.ParseName(hop); err != nil || low != hop {
-			return fmt.Errorf("%w: %.80q is not an overlord", errGroups, hop)
+			return fmt.Errorf("%w: %.80q is not a valid overlord name", errGroups, hop)
 		}
 		if err := checkGroups(below, depth+1); err != nil {
 			return err
@@ -234,7 +234,7 @@ func (g *inquiry) silentSuffix(err error) string {
 	if !errors.Is(err, target.ErrGroup) || len(g.mute) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (and %s did not say whether it is known there)", target.Fold(g.silent()))
+	return fmt.Sprintf(" (and %s did not report whether it exists there)", target.Fold(g.silent()))
 }
 
 // verdicts are one overlord's results of a condition for its machines.
@@ -250,9 +250,9 @@ func (g *inquiry) takeMatch(at delegation.Path, m *session.MatchResult, room *in
 	case !g.asked:
 		return nil
 	case m == nil:
-		return fmt.Errorf("%w: it does not know conditions; its version is older", errGroups)
+		return fmt.Errorf("%w: the sub-overlord is too old to evaluate conditions", errGroups)
 	case m.Problem != "":
-		return fmt.Errorf("it did not evaluate the condition: %.300s", m.Problem)
+		return fmt.Errorf("the sub-overlord could not evaluate the condition: %.300s", m.Problem)
 	}
 	v := verdicts{ignoresRelease: m.IgnoresRelease}
 	for _, l := range []struct {

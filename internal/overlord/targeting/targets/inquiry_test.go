@@ -169,10 +169,10 @@ func TestAnswerOfASubOverlordIsBounded(t *testing.T) {
 	t.Parallel()
 	deep := strings.Repeat(`{"below":{"a":`, call.MaxHops) + "{}" + strings.Repeat("}}", call.MaxHops)
 	for answer, want := range map[string]string{
-		"{}" + strings.Repeat(" ", session.MaxGroupsAnswer): "bytes are more than",
+		"{}" + strings.Repeat(" ", session.MaxGroupsAnswer): "bytes, and the limit is",
 
-		deep: "levels of overlords", `{"groups":{"Web":"a"}}`: "is not a group", "[": "unexpected end",
-		`{"below":{"Low":{}}}`: "is not an overlord", `{"below":{"low":{"groups":{"a b":""}}}}`: "is not a group",
+		deep: "levels of overlords", `{"groups":{"Web":"a"}}`: "is not a valid group name", "[": "unexpected end",
+		`{"below":{"Low":{}}}`: "is not a valid overlord name", `{"below":{"low":{"groups":{"a b":""}}}}`: "is not a valid group name",
 	} {
 		if _, err := decodeGroups([]byte(answer)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("decodeGroups(%.40q) = %v; want %q", answer, err, want)

@@ -36,8 +36,9 @@ func (tr *Resolver) FoldLabels(cond *where.Expr, above map[string]label.Set) (se
 	for pair, names := range machines {
 		key, value, folded := pair[0], pair[1], target.Fold(names)
 		if size += len(key) + len(value) + len(folded) + 6; size > maxLabelBytes {
-			return nil, call.Errorf(call.TooMany, "--where: its labels take more than %d KiB on the way to the "+
-				"sub-overlords; use a dynamic group with this condition instead", maxLabelBytes>>10)
+			return nil, call.Errorf(call.TooMany, "--where: the labels that it uses are too large to send to the "+
+				"sub-overlords (the limit is %d KiB); use a dynamic group with this condition instead",
+				maxLabelBytes>>10)
 		}
 		if out[key] == nil {
 			out[key] = make(map[string]string)
@@ -54,10 +55,11 @@ func UnfoldLabels(in session.Labels) (map[string]label.Set, error) {
 		for value, folded := range values {
 			names, err := target.Unfold(folded)
 			if err != nil {
-				return nil, call.Errorf(call.Invalid, "machines of the label %.80q: %v", key, err)
+				return nil, call.Errorf(call.Invalid, "the list of machines with the label %.80q is invalid: %v",
+					key, err)
 			}
 			if room -= len(names); room < 0 {
-				return nil, call.Errorf(call.TooMany, "the labels are more than %d", call.MaxMachines)
+				return nil, call.Errorf(call.TooMany, "the request has more than %d labels", call.MaxMachines)
 			}
 			for _, name := range names {
 				if out[name] == nil {

@@ -29,7 +29,8 @@ func (tr *Resolver) AllGroups(ctx context.Context, among []string) (all map[stri
 
 func checkLiveSize(g *storage.LiveGroup) error {
 	if len(g.Live) > maxLive {
-		return call.Errorf(call.Invalid, "the expression of a dynamic group has at most %d bytes", maxLive)
+		return call.Errorf(call.Invalid, "the expression of a dynamic group is too long; the limit is %d bytes",
+			maxLive)
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ func (tr *Resolver) GroupsBelow(ctx context.Context, args []byte) (session.Group
 		return session.GroupsResult{}, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if len(in.Names) > session.MaxGroups || in.Hops < 0 || subquery.CheckDepth(in.Hops) != nil {
-		return session.GroupsResult{}, call.Errorf(call.Invalid, "a question about %d groups that went through %d overlords; at most %d and %d are allowed",
+		return session.GroupsResult{}, call.Errorf(call.Invalid, "the request names %d groups and passed through %d "+
+			"overlords; the limits are %d groups and %d overlords",
 			len(in.Names), in.Hops, session.MaxGroups, call.MaxHops)
 	}
 	out, size := session.GroupsResult{Groups: make(map[string]string)}, 0
@@ -40,7 +41,8 @@ func (tr *Resolver) GroupsBelow(ctx context.Context, args []byte) (session.Group
 		}
 		folded := target.Fold(members)
 		if size += len(name) + len(folded) + 16; size > session.MaxGroupsAnswer/2 {
-			return session.GroupsResult{}, call.Errorf(call.TooMany, "the members of these groups take more than %d bytes", session.MaxGroupsAnswer/2)
+			return session.GroupsResult{}, call.Errorf(call.TooMany, "the member lists of these groups exceed the "+
+				"limit of %d bytes", session.MaxGroupsAnswer/2)
 		}
 		out.Groups[name] = folded
 	}
@@ -51,7 +53,8 @@ func (tr *Resolver) GroupsBelow(ctx context.Context, args []byte) (session.Group
 			size += len(d.Subject) + len(d.Machines)
 		}
 		if size += len(match.Names) + len(match.Unjudged) + len(match.Problem); size > session.MaxGroupsAnswer/2 {
-			return session.GroupsResult{}, call.Errorf(call.TooMany, "the names of machines take more than %d bytes", session.MaxGroupsAnswer/2)
+			return session.GroupsResult{}, call.Errorf(call.TooMany, "the list of machine names exceeds the limit "+
+				"of %d bytes", session.MaxGroupsAnswer/2)
 		}
 	}
 	in.Hops++
@@ -128,7 +131,7 @@ func (tr *Resolver) unitedMembers(ctx context.Context, cond *where.Expr, above m
 	for text, ref := range texts {
 		names, err := target.Unfold(above[text])
 		if room -= len(names); room < 0 {
-			return nil, call.Errorf(call.TooMany, "the members of the groups are more than %d", call.MaxMachines)
+			return nil, call.Errorf(call.TooMany, "the groups have more than %d members", call.MaxMachines)
 		}
 		if err != nil {
 			return nil, call.Errorf(call.Invalid, "members of %q: %v", ref, err)

@@ -78,7 +78,7 @@ func TestConditionBelow(t *testing.T) {
 		t.Errorf("question = %+v, %v", args, err)
 	}
 	_, err = s.matchCondition(t.Context(), compile(`"other" in groups`), nameset.Set{})
-	wantError(t, err, call.Invalid, "there is no group")
+	wantError(t, err, call.Invalid, "unknown group")
 }
 
 // The answer of a sub-overlord about a condition.
@@ -101,7 +101,7 @@ func TestMatchBelow(t *testing.T) {
 		{args: `{"where":"facts.nosuch == 1"}`, problem: "unknown fact"},
 		{args: `{"where":"\"top\" in groups", "members":{"top":"web*"}}`, problem: "members"},
 		{args: `{"where":"\"no such\" in groups"}`, problem: "a space"},
-		{args: `{"where":"\"a\" in groups || \"b\" in groups", "members":{"a":"a[1-700000]", "b":"b[1-700000]"}}`, problem: "are more than"},
+		{args: `{"where":"\"a\" in groups || \"b\" in groups", "members":{"a":"a[1-700000]", "b":"b[1-700000]"}}`, problem: "have more than"},
 	} {
 		got, err := o.GroupsBelow(t.Context(), []byte(tt.args))
 		if err != nil || got.Match == nil || got.Match.Names != tt.names || got.Match.Unjudged != tt.unjudged || !strings.Contains(got.Match.Problem, tt.problem) || (got.Match.Problem == "") != (tt.problem == "") {

@@ -146,7 +146,7 @@ func (p GroupPreview) compareGroups(
 	}
 	if len(plan.Listed) > 0 {
 		preview.AddDifference(out, &apipb.SettingDifference{
-			Field: "members whatever their primary group", After: foldVisible(view, plan.Listed),
+			Field: "members regardless of their primary group", After: foldVisible(view, plan.Listed),
 		})
 	}
 	return out, nil

@@ -211,7 +211,7 @@ func (tr *Resolver) lookupAmong(ctx context.Context, names, machines []string) (
 }
 
 func errNoSourceGroup(err error) error {
-	return call.Errorf(call.Invalid, "%v; groups of sources: dominion group list --sources", err)
+	return call.Errorf(call.Invalid, "%v; to list the groups from sources: dominion group list --sources", err)
 }
 
 // GroupRefs maps the text of each group in a condition to its canonical name.

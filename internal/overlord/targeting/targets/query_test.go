@@ -58,7 +58,7 @@ func TestQuery(t *testing.T) {
 		{req: &apipb.ResolveRequest{Target: "*", Where: `size(groups) == 0`}, names: "new1"},
 		{req: &apipb.ResolveRequest{Target: "*", Where: `"batch/idle" in groups && "web" in groups`}, names: "web2"},
 		{req: &apipb.ResolveRequest{Target: "*", Where: `name.endsWith("1")`}, names: "db1,new1,web1"},
-		{req: &apipb.ResolveRequest{Target: "*", Where: `"wbe" in groups`}, err: `there is no group "wbe"`},
+		{req: &apipb.ResolveRequest{Target: "*", Where: `"wbe" in groups`}, err: `unknown group "wbe"`},
 		{req: &apipb.ResolveRequest{Target: "*", Where: `facts.memry_gb > 5`}, err: "facts.memry_gb (character 6); did you mean: facts.memory_gb"},
 		{req: &apipb.ResolveRequest{Target: "*", Narrow: true, Among: "web1,x1"}, names: "web1", unknown: "x1"},
 		{req: &apipb.ResolveRequest{Target: "web*", Narrow: true, Among: "web1,db1,webx", Where: `facts.memory_gb > 64`}, names: "web1", unknown: "webx"},

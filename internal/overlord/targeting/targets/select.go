@@ -68,7 +68,7 @@ func (s Selection) ListHints() []string {
 	if len(s.OnlyWide) == 0 {
 		return nil
 	}
-	return []string{"left out, because the labels and facts of sub-overlords add no members to a group: " +
+	return []string{"left out, because the labels and facts of sub-overlords do not count for group membership: " +
 		phrase.ReadableNames(s.OnlyWide) + "; to include them, set one_fleet: true in overlord.yaml"}
 }
 
@@ -312,7 +312,7 @@ func (s *selector) findGroupsOf(ctx context.Context, cond *where.Expr) (map[stri
 	refs, err := GroupRefs(cond)
 	for text, name := range refs {
 		if _, exists := s.findNamedMembers(name); !exists {
-			const format = "--where: there is no group %q; groups: dominion group list%s"
+			const format = "--where: unknown group %q; see: dominion group list%s"
 			return nil, call.Errorf(call.Invalid, format, name, s.main.silentSuffix(target.ErrGroup))
 		}
 		groups[text] = s.findWideGroup(ctx, name)

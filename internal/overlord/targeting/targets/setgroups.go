@@ -21,7 +21,7 @@ func (tr *Resolver) SetGroups(
 	ctx context.Context, r *connect.Request[apipb.SetGroupsRequest],
 ) (*connect.Response[apipb.SetGroupsResponse], error) {
 	if n := len(r.Msg.Groups); n == 0 || n > maxGroupChanges {
-		return nil, call.Errorf(call.Invalid, "the request has %d groups; give 1 to %d", n, maxGroupChanges)
+		return nil, call.Errorf(call.Invalid, "the request has %d groups; specify between 1 and %d", n, maxGroupChanges)
 	}
 	changes, unknown, err := tr.admitGroupChanges(ctx, r.Msg.Groups, call.MaxMachines)
 	if err != nil {
@@ -58,17 +58,18 @@ func (tr *Resolver) admitGroupChanges(
 			return nil, nil, err
 		}
 		if r.Live || r.Where != "" {
-			return nil, nil, call.Errorf(call.Invalid, "the dynamic group %.80s needs a request of its own", r.Name)
+			return nil, nil, call.Errorf(call.Invalid, "the dynamic group %.80s must be set in a separate request",
+				r.Name)
 		}
 		req, err := tr.admitAmong(ctx, r, known)
 		if err != nil {
 			return nil, nil, err
 		}
 		if _, isRepeated := unknown[req.Name]; isRepeated {
-			return nil, nil, call.Errorf(call.Invalid, "the request has the group %s twice", req.Name)
+			return nil, nil, call.Errorf(call.Invalid, "the request contains the group %s twice", req.Name)
 		}
 		if room -= len(req.Named); room < 0 {
-			return nil, nil, call.Errorf(call.TooMany, "the groups have more than %d members in all", maxMembers)
+			return nil, nil, call.Errorf(call.TooMany, "the groups have more than %d members in total", maxMembers)
 		}
 		changes, unknown[req.Name] = append(changes, req.GroupChange), target.Fold(req.unknown)
 	}

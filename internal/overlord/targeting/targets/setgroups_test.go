@@ -90,8 +90,8 @@ func TestOneBadGroupChangesNone(t *testing.T) {
 	for want, bad := range map[string]*apipb.SetGroupRequest{
 		"twice":                {Name: "WEB", Members: "db1"},
 		"a b":                  {Name: "a b", Members: "db1"},
-		"names a group":        {Name: "g", Members: "@web"},
-		"request of its own":   {Name: "g", Members: "*", Live: true},
+		"refers to a group":    {Name: "g", Members: "@web"},
+		"separate request":     {Name: "g", Members: "*", Live: true},
 		"group big is dynamic": {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
 	} {
 		_, err := s.setAll(good, bad)
@@ -99,7 +99,7 @@ func TestOneBadGroupChangesNone(t *testing.T) {
 	}
 	for _, count := range []int{0, maxGroupChanges + 1} {
 		_, err := s.setAll(make([]*apipb.SetGroupRequest, count)...)
-		wantError(t, err, call.Invalid, "give 1 to 2000")
+		wantError(t, err, call.Invalid, "between 1 and 2000")
 	}
 	s.wantGroups("", firstGroups)
 }
@@ -112,5 +112,5 @@ func TestMembersOfManyGroupsAreLimitedInAll(t *testing.T) {
 		t.Error(err)
 	}
 	_, _, err := s.admitGroupChanges(s.alice(), requests, 3)
-	wantError(t, err, call.TooMany, "more than 3 members in all")
+	wantError(t, err, call.TooMany, "more than 3 members in total")
 }

@@ -31,7 +31,8 @@ func (u Undecided) Advise(e *target.Expr, env target.Env, matched []string) (adv
 		}
 		other, _ := e.Resolve(wider) // It was resolved with the same groups.
 
-		why := fmt.Sprintf("this overlord lacks the facts or packages for the condition of @%s", group)
+		why := fmt.Sprintf("this overlord does not have the facts or package lists needed to evaluate the condition "+
+			"of @%s", group)
 		if kept := nameset.Subtract(matched, other.Names); len(kept) > 0 {
 			advice.Mistakes = append(advice.Mistakes, fmt.Sprintf("%s, so the group does not exclude %s; "+
 				"exclude by name instead, or by the opposite condition in --where", why, phrase.ReadableNames(kept)))
