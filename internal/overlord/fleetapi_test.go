@@ -63,8 +63,8 @@ func TestDialAddressIsCheckedAndKept(t *testing.T) {
 		return try(t, api.SetMinion, &apipb.SetMinionRequest{Name: name, DialAddress: address})
 	}
 	wantRefusal(t, set("a b", "web1:7"), call.Invalid, "")
-	wantRefusal(t, set("web1", "web1"), call.Invalid, "is not host:port")
-	wantRefusal(t, set("web2", "web2:7"), call.NotFound, "no machine")
+	wantRefusal(t, set("web1", "web1"), call.Invalid, "expected host:port")
+	wantRefusal(t, set("web2", "web2:7"), call.NotFound, `machine "web2" not found`)
 	wantRefusal(t, set("sub", "sub:7"), call.Invalid, "is a sub-overlord")
 	if o.Storage.LogSize() != before {
 		t.Error("a refused address is on the audit log")

@@ -73,8 +73,9 @@ func TestMapBelow(t *testing.T) {
 		{"no name", 0, asked(t, session.MapArgs{Path: []string{"a/b"}}), call.Invalid, `path: `},
 		{"nobody", 0, asked(t, session.MapArgs{Path: []string{"nobody"}}), call.NotFound, "nobody is not a sub-overlord of overlord/top"},
 		{"no overlord", 0, asked(t, session.MapArgs{Path: []string{"mid", "low", "web1"}}), call.NotFound, "web1 is not a sub-overlord of overlord/low"},
-		{"not here", 0, asked(t, session.MapArgs{Path: []string{"gone"}}), call.NoSession, "gone has no session with overlord/top: not connected since it enrolled"},
-		{"no time", 20 * time.Millisecond, asked(t, session.MapArgs{Path: []string{"mid"}}), call.Timeout, `no time was left to ask "mid"`},
+		{"not here", 0, asked(t, session.MapArgs{Path: []string{"gone"}}), call.NoSession, "gone is not connected " +
+			"to overlord/top: not connected since it enrolled"},
+		{"no time", 20 * time.Millisecond, asked(t, session.MapArgs{Path: []string{"mid"}}), call.Timeout, `the timeout expired before "mid" could be queried`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := top.routes.MapBelow(hurried(cmp.Or(tt.time, time.Minute)), tt.args)

@@ -50,7 +50,7 @@ func TestClockIsTrustedAfterDaysOnAFullDisk(t *testing.T) {
 		if _, sure := o.TrustedTime(); !sure {
 			t.Error("the next start doubts the clock, so a shorter retention would delete nothing")
 		}
-		for _, message := range []string{"can delete nothing more", "the store is not accepting writes"} {
+		for _, message := range []string{"nothing left that it can delete", "the store is not accepting writes"} {
 			if n := o.log.count(message); n != 1 {
 				t.Errorf("the log has %q %d times; want once", message, n)
 			}
@@ -65,7 +65,7 @@ func TestEventOpensBeforeTheDiskIsTooFullForBackups(t *testing.T) {
 		isOpen := func(ctx context.Context) bool {
 			for _, part := range o.AllParts {
 				for _, task := range part.Tasks {
-					if task.What == "measure the room for backups" {
+					if task.What == "check the disk space for backups" {
 						must(t, task.Do(ctx))
 					}
 				}

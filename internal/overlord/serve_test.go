@@ -27,7 +27,7 @@ func TestMachinesRequestsAreChecked(t *testing.T) {
 	o := openIdle(t, freshConfig(t))
 	cert := certOf(t, o.Overlord, pki.Minion, "web1")
 	m := o.connect(t, cert)
-	wantRefusal(t, m.request(t, session.MethodFacts, "[]"), call.Invalid, "facts are a JSON object")
+	wantRefusal(t, m.request(t, session.MethodFacts, "[]"), call.Invalid, "facts must be a JSON object")
 	for _, method := range []string{session.MethodOffer, session.MethodRenew, session.MethodRecords} {
 		wantRefusal(t, m.request(t, method, "[]"), call.Invalid, "arguments: ")
 	}

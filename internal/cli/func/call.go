@@ -84,13 +84,13 @@ do not match are not in the answer.`,
 		return c.run(ctx, conn, in, words)
 	})
 	fl := cmd.Flags()
-	fl.BoolVarP(&c.verbose, "verbose", "v", false, "tell more")
+	fl.BoolVarP(&c.verbose, "verbose", "v", false, "print more details")
 	fl.BoolVarP(&c.xml, "xmlrpc", "x", false, "print XML-RPC")
 	fl.BoolVar(&c.raw, "raw", false, "print a Python literal on one line")
 	fl.BoolVarP(&c.basic, "basic", "b", false, "the same as --raw")
 	fl.BoolVarP(&c.json, "json", "j", false, "print JSON")
 	fl.BoolVarP(&c.pickle, "pickle", "p", false, "not supported, because reading a pickle can run code")
-	fl.IntVarP(&c.forks, "forks", "f", 1, "ignored, whatever `N` is: all machines are called at once")
+	fl.IntVarP(&c.forks, "forks", "f", 1, "`N` is ignored: all machines are called at once")
 	fl.BoolVarP(&c.async, "async", "a", false, "print each answer as it comes")
 	fl.BoolVarP(&c.noPoll, "nopoll", "n", false, "with -a: print the job's id and exit")
 	fl.BoolVar(&c.sort, "sort", false, "with -a: wait for all answers, and print them sorted by machine")
@@ -151,7 +151,7 @@ func (l *funcLine) completeCall(cmd *cobra.Command, words []string, _ string) ([
 func (c *funcCall) force(words []string) {
 	b, err := cli.ReadText(c.a.Stdin, c.forced, maxOldFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.tell("no method is called as with -a: %v", err)
+		c.tell("cannot read force_async, so -a is not implied for any method: %v", err)
 	}
 	options, _ := readINI(b) // malformed lines are ignored
 	for _, o := range options {
@@ -172,13 +172,13 @@ func (c *funcCall) settle(words []string) error {
 	case c.logOne != "":
 		return cli.Usagef("-o %s: a method's output is not kept; to see it while the method runs, use call -a -l", c.logOne)
 	case c.filter != "" && c.filterOr != "":
-		return cli.Usagef("--filter and --filteror exclude each other")
+		return cli.Usagef("specify either --filter or --filteror, not both")
 	case (c.status || c.progress != "") && len(words) != 1:
-		return cli.Usagef("give a job's id; see: func --help")
+		return cli.Usagef("expected exactly one job id; see: func --help")
 	case !c.status && c.progress == "" && len(words) < 2:
-		return cli.Usagef("give a module and a method, such as: call command run uptime")
+		return cli.Usagef("specify a module and a method, such as: call command run uptime")
 	case c.noPoll && !c.async, c.logs && !c.async:
-		return cli.Usagef("-n and -l are for -a")
+		return cli.Usagef("-n and -l require -a")
 	}
 	c.single, c.late = c.async && !c.delegate, c.sort || c.logs
 	switch {
@@ -261,7 +261,7 @@ func (c *funcCall) show(job *funccall.Job) error {
 			_ = c.a.Text("%s", e.Data)
 			_ = c.a.Flush()
 		case *client.Reconnecting:
-			c.tell("connection to the overlord lost; the job goes on there; trying again …")
+			c.tell("connection to the overlord lost; the job continues there; trying again …")
 		}
 	}
 	values := make(map[string]any)
@@ -312,13 +312,13 @@ func (c *funcCall) jobStatus(ctx context.Context, conn *client.Conn, word string
 		if err := c.print(c.format, python.Tuple{code, 0}); err != nil {
 			return err
 		}
-		return cli.ExitWith(cli.ExitFailed, fmt.Sprintf("there is no job %s; list them with: dominion job list", word))
+		return cli.ExitWith(cli.ExitFailed, fmt.Sprintf("job %s not found; list jobs with: dominion job list", word))
 	}
 	if err := c.print(c.format, python.Tuple{code, values}); err != nil {
 		return err
 	}
 	if code == funccall.Partial {
-		return cli.ExitWith(cli.ExitIncomplete, "some machines have yet to answer")
+		return cli.ExitWith(cli.ExitIncomplete, "some machines have not answered yet")
 	}
 	return funcVerdict(funcErrors(values), len(values))
 }
@@ -336,7 +336,7 @@ func (c *funcCall) awaitHost(ctx context.Context, conn *client.Conn, word string
 	defer job.Close()
 	host := strings.ToLower(c.progress)
 	if !slices.Contains(job.Names, host) {
-		return cli.Usagef("-r %s: the job is not for it, but for %s", c.progress, info.Names)
+		return cli.Usagef("-r %s: the job does not include this machine; it targets %s", c.progress, info.Names)
 	}
 	bar := c.a.Bar()
 	defer bar.Clear()

@@ -61,7 +61,7 @@ Func's access lists (acl_dir in minion.yaml).`,
 		need             string // the message if no host is given; empty if none is needed
 		on               bool
 	}{
-		{name: "list", short: "l", doc: "list the machines that wait for a signature", run: c.list},
+		{name: "list", short: "l", doc: "list the machines whose requests are waiting to be signed", run: c.list},
 		{name: "sign", short: "s", doc: "sign the requests of HOST...", run: c.sign, need: "Need hostnames to sign"},
 		{name: "clean", short: "c", doc: "revoke or reject HOST...", run: c.clean, need: "Need hostname(s) to clean up"},
 		{name: "list-signed", doc: "list the machines that have a certificate", run: c.listSigned},
@@ -79,7 +79,7 @@ Func's access lists (acl_dir in minion.yaml).`,
 				return a.exitWithNote(cli.ExitUsage, "%s", act.need)
 			}
 			if slices.ContainsFunc(hosts, func(h string) bool { return strings.TrimSpace(h) == "" }) {
-				return cli.Usagef("a HOST is empty; write '*' for all machines")
+				return cli.Usagef("a HOST argument is empty; use '*' for all machines")
 			}
 			var err error
 			if c.conn, err = a.Dial(ctx); err != nil {
@@ -154,7 +154,8 @@ func (c *certmaster) sign(ctx context.Context, hosts []string) error {
 			}
 		}
 		if held := resp.Msg.GetHeld(); len(held) > 0 {
-			return fmt.Errorf("left alone: %s; sign each by its name; for the reason, see: dominion cert pending",
+			return fmt.Errorf("not signed: %s; sign each one by its exact name; for the reason, see: dominion cert "+
+				"pending",
 				strings.Join(held, ", "))
 		}
 	}
@@ -210,7 +211,7 @@ func (c *certmaster) listHashes(ctx context.Context, hosts []string) error {
 		if h, ok := funcd.HashOf(n); ok {
 			hashes = append(hashes, h)
 		} else {
-			c.a.Note("%s has no hash, because its name is too long; in access lists, write minion/%[1]s", n)
+			c.a.Note("%s has no hash, because its name is too long; in access lists, use minion/%[1]s", n)
 		}
 	}
 	slices.Sort(hashes)

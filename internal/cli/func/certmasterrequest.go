@@ -64,10 +64,11 @@ func (a *app) request(ctx context.Context, cfg minion.Config, hostname string) e
 	log := slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: level}))
 	err = minion.Enrol(ctx, cfg, log)
 	if errors.Is(err, pki.ErrLocked) {
-		return fmt.Errorf("the agent of this machine is running, and asks by itself; is its request signed? see certmaster-ca --list on the overlord")
+		return fmt.Errorf("this machine's agent is running and requests its own certificate; to see whether the " +
+			"request still needs signing, run certmaster-ca --list on the overlord")
 	}
 	if err == nil && hostname != "" && !strings.EqualFold(hostname, configured) {
-		a.Note("the agent has to have this name, too: give name: %s in its configuration", hostname)
+		a.Note("the agent must use the same name; set name: %s in its configuration", hostname)
 	}
 	return err
 }

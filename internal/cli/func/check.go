@@ -40,7 +40,7 @@ type funcCheck struct {
 func (l *funcLine) checkCmd() *cobra.Command {
 	c := &funcCheck{funcLine: l}
 	cmd := &cobra.Command{
-		Use: "check -c | -m", Short: "Find problems of an overlord or a machine",
+		Use: "check -c | -m", Short: "Check an overlord or a machine for problems",
 		Long: `Check prints one line for each problem. -c checks the overlord's health and
 pings all machines. -m checks this machine's agent: whether it runs, its
 certificate, the connection to its overlords, and their clocks.
@@ -118,7 +118,7 @@ func (c *funcCheck) checkOverlord(ctx context.Context) {
 	c.reportOK("overlord %s answers at %s, version %s", s.GetName(), conn.Where(), s.GetVersion())
 	c.clock("the overlord", time.UnixMilli(s.GetTimeMs()))
 	if p := s.GetStoreProblem(); p != "" {
-		c.reportProblem("the overlord's store takes no writes: %s", p)
+		c.reportProblem("the overlord's store is not accepting writes: %s", p)
 	}
 	if p := s.GetAuditProblem(); p != "" {
 		c.reportProblem("the audit log is damaged: %s", p)
@@ -168,14 +168,15 @@ func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
 func (c *funcCheck) clock(who string, there time.Time) {
 	skew := time.Since(there).Round(time.Second)
 	if skew.Abs() < maxSkew {
-		c.reportOK("the clock of %s and this one are %s apart", who, skew.Abs())
+		c.reportOK("the clock of %s differs from the local clock by %s", who, skew.Abs())
 		return
 	}
 	way := "behind"
 	if skew < 0 {
 		way = "ahead of"
 	}
-	c.reportProblem("the clock of %s is %s %s this one: orders are refused from %s on", who, skew.Abs(), way, maxSkew)
+	c.reportProblem("the clock of %s is %s %s the local clock; orders are refused at a difference of %s or more",
+		who, skew.Abs(), way, maxSkew)
 }
 
 func (c *funcCheck) checkAgent(ctx context.Context) {
@@ -205,7 +206,8 @@ func (c *funcCheck) checkAgent(ctx context.Context) {
 		overlords = []string{c.a.Overlord}
 	}
 	if len(overlords) == 0 {
-		c.reportOK("%s names no overlord, so none is tried; name one with --overlord ADDR before the machines", minion.DefaultConfig)
+		c.reportOK("no overlord is set in %s, so the connection was not tested; specify one with --overlord ADDR "+
+			"before the target", minion.DefaultConfig)
 	}
 	for _, addr := range overlords {
 		c.reach(ctx, addr, trust)
@@ -222,11 +224,11 @@ func (c *funcCheck) running(state string) {
 	defer d.Close()
 	switch err := d.Lock(); {
 	case errors.Is(err, pki.ErrLocked):
-		c.reportOK("the agent runs")
+		c.reportOK("the agent is running")
 	case err != nil:
 		c.reportProblem("%v", err)
 	default:
-		c.reportProblem("the agent is not running: start it with: dominion minion")
+		c.reportProblem("the agent is not running; start it with: dominion minion")
 	}
 }
 
@@ -234,7 +236,8 @@ func (c *funcCheck) running(state string) {
 func (c *funcCheck) certificates(state string) *pki.Trust {
 	files, err := filepath.Glob(filepath.Join(state, "certs", "*.crt"))
 	if err != nil || len(files) == 0 {
-		c.reportProblem("this machine has no certificate yet: sign its request on the overlord with: dominion cert sign NAME")
+		c.reportProblem("this machine has no certificate yet; sign its request on the overlord with: dominion cert " +
+			"sign NAME")
 		return nil
 	}
 	for _, file := range files {
@@ -251,11 +254,14 @@ func (c *funcCheck) certificates(state string) *pki.Trust {
 		}
 		switch leaf, now := certs[0], time.Now(); {
 		case now.After(leaf.NotAfter):
-			c.reportProblem("the certificate of %s from overlord %s expired at %s: the agent has to enrol again", leaf.Subject.CommonName, of, phrase.Stamp(leaf.NotAfter.UnixMilli()))
+			c.reportProblem("the certificate of %s from overlord %s expired at %s; the agent must enrol again",
+				leaf.Subject.CommonName, of, phrase.Stamp(leaf.NotAfter.UnixMilli()))
 		case now.Before(leaf.NotBefore):
-			c.reportProblem("the certificate from overlord %s is valid only from %s: this clock is behind", of, phrase.Stamp(leaf.NotBefore.UnixMilli()))
+			c.reportProblem("the certificate from overlord %s is not valid until %s; the local clock is behind",
+				of, phrase.Stamp(leaf.NotBefore.UnixMilli()))
 		default:
-			c.reportOK("certificate of %s from overlord %s, until %s", leaf.Subject.CommonName, of, phrase.Stamp(leaf.NotAfter.UnixMilli()))
+			c.reportOK("certificate of %s from overlord %s is valid until %s",
+				leaf.Subject.CommonName, of, phrase.Stamp(leaf.NotAfter.UnixMilli()))
 		}
 	}
 	trust, err := rootOf(state)

@@ -58,7 +58,7 @@ func (c *commandTool) run(ctx context.Context, t *funcTool, command string) erro
 			dir, err = os.OpenRoot(c.dir)
 		}
 		if err != nil {
-			return fmt.Errorf("write to a directory: %w", err)
+			return fmt.Errorf("open the output directory: %w", err)
 		}
 		defer dir.Close()
 	}
@@ -81,7 +81,7 @@ func (c *commandTool) run(ctx context.Context, t *funcTool, command string) erro
 			err = t.a.Text("%s", c.shown(name, r))
 		}
 		if err != nil {
-			return fmt.Errorf("write what %s gave: %w", name, err)
+			return fmt.Errorf("write the output of %s: %w", name, err)
 		}
 	}
 	if dir == nil {

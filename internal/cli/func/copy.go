@@ -37,7 +37,7 @@ the same content.`,
 	}
 	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *jobview.Interrupts, _ []string) error {
 		if file == "" || !path.IsAbs(remote) {
-			return cli.Usagef("give -f FILE and --remotepath PATH, which begins with a slash")
+			return cli.Usagef("-f FILE and --remotepath PATH are required, and PATH must be absolute")
 		}
 		opt, err := l.options(ctx, conn, false)
 		if err != nil {
@@ -48,7 +48,7 @@ the same content.`,
 			return err
 		}
 		if !info.Mode().IsRegular() {
-			return cli.Usagef("%s is not a file; dominion copy copies directories", file)
+			return cli.Usagef("%s is not a regular file; to copy a directory, use dominion copy", file)
 		}
 		sent, err := conn.Send(ctx, file, client.SendOptions{Owner: true, Reconnect: l.a.Reconnect})
 		if err != nil {
@@ -75,8 +75,8 @@ the same content.`,
 	})
 	fl := cmd.Flags()
 	fl.StringVarP(&file, "file", "f", "", "the `FILE` to copy")
-	fl.StringVar(&remote, "remotepath", "", "its `PATH` on the machines")
-	fl.BoolVar(&force, "force", false, "make agents up to 0.4.0 compare by content too")
+	fl.StringVar(&remote, "remotepath", "", "destination `PATH` on the machines")
+	fl.BoolVar(&force, "force", false, "compare files by content even on agents of version 0.4.0 or older")
 	fl.BoolP("verbose", "v", false, "accepted")
 	l.mayDelegate(cmd)
 	return cmd
@@ -94,7 +94,7 @@ failures, on standard error.`,
 	}
 	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *jobview.Interrupts, _ []string) error {
 		if dir == "" || !path.IsAbs(remote) || path.Clean(remote) == "/" {
-			return cli.Usagef("give -l DIR and -r PATH, which begins with a slash")
+			return cli.Usagef("-l DIR and -r PATH are required, and PATH must be absolute")
 		}
 		if err := writable(dir); err != nil {
 			return err
@@ -124,7 +124,7 @@ func (l *funcLine) mayDelegate(cmd *cobra.Command) {
 // writable creates a directory and checks that it is writable.
 func writable(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
-		return fmt.Errorf("make the directory for files: %w", err)
+		return fmt.Errorf("create the local directory: %w", err)
 	}
 	if err := unix.Access(dir, unix.W_OK|unix.X_OK); err != nil {
 		return fmt.Errorf("write to %s: %w", dir, err)
@@ -144,7 +144,7 @@ func (l *funcLine) fetch(ctx context.Context, conn *client.Conn, in *jobview.Int
 	}
 	var fields map[string]any
 	if err := json.Unmarshal(doc, &fields); err != nil {
-		return fmt.Errorf("read our own arguments: %w", err)
+		return fmt.Errorf("decode the method's arguments: %w", err)
 	}
 	job, err := l.follow(ctx, conn, in, funccall.Options{Options: opt}, copy.MethodGet, fields)
 	if err != nil {

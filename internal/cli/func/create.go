@@ -38,7 +38,7 @@ func (a *app) funcCreateRoot() *cobra.Command {
 that name into the current directory. Its methods do nothing yet. Put the
 program into /etc/dominion/modules.d on a machine, or use dominion module push.
 
-If you give any of --name, --description, --author, --email or --method, the
+If you use any of --name, --description, --author, --email or --method, the
 command asks no questions.`,
 		Example: "  # Answer questions\n  func-create-module\n" +
 			"  # Write a shell module without questions\n  func-create-module --lang sh --name raid --method status --method rebuild",
@@ -60,7 +60,7 @@ command asks no questions.`,
 	fl.StringVar(&m.name, "name", "", "the module's `NAME`")
 	fl.StringVar(&m.doc, "description", "", "one `LINE` that describes the module")
 	fl.StringVar(&m.author, "author", "", "the author's `NAME`")
-	fl.StringVar(&m.email, "email", "", "the author's mail `ADDRESS`")
+	fl.StringVar(&m.email, "email", "", "the author's email `ADDRESS`")
 	fl.StringArrayVar(&m.methods, "method", nil, "`NAME` of a method; may be repeated")
 	fl.StringVar(&m.lang, "lang", "python", "`LANGUAGE` of the program: python, sh")
 	return cmd
@@ -80,7 +80,7 @@ func (a *app) askModule(ctx context.Context, m *newModule) (err error) {
 			answer = strings.TrimSpace(answer)
 			if errors.Is(err, io.EOF) {
 				if err = nil; answer == "" {
-					err = cli.Usagef("the input ended before the answer to %s", what)
+					err = cli.Usagef("unexpected end of input at the prompt %q", what)
 				}
 			}
 			if err != nil {
@@ -173,11 +173,11 @@ func (m *newModule) program() (string, error) {
 	}
 	if m.email != "" {
 		if wrongEmail(m.email) != "" {
-			return "", cli.Usagef("--email %s: give a mail address", m.email)
+			return "", cli.Usagef("--email %s: not a valid email address", m.email)
 		}
 	}
 	if m.name == "" || len(m.methods) == 0 {
-		return "", cli.Usagef("give --name, and --method at least once")
+		return "", cli.Usagef("--name and at least one --method are required")
 	}
 	name := moduleName(m.name)
 	d := module.Description{Name: name, Doc: m.doc, Version: "0.0.1"}
@@ -196,14 +196,14 @@ func (m *newModule) program() (string, error) {
 		return "", cli.Usagef("%v", err)
 	}
 	if module.Reserved(name) {
-		return "", cli.Usagef("the name %q is reserved: administrative actions begin with it", name)
+		return "", cli.Usagef("the name %q is reserved for administrative actions", name)
 	}
 	author := m.author
 	if m.email != "" {
 		author = strings.TrimSpace(author + " <" + m.email + ">")
 	}
 	if strings.ContainsFunc(author, func(r rune) bool { return r < ' ' }) {
-		return "", cli.Usagef("--author %q: wants one line", m.author)
+		return "", cli.Usagef("--author %q: must be a single line", m.author)
 	}
 	t, err := template.New(name).Parse(form)
 	if err != nil {

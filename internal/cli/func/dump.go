@@ -46,7 +46,7 @@ orders, the modules, and the map.`,
 			if err != nil {
 				return err
 			}
-			timeout := "as each method has it"
+			timeout := "each method's own default"
 			if l.seconds > 0 {
 				timeout = strconv.FormatFloat(l.seconds, 'g', -1, 64)
 			}
@@ -63,7 +63,7 @@ orders, the modules, and the map.`,
 			m, err := conn.Map(ctx)
 			switch {
 			case call.CodeOf(err) == call.NotFound:
-				t = append(t, []string{"map:", "none; make one with: func-build-map"})
+				t = append(t, []string{"map:", "none; create one with: func-build-map"})
 			case err != nil:
 				return err
 			default:

@@ -24,7 +24,8 @@ func factQuery(all, some string) (any, error) {
 	for term := range strings.SplitSeq(text, ",") {
 		item := factTerm(term)
 		if item == nil {
-			return nil, cli.Usagef("%q is not a condition: write NAME=VALUE, also with < > <= or >=, or 'TEXT in NAME'", term)
+			return nil, cli.Usagef("%q is not a valid condition; use NAME=VALUE (or <, >, <=, >=) or 'TEXT in NAME'",
+				term)
 		}
 		items = append(items, item)
 	}

@@ -45,7 +45,8 @@ It stays in the foreground. dominion-minion.service starts the agent at boot.`,
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		switch {
 		case daemon:
-			return cli.Usagef("the agent stays in the foreground; use: systemctl start dominion-minion")
+			return cli.Usagef("--daemon is not supported; to run the agent in the background, use: systemctl start " +
+				"dominion-minion")
 		case list || info:
 			return a.aboutMinion(ctx, &f, info)
 		}

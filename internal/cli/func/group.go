@@ -41,8 +41,8 @@ func (a *app) funcGroupRoot() *cobra.Command {
 func (a *app) funcGroupCmd(use string) *cobra.Command {
 	g := &funcGroup{a: a}
 	cmd := &cobra.Command{
-		Use: use + " ACTION", Short: "Make, change and list groups",
-		Long: `Group lists or changes the overlord's groups, as dominion group does. Give one
+		Use: use + " ACTION", Short: "Create, change and list groups",
+		Long: `Group lists or changes the overlord's groups, as dominion group does. Use one
 action.
 
 MEMBERS is @GROUP:MACHINES; separate several by semicolons, as in
@@ -69,14 +69,14 @@ pattern of group names. The options also have short names: --ag --rg --lg --la
 		}
 		return pflag.NormalizedName(name)
 	})
-	fl.StringVar(&g.addGroup, "add_group", "", "make the group `NAME`")
-	fl.StringVar(&g.removeGroup, "remove_group", "", "forget `GROUPS`")
+	fl.StringVar(&g.addGroup, "add_group", "", "create the group `NAME`")
+	fl.StringVar(&g.removeGroup, "remove_group", "", "remove `GROUPS`")
 	fl.StringVar(&g.listGroup, "list_group", "", "list the names of `GROUPS`")
 	fl.BoolVar(&g.listAll, "list_all", false, "list all groups with their machines")
 	fl.StringVar(&g.addHost, "add_host", "", "add `MEMBERS`")
 	fl.StringVar(&g.removeHost, "remove_host", "", "remove `MEMBERS` from their groups")
 	fl.StringVar(&g.listHosts, "list_hosts", "", "list `MEMBERS`")
-	fl.Var(&g.exclude, "exclude", "leave out the machines or groups of `TARGET`")
+	fl.Var(&g.exclude, "exclude", "exclude the machines or groups that match `TARGET`")
 	markSelectors(fl, "add_host", "remove_host", "remove_group")
 	return cmd
 }
@@ -113,7 +113,7 @@ func (g *funcGroup) run(ctx context.Context, conn *client.Conn) error {
 		do = append(do, func() error { return g.all(groups) })
 	}
 	if len(do) != 1 {
-		return cli.Usagef("give one action; see --help")
+		return cli.Usagef("specify exactly one action; see --help")
 	}
 	return do[0]()
 }
@@ -215,10 +215,10 @@ func memberships(word string) ([]membership, error) {
 		name, ok := strings.CutPrefix(strings.TrimSpace(part), "@")
 		name, machines, colon := strings.Cut(name, ":")
 		if !ok || name == "" {
-			return nil, cli.Usagef("%q: write @GROUP:MACHINES", part)
+			return nil, cli.Usagef("%q: expected @GROUP:MACHINES", part)
 		}
 		if colon && machines == "" {
-			return nil, cli.Usagef("%q names no machine after the colon; write @%s:* for all", part, name)
+			return nil, cli.Usagef("%q has no machines after the colon; use @%s:* for all machines", part, name)
 		}
 		machines = cmp.Or(machines, "*")
 		out = append(out, membership{strings.ToLower(name), machines})

@@ -18,7 +18,7 @@ const funcUpTo = "DOMINION_FUNC_UP_TO"
 const funcGuardHelp = `You must confirm the number of machines for a destructive method, and for a
 change on more than 100 machines (guard in overlord.yaml). A target of plain
 names, such as 'web1;web2', needs no confirmation. Otherwise type the number
-when asked, or give --yes-count N or --up-to N. For scripts that cannot be
+when asked, or use --yes-count N or --up-to N. For scripts that cannot be
 changed, set ` + funcUpTo + "=N in the environment."
 
 // funcConfirm confirms the number of machines of a guarded order. It accepts a target of plain names, or
@@ -29,7 +29,7 @@ func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g 
 		if text := a.Getenv(funcUpTo); text != "" {
 			var err error
 			if upTo, err = strconv.Atoi(text); err != nil || upTo < 0 {
-				return 0, cli.Usagef("%s=%s: give a number of machines", funcUpTo, text)
+				return 0, cli.Usagef("%s=%s: expected a number of machines", funcUpTo, text)
 			}
 		}
 	}
@@ -40,7 +40,8 @@ func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g 
 		v := &jobview.View{App: a.App, Name: name, Bar: a.Bar()}
 		return v.Confirm(ctx, g)
 	}
-	return 0, cli.Usagef("%s (%s) on %s needs confirmation: add --yes-count %d, or --up-to N for at most N, before the machines, or set %s=N; nothing was sent",
+	return 0, cli.Usagef("%s (%s) on %s needs confirmation: add --yes-count %d (or --up-to N for at most N "+
+		"machines) before the target, or set %s=N; nothing was sent",
 		g.Method, g.Effect, phrase.Plural(n, "machine"), n, funcUpTo)
 }
 

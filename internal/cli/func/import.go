@@ -70,7 +70,7 @@ join token for the names that have not enrolled yet.
 Groups come from etc/func/groups. A glob in a group is expanded once, to the
 machines that match it now. The machines in hosts_down.lst become the group
 func-hosts-down, which Func's commands skip. Existing groups and an existing map
-are kept, unless you give --replace.
+are kept, unless you use --replace.
 
 Access lists: --acl-out writes them for func.acl_dir in minion.yaml, with the
 machines' new CN-HASH. Read them before you use them.
@@ -103,7 +103,7 @@ dominion machines shows which have enrolled. See docs/migrate/from-func.md.`,
 	fl.BoolVar(&f.replace, "replace", false, "replace existing groups and files")
 	fl.StringVar(&f.only, "only", "", "only machines whose names match `GLOB`")
 	markSelectors(fl, "only")
-	fl.StringVar(&f.token, "token", "", "make a join token for the machines and write it to `FILE`")
+	fl.StringVar(&f.token, "token", "", "create a join token for the machines and write it to `FILE`")
 	cli.TTLFlag(cmd, &f.life, 7*24*time.Hour)
 	fl.StringSliceVar(&f.networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")
 	fl.StringVar(&f.aclOut, "acl-out", "", "write access lists to `DIR`")
@@ -119,7 +119,7 @@ dominion machines shows which have enrolled. See docs/migrate/from-func.md.`,
 func (f *funcImport) run(ctx context.Context) error {
 	for _, n := range f.networks {
 		if _, err := netip.ParsePrefix(n); err != nil {
-			return cli.Usagef("--network: %q is not a network such as 10.0.0.0/8", n)
+			return cli.Usagef("--network: %q is not a valid network; use CIDR notation, such as 10.0.0.0/8", n)
 		}
 	}
 	old, err := readOldFunc(f.from)
@@ -134,7 +134,7 @@ func (f *funcImport) run(ctx context.Context) error {
 		return err
 	}
 	if err != nil {
-		f.a.Note("dominion import func: not compared with the overlord: %v", err)
+		f.a.Note("dominion import func: cannot compare with the overlord's current data: %v", err)
 	}
 	steps := []func(context.Context, *oldFunc) error{f.machines, f.groups, f.acls, f.takeMap, f.modules}
 	for _, step := range steps {
@@ -180,7 +180,8 @@ func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
 	for _, s := range old.subs {
 		if i := slices.Index(names, s); i >= 0 {
 			names = slices.Delete(names, i, i+1)
-			f.did("machines", s, didLeave, "it is an overlord itself: dominion token create --role overlord --name %s, and import there what it knows", s)
+			f.did("machines", s, didLeave, "it is itself an overlord; enrol it with: dominion token create --role "+
+				"overlord --name %s, then import its data there", s)
 		}
 	}
 	var came []string
@@ -199,7 +200,8 @@ func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
 	}
 	folded := target.Fold(names)
 	if f.token == "" {
-		f.did("machines", folded, didFind, "%s; --token FILE makes a token for them", phrase.Plural(len(names), "machine"))
+		f.did("machines", folded, didFind, "%s; use --token FILE to create a token for them",
+			phrase.Plural(len(names), "machine"))
 		return nil
 	}
 	until, err := f.hasToken(ctx, names)
@@ -207,7 +209,8 @@ func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
 		return err
 	}
 	if until != "" {
-		f.did("machines", folded, didSkip, "%s; the token in %s is good for them until %s", phrase.Plural(len(names), "machine"), f.token, until)
+		f.did("machines", folded, didSkip, "%s; the token in %s is valid for them until %s",
+			phrase.Plural(len(names), "machine"), f.token, until)
 		return nil
 	}
 	if !f.dry {
@@ -277,7 +280,8 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 		return err
 	}
 	if _, err := os.Lstat(f.token); err == nil && !f.replace {
-		return fmt.Errorf("%s already exists, and holds no token for these machines; remove it, or name another file", f.token)
+		return fmt.Errorf("%s already exists and does not contain a token for these machines; remove it, or specify "+
+			"another file", f.token)
 	}
 	req := &apipb.CreateTokenRequest{Name: names, Uses: uint64(uses), LifeMs: ms, Networks: f.networks}
 	var made *apipb.CreateTokenResponse
@@ -295,7 +299,7 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 		return fmt.Errorf("write the token %s (it was created, but nobody has received it): %w",
 			made.GetInfo().GetId(), err)
 	case call.CodeOf(err) == call.Invalid:
-		return fmt.Errorf("%w; to import a part of the machines at a time, use --only", err)
+		return fmt.Errorf("%w; to import fewer machines at a time, use --only", err)
 	}
 	return err
 }
@@ -327,10 +331,11 @@ func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
 			there, err := rootedPath{tree: out}.read(l.name)
 			switch {
 			case err == nil && bytes.Equal(there, l.text):
-				f.did("acl", l.name, didSkip, "it is in %s already", f.aclOut)
+				f.did("acl", l.name, didSkip, "it already exists in %s", f.aclOut)
 				continue
 			case !errors.Is(err, fs.ErrNotExist):
-				f.did("acl", l.name, didSkip, "%s has another file of this name; --replace writes the old overlord's", f.aclOut)
+				f.did("acl", l.name, didSkip, "a different file with this name exists in %s; use --replace to "+
+					"overwrite it", f.aclOut)
 				continue
 			}
 		}
@@ -353,10 +358,11 @@ func (f *funcImport) takeMap(_ context.Context, old *oldFunc) error {
 	case n == 0:
 		return nil
 	case f.conn != nil && !f.conn.Local():
-		f.did("map", "map", didLeave, "it can only be imported on the overlord's host; dominion map build makes a new one")
+		f.did("map", "map", didLeave, "it can only be imported on the overlord's host; dominion map build creates a "+
+			"new one")
 		return nil
 	case err == nil && !f.replace:
-		f.did("map", "map", didSkip, "this overlord has a map; --replace takes the old overlord's")
+		f.did("map", "map", didSkip, "this overlord already has a map; use --replace to overwrite it")
 		return nil
 	case !f.dry:
 		if err := delegation.Save(file, old.tree); err != nil {

@@ -39,7 +39,7 @@ func (f *funcImport) groups(ctx context.Context, old *oldFunc) error {
 	for _, g := range old.groups {
 		switch {
 		case stays(g):
-			f.did("group", g.name, didSkip, "there is a group of this name; --replace takes the old overlord's")
+			f.did("group", g.name, didSkip, "a group with this name already exists; use --replace to overwrite it")
 		case len(g.members) == 0:
 			f.did("group", g.name, didLeave, "it has no members")
 		case f.dry || set[g.name]:

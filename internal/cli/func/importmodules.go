@@ -115,7 +115,7 @@ func listPortingNotes(text []byte) string {
 	note(python2().FindIndex(text), "looks like Python 2: convert it with 2to3")
 	if !bytes.Contains(text, []byte("dominion_text")) {
 		note(subprocessImport().FindIndex(text),
-			"imports subprocess, whose pipes carry bytes: use sub_process.Popen for text")
+			"imports subprocess, whose pipes return bytes in Python 3: use sub_process.Popen to get strings")
 	}
 	return strings.Join(notes, "; ")
 }
@@ -130,11 +130,12 @@ func (o *oldFunc) readModule(s rootedPath, name string) {
 		return
 	case i >= 0:
 		if !bytes.Equal(text, o.modules.files[i].text) {
-			o.leave("module", name, "%s has another version; to take that one, give it with --modules", s.path)
+			o.leave("module", name, "%s contains a different version; to import that one, specify it with --modules",
+				s.path)
 		}
 		return
 	case o.modules.size+len(text) > maxOldModules:
-		o.leave("module", name, "the modules have more than %d MiB", maxOldModules>>20)
+		o.leave("module", name, "the modules exceed the total size limit of %d MiB", maxOldModules>>20)
 		return
 	}
 	f := oldModuleFile{what: "module", name: name, to: to, text: text, mode: 0o644, note: listPortingNotes(text)}
@@ -177,7 +178,7 @@ func (f *funcImport) modules(_ context.Context, old *oldFunc) error {
 		f.did(m.what, m.name, did, "%s", strings.TrimSuffix(note+"; "+m.note, "; "))
 	}
 	if n := len(old.modules.stock); n > 0 {
-		f.did("module", phrase.Plural(n, "file"), didLeave, "they have the names of Func's own; "+
+		f.did("module", phrase.Plural(n, "file"), didLeave, "they have the same names as Func's built-in modules; "+
 			"if you changed one, install it under another name")
 	}
 	return nil
@@ -189,9 +190,10 @@ func (f *funcImport) copyModuleFile(m oldModuleFile) (did, note string, err erro
 		there, err := os.ReadFile(file)
 		switch {
 		case err == nil && bytes.Equal(there, m.text):
-			return didSkip, "it is in " + filepath.Dir(file) + " already", nil
+			return didSkip, "it already exists in " + filepath.Dir(file), nil
 		case !errors.Is(err, fs.ErrNotExist):
-			return didSkip, filepath.Dir(file) + " has another file of this name; --replace writes the old one", nil
+			return didSkip, filepath.Dir(file) + " contains a different file with this name; use --replace to " +
+				"overwrite it", nil
 		}
 	}
 	if !f.dry {

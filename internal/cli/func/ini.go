@@ -34,7 +34,7 @@ func readINI(text []byte) (options []iniOption, problems []iniProblem) {
 		case words == "" || line[0] == '#' || line[0] == ';':
 		case line[0] == ' ' || line[0] == '\t':
 			if !open {
-				bad("it continues nothing")
+				bad("indented line with no preceding option to continue")
 				continue
 			}
 			options[len(options)-1].Value += "\n" + words
@@ -43,13 +43,13 @@ func readINI(text []byte) (options []iniOption, problems []iniProblem) {
 			open = false
 			if section = name; !ok || name == "" {
 				section = ""
-				bad("it is not a section; write [NAME]")
+				bad("invalid section header; expected [NAME]")
 			}
 		default:
 			at := strings.IndexAny(line, "=:")
 			key := strings.ToLower(strings.TrimSpace(line[:max(at, 0)]))
 			if open = key != "" && section != ""; !open {
-				bad("it is not KEY = VALUE in a section")
+				bad("expected KEY = VALUE inside a section")
 				continue
 			}
 			options = append(options, iniOption{section, key, strings.TrimSpace(uncommented(line[at+1:])), n})

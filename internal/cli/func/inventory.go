@@ -73,11 +73,11 @@ TREE must be new, empty, or an existing inventory of Func.`,
 	})
 	fl := cmd.Flags()
 	fl.BoolVarP(&v.verbose, "verbose", "v", false, "show each step")
-	fl.StringVarP(&v.spec, "server-spec", "s", "*", "ask the machines of `TARGET`")
+	fl.StringVarP(&v.spec, "server-spec", "s", "*", "query the machines that match `TARGET`")
 	fl.StringVarP(&v.methods, "methods", "m", "inventory", "`METHODS` to call, separated by commas; all: every method that changes nothing")
 	fl.StringVarP(&v.modules, "modules", "M", "all", "only methods of `MODULES`, separated by commas")
-	fl.StringVarP(&v.tree, "tree", "t", "/var/lib/func/inventory/", "`DIR` of the files")
-	fl.BoolVarP(&v.noGit, "no-git", "n", false, "keep no history")
+	fl.StringVarP(&v.tree, "tree", "t", "/var/lib/func/inventory/", "write the inventory to `DIR`")
+	fl.BoolVarP(&v.noGit, "no-git", "n", false, "do not record the history in git")
 	fl.BoolVarP(&xml, "xmlrpc", "x", false, "write answers as XML-RPC")
 	fl.BoolVarP(&json, "json", "j", false, "write answers as JSON")
 	markSelectors(fl, "server-spec")
@@ -246,13 +246,13 @@ func (v *inventory) save(method string, values map[string]any) error {
 		if !ok {
 			var err error
 			if text, err = v.format.Text(value); err != nil {
-				return fmt.Errorf("write the answer of %s to %s: %w", machine, method, err)
+				return fmt.Errorf("format the result from %s for method %s: %w", machine, method, err)
 			}
 			text += "\n"
 		}
 		file, ok := answerFile(machine, method)
 		if !ok {
-			v.wrong(machine, "its method cannot be the name of a file:", method)
+			v.wrong(machine, "the method name is not a valid file name:", method)
 			continue
 		}
 		err := v.root.MkdirAll(path.Dir(file), 0o700)

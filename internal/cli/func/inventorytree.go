@@ -35,7 +35,7 @@ func (v *inventory) open(ctx context.Context) error {
 		err = os.MkdirAll(tree, 0o700)
 	}
 	if err != nil {
-		return fmt.Errorf("make the directory of the inventory: %w", err)
+		return fmt.Errorf("create the inventory directory: %w", err)
 	}
 	v.tree = tree
 	if v.root, err = os.OpenRoot(tree); err != nil {
@@ -71,7 +71,8 @@ func (v *inventory) claim(ctx context.Context) error {
 	if len(list) > 0 {
 		last, err := v.git(ctx, "log", "-1", "--format=%s")
 		if err != nil || !strings.HasPrefix(last, inventoryCommit) {
-			return cli.Usagef("%s is neither empty nor an inventory: give an empty directory; if it is an inventory, create the file %s there", v.tree, inventoryMark)
+			return cli.Usagef("%s is neither empty nor an inventory: specify an empty directory; if it is an "+
+				"inventory, create the file %s there", v.tree, inventoryMark)
 		}
 	}
 	return v.root.WriteFile(inventoryMark, []byte("func-inventory removes what is not its own from this directory.\n"), 0o600)

@@ -66,9 +66,9 @@ The exit statuses are those of dominion; see: dominion help statuses
 		RunE: func(cmd *cobra.Command, words []string) error {
 			switch {
 			case l.target == "" && len(words) == 0:
-				return cli.Usagef("give machines and a command, such as: func '*' ping; see: func --help")
+				return cli.Usagef("specify a target and a command, such as: func '*' ping; see: func --help")
 			case len(words) == 0:
-				return cli.Usagef("give a command for %s; see: func --help", l.target)
+				return cli.Usagef("specify a command for %s; see: func --help", l.target)
 			}
 			return cli.Usagef("unknown command %q; see: func --help", words[0])
 		},
@@ -92,8 +92,8 @@ func (l *funcLine) register(cmd *cobra.Command) {
 	fl.SetInterspersed(false)
 	fl.StringVar(&l.target, "target", "", "the machines")
 	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "give up on a machine after `SECONDS` (default: the method's own timeout)")
-	fl.VarP(&l.exclude, "exclude", "e", "leave out the machines of `TARGET`; may be repeated")
-	fl.StringVarP(&l.conf, "conf", "c", "", "ignored: `FILE` is not read; --state and --context name the overlord")
+	fl.VarP(&l.exclude, "exclude", "e", "exclude the machines that match `TARGET`; may be repeated")
+	fl.StringVarP(&l.conf, "conf", "c", "", "ignored: `FILE` is not read; use --state or --context to select the overlord")
 	fl.BoolVar(&l.byMap, "delegate", false, delegateUsage)
 	fl.Bool("version", false, "print the version") // keeps cobra from adding -v
 	fl.IntVar(&l.yesCount, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
@@ -210,11 +210,11 @@ func (l *funcLine) check() error {
 	l.target = trimTarget(l.target)
 	switch {
 	case l.target == "":
-		return cli.Usagef("machines come before the command, such as: func '*' ping")
+		return cli.Usagef("specify the target before the command, such as: func '*' ping")
 	case l.seconds < 0 || l.seconds > 1e8:
-		return cli.Usagef("-t %g: give a number of seconds", l.seconds)
+		return cli.Usagef("-t %g: expected a number of seconds", l.seconds)
 	case l.yesCount < 0 || l.upTo < 0:
-		return cli.Usagef("--yes-count and --up-to: give a number of machines")
+		return cli.Usagef("--yes-count and --up-to must not be negative")
 	}
 	return nil
 }
@@ -278,5 +278,6 @@ func funcVerdict(failed []string, all int) error {
 	if len(failed) == 0 {
 		return nil
 	}
-	return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%d of %s gave an error: %s", len(failed), phrase.Plural(all, "machine"), target.Fold(failed)))
+	return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%d of %s returned an error: %s",
+		len(failed), phrase.Plural(all, "machine"), target.Fold(failed)))
 }

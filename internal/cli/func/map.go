@@ -53,7 +53,7 @@ only the first fleet that writes the default file may update it; give the others
 		}
 		for path, n := range m.All() {
 			if n.Overlord && n.Problem != "" && !f.Append {
-				a.Note("%s: the map lacks the machines of %s: %s", funcBuildMap, path, n.Problem)
+				a.Note("%s: the machines of %s are missing from the map: %s", funcBuildMap, path, n.Problem)
 			}
 		}
 		if copy == funcMapFile {
@@ -63,7 +63,7 @@ only the first fleet that writes the default file may update it; give the others
 			err = a.saveFuncMap(copy, m, f.Append)
 		}
 		if err != nil {
-			a.Note("%s: no copy for Func: %v", funcBuildMap, err)
+			a.Note("%s: cannot write the copy of the map for Func: %v", funcBuildMap, err)
 			return nil
 		}
 		if f.Verbose {
@@ -84,7 +84,8 @@ func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
 				a.Note("%s: %s: %s", funcBuildMap, file, c)
 			}
 		case !errors.Is(err, fs.ErrNotExist):
-			a.Note("%s: the old map could not be read, and the fresh one replaces it: %s", funcBuildMap, admin.WithoutMapAdvice(err.Error()))
+			a.Note("%s: the old map could not be read, so the new one replaces it: %s",
+				funcBuildMap, admin.WithoutMapAdvice(err.Error()))
 		}
 	}
 	return delegation.Save(file, m.Unambiguous())

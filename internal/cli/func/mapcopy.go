@@ -51,7 +51,7 @@ func (a *app) claimFuncMap(ctx context.Context, conn *client.Conn) (string, erro
 		return "", err
 	}
 	if _, err := os.Stat(funcMapFile); err == nil {
-		const advice = "give --copy FILE, or remove that map if nobody needs it"
+		const advice = "use --copy FILE, or remove that map if it is no longer needed"
 		if len(owner) > 0 {
 			return "", fmt.Errorf("%s belongs to another fleet or overlord; %s", funcMapFile, advice)
 		}
@@ -79,7 +79,7 @@ func checkCopyFile(file string) error {
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 		for _, key := range []string{statedir.LogKey, agent.FileKey.Name} {
 			if _, err := os.Lstat(filepath.Join(path, key)); err == nil {
-				return cli.Usagef("--copy %s: %s is a state directory; name a file outside it", file, path)
+				return cli.Usagef("--copy %s: %s is a state directory; specify a file outside it", file, path)
 			}
 		}
 	}

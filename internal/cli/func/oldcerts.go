@@ -104,11 +104,12 @@ func (o *oldFunc) readCerts(s rootedPath, ending string) error {
 			err = o.addCallerHashes(n, name, text)
 		}
 		if err != nil {
-			o.leave("machines", n, "%s: %v; if there is such a machine: dominion token create --name %s", n+ending, plainError(err), name)
+			o.leave("machines", n, "%s: %v; if this machine exists, run: dominion token create --name %s",
+				n+ending, plainError(err), name)
 			continue
 		}
 		if was, had := o.spelt[name]; had && was != n {
-			o.leave("machines", n, "names ignore case here: it becomes %s", name)
+			o.leave("machines", n, "machine names are case-insensitive in Dominion, so it becomes %s", name)
 		}
 		o.spelt[name] = n
 		o.machines = append(o.machines, name)
@@ -121,9 +122,9 @@ func (o *oldFunc) readCerts(s rootedPath, ending string) error {
 func renameHint(old string) string {
 	name, err := call.ParseName(strings.ReplaceAll(old, "_", "-"))
 	if err != nil {
-		return "enrol it by another name: dominion token create --name NAME"
+		return "enrol it under another name: dominion token create --name NAME"
 	}
-	return "enrol it by another name, such as: dominion token create --name " + name
+	return "enrol it under another name, such as: dominion token create --name " + name
 }
 
 // addCallerHashes records the CN-HASH forms by which access lists name the machine of a certificate. file is the
@@ -131,7 +132,7 @@ func renameHint(old string) string {
 func (o *oldFunc) addCallerHashes(file, name string, text []byte) error {
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != "CERTIFICATE" {
-		return errors.New("it holds no certificate")
+		return errors.New("it does not contain a certificate")
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
@@ -157,13 +158,14 @@ func (o *oldFunc) readRequests(s rootedPath) error {
 	var waiting []string
 	for _, n := range names {
 		if name, err := call.ParseName(n); err != nil {
-			o.leave("machines", n, "nobody had signed its request, and %v", err)
+			o.leave("machines", n, "its certificate request was never signed, and %v", err)
 		} else if _, had := slices.BinarySearch(o.machines, name); !had {
 			waiting = append(waiting, name)
 		}
 	}
 	if len(waiting) > 0 {
-		o.leave("machines", target.Fold(waiting), "nobody had signed their requests; for those that you know: dominion token create --name NAME")
+		o.leave("machines", target.Fold(waiting), "their certificate requests were never signed; to enrol one that "+
+			"you recognise, run: dominion token create --name NAME")
 	}
 	return err
 }

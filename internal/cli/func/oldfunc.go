@@ -162,7 +162,8 @@ func readOldFunc(p oldPlaces) (*oldFunc, error) {
 	parts = append(parts, oldPart{"map", "--map", p.delegation, "var/lib/func/map", true, o.readMap})
 	if p.groups == "" && site.database != "" {
 		o.found = true
-		o.leave("group", site.database, "Func had its groups in this database; write them to a file, and give that with --groups: sqlite3 %q %q >groups", site.database, groupsQuery)
+		o.leave("group", site.database, "Func stored its groups in this database; export them to a file, and "+
+			"specify it with --groups: sqlite3 %q %q >groups", site.database, groupsQuery)
 	} else {
 		parts = append(parts, oldPart{"group", "--groups", p.groups, "etc/func/groups", false, o.readGroups})
 	}
@@ -175,10 +176,12 @@ func readOldFunc(p oldPlaces) (*oldFunc, error) {
 		}
 	}
 	if !o.found {
-		return nil, cli.Usagef("%s has no files of a Func overlord: no certificates in %s, no etc/func/groups, no etc/func/minion-acl.d", p.root, site.certs[0])
+		return nil, cli.Usagef("no Func overlord files found in %s: no certificates in %s, no etc/func/groups, no "+
+			"etc/func/minion-acl.d", p.root, site.certs[0])
 	}
 	if o.more > 0 {
-		o.left = append(o.left, importDoc{"more", phrase.Plural(o.more, "thing"), didLeave, "fix some of those above to see them"})
+		o.left = append(o.left, importDoc{"more", phrase.Plural(o.more, "thing"), didLeave, "not shown; fix some of " +
+			"the problems above to see them"})
 	}
 	return o, nil
 }
@@ -211,7 +214,7 @@ func (o *oldFunc) take(p oldPlaces, part oldPart) error {
 	case part.flag == "":
 		o.leave(part.what, s.path, "%v", why)
 	default:
-		o.leave(part.what, s.path, "%v; give its location with %s", why, part.flag)
+		o.leave(part.what, s.path, "%v; specify its location with %s", why, part.flag)
 	}
 	return nil
 }
@@ -259,7 +262,7 @@ func (o *oldFunc) parseGroups(file string, text []byte) {
 		name, err := target.GroupName(opt.Section)
 		switch {
 		case err != nil:
-			o.leave("group", where, "%v; make it by another name: dominion group set NAME MACHINES", err)
+			o.leave("group", where, "%v; create it under another name: dominion group set NAME MACHINES", err)
 		case opt.Key != "host":
 			o.leave("group", where, "Func ignored the option %q", opt.Key)
 		default:
@@ -304,7 +307,8 @@ func (o *oldFunc) members(where, hosts string) (out []string) {
 		}
 	}
 	if len(without) > 0 {
-		o.leave("group", where, "without a certificate, Func did not call them: %s; dominion group add puts machines into a group", target.Fold(without))
+		o.leave("group", where, "Func did not call these machines, because they had no certificate: %s; to include "+
+			"them, use dominion group add", target.Fold(without))
 	}
 	return out
 }
@@ -333,7 +337,8 @@ func (o *oldFunc) readHostsDown(s rootedPath) error {
 	if names = nameset.Sort(names); len(names) == 0 {
 		return nil
 	}
-	note := fmt.Sprintf("%s that Func did not call; func and its tools leave out the group %s, and dominion does with -x @%[2]s", phrase.Plural(len(names), "machine"), hostsDownGroup)
+	note := fmt.Sprintf("%s that Func did not call; func and its tools skip the group %s; to skip it in dominion "+
+		"commands, add -x @%[2]s", phrase.Plural(len(names), "machine"), hostsDownGroup)
 	o.left = slices.Insert(o.left, 0, importDoc{"hosts down", s.name, didFind, note})
 	i, found := slices.BinarySearchFunc(o.groups, hostsDownGroup, func(g oldGroup, name string) int { return strings.Compare(g.name, name) })
 	if !found {

@@ -95,8 +95,9 @@ func TestHostileOldFiles(t *testing.T) {
 	}
 	for name, why := range map[string]string{
 		"db8": "path escapes from parent", "db9": "no such file", "folder": "it is not a regular file", "fifo": "it is not a regular file", "huge": "more than 8388608 bytes",
-		"rubbish": "it holds no certificate", "copy": `it is the certificate of "db1.example.org"; if there is such a machine: dominion token create --name copy`,
-		"db1.example.org": "names ignore case here", "\x1b[2J": "enrol it by another name", "a b": "nobody had signed its request",
+		"rubbish": "it does not contain a certificate", "copy": `it is the certificate of "db1.example.org"; if this machine exists, run: dominion token create --name copy`,
+		"db1.example.org": "names are case-insensitive", "\x1b[2J": "enrol it under another name",
+		"a b":      "its certificate request was never signed",
 		"link.acl": "path escapes from parent", "folder.acl": "it is not a regular file", "many.acl": "split it",
 		at("var/lib/func/map"): `"_x" is not a valid machine name`, "rubbish.acl: line 7": "bad line",
 	} {
@@ -127,7 +128,7 @@ func TestHostileOldFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := o.leftOut(at("etc/func/groups")); got != name+"; give its location with --groups" || len(o.machines) != len(want) {
+		if got := o.leftOut(at("etc/func/groups")); got != name+"; specify its location with --groups" || len(o.machines) != len(want) {
 			t.Errorf("%d machines; groups are left out with %q; want %q", len(o.machines), got, name)
 		}
 		if _, err := readOldFunc(oldPlaces{root: dir, groups: at("etc/func/groups")}); name != "path escapes from parent" && (err == nil || !strings.HasSuffix(err.Error(), name)) {
@@ -139,7 +140,7 @@ func TestHostileOldFiles(t *testing.T) {
 	if o, err = readOldFunc(oldPlaces{root: dir}); err != nil {
 		t.Fatal(err)
 	}
-	if got := o.leftOut(at(oldsite.Signed)); got != "path escapes from parent; give its location with --certs" {
+	if got := o.leftOut(at(oldsite.Signed)); got != "path escapes from parent; specify its location with --certs" {
 		t.Errorf("a directory that leads out is left out with %q", got)
 	}
 }

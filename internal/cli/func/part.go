@@ -19,8 +19,8 @@ func Part() cli.Part {
 			"funcd":              {IsLinuxOnly: true, HasAgentState: true},
 			"import":             {IsLinuxOnly: true},
 			"import func": {EmptyFlags: []cli.EmptyFlag{
-				{Name: "network", Effect: "the token works from anywhere; name a network"},
-				{Name: "only", Effect: "all machines are imported; give a pattern"},
+				{Name: "network", Effect: "the token works from any address; specify a network"},
+				{Name: "only", Effect: "all machines are imported; specify a pattern"},
 			}},
 		},
 	}

@@ -23,10 +23,10 @@ func (l *funcLine) pingCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ping", Short: "Check which machines answer",
 		Long: `Ping prints one line for each machine: [ ok ... ] HOST, or [ FAILED ] HOST. It
-waits 5 seconds, unless you give -t.`,
+waits 5 seconds, unless you use -t.`,
 		Example: `  # Check all machines
   func '*' ping
-  # Wait one second, and leave out the databases
+  # Wait one second, and exclude the databases
   func -t 1 -e 'db*' '*' ping`,
 		Args: cli.Args(0, 0, "nothing"),
 	}
@@ -77,7 +77,7 @@ waits 5 seconds, unless you give -t.`,
 		}
 		return nil
 	})
-	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the reason of each failure")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the reason for each failure")
 	cmd.Flags().BoolVarP(&delegate, "delegate", "d", false, delegateUsage)
 	return cmd
 }

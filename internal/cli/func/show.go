@@ -20,7 +20,7 @@ func (l *funcLine) showCmd() *cobra.Command {
 	fl.SetInterspersed(false)
 	fl.BoolP("verbose", "v", false, "accepted")
 	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "give up on a machine after `SECONDS`, as func -t does")
-	fl.VarP(&l.exclude, "exclude", "e", "leave out the machines of `TARGET`, as func -e does")
+	fl.VarP(&l.exclude, "exclude", "e", "exclude the machines that match `TARGET`, as func -e does")
 	fl.StringVarP(&l.conf, "conf", "c", "", "ignored: `FILE` is not read")
 	return cmd
 }

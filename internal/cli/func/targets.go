@@ -19,7 +19,7 @@ func trimTarget(target string) string {
 // joinTargets returns the union of targets. It refuses an empty one, which an unset variable leaves behind.
 func joinTargets(targets []string) (string, error) {
 	if len(targets) == 0 || slices.ContainsFunc(targets, func(t string) bool { return trimTarget(t) == "" }) {
-		return "", errors.New(`an empty value names no machine; write "*" for all`)
+		return "", errors.New(`the target is empty; use "*" for all machines`)
 	}
 	return trimTarget(strings.Join(targets, ";")), nil
 }
@@ -35,14 +35,15 @@ func (e *exclusions) Set(value string) error {
 	switch {
 	case value == "" || slices.Contains(*e, value): // func parses its first options twice
 	case len(*e) > 0 && strings.ContainsAny(value, "!&"): // they would apply to the earlier values too
-		return errors.New("with ! or & give one target, such as 'web*;db*!db1'")
+		return errors.New("a value with ! or & cannot follow another value; use a single target, such as " +
+			"'web*;db*!db1'")
 	default:
 		*e = append(*e, value)
 	}
 	return nil
 }
 
-var errEmptySelector = errors.New("it is empty; give a value, or leave the option out")
+var errEmptySelector = errors.New("the value is empty; specify a value, or omit the option")
 
 // selector is a flag that narrows the machines. It refuses an empty value and a second one, since each
 // would widen the choice in silence.
@@ -56,7 +57,7 @@ func (s *selector) Set(value string) error {
 	case strings.TrimSpace(value) == "":
 		return errEmptySelector
 	case s.given && value != s.String():
-		return fmt.Errorf("the option takes one value and is already set to %q", s.String())
+		return fmt.Errorf("the flag accepts only one value and is already set to %q", s.String())
 	}
 	s.given = true
 	return s.Value.Set(value)

@@ -70,11 +70,11 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 	a.toolRoot(cmd)
 	a.EndpointFlags(cmd)
 	fl := cmd.Flags()
-	fl.StringArrayVar(&t.hosts, "host", nil, "ask the machines of `TARGET`; may be repeated (default: all)")
-	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "ask the machines listed in `FILE`, one TARGET on each line; - is standard input")
+	fl.StringArrayVar(&t.hosts, "host", nil, "query the machines that match `TARGET`; may be repeated (default: all)")
+	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "query the machines listed in `FILE`, one TARGET on each line; - is standard input")
 	markSelectors(fl, "hosts-from-file")
 	fl.IntVar(&t.timeout, "timeout", timeout, "give up after `SECONDS`; 0: no limit")
-	fl.IntVar(&t.forks, "forks", 40, "ignored, whatever `N` is: all machines are asked at once")
+	fl.IntVar(&t.forks, "forks", 40, "`N` is ignored: all machines are called at once")
 	fl.String("outputpath", "", "ignored: nothing is written to `DIR`")
 	fl.BoolVarP(&t.delegate, "delegate", "d", false,
 		"also reach machines below sub-overlords, using the delegation map (default: delegate in overlord.yaml)")
@@ -82,7 +82,7 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 	cmd.MarkFlagsMutuallyExclusive("delegate", "no-delegate")
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if t.timeout < 0 {
-			return cli.Usagef("--timeout %d: give a number of seconds", t.timeout)
+			return cli.Usagef("--timeout %d: expected a number of seconds", t.timeout)
 		}
 		var err error
 		if t.conn, err = a.Dial(ctx); err != nil {
@@ -121,7 +121,7 @@ func (t *funcTool) target() (string, error) {
 			}
 		}
 		if len(hosts) == 0 {
-			return "", cli.Usagef("--hosts-from-file %s: it names no machine", t.hostsFrom)
+			return "", cli.Usagef("--hosts-from-file %s: the file lists no machines", t.hostsFrom)
 		}
 	}
 	if len(hosts) == 0 {
@@ -218,7 +218,7 @@ func (t *funcTool) await(ctx context.Context, target string, opt funccall.Option
 		last, stop := context.WithTimeout(context.WithoutCancel(ctx), withdrawTime)
 		defer stop()
 		if _, cerr := t.conn.CancelJob(last, job.ID); cerr != nil {
-			err = errors.Join(err, fmt.Errorf("job %s goes on: %w", job.ID, cerr))
+			err = errors.Join(err, fmt.Errorf("cannot cancel job %s, so it continues: %w", job.ID, cerr))
 		}
 	}
 	return values, err

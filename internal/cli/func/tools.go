@@ -154,7 +154,7 @@ func (a *app) findUserRoot() *cobra.Command {
 		Use:   funcFindUser + " NAME",
 		Short: "Find processes of a user",
 		Long: `Print the processes that process.grep finds for a name, each after the machine's
-name. Lines that contain "func" are left out.` + toolHelp,
+name. Lines that contain "func" are omitted.` + toolHelp,
 		Example: `  # Find alice's processes on the login machines
   func-find-user alice --host 'login*'`,
 		Args: cli.Args(1, 1, "a user's name"),

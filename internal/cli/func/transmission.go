@@ -43,7 +43,7 @@ func parseTransmission(text []byte, format funccall.Format) (transmission, error
 	}
 	keys, ok := doc.(map[string]any)
 	if !ok {
-		return r, fmt.Errorf("write one object, with the keys %s", strings.Join(transmitKeys, ", "))
+		return r, fmt.Errorf("expected a single object with the keys %s", strings.Join(transmitKeys, ", "))
 	}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if !slices.Contains(transmitKeys, key) {
@@ -54,7 +54,7 @@ func parseTransmission(text []byte, format funccall.Format) (transmission, error
 		}
 	}
 	if r.method == "" {
-		return r, errors.New("method: it is missing or empty; write a name such as run, for the module command")
+		return r, errors.New("method: a value is required, such as run for the command module")
 	}
 	return r, nil
 }
@@ -73,7 +73,7 @@ func (r *transmission) set(key string, v any) (err error) {
 		r.async, err = asyncOf(v)
 	case key == "nforks":
 		if _, nerr := strconv.ParseUint("0"+textOf(v), 10, 32); nerr != nil {
-			err = fmt.Errorf("found %.60s; write a number, or leave the key out", python.JSON(v))
+			err = fmt.Errorf("expected a number, found %.60s", python.JSON(v))
 		}
 	default:
 		var isList bool
@@ -96,7 +96,7 @@ func clientsOf(v any) (string, error) {
 		case nil, string, int:
 			targets = append(targets, textOf(item))
 		default:
-			return "", fmt.Errorf(`found %.60s; write a target in quotes, such as "web*", or a list of them`, python.JSON(item))
+			return "", fmt.Errorf(`expected a quoted target such as "web*", or a list of targets, found %.60s`, python.JSON(item))
 		}
 	}
 	return joinTargets(targets)
@@ -105,7 +105,7 @@ func clientsOf(v any) (string, error) {
 func nameOf(v any) (string, error) {
 	name, ok := v.(string)
 	if !ok {
-		return "", fmt.Errorf("found %.60s; write a name", python.JSON(v))
+		return "", fmt.Errorf("expected a name, found %.60s", python.JSON(v))
 	}
 	return strings.TrimSpace(name), nil
 }
@@ -121,7 +121,7 @@ func asyncOf(v any) (bool, error) {
 	}
 	yes, err := input.Bool(word)
 	if err != nil {
-		return false, fmt.Errorf("found %.60s; write true or false, yes or no", python.JSON(v))
+		return false, fmt.Errorf("expected true, false, yes or no, found %.60s", python.JSON(v))
 	}
 	return yes, nil
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestParseTransmission(t *testing.T) {
-	const empty = "clients: an empty value names no machine"
+	const empty = "clients: the target is empty"
 	for _, c := range []struct{ keys, want string }{ // keys beside method; want is the result, or begins the error
 		{`"module": "test"`, "{* test m [] false}"},
 		{`"clients": "web1;"`, "{web1  m [] false}"},
@@ -58,10 +58,10 @@ func TestParseTransmission(t *testing.T) {
 		"method: m\nparameters: [2027-01-02]\n":    "{*  m [2027-01-02] false}",
 		"{method: m, clients:web1}":                `unknown key "clients:web1"`,
 		"method: m\nclients: a\nclients: b\n":      "bad document: line 3: ",
-		"method:\n":                                "method: it is missing or empty",
-		"module: test\n":                           "method: it is missing or empty",
-		"method: [m]\n":                            `method: found ["m"]`,
-		"- method: m\n":                            "write one object",
+		"method:\n":                                "method: a value is required",
+		"module: test\n":                           "method: a value is required",
+		"method: [m]\n":                            `method: expected a name, found ["m"]`,
+		"- method: m\n":                            "expected a single object",
 		"method: m\nmodule: test\n  clients: web1": "bad document: ",
 	} {
 		wantTransmission(t, doc, funccall.YAML, want)

@@ -91,7 +91,7 @@ func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 	var way cli.DelegateFlags
 	way.Register(cmd)
 	fl := cmd.Flags()
-	fl.Var(&t.exclude, "exclude", "leave out the machines of `TARGET`; may be repeated")
+	fl.Var(&t.exclude, "exclude", "exclude the machines that match `TARGET`; may be repeated")
 	fl.Func("timeout",
 		"how many `SECONDS` a machine may take (default: the method's own timeout)", func(text string) error {
 			var s fleet.Seconds
@@ -99,7 +99,7 @@ func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 			t.timeout = int(math.Ceil(time.Duration(s).Seconds()))
 			return err
 		})
-	fl.Func("facts", `only where facts match a query in JSON, such as ["AND", [["os__icontains", "debian"]]]`, func(text string) (err error) {
+	fl.Func("facts", `call only machines whose facts match a JSON query, such as ["AND", [["os__icontains", "debian"]]]`, func(text string) (err error) {
 		if t.facts, err = python.ReadJSON([]byte(text)); err == nil && t.facts == nil {
 			return errEmptySelector
 		}
@@ -188,7 +188,7 @@ func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 	switch name {
 	case "job_status":
 		if len(r.args) == 0 {
-			return nil, cli.Usagef("parameters: job_status needs a job's id")
+			return nil, cli.Usagef("parameters: job_status requires a job id")
 		}
 		code, values, err := funccall.Status(ctx, t.conn, textOf(r.args[0]))
 		if code == funccall.Lost {

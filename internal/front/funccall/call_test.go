@@ -43,7 +43,8 @@ func TestCall(t *testing.T) {
 		{"an exception", "m01", "test.explode", nil, nil, "{'m01': ['REMOTE_ERROR', 'exceptions.Exception', "},
 		{"too few arguments", "m01", "test.add", nil, nil, "['REMOTE_ERROR', 'exceptions.TypeError', 'add() takes 2 arguments (0 given)', "},
 		{"a name that nobody knows", "m01;gone", "test.ping", nil, nil, "{'gone': ['REMOTE_ERROR', 'socket.error', "},
-		{"no such method", "*", "test.nosuch", nil, nil, "'m02': ['REMOTE_ERROR', 'func.minion.codes.InvalidMethodException', 'no machine has a method test.nosuch'"},
+		{"no such method", "*", "test.nosuch", nil, nil, "'m02': ['REMOTE_ERROR', " +
+			"'func.minion.codes.InvalidMethodException', 'no machine has the method test.nosuch'"},
 		{"no such module", "m01", "nosuch.add", nil, nil, "{'m01': ['REMOTE_ERROR', 'func.minion.codes.ModuleNotFoundException', "},
 		{"no such module, of what all have", "m01", "nosuch.list_methods", nil, nil, "'func.minion.codes.ModuleNotFoundException'"},
 		{"no module", "m01", "add", nil, nil, "'func.minion.codes.ModuleNotFoundException'"},

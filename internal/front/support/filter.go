@@ -144,4 +144,4 @@ const knownPhrases = `the token is not known|the overlord has no program for|is 
 	Proxy Authentication Required|Bad Gateway|Service Unavailable|password authentication failed|too many clients|
 	database is locked|panic|fatal error|nil pointer dereference|index out of range|Started|Starting|Stopping|Stopped|
 	Reloading|Reloaded|Deactivated successfully|Main process exited|Failed with result|Scheduled restart job|
-	Start request repeated too quickly|oom-kill|no entries|no response within|not a regular file`
+	is not connected to|Start request repeated too quickly|oom-kill|no entries|no response within|not a regular file`

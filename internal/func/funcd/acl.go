@@ -37,7 +37,7 @@ func (e Entry) String() string { return e.Identity + " = " + strings.Join(e.Meth
 // ErrACL.
 func ParseACL(text []byte) ([]Entry, error) {
 	if len(text) > MaxACL {
-		return nil, fmt.Errorf("%w: the file has %d bytes, more than %d", ErrACL, len(text), MaxACL)
+		return nil, fmt.Errorf("%w: the file is too large: %d bytes (the limit is %d)", ErrACL, len(text), MaxACL)
 	}
 	text, err := FileText(text)
 	if err != nil {
@@ -53,7 +53,7 @@ func ParseACL(text []byte) ([]Entry, error) {
 		}
 		e, why := parseEntry(line)
 		if why == "" && len(entries) == maxLines {
-			why = fmt.Sprintf("there are more than %d", maxLines)
+			why = fmt.Sprintf("too many entries (the limit is %d)", maxLines)
 		}
 		if why != "" {
 			if problems = append(problems, fmt.Errorf("%w: line %d: %s", ErrACL, n, why)); len(problems) > 20 {

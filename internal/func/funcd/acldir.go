@@ -80,7 +80,7 @@ func (a *ACL) look() {
 	}
 	if err != nil {
 		a.seen, a.names, a.rules, a.again = nil, nil, NewRules(), true
-		a.say(fmt.Errorf("read access lists: %w; nobody may call anything", err))
+		a.say(fmt.Errorf("read access lists: %w; they grant no access until this is fixed", err))
 		return
 	}
 	var problems []error
@@ -118,7 +118,7 @@ func (a *ACL) say(err error) {
 		text = err.Error()
 	}
 	if text != "" && text != a.said {
-		a.log.Error("access lists of the Func interface: faulty entries grant nothing", "error", text)
+		a.log.Error("the Func access lists have errors; invalid entries grant no access", "error", text)
 	}
 	a.said = text
 }
@@ -173,7 +173,7 @@ func listACL(path string) ([]string, error) {
 		}
 	}
 	if len(names) > maxFiles {
-		return nil, fmt.Errorf("%s has %d access lists, more than %d", path, len(names), maxFiles)
+		return nil, fmt.Errorf("%s contains %d access lists (the limit is %d)", path, len(names), maxFiles)
 	}
 	return names, nil
 }
@@ -190,9 +190,9 @@ func stampOf(info fs.FileInfo) stamp {
 func trusted(info fs.FileInfo) error {
 	switch {
 	case !ours(info):
-		return errors.New("belongs to neither root nor this agent's user")
+		return errors.New("is not owned by root or by the agent's user")
 	case info.Mode().Perm()&0o022 != 0:
-		return fmt.Errorf("has mode %04o: its group, or others, may write it", info.Mode().Perm())
+		return fmt.Errorf("is writable by its group or by others (mode %04o)", info.Mode().Perm())
 	}
 	return nil
 }

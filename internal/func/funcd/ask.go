@@ -23,7 +23,8 @@ import (
 func Ask(schemas []module.Schema, name string, facts any, args []any) (method string, doc json.RawMessage, err error) {
 	mod, base, ok := split(name)
 	if !ok {
-		return "", nil, &Exception{typeNoModule, fmt.Sprintf("%q is not a module and a method", name)}
+		return "", nil, &Exception{typeNoModule, fmt.Sprintf("%q is not a valid method name; expected MODULE.METHOD",
+			name)}
 	}
 	find := func(method string) int {
 		return slices.IndexFunc(schemas, func(s module.Schema) bool { return s.Name == method })
@@ -55,9 +56,9 @@ func Ask(schemas []module.Schema, name string, facts any, args []any) (method st
 	})
 	switch {
 	case !here || mod == orderModule:
-		return "", nil, &Exception{typeNoModule, "no machine has a module " + mod}
+		return "", nil, &Exception{typeNoModule, "no machine has the module " + mod}
 	case !slices.Contains(commonNames, base):
-		return "", nil, &Exception{typeNoMethod, "no machine has a method " + name}
+		return "", nil, &Exception{typeNoMethod, "no machine has the method " + name}
 	}
 	doc, err = listArgs(facts, append([]any{mod, base}, args...))
 	return AboutName, doc, err
@@ -99,7 +100,7 @@ func Answer(method string, doc []byte) (any, error) {
 	if strings.HasPrefix(method, orderModule+".") {
 		m, ok := v.(map[string]any)
 		if !ok {
-			return nil, fmt.Errorf("the answer of %s has no value", method)
+			return nil, fmt.Errorf("the result of %s contains no value", method)
 		}
 		return m["value"], nil
 	}

@@ -117,7 +117,8 @@ func (c *running) allowed() error {
 	if (!limited || c.peer.Identity.Role != pki.Operator) && (c.s.opt.Override != nil && c.s.opt.Override(c.peer.Identity) || c.s.opt.ACL.Rules().Allow(c.peer, c.name)) {
 		return nil
 	}
-	return call.Errorf(call.Denied, "no access list lets %s call %s", c.peer, truncate.Bytes(c.name, call.MaxMethod))
+	return call.Errorf(call.Denied, "no access list allows %s to call %s",
+		c.peer, truncate.Bytes(c.name, call.MaxMethod))
 }
 
 // refuse answers a call that does not run. As in Func, a denial is a fault and any other error a value.
@@ -178,7 +179,7 @@ func (c *running) run() outcome {
 // background starts a call and returns the id of its job. If failure is set, the job only reports that.
 func (c *running) background(failure error) outcome {
 	if !c.s.parked.TryAcquire(c.size) {
-		return c.refuse(Raise("busy: the arguments of calls in the background have %d bytes already", maxParked))
+		return c.refuse(Raise("busy: the arguments of background calls have reached the limit of %d bytes", maxParked))
 	}
 	j, err := c.s.jobs.add(c.peer.String())
 	if err != nil {
@@ -236,12 +237,13 @@ func (c *running) invoke(args []any) (value any, err error) {
 
 	if t := c.method.timeout(); t > 0 {
 		var stop context.CancelFunc
-		ctx, stop = context.WithTimeoutCause(ctx, t, call.Errorf(call.Timeout, "it did not end within %s", t))
+		ctx, stop = context.WithTimeoutCause(ctx, t, call.Errorf(call.Timeout, "the call did not finish within %s", t))
 		defer stop()
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			c.s.log.Error("method broke", "method", c.name, "call_id", c.record.ID, "error", fmt.Sprint(p), "stack", string(debug.Stack()))
+			c.s.log.Error("method crashed", "method", c.name, "call_id", c.record.ID, "error", fmt.Sprint(p), "stack",
+				string(debug.Stack()))
 			value, err = nil, call.Errorf(call.Internal, "%s crashed; the machine's log has the reason under call id %s", c.name, c.record.ID)
 		}
 	}()

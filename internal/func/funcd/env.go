@@ -51,7 +51,7 @@ func (e *Env) Call(ctx context.Context, name string, in map[string]any, out any)
 	answer, err := e.run(ctx, m, doc)
 	if out != nil && len(answer) > 0 {
 		if bad := json.Unmarshal(answer, out); bad != nil && err == nil {
-			return fmt.Errorf("read the answer of %s: %w", name, bad)
+			return fmt.Errorf("read the result of %s: %w", name, bad)
 		}
 	}
 	return err

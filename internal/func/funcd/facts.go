@@ -92,12 +92,13 @@ func wire(v any) any {
 func (e *query) group(q any, depth int) (bool, error) {
 	pair, ok := q.([]any)
 	if !ok || len(pair) != 2 {
-		return false, Raise("a fact query is [\"AND\" or \"OR\", items]")
+		return false, Raise("invalid fact query: expected [\"AND\" or \"OR\", items]")
 	}
 	connector, _ := pair[0].(string)
 	items, ok := pair[1].([]any)
 	if connector != "AND" && connector != "OR" || !ok || depth > maxQueryDepth {
-		return false, Raise("a fact query is [\"AND\" or \"OR\", items], at most %d within each other", maxQueryDepth)
+		return false, Raise("invalid fact query: expected [\"AND\" or \"OR\", items], nested at most %d levels deep",
+			maxQueryDepth)
 	}
 	all, some := true, false
 	for _, item := range items {
@@ -117,7 +118,8 @@ func (e *query) group(q any, depth int) (bool, error) {
 func (e *query) item(q any, depth int) (bool, error) {
 	pair, ok := q.([]any)
 	if !ok || len(pair) != 2 {
-		return false, Raise("an item of a fact query is [fact, value], [connector, items] or [\"NOT\", group]")
+		return false, Raise("invalid item in a fact query: expected [fact, value], [connector, items] or [\"NOT\", " +
+			"group]")
 	}
 	head, _ := pair[0].(string)
 	_, list := pair[1].([]any)
@@ -133,7 +135,7 @@ func (e *query) item(q any, depth int) (bool, error) {
 
 func (e *query) leaf(key string, want any) (bool, error) {
 	if e.leaves++; e.leaves > maxQuery {
-		return false, Raise("a fact query of more than %d facts", maxQuery)
+		return false, Raise("the fact query contains too many facts (the limit is %d)", maxQuery)
 	}
 	name, op, _ := strings.Cut(key, "__")
 	fact, ok := e.facts[name]
@@ -213,7 +215,8 @@ func convert(v, fact any) (any, error) {
 			return text(v), nil
 		}
 	}
-	return nil, &Exception{"exceptions.ValueError", fmt.Sprintf("%.60q does not compare with the fact's value", text(v))}
+	return nil, &Exception{"exceptions.ValueError", fmt.Sprintf("%.60q cannot be compared with the fact's value",
+		text(v))}
 }
 
 // compare orders a fact and a value from convert.

@@ -62,9 +62,9 @@ func (j *jobs) add(owner string) (*job, error) {
 	j.forget(now)
 	switch {
 	case j.total >= maxOpen:
-		return nil, Raise("busy: %d calls in the background have not ended on this machine", j.total)
+		return nil, Raise("busy: %d background calls are still running on this machine", j.total)
 	case j.open[owner] >= maxOwned:
-		return nil, Raise("busy: %d calls in the background of %s have not ended on this machine", j.open[owner], owner)
+		return nil, Raise("busy: %d background calls from %s are still running on this machine", j.open[owner], owner)
 	}
 	if j.byID == nil {
 		j.byID, j.open = make(map[string]*job), make(map[string]int)

@@ -51,7 +51,7 @@ func TestJobsAreForgotten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := j.add("y"); err == nil || !strings.Contains(err.Error(), "1024 calls in the background") {
+	if _, err := j.add("y"); err == nil || !strings.Contains(err.Error(), "1024 background calls") {
 		t.Errorf("add = %v", err)
 	}
 }

@@ -241,7 +241,7 @@ func decode(doc []byte, given func(string) any) (any, error) {
 	d.UseNumber()
 	var v any
 	if err := d.Decode(&v); err != nil {
-		return nil, fmt.Errorf("read the method's answer: %w", err)
+		return nil, fmt.Errorf("read the method's result: %w", err)
 	}
 	return plain(v, given), nil
 }

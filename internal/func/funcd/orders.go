@@ -86,7 +86,7 @@ func (b orderBridge) method(name string, missing func() string, m *Method) modul
 		Output: []module.Field{{Name: "value", Type: "any", Doc: "what " + name + " gave"}},
 	}
 	if len(m.Args) == 0 {
-		schema.Fields[0].Doc = "list in JSON: nothing"
+		schema.Fields[0].Doc = "an empty JSON list; the method has no arguments"
 	}
 	return module.Declared(schema, func(ctx context.Context, env *module.Env, raw []byte) ([]byte, error) {
 		if missing != nil {
@@ -103,7 +103,7 @@ func (b orderBridge) method(name string, missing func() string, m *Method) modul
 		}
 		plain, err := toJSON(value)
 		if err != nil {
-			return nil, fmt.Errorf("encode the answer of %s: %w", name, err)
+			return nil, fmt.Errorf("encode the result of %s: %w", name, err)
 		}
 		return json.Marshal(map[string]any{"value": markFloats(plain)})
 	})

@@ -134,7 +134,7 @@ error(s.native.fields(*range(12)), "exceptions.TypeError", "fields() takes at mo
 got = s.native.__getattr__("break")()
 assert got[:2] == ["REMOTE_ERROR", "func.minion.codes.FuncException"] and "crashed" in got[2], got
 got = s.native.hang()
-assert got[2] == "time-out: it did not end within 50ms", got
+assert got[2] == "time-out: the call did not finish within 50ms", got
 is_(fault(s.test.bigint), (1, "<type 'exceptions.OverflowError'>:int exceeds XML-RPC limits"))
 is_(fault(s.test.add, 2**31-1, 1), (1, "<type 'exceptions.OverflowError'>:int exceeds XML-RPC limits"))
 for v in ("a\x01b", {1: 2}):
@@ -305,8 +305,9 @@ m.test.add(1, 2); m.test.ping(); m.test.explode()
 got = list(m())
 is_(got[:2], [3, 1]); error(got[2], "exceptions.Exception", "khhhhhhaaaaaan!!!!!!")
 got = s.system.multicall([{"methodName": "command.run", "params": []}, {"methodName": "system.multicall", "params": [[]]}, {"methodName": "test.bigint", "params": []}, {"methodName": "test.echo", "params": [None]}, 7])
-is_([g if isinstance(g, list) else g["faultString"] for g in got], [DENIED[1], "a call is {methodName, params}, and no other multicall",
-    "<type 'exceptions.OverflowError'>:int exceeds XML-RPC limits", [None], "a call is {methodName, params}, and no other multicall"])
+malformed = "each call must be {methodName, params}, and multicalls cannot be nested"
+is_([g if isinstance(g, list) else g["faultString"] for g in got], [DENIED[1], malformed,
+    "<type 'exceptions.OverflowError'>:int exceeds XML-RPC limits", [None], malformed])
 is_(s.system.multicall([{"methodName": "test.ping", "params": []}] * 1000), [[1]] * 1000)
 is_(s.system.multicall([{"methodName": "test.ping", "params": []}] * 1001)[1], "exceptions.TypeError")
 is_(s.system.multicall([]), [])

@@ -99,7 +99,7 @@ type Server struct {
 // New returns a Server. It fails if a required option is missing.
 func New(opt Options) (*Server, error) {
 	if opt.Machine == "" || opt.Table == nil || opt.ACL == nil || opt.Admit == nil || opt.Record == nil {
-		return nil, errors.New("make the Func interface: something that is required is missing")
+		return nil, errors.New("create the Func interface: a required option is missing")
 	}
 	s := &Server{opt: opt, log: opt.Log, bodies: semaphore.NewWeighted(maxBodies), parked: semaphore.NewWeighted(maxParked), conns: make(map[net.Conn][sha256.Size]byte)}
 	if s.log == nil {
@@ -120,10 +120,11 @@ func New(opt Options) (*Server, error) {
 	}
 	var err error
 	if s.catalogue, err = newCatalogue(append([]Module{s.jobsModule()}, opt.Modules...), opt.Table, opt.Version); err != nil {
-		return nil, fmt.Errorf("make the Func interface: %w", err)
+		return nil, fmt.Errorf("create the Func interface: %w", err)
 	}
 	s.system["system.multicall"] = &Method{
-		Name: "multicall", Doc: "Several calls, one after the other.", Args: []Arg{{Name: "calls", Type: "list"}}, Timeout: -1, Run: s.multicall,
+		Name: "multicall", Doc: "Runs several calls, one after the other.", Args: []Arg{{Name: "calls",
+			Type: "list"}}, Timeout: -1, Run: s.multicall,
 	}
 	s.http = &http.Server{
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: idleTime, MaxHeaderBytes: 16 << 10, ConnState: s.connection,
@@ -216,7 +217,8 @@ func (s *Server) connection(c net.Conn, state http.ConnState) {
 		}
 		s.conns[c] = key
 		if len(s.conns) > maxConns || n >= maxPerPeer {
-			s.log.Warn("func connection closed: there are too many", "address", c.RemoteAddr().String(), "connections", len(s.conns))
+			s.log.Warn("func connection closed: too many connections", "address",
+				c.RemoteAddr().String(), "connections", len(s.conns))
 			if t, ok := c.(*tls.Conn); ok {
 				c = t.NetConn()
 			}
@@ -243,7 +245,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case r.Method != http.MethodPost: // Func's own tools use this answer as a liveness check
-		http.Error(w, "this port speaks XML-RPC by POST", http.StatusNotImplemented)
+		http.Error(w, "this port accepts only XML-RPC POST requests", http.StatusNotImplemented)
 	case r.URL.Path != "/RPC2" && r.URL.Path != "/":
 		http.Error(w, "post to /RPC2", http.StatusNotFound)
 	default:
@@ -273,7 +275,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, peer Peer) {
 		room = r.ContentLength
 	}
 	if room > limit {
-		closing(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a request has at most %d bytes here", limit))
+		closing(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the request is too large (the limit is %d bytes)",
+			limit))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), roomTime)

@@ -180,7 +180,7 @@ func TestPlacesAreBounded(t *testing.T) {
 	<-begun
 	<-begun
 	got, err := c.call(t.Context(), "async.gate.wait")
-	wantError(t, got, err, TypeFuncException, "busy: 256 calls in the background of operator/alice")
+	wantError(t, got, err, TypeFuncException, "busy: 256 background calls from operator/alice")
 	if _, err := c.call(t.Context(), "system.list_modules"); err != nil {
 		t.Error(err)
 	}

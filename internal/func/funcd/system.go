@@ -213,7 +213,7 @@ func (c *catalogue) systemMethods() map[string]*Method {
 		"system.list_modules":    {Name: "list_modules", Doc: "Names of all modules.", Run: mods},
 		"system.inventory":       {Name: "inventory", Doc: "Methods by module.", Run: c.inventory},
 		"system.grep":            {Name: "grep", Doc: "Names of the modules and methods that contain a word.", Args: []Arg{{Name: "word", Type: "string"}}, Run: c.grep},
-		"system.methodHelp":      {Name: "methodHelp", Doc: "What a method does.", Args: name, Run: c.methodHelp},
+		"system.methodHelp":      {Name: "methodHelp", Doc: "Description of a method.", Args: name, Run: c.methodHelp},
 		"system.methodSignature": {Name: "methodSignature", Doc: "Types of a method's result and arguments.", Args: name, Run: c.methodSignature},
 		"trait_names":            {Name: "trait_names", Doc: "Names of all methods.", Run: all},
 		"_getAttributeNames":     {Name: "_getAttributeNames", Doc: "Names of all methods.", Run: all},
@@ -289,19 +289,20 @@ func (c *catalogue) methodSignature(_ context.Context, _ *Env, args []any) (any,
 func (s *Server) multicall(_ context.Context, env *Env, args []any) (any, error) {
 	calls, ok := args[0].([]any)
 	if !ok || len(calls) > maxParts {
-		return nil, call.Errorf(call.Invalid, "multicall takes a list of at most %d calls", maxParts)
+		return nil, call.Errorf(call.Invalid, "multicall expects a list of at most %d calls", maxParts)
 	}
 	out, size := []any{}, 0
 	for _, c := range calls {
 		if size > xmlrpc.MaxDocument/2 {
-			out = append(out, faulty("the answers before it are too long; ask for it again"))
+			out = append(out, faulty("not run, because the results of the earlier calls are too large; send this "+
+				"call again"))
 			continue
 		}
 		m, _ := c.(map[string]any)
 		name, ok := m["methodName"].(string)
 		params, also := m["params"].([]any)
 		if !ok || !also || strings.TrimPrefix(name, "async.") == "system.multicall" {
-			out = append(out, faulty("a call is {methodName, params}, and no other multicall"))
+			out = append(out, faulty("each call must be {methodName, params}, and multicalls cannot be nested"))
 			continue
 		}
 		r := s.dispatch(env.peer, name, params, env.size/int64(len(calls))) //nolint:contextcheck // each part has its own time, as a call by itself

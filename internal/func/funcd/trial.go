@@ -28,17 +28,23 @@ func testModule() Module {
 	return Module{
 		Name: "test", Version: "11.11.11", APIVersion: "0.0.1", Doc: "Just a very simple example module",
 		Methods: append([]Method{
-			{Name: "add", Doc: "Adds numbers, and joins texts and lists.", Effect: module.Read, Args: two, Run: add},
-			{Name: "ping", Doc: "Answers 1.", Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1, nil }},
-			{Name: "sleep", Doc: "Waits for some seconds, and answers with the time.", Effect: module.Read, Args: []Arg{{Name: "t", Type: "int", Min: 0, Max: 3600}}, Timeout: time.Hour + time.Minute, Run: sleep},
+			{Name: "add", Doc: "Adds numbers, or concatenates strings or lists.",
+				Effect: module.Read, Args: two, Run: add},
+			{Name: "ping", Doc: "Returns 1.",
+				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1, nil }},
+			{Name: "sleep", Doc: "Sleeps for the given number of seconds, and returns the time.",
+				Effect: module.Read, Args: []Arg{{Name: "t", Type: "int",
+					Min: 0, Max: 3600}}, Timeout: time.Hour + time.Minute, Run: sleep},
 			{Name: "explode", Doc: "Raises an exception.", Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) {
 				return nil, &Exception{typeException, "khhhhhhaaaaaan!!!!!!"}
 			}},
-			{Name: "explode_no_string", Doc: "Raises an exception without a text.", Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) {
-				return nil, &Exception{typeException, ""}
-			}},
-			{Name: "echo", Doc: "Answers with what it was given.", Effect: module.Read, Args: []Arg{{Name: "data"}}, Run: same},
-			{Name: "bigint", Doc: "Answers with a number that is too large for Func's integers.", Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1 << 32, nil }},
+			{Name: "explode_no_string", Doc: "Raises an exception without a message.",
+				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) {
+					return nil, &Exception{typeException, ""}
+				}},
+			{Name: "echo", Doc: "Returns its argument.", Effect: module.Read, Args: []Arg{{Name: "data"}}, Run: same},
+			{Name: "bigint", Doc: "Returns a number that is too large for Func's integers.",
+				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1 << 32, nil }},
 		}, testConfigMethods()...),
 	}
 }
@@ -111,7 +117,7 @@ func sleep(ctx context.Context, env *Env, args []any) (any, error) {
 		return nil, err
 	}
 	if t = math.Trunc(t); !(t >= 0 && t <= 3600) {
-		return nil, call.Errorf(call.Invalid, "sleep() takes 0 to 3600 seconds")
+		return nil, call.Errorf(call.Invalid, "sleep() accepts 0 to 3600 seconds")
 	}
 	if err := await.Sleep(ctx, time.Duration(t)*time.Second); err != nil {
 		return nil, err
@@ -129,7 +135,7 @@ func echoModule() Module {
 		case "options":
 			a.Type, a.Options = "string", []string{"first_option", "second_option", "third_option"}
 		}
-		return Method{Name: name, Doc: "Answers with what it was given.", Effect: module.Read, Args: []Arg{a}, Run: fn}
+		return Method{Name: name, Doc: "Returns its argument.", Effect: module.Read, Args: []Arg{a}, Run: fn}
 	}
 	return Module{
 		Name: "echo", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Returns its arguments; for testing forms.",
@@ -146,7 +152,8 @@ func echoModule() Module {
 			run("options", same), run("list", same), run("hash", same), run("boolean", same),
 			run("list*", func(_ context.Context, _ *Env, args []any) (any, error) { return append([]any{}, args...), nil }),
 			{
-				Name: "run_str_log", Doc: "Takes a minute, and reports its progress.", Effect: module.Read, Args: []Arg{{Name: "x", Type: "string"}},
+				Name: "run_str_log", Doc: "Runs for a minute, and reports its progress.",
+				Effect: module.Read, Args: []Arg{{Name: "x", Type: "string"}},
 				Timeout: 5 * time.Minute, Run: slowly,
 			},
 		},
@@ -170,7 +177,7 @@ func slowly(ctx context.Context, env *Env, args []any) (any, error) {
 
 // jobsModule reports on background calls, each only to the identity that started it.
 func (s *Server) jobsModule() Module {
-	id := []Arg{{Name: "job_id", Type: "string", Doc: "the result of the background call"}}
+	id := []Arg{{Name: "job_id", Type: "string", Doc: "the id that the background call returned"}}
 	log := func(tell func(*JobLog) []any, none []any) func(context.Context, *Env, []any) (any, error) {
 		return func(_ context.Context, env *Env, args []any) (any, error) {
 			if j := s.jobs.find(env.Caller, text(args[0])); j != nil {
@@ -182,10 +189,13 @@ func (s *Server) jobsModule() Module {
 	return Module{
 		Name: "jobs", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the state of background calls.",
 		Methods: []Method{
-			{Name: "job_status", Doc: "Returns [0, -1] while it runs, [1, result], or [2, 0] when it is not known.", Args: id, Run: func(_ context.Context, env *Env, args []any) (any, error) {
-				return s.jobs.status(env.Caller, text(args[0])), nil
-			}},
-			{Name: "tail_output", Doc: "Returns its last 50 lines.", Args: id, Run: log((*JobLog).tail, []any{"", "no such job\n"})},
+			{Name: "job_status", Doc: "Returns [0, -1] while the job is running, [1, result] when it has finished, " +
+				"or [2, 0] if it is unknown.",
+				Args: id, Run: func(_ context.Context, env *Env, args []any) (any, error) {
+					return s.jobs.status(env.Caller, text(args[0])), nil
+				}},
+			{Name: "tail_output", Doc: "Returns the last 50 lines of the job's output.",
+				Args: id, Run: log((*JobLog).tail, []any{"", "no such job\n"})},
 			{Name: "get_progress", Doc: "Returns [done, all], or [0, 0] if the call reports no progress.", Args: id, Run: log((*JobLog).progress, []any{0, 0})},
 		},
 	}

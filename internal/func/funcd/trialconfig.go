@@ -29,16 +29,16 @@ func testConfigMethods() []Method {
 	key := Arg{Name: "key_name", Type: "string"}
 	items := func(context.Context, *Env, []any) (any, error) { return o.items(), nil }
 	return []Method{
-		{Name: "configfoo", Doc: "Answers with the options of this module.", Effect: module.Read, Run: items},
-		{Name: "config_save", Doc: "Answers with the options; they need no saving.", Effect: module.Read, Run: items},
-		{Name: "config_get", Doc: "Answers with one option.", Effect: module.Read, Args: []Arg{key}, Run: o.get},
+		{Name: "configfoo", Doc: "Returns the options of this module.", Effect: module.Read, Run: items},
+		{Name: "config_save", Doc: "Returns the options; nothing needs to be saved.", Effect: module.Read, Run: items},
+		{Name: "config_get", Doc: "Returns one option.", Effect: module.Read, Args: []Arg{key}, Run: o.get},
 		{
-			Name: "config_set", Doc: "Sets an option until the agent stops, and answers with all options.",
+			Name: "config_set", Doc: "Sets an option until the agent stops, and returns all options.",
 			Effect: module.Read,
 			Args:   []Arg{key, {Name: "value"}}, Run: o.set,
 		},
 		{
-			Name: "config_get_test", Doc: "Answers with a fixed text.", Effect: module.Read,
+			Name: "config_get_test", Doc: "Returns a fixed string.", Effect: module.Read,
 			Run: func(context.Context, *Env, []any) (any, error) { return "this is a test. It is only a test", nil },
 		},
 	}
@@ -59,7 +59,7 @@ func (o *testOptions) get(_ context.Context, _ *Env, args []any) (any, error) {
 	defer o.mu.Unlock()
 	value, ok := o.values[text(args[0])]
 	if !ok {
-		return nil, &Exception{"exceptions.AttributeError", fmt.Sprintf("there is no option %.60q", text(args[0]))}
+		return nil, &Exception{"exceptions.AttributeError", fmt.Sprintf("unknown option %.60q", text(args[0]))}
 	}
 	return value, nil
 }

@@ -75,17 +75,17 @@ func keepText(n *yaml.Node, numbers bool, textKeys []string) error {
 // read decodes a document and refuses trailing data.
 func read(b []byte, decode func(any) error, more func() error) (any, error) {
 	if len(b) > MaxDocument {
-		return nil, fmt.Errorf("%w: it has more than %d bytes", ErrDocument, MaxDocument)
+		return nil, fmt.Errorf("%w: it is too large (the limit is %d bytes)", ErrDocument, MaxDocument)
 	}
 	var v any
 	err := decode(&v)
 	switch {
 	case errors.Is(err, io.EOF):
-		return nil, fmt.Errorf("%w: there is none", ErrDocument)
+		return nil, fmt.Errorf("%w: the input is empty", ErrDocument)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %v", ErrDocument, err)
 	case !errors.Is(more(), io.EOF):
-		return nil, fmt.Errorf("%w: more text follows it", ErrDocument)
+		return nil, fmt.Errorf("%w: unexpected text after the end of the document", ErrDocument)
 	}
 	return toXMLRPC(v), nil
 }

@@ -30,13 +30,13 @@ func TestRead(t *testing.T) {
 		{readYAML, "{names: [010, 1e3, 10.10, ~], other: {names: 10}}", "{'names': ['010', '1e3', '10.10', None], 'other': {'names': 10}}"},
 		{readYAML, "a: 1\nb: {{ x }}", "bad document: line 2: a list or an object is used as a key"},
 		{readYAML, "a: 1\na: 2", `bad document: line 2: mapping key "a" already defined at line 1`},
-		{ReadJSON, `{} {}`, "follows it"},
-		{readYAML, "a\n---\nb", "follows it"},
-		{ReadJSON, ``, "there is none"},
-		{readYAML, "", "there is none"},
+		{ReadJSON, `{} {}`, "unexpected text after"},
+		{readYAML, "a\n---\nb", "unexpected text after"},
+		{ReadJSON, ``, "the input is empty"},
+		{readYAML, "", "the input is empty"},
 		{ReadJSON, `{'a': 1}`, "invalid character"},
 		{readYAML, "a: b: c", "mapping values are not allowed"},
-		{ReadJSON, strings.Repeat(" ", MaxDocument+1), "more than 4194304 bytes"},
+		{ReadJSON, strings.Repeat(" ", MaxDocument+1), "the limit is 4194304 bytes"},
 	} {
 		v, err := c.read([]byte(c.doc))
 		got := Repr(v)

@@ -62,14 +62,14 @@ func (w *writer) raw(s string) { w.b = append(w.b, s...) }
 
 func (w *writer) whole(from int) error {
 	if n := len(w.b) - from; n > MaxDocument {
-		return fmt.Errorf("%w: %d bytes are more than %d", ErrValue, n, MaxDocument)
+		return fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrValue, n, MaxDocument)
 	}
 	return nil
 }
 
 func (w *writer) value(v any, depth int) error {
 	if w.values++; w.values > MaxValues || len(w.b) > 2*MaxDocument {
-		return fmt.Errorf("%w: more than %d values, or %d bytes", ErrValue, MaxValues, MaxDocument)
+		return fmt.Errorf("%w: too large (the limits are %d values and %d bytes)", ErrValue, MaxValues, MaxDocument)
 	}
 	if depth > MaxDepth {
 		return fmt.Errorf("%w: values are nested more than %d deep", ErrValue, MaxDepth)
@@ -110,7 +110,7 @@ func (w *writer) typed(v any, depth int) error {
 		w.raw("</double>")
 	case string:
 		if !carries(v) {
-			return fmt.Errorf("%w: a text with characters that XML cannot carry", ErrValue)
+			return fmt.Errorf("%w: a string contains characters that are not allowed in XML", ErrValue)
 		}
 		w.raw("<string>")
 		w.text(v)
@@ -121,7 +121,7 @@ func (w *writer) typed(v any, depth int) error {
 		w.raw("</base64>")
 	case DateTime:
 		if !dateShape().MatchString(string(v)) {
-			return fmt.Errorf("%w: %.40q is not a date and time", ErrValue, string(v))
+			return fmt.Errorf("%w: %.40q is not a valid date and time", ErrValue, string(v))
 		}
 		w.raw("<dateTime.iso8601>" + string(v) + "</dateTime.iso8601>")
 	case []any:
@@ -149,7 +149,7 @@ func (w *writer) members(m map[string]any, depth int) error {
 	w.raw("<struct>\n")
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		if !carries(name) || len(name) > maxMember {
-			return fmt.Errorf("%w: the name of a member, %.40q", ErrValue, name)
+			return fmt.Errorf("%w: invalid struct member name %.40q", ErrValue, name)
 		}
 		w.raw("<member>\n<name>")
 		w.text(name)

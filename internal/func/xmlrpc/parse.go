@@ -61,7 +61,7 @@ type parser struct {
 
 func newParser(doc []byte) (*parser, error) {
 	if len(doc) > MaxDocument {
-		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrMalformed, len(doc), MaxDocument)
+		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrMalformed, len(doc), MaxDocument)
 	}
 	d := xml.NewDecoder(bytes.NewReader(doc))
 	d.CharsetReader = func(string, io.Reader) (io.Reader, error) { return nil, errors.New("send UTF-8") }
@@ -78,16 +78,16 @@ func (p *parser) token() (xml.Token, error) {
 		switch t := t.(type) {
 		case xml.StartElement:
 			if t.Name.Space != "" || len(t.Attr) > 0 {
-				return nil, fmt.Errorf("<%.40s> has a name space or attributes", t.Name.Local)
+				return nil, fmt.Errorf("<%.40s> must not have a namespace or attributes", t.Name.Local)
 			}
 			return t, nil
 		case xml.EndElement, xml.CharData:
 			return t, nil
 		case xml.Directive:
-			return nil, errors.New("a document type or another directive")
+			return nil, errors.New("DOCTYPE and other directives are not allowed")
 		case xml.ProcInst:
 			if t.Target != "xml" {
-				return nil, fmt.Errorf("a processing instruction %.40q", t.Target)
+				return nil, fmt.Errorf("unexpected processing instruction %.40q", t.Target)
 			}
 		}
 	}
@@ -107,7 +107,7 @@ func (p *parser) tag() (name string, start bool, err error) {
 			return t.Name.Local, false, nil
 		case xml.CharData:
 			if len(bytes.TrimSpace(t)) > 0 {
-				return "", false, fmt.Errorf("text %.40q between elements", t)
+				return "", false, fmt.Errorf("unexpected text %.40q between elements", t)
 			}
 		}
 	}
@@ -117,7 +117,7 @@ func (p *parser) tag() (name string, start bool, err error) {
 func (p *parser) open(want string) error {
 	name, start, err := p.tag()
 	if err == nil && (!start || name != want) {
-		err = fmt.Errorf("%s in place of <%s>", shown(name, start), want)
+		err = fmt.Errorf("found %s instead of <%s>", shown(name, start), want)
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func (p *parser) open(want string) error {
 func (p *parser) close() error {
 	name, start, err := p.tag()
 	if err == nil && start {
-		err = fmt.Errorf("%s where an element should end", shown(name, start))
+		err = fmt.Errorf("found %s instead of a closing tag", shown(name, start))
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (p *parser) end() error {
 		return nil
 	}
 	if err == nil {
-		err = fmt.Errorf("%s after the end", shown(name, start))
+		err = fmt.Errorf("unexpected %s after the end of the document", shown(name, start))
 	}
 	return err
 }
@@ -164,7 +164,7 @@ func (p *parser) text() (string, error) {
 		case xml.EndElement:
 			return b.String(), nil
 		case xml.StartElement:
-			return "", fmt.Errorf("<%.40s> in a text", t.Name.Local)
+			return "", fmt.Errorf("unexpected <%.40s> in an element that may contain only text", t.Name.Local)
 		}
 	}
 }
@@ -187,7 +187,7 @@ func (p *parser) call() (c Call, err error) {
 	case err != nil || !start:
 		return c, err
 	case name != "params":
-		return c, fmt.Errorf("<%.40s> in place of <params>", name)
+		return c, fmt.Errorf("found <%.40s> instead of <params>", name)
 	}
 	for {
 		more, err := p.item("param")
@@ -215,7 +215,7 @@ func (p *parser) item(want string) (bool, error) {
 	case err != nil || !start:
 		return false, err
 	case name != want:
-		return false, fmt.Errorf("<%.40s> in place of <%s>", name, want)
+		return false, fmt.Errorf("found <%.40s> instead of <%s>", name, want)
 	case want == "value":
 		return true, nil
 	}
@@ -242,7 +242,7 @@ func (p *parser) answer() (v any, f *Fault, err error) {
 			err = p.close() // param
 		}
 	default:
-		err = fmt.Errorf("%s in a response", shown(name, start))
+		err = fmt.Errorf("unexpected %s in a response", shown(name, start))
 	}
 	if err == nil {
 		err = p.close()
@@ -265,7 +265,7 @@ func (p *parser) fault() (*Fault, error) {
 	code, ok := m["faultCode"].(int)
 	text, also := m["faultString"].(string)
 	if !ok || !also || len(m) != 2 {
-		return nil, errors.New("a fault without its code and text")
+		return nil, errors.New("a fault must contain exactly faultCode and faultString")
 	}
 	return &Fault{Code: code, Text: text}, nil
 }
@@ -273,7 +273,7 @@ func (p *parser) fault() (*Fault, error) {
 // value reads the content and the end tag of an open <value>.
 func (p *parser) value() (any, error) {
 	if p.values++; p.values > MaxValues {
-		return nil, fmt.Errorf("more than %d values", MaxValues)
+		return nil, fmt.Errorf("too many values (the limit is %d)", MaxValues)
 	}
 	if p.depth++; p.depth > MaxDepth {
 		return nil, fmt.Errorf("values are nested more than %d deep", MaxDepth)
@@ -292,7 +292,7 @@ func (p *parser) value() (any, error) {
 			return bare.String(), nil
 		case xml.StartElement:
 			if strings.TrimSpace(bare.String()) != "" {
-				return nil, fmt.Errorf("text %.40q beside <%.40s>", bare.String(), t.Name.Local)
+				return nil, fmt.Errorf("unexpected text %.40q beside <%.40s>", bare.String(), t.Name.Local)
 			}
 			v, err := p.typed(t.Name.Local)
 			if err != nil {
@@ -381,7 +381,7 @@ func (p *parser) members() (any, error) {
 		case !start:
 			return m, nil
 		case name != "member":
-			return nil, fmt.Errorf("<%.40s> in place of <member>", name)
+			return nil, fmt.Errorf("found <%.40s> instead of <member>", name)
 		}
 		if err := p.member(m); err != nil {
 			return nil, err
@@ -398,7 +398,7 @@ func (p *parser) member(m map[string]any) error {
 		return err
 	}
 	if _, twice := m[name]; twice || len(name) > maxMember {
-		return fmt.Errorf("member %.40q appears twice or has %d bytes", name, len(name))
+		return fmt.Errorf("member name %.40q is duplicated or too long (%d bytes)", name, len(name))
 	}
 	if err := p.open("value"); err != nil {
 		return err

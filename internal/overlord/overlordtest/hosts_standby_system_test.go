@@ -48,7 +48,7 @@ func TestKeysAreForHosts(t *testing.T) {
 		status              int
 		says                string
 	}{
-		{"no token", http.MethodPost, "", nil, 403, "it needs a token"},
+		{"no token", http.MethodPost, "", nil, 403, "a token is required"},
 		{"an unknown token", http.MethodPost, strings.Repeat("ab", 32), nil, 403, "token"},
 		{"a machine's token", http.MethodPost, tokenFor(t, f, "minion", "dc1"), nil, 403, "token"},
 		{"another overlord's token", http.MethodPost, tokenFor(t, f, "overlord", "dc2"), nil, 403, "token"},
@@ -85,10 +85,11 @@ func TestJoinRefused(t *testing.T) {
 	}{
 		{"a wrong pin", func(c *settings.Config) { c.Pin = pki.Pin(other.Cert) }, "join "},
 		{"a wrong token", func(c *settings.Config) { c.Token = strings.Repeat("ab", 32) }, "token"},
-		{"no token", func(c *settings.Config) { c.Token = "" }, "it needs a token"},
-		{"no store", func(c *settings.Config) { c.Store = "" }, "several hosts need one store"},
-		{"a parent", func(c *settings.Config) { c.Parent = f.Address }, "an overlord with a parent has no other hosts"},
-		{"a directory that was used", func(c *settings.Config) { c.State = f.State + "/../used" }, "holds an overlord"},
+		{"no token", func(c *settings.Config) { c.Token = "" }, "a token is required"},
+		{"no store", func(c *settings.Config) { c.Store = "" }, "the hosts must share one store"},
+		{"a parent", func(c *settings.Config) { c.Parent = f.Address }, "a sub-overlord cannot have standby hosts"},
+		{"a directory that was used",
+			func(c *settings.Config) { c.State = f.State + "/../used" }, "already contains an overlord"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := another(t, f, "postgres://nobody@127.0.0.1:1/none")
@@ -213,7 +214,7 @@ func TestStandbyEnds(t *testing.T) {
 	waits := parked(t, address, filepath.Join(m.State, "certs/dc1.crt"), filepath.Join(m.State, "minion.key"))
 	wait.Until(t, "one machine is ready", func() bool {
 		_, err := statusOf(t, cfg.State)
-		return strings.Contains(err.Error(), "with 1 machines ready to change over: another overlord uses the store")
+		return strings.Contains(err.Error(), "with 1 machines ready to fail over: another overlord uses the store")
 	})
 	select {
 	case err := <-parked(t, address, filepath.Join(f.State, "operator.crt"), filepath.Join(f.State, "operator.key")):

@@ -254,7 +254,7 @@ var (
 	lineForSites = regexp.MustCompile(`(?:the site|is kept at) ([^\s;]+)[^;\n]*; run there: dominion ([^;\n]*)`)
 	// denials are the ways in which commands say that a machine does not exist.
 	denials = regexp.MustCompile(`unknown group|no node has|no node matches|knows no node|has no node|no machine|not enrolled|` +
-		`does not exist|no request for|no group`)
+		`does not exist|no request for|(machine|group) \S+ not found|no group`)
 )
 
 // followLines runs a line at the top, and then each line that it prints at the site that it names. The outcome has the

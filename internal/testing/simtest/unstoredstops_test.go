@@ -13,7 +13,7 @@ import (
 func (s *site) leaveUnstored(line string) {
 	s.t.Helper()
 	s.Faults.FailAll("store.(*DB).Update")
-	s.root.ends(1, line).tells("also after a restart")
+	s.root.ends(1, line).tells("even after a restart")
 	s.Kill()
 	s.Faults.Mend()
 }

@@ -158,7 +158,7 @@ func TestFleetRestoredStandbyHostLeavesTheDatabase(t *testing.T) {
 	first.root.run("group", "set", "later", "m01").exits(0)
 
 	second.lose()
-	second.restore("--sqlite").exits(1).tells("lacks the root key")
+	second.restore("--sqlite").exits(1).tells("does not have the root key")
 	second.restore("--replace-store").exits(1).tells("another overlord uses the store")
 	second.restore().exits(0).prints("is unchanged", "Next: dominion status")
 	second.launch(p.restart[1]...)

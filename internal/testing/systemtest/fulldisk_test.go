@@ -15,7 +15,7 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-const nothingToDelete = "the disk is full, and the overlord can delete nothing more"
+const nothingToDelete = "the disk is full, and the overlord has nothing left that it can delete"
 
 // withoutHooks adds an empty folder for hooks to a configuration.
 func withoutHooks(t *testing.T, config string) string {
@@ -99,13 +99,13 @@ func TestFleetFullDiskLosesNothingThatTheSettingsKeep(t *testing.T) {
 	// The overlord tries to store its clock with each attempt to free the disk.
 	s.until("the store takes no writes", func() bool {
 		fillDisk(t, filepath.Join(disk, "fill-"+rand.Text()))
-		return strings.Contains(s.overlord.said(), "state of the clock not stored")
+		return strings.Contains(s.overlord.said(), "cannot store the state of the clock")
 	})
 	s.root.run("run", "m01", "--", "true").exits(1).tells("is full", "lower retention")
 	s.overlord.awaitSaid(nothingToDelete, "retention.outputs")
-	tries := strings.Count(s.overlord.said(), "state of the clock not stored")
+	tries := strings.Count(s.overlord.said(), "cannot store the state of the clock")
 	s.until("it has tried again", func() bool {
-		return strings.Count(s.overlord.said(), "state of the clock not stored") > tries+3
+		return strings.Count(s.overlord.said(), "cannot store the state of the clock") > tries+3
 	})
 	for _, message := range []string{nothingToDelete, "the store is not accepting writes"} {
 		if n := strings.Count(s.overlord.said(), message); n != 1 {

@@ -44,7 +44,7 @@ func TestFleetStandbyInheritsOrderKeys(t *testing.T) {
 	first, second := newSite(t, program.Today(t)), newSite(t, program.Today(t))
 	first.up("--store", url, "--config", first.configWith("one_fleet: true\nstrict_orders: true\n"))
 	joinAsStandby(second, first, url)
-	first.root.run("status").exits(0).lacks("other values")
+	first.root.run("status").exits(0).lacks("different values")
 
 	wantInherited := func() {
 		t.Helper()
@@ -65,7 +65,7 @@ func TestFleetStandbyInheritsOrderKeys(t *testing.T) {
 	first.awaitStatus("started")
 	second.launch()
 	second.awaitStatus("stands by")
-	first.root.run("status").exits(0).prints("has other values of guard, so")
+	first.root.run("status").exits(0).prints("has different values for guard, so")
 }
 
 func TestFleetReleasedHostJoinsAndIsJoined(t *testing.T) {
@@ -76,6 +76,6 @@ func TestFleetReleasedHostJoinsAndIsJoined(t *testing.T) {
 		first, second := newSite(t, binaries[0]), newSite(t, binaries[1])
 		first.up("--store", url, "--config", first.configWith("strict_orders: true\n"))
 		joinAsStandby(second, first, url)
-		first.root.run("status").exits(0).lacks("other values")
+		first.root.run("status").exits(0).lacks("different values")
 	}
 }

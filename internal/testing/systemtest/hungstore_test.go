@@ -226,7 +226,8 @@ func TestFleetRestartUndoesARevocationThatNoFileTookWithoutAHold(t *testing.T) {
 
 	s.shell("mkdir overlord/stops")
 	s.root.ends(1, "cert revoke operator/bob").
-		tells("not stored yet", "a restart before that would undo it", "only this overlord refuses operator/bob")
+		tells("not stored yet", "a restart before it succeeds would undo the change", "only this overlord refuses "+
+			"operator/bob")
 	s.awaitDrop("m01", job)
 	bob.run("ping", "m01").tells("was revoked")
 	s.root.sees("status", "database is locked")

@@ -139,7 +139,7 @@ func TestFleetBadState(t *testing.T) {
 	// The name is fixed by the first start; it need not be said again.
 	s.overlord.stop()
 	s.root.run("overlord", "--state", s.state, "--name", "other", "--listen", s.address, "--config", s.config).
-		exits(1).tells(`name: this overlord has been "overlord"`, `it cannot become "other"`)
+		exits(1).tells(`name: this overlord has been named "overlord"`, `it cannot be renamed to "other"`)
 	s.unnamed = true
 	s.up()
 	s.await(1)

@@ -29,7 +29,7 @@ func TestFleetStatusNamesAMachineThatMissedAMove(t *testing.T) {
 	agent := s.minion("m02")
 	s.await(2)
 	s.root.do("minions rename m02 m03")
-	s.root.ends(3, "status --strict").prints("not confirmed by m03;").lacks("set that as address")
+	s.root.ends(3, "status --strict").prints("not confirmed by m03;").lacks("set that as the address")
 	s.pasteMoveFix()
 
 	// The machine finds its overlord and keeps its name, even if it loses both files.
@@ -50,7 +50,7 @@ func TestFleetMoveObjectsToLeavingAHostOut(t *testing.T) {
 	active, standby := p.hosts[0], p.hosts[1]
 	active.until("both hosts are known", func() bool { return len(active.status().Hosts) == 2 })
 	active.root.do("move "+standby.address).tells("likely mistake", "has 2 hosts")
-	active.root.ends(3, "status --strict").prints("named 1 of 2 hosts")
+	active.root.ends(3, "status --strict").prints("listed only 1 of 2 hosts")
 	active.pasteMoveFix()
 	said := active.root.do("move " + active.address + "," + standby.address).err.String()
 	if strings.Contains(said, "mistake") {

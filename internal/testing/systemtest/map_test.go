@@ -225,7 +225,8 @@ func TestFleetMapConflict(t *testing.T) {
 	if b, err := os.ReadFile(filepath.Join(top.dir, "copy")); err != nil || string(b) != top.mapText() {
 		t.Errorf("the copy is %q, %v", b, err)
 	}
-	fm.run("-v", "-a", "-o", "-t", "10", "--copy", filepath.Join("nosuch", "map")).exits(0).prints("asking this overlord", "wrote ").tells("no copy for Func")
+	fm.run("-v", "-a", "-o", "-t", "10", "--copy", filepath.Join("nosuch", "map")).exits(0).prints("asking this "+
+		"overlord", "wrote ").tells("cannot write the copy of the map for Func")
 }
 
 // A machine that hangs keeps its session for a while, as after a power cut.

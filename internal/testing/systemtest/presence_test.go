@@ -155,7 +155,7 @@ func TestFleetClones(t *testing.T) {
 			s.root.run("run", "m01", "--", "true").exits(3).tells("two machines")
 			s.root.do("minion reset --state " + state)
 			s.minion("m02")
-			s.root.sees("events", "no second machine")
+			s.root.sees("events", "no longer used by a second machine")
 			s.root.do("run m01,m02 -- true")
 			s.root.do("audit verify --fleet")
 		})

@@ -103,7 +103,7 @@ func TestFleetRestoreUndoesNoRefusal(t *testing.T) {
 			if way.noticed {
 				s.awaitHold()
 				bob.run("token", "list").exits(1).tells("was restored")
-				s.root.run("recover", "--confirm", "--force", "--keep", "0000").exits(2).tells("must name one")
+				s.root.run("recover", "--confirm", "--force", "--keep", "0000").exits(2).tells("must match exactly one")
 				s.root.run("audit", "recover", "--confirm").exits(1).tells("no machine has connected")
 			}
 			s.minion("m01")

@@ -46,7 +46,7 @@ func TestFleetRestoreRefusesWhomItDoesNotKnow(t *testing.T) {
 	s.root.sees("run m03 -- echo served", "served")
 
 	low.up()
-	s.until("status names low", func() bool { return strings.Contains(s.noticesOf("restore"), "turned away: low") })
+	s.until("status names low", func() bool { return strings.Contains(s.noticesOf("restore"), "are refused: low") })
 	s.root.do("cert revoke overlord/low").tells("may still run")
 	s.root.sees("status", "may still run orders: low")
 }
@@ -111,7 +111,7 @@ func TestFleetRestoreKeepsRevocationsOfTheReplacedStore(t *testing.T) {
 	s.await(0)
 	s.root.do("cert revoke operator/bob")
 	s.overlord.kill()
-	s.restore("--replace").exits(0).tells("revoked after the backup, and stay revoked: 1")
+	s.restore("--replace").exits(0).tells("revoked after the backup and remain revoked: 1")
 	s.up()
 	s.minion("m01").awaitSaid(`"number":1`)
 	s.await(1)

@@ -107,7 +107,8 @@ func TestFleetParentGone(t *testing.T) {
 	alice.run(low.orders("call", "*", "test.ping")...).exits(0).prints("low-1: ok: true")
 	other, flags := low.below("other")
 	other.launch(flags...)
-	other.overlord.awaitSaid("parent not reached; asking again", "has no session with its parent overlord/mid")
+	other.overlord.awaitSaid("cannot reach the parent overlord; trying again", "is not connected to its parent "+
+		"overlord/mid")
 	mid.up()
 	mid.await(2)
 	low.until("the parent is back", func() bool { return low.status().Parent.Connected })
@@ -183,7 +184,7 @@ func TestFleetSubOverlordRefused(t *testing.T) {
 	if code := used.overlord.code(); code != 1 {
 		t.Errorf("--parent on a used state directory: exit code %d; want 1", code)
 	}
-	used.overlord.awaitSaid("--parent needs a fresh one")
+	used.overlord.awaitSaid("--parent requires an unused directory")
 	mid.overlord.stop()
 	mid.launch("--parent", top.address, "--pin", "sha256:"+strings.Repeat("ab", 32))
 	if code := mid.overlord.code(); code != 1 {

@@ -120,7 +120,7 @@ func TestFleetTeamSeesNothingOfTheOther(t *testing.T) {
 	f.setPolicy(`- {operators: auditor, read: "*", targets: "web1"}`)
 	f.root.do("call web1 test.ping")
 	for _, c := range streams {
-		c.exits(1).tells("lacks the right read")
+		c.exits(1).tells(`does not have the right "read`)
 	}
 }
 
@@ -243,7 +243,8 @@ func (f *twoTeams) tryRoutes() {
 		stream.Path + f.open, serving.PathFiles + "sizes/1", "/metrics", "/undecided", "/roster/x",
 	} {
 		answer := ann("GET", path, "", nil)
-		if f.wantHidden(path, answer); strings.Count(path, "/") == 1 && !strings.Contains(answer, "lacks the right") {
+		if f.wantHidden(path, answer); strings.Count(path, "/") == 1 && !strings.Contains(answer, "does not have "+
+			"the right") {
 			f.t.Errorf("%s answers %.200q", path, answer)
 		}
 	}
@@ -275,7 +276,7 @@ func (f *twoTeams) tryConsole() {
 	}
 	get("/enter" + entry)
 	for _, path := range []string{"/machines", "/machines/web1", "/map", "/jobs/" + f.mixed} {
-		if page := get(path); !strings.Contains(page, "web") || strings.Contains(page, "lacks the right") {
+		if page := get(path); !strings.Contains(page, "web") || strings.Contains(page, "does not have the right") {
 			f.t.Errorf("the page %s is of no use: %s", path, page)
 		}
 	}

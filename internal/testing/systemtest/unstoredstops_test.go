@@ -206,7 +206,8 @@ func TestFleetStandbyRunsNoStageOfACancelledRollout(t *testing.T) {
 	first.await(3)
 	p.server.Stop("immediate")
 	for _, job := range jobs {
-		first.root.ends(1, "job cancel --no-wait "+job).tells("a standby host that takes over does not know of it")
+		first.root.ends(1, "job cancel --no-wait "+job).tells("a standby host that takes over will not know about " +
+			"the change")
 	}
 	first.root.ends(1, "schedule pause lifted").tells("not stored yet")
 	first.root.ends(1, "maintenance set m01 --for 3h").tells("not stored yet")

@@ -137,7 +137,7 @@ func testResultsStay(t *testing.T) {
 		}
 	}
 	has("at first")
-	const kept = "nothing pruned by age: the clock may be wrong"
+	const kept = "not pruning old data, because the clock may be wrong"
 	s.clock.Wrong(400 * day)
 	s.overlord.awaitSaid("the clock jumped", kept)
 	has("by a wrong clock")

@@ -71,10 +71,13 @@ func certmastermod(fleet Fleet) funcd.Module {
 		name, instead string
 		args          []funcd.Arg
 	}{
-		{"sign_hosts", "an operator grants certificates, on the overlord: dominion cert sign NAME", hosts},
-		{"cleanup_hosts", "an operator revokes certificates, on the overlord: dominion cert revoke NAME; for a waiting request: dominion cert reject NAME", hosts},
-		{"remove_peer_certs", "machines have no certificates of each other; to keep one out, on the overlord: dominion cert revoke NAME", hosts},
-		{"copy_peer_cert", "machines need no certificates of each other; to let one in, on the overlord: dominion cert sign NAME", []funcd.Arg{{Name: "host", Type: "string"}, {Name: "cert"}}},
+		{"sign_hosts", "only an operator can sign certificates; run on the overlord: dominion cert sign NAME", hosts},
+		{"cleanup_hosts", "only an operator can revoke certificates; run on the overlord: dominion cert revoke " +
+			"NAME; for a pending request: dominion cert reject NAME", hosts},
+		{"remove_peer_certs", "machines do not store each other's certificates; to block a machine, run on the " +
+			"overlord: dominion cert revoke NAME", hosts},
+		{"copy_peer_cert", "machines do not need each other's certificates; to admit a machine, run on the " +
+			"overlord: dominion cert sign NAME", []funcd.Arg{{Name: "host", Type: "string"}, {Name: "cert"}}},
 	} {
 		m.Methods = append(m.Methods, signpost(x.name, x.instead, x.args))
 	}
@@ -96,9 +99,11 @@ func delegationModule() funcd.Module {
 	run.Run = func(_ context.Context, _ *funcd.Env, args []any) (any, error) {
 		a := funcd.Args(args)
 		name := strings.Trim(a.Text(0, "")+"."+a.Text(1, ""), ".")
-		return nil, funcd.Raise("overlords pass signed orders on by themselves: dominion call --delegate TARGET %.80s", name)
+		return nil, funcd.Raise("overlords forward signed orders automatically; use: dominion call --delegate "+
+			"TARGET %.80s", name)
 	}
-	return funcd.Module{Name: "delegation", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Explains how to call machines below others.", Methods: []funcd.Method{run}}
+	return funcd.Module{Name: "delegation", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Explains how to call " +
+		"machines below sub-overlords.", Methods: []funcd.Method{run}}
 }
 
 // signpost returns a method that only names its replacement.

@@ -12,8 +12,10 @@ func TestPlainMachine(t *testing.T) {
 	m.gives(t, `[]`, "certmastermod.known_peers")
 	m.gives(t, `false`, "certmastermod.peering_enabled")
 	const raised = "failed: func.minion.codes.FuncException: "
-	m.fails(t, raised+"an operator grants certificates, on the overlord: dominion cert sign NAME", "certmastermod.sign_hosts", "web1")
-	m.fails(t, raised+"overlords pass signed orders on by themselves: dominion call --delegate TARGET command.run", "delegation.run", "command", "run", []string{"uptime"}, []any{[]string{"web1"}}, false, 1, nil)
+	m.fails(t, raised+"only an operator can sign certificates; run on the overlord: dominion cert sign NAME",
+		"certmastermod.sign_hosts", "web1")
+	m.fails(t, raised+"overlords forward signed orders automatically; use: dominion call --delegate TARGET "+
+		"command.run", "delegation.run", "command", "run", []string{"uptime"}, []any{[]string{"web1"}}, false, 1, nil)
 }
 
 func TestFact(t *testing.T) {

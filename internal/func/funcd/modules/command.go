@@ -18,7 +18,7 @@ func command() funcd.Module {
 			{
 				Name: "run", Doc: "Runs a command with a shell, and returns [exit status, stdout, stderr].", Effect: module.Change, Timeout: -1,
 				Args: []funcd.Arg{
-					{Name: "command", Type: "string", Doc: "given to the shell"},
+					{Name: "command", Type: "string", Doc: "command line to run in the shell"},
 					{Name: "env", Type: "hash", Optional: true, Doc: "environment variables"},
 				},
 				Run: runCommand,

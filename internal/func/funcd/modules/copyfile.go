@@ -17,7 +17,7 @@ import (
 
 func copyfile() funcd.Module {
 	file := funcd.Arg{Name: "path", Type: "string", Doc: "absolute"}
-	data := funcd.Arg{Name: "data", Type: "string", Doc: "the content, as Binary"}
+	data := funcd.Arg{Name: "data", Type: "string", Doc: "the content, as an XML-RPC Binary value"}
 	dress := func(mode, id any) []funcd.Arg {
 		return []funcd.Arg{
 			{Name: "mode", Type: "int", Optional: true, Default: mode, Doc: "a string such as 0644 is read as octal"},

@@ -14,7 +14,8 @@ func disk() funcd.Module {
 		Name: "disk", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the usage of file systems.",
 		Methods: []funcd.Method{{
 			Name: "usage", Doc: "Returns {device, fstype, total, used, available, percentage} by mount point, in units of 1024 bytes.", Effect: module.Read,
-			Args: []funcd.Arg{{Name: "partition", Type: "string", Optional: true, Doc: "only this device, or the one that holds this path"}}, Run: usage,
+			Args: []funcd.Arg{{Name: "partition", Type: "string", Optional: true, Doc: "only this device, or the " +
+				"one that contains this path"}}, Run: usage,
 		}},
 	}
 }

@@ -129,5 +129,6 @@ func TestPullfile(t *testing.T) {
 	holds(t, dir+"/b", "text", 0o644)
 	const kind = "failed: func.minion.codes.FuncException: "
 	m.fails(t, kind+"Error retrieving file: "+s.URL+"/none answers 404 Not Found", "pullfile.get", s.URL+"/none", dir+"/x")
-	m.fails(t, kind+"Error opening local file: there is no directory "+dir+"/none", "pullfile.get", s.URL+"/here", dir+"/none/x")
+	m.fails(t, kind+"Error opening local file: the directory "+dir+"/none does not exist", "pullfile.get",
+		s.URL+"/here", dir+"/none/x")
 }

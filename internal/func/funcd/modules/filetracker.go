@@ -157,7 +157,7 @@ func findTracked(ctx context.Context, env *funcd.Env, hash bool) ([]tracked, err
 		return nil, err
 	}
 	if out.Cut > 0 {
-		return nil, funcd.Raise("there are more files than fit into one answer; track.check shows the changes")
+		return nil, funcd.Raise("too many files for one response; use track.check to see the changes")
 	}
 	for i := range out.Files {
 		f := &out.Files[i]

@@ -14,7 +14,7 @@ const chunk = 60000
 func getfile() funcd.Module {
 	file := funcd.Arg{Name: "path", Type: "string", Doc: "absolute"}
 	return funcd.Module{
-		Name: "getfile", Version: "0.0.0", APIVersion: "0.0.0", Doc: "Reads files, piece by piece.",
+		Name: "getfile", Version: "0.0.0", APIVersion: "0.0.0", Doc: "Reads files in chunks.",
 		Methods: []funcd.Method{
 			{
 				Name: "chunkslen", Doc: "Returns the number of 60000-byte chunks in a file, or -1 on failure.",

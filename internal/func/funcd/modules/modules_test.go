@@ -128,7 +128,7 @@ func TestTrialOptionsKeepTheirTypes(t *testing.T) {
 	m.gives(t, items("5000", 8), "test.config_set", "int_option", "8")
 	m.fails(t, `failed: exceptions.ValueError: invalid literal for int(): "x"`, "test.config_set", "int_option", "x")
 	m.fails(t, "failed: exceptions.OverflowError: int exceeds XML-RPC limits", "test.config_set", "int_option", 1<<40)
-	m.fails(t, `failed: exceptions.AttributeError: there is no option "x"`, "test.config_set", "x", 1)
+	m.fails(t, `failed: exceptions.AttributeError: unknown option "x"`, "test.config_set", "x", 1)
 	m.gives(t, `8`, "test.config_get", "int_option")
 	m.gives(t, items("5000", 8), "test.config_save")
 	m.gives(t, `"this is a test. It is only a test"`, "test.config_get_test")
@@ -149,7 +149,8 @@ func TestNagiosCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.gives(t, `[1, "LOAD WARNING - -w 5;id\n", "oh\n"]`, "nagios_check.run", " check_load  -w 5;id")
-	m.fails(t, "failed: func.minion.codes.FuncException: a plugin's name is needed, such as check_load", "nagios_check.run", "")
+	m.fails(t, "failed: func.minion.codes.FuncException: a plugin name is required, such as check_load",
+		"nagios_check.run", "")
 	if _, err := m.call(t, "nagios_check.run", "../../bin/sh -c id"); err == nil {
 		t.Error("a path was taken for the name of a plugin")
 	}

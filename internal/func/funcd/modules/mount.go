@@ -28,15 +28,17 @@ func mount() funcd.Module {
 					{Name: "device", Type: "string"},
 					dir,
 					{Name: "type", Type: "string", Optional: true, Default: "auto"},
-					{Name: "options", Type: "string", Optional: true, Doc: "separated by commas"},
+					{Name: "options", Type: "string", Optional: true, Doc: "mount options, separated by commas"},
 					flag("createdir", "create the directory, which must not exist"),
 				},
 				Run: mountIt,
 			},
 			{
 				Name: "umount", Doc: "Unmounts a file system; returns whether it is unmounted.", Effect: module.Destroy,
-				Args: []funcd.Arg{dir, flag("killall", "kill every process that uses it"), flag("force", "for a network file system whose server is gone"), flag("lazy", "unmount it when it is no longer in use")},
-				Run:  unmount,
+				Args: []funcd.Arg{dir, flag("killall", "kill every process that uses it"), flag("force",
+					"force the unmount, for a network file system whose server is unreachable"), flag("lazy",
+					"unmount it when it is no longer in use")},
+				Run: unmount,
 			},
 			{
 				Name: "inventory", Doc: "Lists the mounts.", Effect: module.Read, Args: []funcd.Arg{{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "ignored"}},
@@ -66,7 +68,7 @@ func mounts(ctx context.Context, env *funcd.Env) ([]any, error) {
 		})
 	}
 	if found.More {
-		env.Tell("there are more mounts than fit into an answer")
+		env.Tell("too many mounts for one response; the list is incomplete")
 	}
 	return out, nil
 }

@@ -18,7 +18,7 @@ func nagiosCheck() funcd.Module {
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				words := strings.Fields(funcd.Args(args).Text(0, ""))
 				if len(words) == 0 {
-					return nil, funcd.Raise("a plugin's name is needed, such as check_load")
+					return nil, funcd.Raise("a plugin name is required, such as check_load")
 				}
 				var out struct {
 					Exit           int `json:"exit"`

@@ -102,7 +102,7 @@ func TestFleetPackages(t *testing.T) {
 	m.gives(t, `["app /opt/app/version content"]`, "rpms.verify")
 	m.gives(t, `[["app", "/opt/app/version", "content"]]`, "rpms.verify", "a*", "False")
 
-	m.fails(t, `failed: func.minion.codes.FuncException: no command "explode app": it begins with install, update or remove`, "yumcmd.multiple", []string{"remove app", "explode app"})
+	m.fails(t, `failed: func.minion.codes.FuncException: invalid command "explode app": it must begin with install, update or remove`, "yumcmd.multiple", []string{"remove app", "explode app"})
 	m.gives(t, `"command: remove app\napp-2.0.all\ncommand: install app\napp-2.0.all\n"`, "yumcmd.multiple", []string{"remove app", "install app"})
 	m.gives(t, `"command: remove ap* base\napp-2.0.all\n1:base-1.1-1.all\n"`, "yumcmd.remove", []string{"ap*", "base"})
 }

@@ -30,7 +30,7 @@ func portinfo() funcd.Module {
 				},
 			},
 			{
-				Name: "inventory", Doc: "Returns the listening ports as one text, with tabs between the columns.",
+				Name: "inventory", Doc: "Returns the listening ports as one string, with tabs between the columns.",
 				Effect: module.Read,
 				Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 					rows, err := listeners(ctx, env)

@@ -22,11 +22,11 @@ func processModule() funcd.Module {
 		return funcd.Method{Name: name, Doc: "Returns the memory of programs: [private, shared, total, \"name (count)\"], and the sum.", Effect: module.Read, Run: usedMemory}
 	}
 	return funcd.Module{
-		Name: "process", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows and ends processes.",
+		Name: "process", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Lists and kills processes.",
 		Methods: []funcd.Method{
 			{
 				Name:   "info",
-				Doc:    "Runs ps as the user nobody. Returns the words of each line, and then an empty list.",
+				Doc:    "Runs ps as the user nobody. Returns the fields of each line, followed by an empty list.",
 				Effect: module.Read,
 				Args:   []funcd.Arg{{Name: "flags", Type: "string", Optional: true, Default: "-auxh"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
@@ -46,7 +46,7 @@ func processModule() funcd.Module {
 				Args:   []funcd.Arg{{Name: "name", Type: "string"}, {Name: "level", Type: "string", Optional: true, Default: "", Doc: "the signal: -9, -HUP"}}, Run: killByName,
 			},
 			{
-				Name: "loadavg", Doc: "Returns the words of /proc/loadavg.", Effect: module.Read,
+				Name: "loadavg", Doc: "Returns the fields of /proc/loadavg.", Effect: module.Read,
 				Run: func(context.Context, *funcd.Env, []any) (any, error) {
 					b, err := os.ReadFile("/proc/loadavg")
 					return wordsOf(string(b)), err
@@ -128,7 +128,7 @@ func kill(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
 	pid, err := strconv.Atoi(strings.TrimSpace(a.Text(0, "")))
 	if err != nil {
-		return failureValue(env, call.Errorf(call.Invalid, "%q is not a process id", a.Text(0, "")), 1)
+		return failureValue(env, call.Errorf(call.Invalid, "%q is not a valid process id", a.Text(0, "")), 1)
 	}
 	if pid <= 0 {
 		return nil, funcd.Raise("Killing pid group %d not permitted", -pid)

@@ -18,7 +18,7 @@ func reboot() funcd.Module {
 		Name: "reboot", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Restarts the machine.",
 		Missing: func() string {
 			if _, err := os.Stat(bus.Socket); err != nil {
-				return "this machine has no systemd-logind, which restarts it"
+				return "this machine has no systemd-logind, which is required to reboot it"
 			}
 			return ""
 		},
@@ -32,7 +32,8 @@ func reboot() funcd.Module {
 				a := funcd.Args(args)
 				delay, ok := until(a.Text(0, "now"), time.Now())
 				if !ok {
-					return failureValue(env, call.Errorf(call.Invalid, "%q is not a time for a restart, such as now, +5 or 23:15", a.Text(0, "")), 1)
+					return failureValue(env, call.Errorf(call.Invalid, "%q is not a valid reboot time; use a value "+
+						"such as now, +5 or 23:15", a.Text(0, "")), 1)
 				}
 				if err := env.Call(ctx, "reboot.now", map[string]any{"delay": delay.String(), "message": a.Text(1, "")}, nil); err != nil {
 					return failureValue(env, err, 1)

@@ -15,7 +15,7 @@ import (
 // rpms shows the packages of any machine in rpm's form.
 func rpms() funcd.Module {
 	flatten := funcd.Arg{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "return text instead of lists"}
-	pattern := funcd.Arg{Name: "pattern", Type: "string", Doc: "glob that the names match"}
+	pattern := funcd.Arg{Name: "pattern", Type: "string", Doc: "glob to match package names against"}
 	perhaps := pattern
 	perhaps.Optional, perhaps.Default = true, ""
 	return funcd.Module{
@@ -69,7 +69,7 @@ func findPackages(ctx context.Context, env *funcd.Env, pattern string) ([]instal
 	}
 	err := env.Call(ctx, "package.list", map[string]any{"pattern": pattern}, &out)
 	if err == nil && out.Cut > 0 {
-		err = funcd.Raise("there are more packages than fit into one answer; ask for them by a pattern")
+		err = funcd.Raise("too many packages for one response; use a pattern to select fewer")
 	}
 	return out.Packages, err
 }
@@ -107,7 +107,7 @@ func verifyPackages(ctx context.Context, env *funcd.Env, args []any) (any, error
 		return nil, err
 	}
 	if found.Cut > 0 {
-		return nil, funcd.Raise("there are more files than fit into one answer; ask for them by a pattern")
+		return nil, funcd.Raise("too many files for one response; use a pattern to select fewer packages")
 	}
 	out := []any{}
 	for _, f := range found.Files {

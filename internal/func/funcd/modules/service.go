@@ -57,7 +57,8 @@ func (m machine) module() funcd.Module {
 	}
 	out.Methods = append(out.Methods, funcd.Method{
 		Name: "get_enabled", Effect: module.Read, Run: list(m.enabled),
-		Doc: "Lists [name, [\"0:off\", …, \"6:off\"]]. Levels 2 to 5 are on for a unit of systemd that is enabled; one that can be neither enabled nor disabled is left out.",
+		Doc: "Lists [name, [\"0:off\", …, \"6:off\"]]. Levels 2 to 5 are on for a unit of systemd that is enabled; " +
+			"one that can be neither enabled nor disabled is omitted.",
 	}, funcd.Method{
 		Name: "get_running",
 		Doc: "Lists each service as [name, state, the state as the system names it]. The state is running, " +

@@ -67,7 +67,7 @@ func parameters(ctx context.Context, env *funcd.Env, method string, fields map[s
 		}
 	}
 	if found.More {
-		env.Tell("there are more parameters than fit into an answer")
+		env.Tell("too many parameters for one response; the list is incomplete")
 	}
 	return out, nil
 }

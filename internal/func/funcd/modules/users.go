@@ -102,7 +102,7 @@ func primary(ctx context.Context, env *funcd.Env, name string, value funcd.Args)
 		return nil, err
 	}
 	if len(groups) == 0 {
-		return nil, call.Errorf(call.Failed, "there is no group with number %s", value.Text(0, ""))
+		return nil, call.Errorf(call.Failed, "no group has the gid %s", value.Text(0, ""))
 	}
 	return map[string]any{"name": name, "group": groups[0].name}, nil
 }

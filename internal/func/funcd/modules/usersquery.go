@@ -76,7 +76,7 @@ func (k kind) find(ctx context.Context, env *funcd.Env, key funcd.Args) ([]entry
 		return nil, err
 	}
 	if out.Cut > 0 {
-		return nil, funcd.Raise("there are more than fit into one answer; ask for them by name")
+		return nil, funcd.Raise("too many entries for one response; request them by name")
 	}
 	var all []entry
 	for _, u := range out.Users {

@@ -40,7 +40,9 @@ func yumcmd() funcd.Module {
 		},
 		funcd.Method{
 			Name: "check_update", Doc: "Lists the packages that have an update.", Effect: module.Read, Timeout: -1,
-			Args: []funcd.Arg{{Name: "filter", Type: "list", Optional: true, Doc: "globs of names"}, {Name: "repo", Type: "string", Optional: true, Doc: "only from this repository"}},
+			Args: []funcd.Arg{{Name: "filter", Type: "list",
+				Optional: true, Doc: "globs that match package names"}, {Name: "repo", Type: "string",
+				Optional: true, Doc: "only from this repository"}},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				return updates(ctx, env, true, words(args, 0), funcd.Args(args).Text(1, ""))
 			},
@@ -165,7 +167,7 @@ func multiple(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	for _, line := range funcd.Args(args).Texts(0) {
 		f := strings.Fields(line)
 		if len(f) == 0 || !slices.Contains([]string{"install", "update", "remove"}, f[0]) {
-			return nil, funcd.Raise("no command %q: it begins with install, update or remove", line)
+			return nil, funcd.Raise("invalid command %q: it must begin with install, update or remove", line)
 		}
 		commands = append(commands, f)
 	}
@@ -191,7 +193,7 @@ func updates(ctx context.Context, env *funcd.Env, refresh bool, filter []string,
 		return nil, err
 	}
 	if found.Cut > 0 {
-		return nil, funcd.Raise("there are more updates than fit into one answer")
+		return nil, funcd.Raise("too many updates for one response")
 	}
 	out := []any{}
 	for _, u := range slices.Concat(found.Updates, found.Held) {
@@ -228,7 +230,7 @@ func packageLists(ctx context.Context, env *funcd.Env, args []any) (any, error) 
 			}
 			out["updates"] = list
 		default:
-			return nil, funcd.Raise("this machine lists packages as installed or updates, and not as %q", kind)
+			return nil, funcd.Raise("unsupported package list %q; use installed or updates", kind)
 		}
 	}
 	return out, nil

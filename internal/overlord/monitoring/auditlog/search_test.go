@@ -37,7 +37,7 @@ func TestBadSearchNamesItsFault(t *testing.T) {
 		wantCodedError(t, err, call.Invalid, text)
 	}
 	_, err := CompileSearch(t.Context(), s.targets, &apipb.Search{Machine: "@nosuch"})
-	wantCodedError(t, err, call.NotFound, `no group "nosuch"`)
+	wantCodedError(t, err, call.NotFound, `group "nosuch" not found`)
 }
 
 func wantCodedError(t *testing.T, err error, code call.Code, text string) {

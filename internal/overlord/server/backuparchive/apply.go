@@ -74,7 +74,7 @@ func (r *Restore) Apply(ctx context.Context) error {
 		r.mark.Aside = freeAsideName(dir)
 	}
 	if r.isForeign(dir) {
-		r.To.Note("the overlord that is replaced here has another name or root key than the backup's")
+		r.To.Note("the overlord being replaced has a different name or root key from the one in the backup")
 	}
 	r.carryRevocations(ctx)
 	if err := r.fillDatabase(ctx, dir); err != nil {
@@ -110,9 +110,10 @@ func (r *Restore) carryRevocations(ctx context.Context) {
 	for _, place := range places {
 		switch n, err := r.carryFrom(ctx, place); {
 		case err != nil:
-			r.To.Note("the revocations of the replaced store cannot be read, so only the machines can bring them back: %v", err)
+			r.To.Note("cannot read the revocations in the replaced store, so they can be recovered only from the "+
+				"machines: %v", err)
 		case n > 0:
-			r.To.Note("certificates and names that were revoked after the backup, and stay revoked: %d", n)
+			r.To.Note("certificates and names that were revoked after the backup and remain revoked: %d", n)
 		}
 	}
 }

@@ -49,7 +49,7 @@ const (
 )
 
 // ErrArchive is wrapped by the error about a file that is no archive, or a damaged one.
-var ErrArchive = errors.New("not a whole backup")
+var ErrArchive = errors.New("not a valid backup")
 
 func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrArchive, fmt.Sprintf(format, args...))
@@ -94,7 +94,8 @@ type Omission struct {
 // check validates the fields that say where a restore writes, and how much.
 func (m *Manifest) check() error {
 	if m.Format < 1 || m.Entries < 0 || m.Entries > maxEntries || m.Bytes < 0 || m.Bytes > maxBytes {
-		return damaged("its manifest has format %d, %d entries and %d bytes", m.Format, m.Entries, m.Bytes)
+		return damaged("its manifest has values out of range (format %d, %d entries, %d bytes)",
+			m.Format, m.Entries, m.Bytes)
 	}
 	paths := append([]string{m.State}, m.Paths...)
 	if m.Config != "" {
@@ -102,12 +103,12 @@ func (m *Manifest) check() error {
 	}
 	for _, p := range paths {
 		if rest, absolute := strings.CutPrefix(p, "/"); !absolute || !isPlainName(rest) {
-			return damaged("its manifest names the path %.200q", p)
+			return damaged("its manifest contains the invalid path %.200q", p)
 		}
 	}
 	for _, p := range m.StoreFiles {
 		if !m.covers(p) {
-			return damaged("its manifest names the path %.200q", p)
+			return damaged("its manifest contains the invalid path %.200q", p)
 		}
 	}
 	return nil

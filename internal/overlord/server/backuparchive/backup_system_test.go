@@ -55,7 +55,7 @@ func TestEmptyHostGetsEverythingBack(t *testing.T) {
 	write(t, h.State+"/map", "{}\n", 0o600)
 	write(t, h.dir+"/hooks/event/mail", "#!/bin/sh\nexec /opt/no/dominion hook send \"$0\"\n", 0o700)
 	write(t, h.State+"/notes/todo", "", 0o600)
-	h.wantNotice(apipb.NoticeAdvice, "none was made")
+	h.wantNotice(apipb.NoticeAdvice, "no backup has been made")
 	made := h.mustBackUp()
 	h.wantNotice(apipb.NoticeInfo, "on the overlord's own disk")
 	if info, err := os.Stat(h.archive); err != nil || info.Mode() != 0o600 || info.Size() != made.Size {
@@ -126,7 +126,7 @@ func TestStoreMovesBetweenEngines(t *testing.T) {
 	h.Down()
 
 	must(t, errors.Join(os.RemoveAll(h.dir), os.Remove(passwords)))
-	wantError(t, h.restore(backuparchive.RestoreOptions{Replace: true}), "holds a store already")
+	wantError(t, h.restore(backuparchive.RestoreOptions{Replace: true}), "already contains a store")
 	must(t, h.restore(backuparchive.RestoreOptions{KeepStore: true}))
 	if !fleettest.Exists(passwords) {
 		t.Error("the password file is not back")
@@ -163,7 +163,7 @@ func TestDamagedLogIsSavedAndReported(t *testing.T) {
 	h.Down()
 	query(t, h.State+"/store.db", "UPDATE records SET leaf = x'00' WHERE idx = 0")
 	made, err := h.backUp(backuparchive.Options{File: h.archive})
-	wantError(t, err, "was written, but its audit log does not verify")
+	wantError(t, err, "was written, but its audit log fails verification")
 	s, err := backuparchive.Verify(t.Context(), backuparchive.Archive{File: made.File, Progress: quiet}, t.TempDir())
 	if err != nil || s.AuditProblem == "" {
 		t.Errorf("Verify = %+v, %v; want the log's problem", s, err)
@@ -181,14 +181,14 @@ func TestBackupLeavesRoomOnTheStoresDisk(t *testing.T) {
 		free, total, _ := diskfree.Of(disk)
 		write(t, fmt.Sprint(disk, "/filler", spare), strings.Repeat("x", int(free-total/20-spare)), 0o600)
 		_, err := h.backUp(backuparchive.Options{})
-		wantError(t, err, "too little room")
-		h.wantNotice(apipb.NoticeWarning, "too little room")
+		wantError(t, err, "not enough disk space")
+		h.wantNotice(apipb.NoticeWarning, "not enough disk space")
 		if left, _ := filepath.Glob(disk + "/daily/*"); len(left) > 0 {
 			t.Errorf("a failed backup left %q", left)
 		}
 	}
 	h.mustBackUp() // to another disk, which also takes the scratch files
-	h.wantNotice(apipb.NoticeWarning, "the last one is")
+	h.wantNotice(apipb.NoticeWarning, "the last backup is")
 
 	must(t, os.Remove(fmt.Sprint(disk, "/filler", 3<<20)))
 	_, err := h.backUp(backuparchive.Options{})

@@ -178,12 +178,12 @@ func TestRestoreReplacesOnlyOnRequest(t *testing.T) {
 		write(t, h.dir+name, "newer", 0o600)
 	}
 	before := h.files()
-	wantError(t, h.restore(backuparchive.RestoreOptions{}), "holds an overlord already")
+	wantError(t, h.restore(backuparchive.RestoreOptions{}), "already contains an overlord's state")
 	wantError(t, h.restore(backuparchive.RestoreOptions{State: h.dir + "/other/state"}),
-		"other versions of "+h.dir+"/etc/rights.yaml")
+		"different versions of "+h.dir+"/etc/rights.yaml")
 	whole, _ := os.ReadFile(h.archive)
 	write(t, h.archive, string(whole[:len(whole)-1]), 0o600)
-	wantError(t, h.restore(backuparchive.RestoreOptions{Replace: true}), "cut short")
+	wantError(t, h.restore(backuparchive.RestoreOptions{Replace: true}), "truncated")
 	h.wantUnchanged(before)
 
 	write(t, h.archive, string(whole), 0o600)
@@ -300,11 +300,11 @@ func TestKeysAndStoreMustBelongTogether(t *testing.T) {
 	h, other := newHost(t, t.TempDir(), ""), newHost(t, t.TempDir(), "")
 	other.Down()
 	for name, want := range map[string]string{
-		"ca/root.key": "ca/root.key does not belong to ca/root.crt",
-		"ca/root.crt": "is not from the root key",
-		"log.key":     "audit log does not verify",
-		"store.db":    "audit log does not verify",
-		"checkpoint":  "audit log does not verify",
+		"ca/root.key": "ca/root.key does not match the certificate ca/root.crt",
+		"ca/root.crt": "was not signed by the root key",
+		"log.key":     "audit log fails verification",
+		"store.db":    "audit log fails verification",
+		"checkpoint":  "audit log fails verification",
 	} {
 		h.mustBackUp()
 		backuparchive.Repack(t, h.archive, "state/"+name, other.State+"/"+name)
@@ -347,11 +347,11 @@ func TestEncryptedArchiveNeedsItsKey(t *testing.T) {
 	}
 	must(t, verify(keys+"/age"))
 	must(t, verify(keys+"/other", keys+"/ssh"))
-	wantError(t, verify(), "it is encrypted")
-	wantError(t, verify(keys+"/other"), "for other keys")
+	wantError(t, verify(), "the backup is encrypted")
+	wantError(t, verify(keys+"/other"), "none of the specified keys")
 	whole, _ := os.ReadFile(h.archive)
 	write(t, h.archive, string(whole[:len(whole)-1]), 0o600)
-	wantError(t, verify(keys+"/age"), "not a whole backup")
+	wantError(t, verify(keys+"/age"), "not a valid backup")
 }
 
 func TestDailyBackupRemovesOnlyItsOwn(t *testing.T) {
@@ -390,7 +390,8 @@ func TestTrialRestoreRevivesNoHookOfTheLiveOverlord(t *testing.T) {
 	hook := h.dir + "/hooks/sign/pre/10-check"
 	must(t, os.Remove(hook))
 
-	wantError(t, h.restore(backuparchive.RestoreOptions{State: filepath.Join(t.TempDir(), "trial")}), "would get back "+hook)
+	wantError(t, h.restore(backuparchive.RestoreOptions{State: filepath.Join(t.TempDir(), "trial")}), "it recreates "+
+		hook)
 	if _, err := os.Stat(hook); err == nil {
 		t.Error("the hook is back")
 	}

@@ -59,7 +59,7 @@ func (s *series) prune(newest string) (removed []string, err error) {
 	for _, f := range older[:max(len(older)+1-s.keep, 0)] {
 		path := filepath.Join(s.dir, f.Name())
 		if err := os.Remove(path); err != nil {
-			return removed, fmt.Errorf("%s was written, but an old backup stays: %w", newest, err)
+			return removed, fmt.Errorf("%s was written, but an old backup could not be removed: %w", newest, err)
 		}
 		removed = append(removed, path)
 	}

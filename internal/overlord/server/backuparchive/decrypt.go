@@ -19,7 +19,7 @@ const (
 )
 
 // ErrEncrypted is returned for an encrypted archive if no identity is given.
-var ErrEncrypted = errors.New("it is encrypted")
+var ErrEncrypted = errors.New("the backup is encrypted")
 
 // decryptArchive removes any encryption by age from a file, and reports whether there was one.
 func decryptArchive(r io.Reader, identities []age.Identity) (_ io.Reader, wasEncrypted bool, _ error) {
@@ -35,7 +35,7 @@ func decryptArchive(r io.Reader, identities []age.Identity) (_ io.Reader, wasEnc
 		case bytes.HasPrefix(head, []byte(magicGzip)):
 			return buffer, layers > 0, nil
 		case !isArmored && !bytes.HasPrefix(head, []byte(magicAge)), layers == maxLayers:
-			return nil, false, damaged("it does not begin like an archive of dominion backup")
+			return nil, false, damaged("the file is not in the format that dominion backup writes")
 		case len(identities) == 0:
 			return nil, false, ErrEncrypted
 		case isArmored:
@@ -44,7 +44,7 @@ func decryptArchive(r io.Reader, identities []age.Identity) (_ io.Reader, wasEnc
 			r, err = age.Decrypt(buffer, identities...)
 		}
 		if _, other := errors.AsType[*age.NoIdentityMatchError](err); other {
-			return nil, false, errors.New("it is encrypted for other keys than those given")
+			return nil, false, errors.New("none of the specified keys can decrypt the backup")
 		}
 		if err != nil {
 			return nil, false, fmt.Errorf("decrypt: %w", err)

@@ -42,8 +42,8 @@ func TestArchiveThatAgeHasEncryptedAgainOpens(t *testing.T) {
 		{"as text", text, "<nil>"},
 		{"pasted on Windows", append([]byte("\r\n"), bytes.ReplaceAll(text, []byte("\n"), []byte("\r\n"))...), "<nil>"},
 		{"twice", twice, "<nil>"},
-		{"three times", encryptText(t, twice, key.Recipient()), "does not begin like an archive"},
-		{"cut short", text[:len(text)-100], "not a whole backup"},
+		{"three times", encryptText(t, twice, key.Recipient()), "is not in the format"},
+		{"cut short", text[:len(text)-100], "not a valid backup"},
 		{"with a line without end", []byte(armor.Header + "\n" + strings.Repeat("A", 1<<20)), "column limit exceeded"},
 	} {
 		a, err := openArchive(bytes.NewReader(tt.file), []age.Identity{key})

@@ -86,10 +86,10 @@ func checkPair(dir *pki.Dir, keyFile, certFile string, root *x509.Certificate) e
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return fmt.Errorf("%s does not belong to %s: %w", keyFile, certFile, err)
+		return fmt.Errorf("the key %s does not match the certificate %s: %w", keyFile, certFile, err)
 	}
 	if err := pair.Leaf.CheckSignatureFrom(root); err != nil {
-		return fmt.Errorf("%s is not from the root key of %s: %w", certFile, statedir.RootCert, err)
+		return fmt.Errorf("%s was not signed by the root key of %s: %w", certFile, statedir.RootCert, err)
 	}
 	return nil
 }
@@ -105,7 +105,8 @@ func (k keys) inspectStore(ctx context.Context, path string, checkpoint []byte, 
 	}
 	if c.Revocations != nil {
 		if _, err := pki.ParseRevocations(k.root, c.Revocations); err != nil {
-			return c, fmt.Errorf("the store's revocation list does not belong to these keys: %w", err)
+			return c, fmt.Errorf("the store's revocation list cannot be verified with this overlord's root "+
+				"certificate: %w", err)
 		}
 	}
 	return c, nil

@@ -78,7 +78,8 @@ func (it item) isBlocked() (bool, error) {
 	case info.IsDir() && it.Typeflag == tar.TypeDir:
 		return false, nil
 	case !info.Mode().IsRegular():
-		return false, fmt.Errorf("%s is in the way of a file of the backup; move it away", it.to)
+		return false, fmt.Errorf("cannot restore %s: the path exists and is not a regular file; move it elsewhere",
+			it.to)
 	case it.Typeflag != tar.TypeReg, it.Name == entryStore:
 		return true, nil
 	}

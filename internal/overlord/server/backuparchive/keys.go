@@ -34,7 +34,7 @@ func ParseRecipients(texts []string) ([]age.Recipient, error) {
 			lines, source = string(b), text
 		}
 		if isPrivateKey(lines) {
-			return nil, fmt.Errorf("%s is private; give the public key", source)
+			return nil, fmt.Errorf("%s is private; specify the public key instead", source)
 		}
 		before := len(all)
 		for line := range strings.Lines(lines) {
@@ -43,12 +43,12 @@ func ParseRecipients(texts []string) ([]age.Recipient, error) {
 			}
 			r, err := parseRecipient(line)
 			if err != nil {
-				return nil, fmt.Errorf("%s is no public key of age, ssh-ed25519 or ssh-rsa", source)
+				return nil, fmt.Errorf("%s is not a valid age, ssh-ed25519 or ssh-rsa public key", source)
 			}
 			all = append(all, r)
 		}
 		if len(all) == before {
-			return nil, fmt.Errorf("%s has no key", source)
+			return nil, fmt.Errorf("%s contains no key", source)
 		}
 	}
 	return all, nil
@@ -74,7 +74,7 @@ func ReadIdentities(files []string, passphrase func(file string) ([]byte, error)
 	var all []age.Identity
 	for _, file := range files {
 		if isPrivateKey(file) {
-			return nil, errors.New("give the file of the private key, not the key itself")
+			return nil, errors.New("specify the path of the private key file, not the key itself")
 		}
 		text, err := readKeyFile(file)
 		if err != nil {
@@ -83,7 +83,7 @@ func ReadIdentities(files []string, passphrase func(file string) ([]byte, error)
 		if !bytes.Contains(text, []byte("-----BEGIN")) {
 			some, err := age.ParseIdentities(bytes.NewReader(text))
 			if err != nil {
-				return nil, fmt.Errorf("%s is no private key of age or ssh", file)
+				return nil, fmt.Errorf("%s is not a valid age or ssh private key", file)
 			}
 			all = append(all, some...)
 			continue

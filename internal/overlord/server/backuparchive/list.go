@@ -190,7 +190,7 @@ func (l *lister) addOutside(p string) error {
 		return nil
 	}
 	if _, err := os.Stat(p); errors.Is(err, fs.ErrNotExist) {
-		l.leaveOut(p, "the configuration names it, but it does not exist")
+		l.leaveOut(p, "the configuration refers to it, but it does not exist")
 		return nil
 	}
 	inner := belowFiles + p[1:] + "/" // an earlier path may lie in this one
@@ -268,17 +268,17 @@ func (l *lister) whyLeftOut(name, p string, info fs.FileInfo) string {
 	isChroot, _ := path.Match("vnfs/*/rootfs", forNodes) // the pattern is valid
 	switch {
 	case info.Mode().Type()&^(fs.ModeDir|fs.ModeSymlink) != 0:
-		return "it is no file, folder or link"
+		return "it is not a regular file, directory or symbolic link"
 	case !isPlainName(name):
 		return "its path is too long"
 	case p == l.m.State, strings.HasPrefix(info.Name(), scratchPrefix):
-		return "it is the overlord's own folder"
+		return "it is the overlord's own directory"
 	case !isForNodes:
 		return ""
 	case !l.capsules && (path.Dir(forNodes) == "vnfs" || info.Size() > maxPlainFile):
 		return "capsules and other large files for nodes need --capsules"
 	case isChroot && info.IsDir():
-		return "an archive cannot hold the owners and devices of an unpacked system"
+		return "a backup cannot preserve the file owners and device files of an unpacked root file system"
 	}
 	return ""
 }

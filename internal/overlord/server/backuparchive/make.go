@@ -78,7 +78,7 @@ func Make(ctx context.Context, opt Options) (*Made, error) {
 	}
 	h.NoteAttempt(err, opt.File == "")
 	if err := h.Save(dir); err != nil {
-		opt.Note("dominion status will not know of this attempt: %v", err)
+		opt.Note("cannot record this backup attempt, so dominion status will not show it: %v", err)
 	}
 	return made, err
 }
@@ -88,7 +88,8 @@ func openState(state string) (*pki.Dir, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("only root and the overlord's user may read %s; run this with sudo", state)
 	case err != nil:
-		return nil, fmt.Errorf("no overlord has run in %s; run this on its host, or give its --state", state)
+		return nil, fmt.Errorf("no overlord has run in %s; run this on the overlord's host, or specify its state "+
+			"directory with --state", state)
 	}
 	return pki.OpenDir(state)
 }
@@ -97,10 +98,10 @@ func openState(state string) (*pki.Dir, error) {
 func checkDestination(file, state string) error {
 	folder, err := filepath.EvalSymlinks(filepath.Dir(file))
 	if err != nil {
-		return fmt.Errorf("the folder of %s: %w", file, fileop.Cause(err))
+		return fmt.Errorf("cannot access the directory of %s: %w", file, fileop.Cause(err))
 	}
 	if own, err := filepath.EvalSymlinks(state); err == nil && isWithin(folder, own) {
-		return fmt.Errorf("%s lies in the state directory, and would be lost with it; choose another place", file)
+		return fmt.Errorf("%s is inside the state directory and would be lost with it; choose another location", file)
 	}
 	info, err := os.Lstat(file)
 	switch {
@@ -109,7 +110,7 @@ func checkDestination(file, state string) error {
 	case err != nil:
 		return err
 	case !info.Mode().IsRegular():
-		return fmt.Errorf("%s is not a regular file; name the archive itself", file)
+		return fmt.Errorf("%s is not a regular file; specify the path of the archive file", file)
 	case info.Size() == 0:
 		return nil
 	}
@@ -161,7 +162,7 @@ func (mk *maker) run(ctx context.Context) (_ *Made, err error) {
 		return nil, err
 	}
 	if p := mk.made.AuditProblem; p != "" {
-		return &mk.made, fmt.Errorf("%s was written, but its audit log does not verify: %s; "+
+		return &mk.made, fmt.Errorf("%s was written, but its audit log fails verification: %s; "+
 			"keep the older backups, and see: dominion audit verify", mk.File, p)
 	}
 	if daily != nil {
@@ -186,7 +187,7 @@ func (mk *maker) findPlaces() error {
 	}
 	if p.Config != "" {
 		if mk.cfg, err = settings.LoadConfig(p.Config); err != nil {
-			return fmt.Errorf("%w; correct the file, or name another with --config", err)
+			return fmt.Errorf("%w; correct the file, or specify another with --config", err)
 		}
 	}
 	switch {
@@ -316,7 +317,7 @@ func (mk *maker) takeSnapshot(ctx context.Context, beside string) (string, error
 	defer source.Close()
 	size, err := source.Size(ctx)
 	if err != nil {
-		return "", fmt.Errorf("measure the store: %w", err)
+		return "", fmt.Errorf("get the size of the store: %w", err)
 	}
 	scratch, err := makeScratch(mk.State, "store")
 	if err == nil {
@@ -337,7 +338,7 @@ func (mk *maker) takeSnapshot(ctx context.Context, beside string) (string, error
 	return path, watchRoom(ctx, filepath.Dir(scratch), show, func(ctx context.Context) error {
 		others, err := source.Snapshot(ctx, path, mk.made.Time, mk.Progress)
 		for _, table := range others {
-			mk.made.LeftOut = append(mk.made.LeftOut, Omission{"table " + table, "it is not one of the store's"})
+			mk.made.LeftOut = append(mk.made.LeftOut, Omission{"table " + table, "it is not one of Dominion's tables"})
 		}
 		return err
 	})

@@ -64,7 +64,7 @@ func readError(err error) error {
 	case disk, errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return damaged("it is cut short")
+		return damaged("it is truncated")
 	}
 	return damaged("it is damaged (%v)", err)
 }
@@ -75,7 +75,7 @@ func (a *archiveReader) readManifest() error {
 		return readError(err)
 	}
 	if h.Name != entryManifest || h.Size > maxManifest {
-		return damaged("it has no manifest, so dominion backup did not make it")
+		return damaged("it has no manifest, so it was not created by dominion backup")
 	}
 	text, err := io.ReadAll(a.tar)
 	if err != nil {
@@ -85,7 +85,8 @@ func (a *archiveReader) readManifest() error {
 	a.digest.Write(text)
 	err = json.Unmarshal(text, &a.Manifest) // it goes on after a field of another type
 	if a.Format > format {
-		return fmt.Errorf("dominion %.50s made it in format %d, and this program reads format %d; install a newer one",
+		return fmt.Errorf("dominion %.50s created this backup in format %d, but this version supports only format "+
+			"%d; install a newer version",
 			a.Version, a.Format, format)
 	}
 	if err != nil {
@@ -137,28 +138,28 @@ func (a *archiveReader) checkEntry(h *tar.Header) error {
 	switch {
 	case !isPlainName(h.Name),
 		h.Name != entryConfig && (!isState || !mayHoldState(inState)) && (!isOutside || !a.covers("/"+outside)):
-		return refuse("lies outside the places of a backup")
+		return refuse("is outside the directories that a backup may contain")
 	case h.Typeflag == tar.TypeSymlink && (!mayLink || h.Linkname == "" || len(h.Linkname) > maxName):
-		return refuse("is a link where a backup has none")
+		return refuse("is a symbolic link that is not allowed there")
 	case h.Typeflag != tar.TypeReg && h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeSymlink, h.Mode&^0o777 != 0:
-		return refuse("is of a kind that a backup never has")
+		return refuse("has an unsupported file type or mode")
 	case h.Size > a.Bytes+maxGrowth-a.meter.done:
 		return refuse("is larger than the manifest says")
 	case a.seen[h.Name] != 0:
-		return refuse("comes twice")
+		return refuse("appears twice")
 	}
 	for key := range h.PAXRecords {
 		if strings.HasPrefix(key, "GNU.sparse.") { // its holes would unpack from nothing
-			return refuse("is of a kind that a backup never has")
+			return refuse("has an unsupported file type or mode")
 		}
 	}
 	a.seen[strings.Clone(h.Name)] = h.Typeflag
 	for dir := path.Dir(h.Name); dir != "." && a.seen[dir] != tar.TypeDir; dir = path.Dir(dir) {
 		if a.seen[dir] != 0 {
-			return refuse("lies below a link or a file")
+			return refuse("has a symbolic link or a file as its parent directory")
 		}
 		if a.seen[strings.Clone(dir)] = tar.TypeDir; len(a.seen) > a.Entries+1000 {
-			return refuse("lies in more folders than the manifest says")
+			return refuse("needs more directories than the manifest declares")
 		}
 	}
 	return nil

@@ -138,10 +138,11 @@ func (r *Restore) chooseStore() error {
 	}
 	switch {
 	case r.To.Store == "" && r.Role == RoleStandby:
-		return errors.New("the backup is of a standby host, which lacks the root key and needs PostgreSQL; " +
+		return errors.New("the backup is of a standby host, which does not have the root key and requires " +
+			"PostgreSQL; " +
 			"for SQLite, restore a backup of the first host")
 	case r.To.Store == "" && (r.To.KeepStore || r.To.ReplaceStore):
-		return errors.New("--keep-store and --replace-store are for PostgreSQL, and this store is a SQLite file")
+		return errors.New("--keep-store and --replace-store apply only to PostgreSQL, but this store is a SQLite file")
 	}
 	lacking := make(map[string]string)
 	for parameter, file := range r.StoreFiles {
@@ -187,7 +188,7 @@ func (r *Restore) prepareConfig() error {
 		file, err = setup.Configure[settings.Config](path, keys...)
 	}
 	if err != nil {
-		return fmt.Errorf("adapt the configuration: %w", err)
+		return fmt.Errorf("update the restored configuration: %w", err)
 	}
 	return file.Save(func(string, ...any) {})
 }
@@ -233,14 +234,16 @@ func (r *Restore) checkHost() error {
 	switch {
 	case r.To.Replace || r.Begun:
 	case slices.Contains(old, keysDir) || slices.Contains(old, statedir.Store):
-		return fmt.Errorf("%s holds an overlord already; to restore over it, %s", r.To.State, advice)
+		return fmt.Errorf("%s already contains an overlord's state; to restore over it, %s", r.To.State, advice)
 	case len(old) > 0:
-		return fmt.Errorf("%s is not empty: it has %s; to restore there, %s", r.To.State, someOf(old), advice)
+		return fmt.Errorf("%s is not empty: it contains %s; to restore there, %s", r.To.State, someOf(old), advice)
 	case len(revived) > 0:
-		return fmt.Errorf("the overlord in %s would get back %s, and run it if it is a hook; for a trial, restore on "+
-			"another host; to accept that, add --replace", r.State, someOf(revived))
+		return fmt.Errorf("the restore would also affect the overlord in %s: it recreates %s, which that overlord "+
+			"runs if it is a hook; to test the backup, restore on another host; to continue anyway, add --replace",
+			r.State, someOf(revived))
 	case len(differing) > 0:
-		return fmt.Errorf("this host has other versions of %s; to take the backup's, %s", someOf(differing), advice)
+		return fmt.Errorf("this host has different versions of %s; to use those from the backup, %s",
+			someOf(differing), advice)
 	}
 	return nil
 }
@@ -279,12 +282,13 @@ func (r *Restore) checkDatabase(ctx context.Context) error {
 	}
 	switch {
 	case r.To.KeepStore && !r.occupied:
-		return fmt.Errorf("%s is empty, so there is no store to keep; leave out --keep-store", name)
+		return fmt.Errorf("%s is empty, so there is no store to keep; omit --keep-store", name)
 	case r.To.KeepStore && logID != r.unpacked.logID:
-		return fmt.Errorf("%s holds the store of another overlord; name the right database with --store URL", name)
+		return fmt.Errorf("%s contains the store of another overlord; specify the correct database with --store URL",
+			name)
 	case r.occupied && !r.To.KeepStore && !r.To.ReplaceStore:
-		return fmt.Errorf("%s holds a store already; add --keep-store to restore only this host, "+
-			"or --replace-store to move that store aside and go back to the backup's", name)
+		return fmt.Errorf("%s already contains a store; add --keep-store to restore only this host, "+
+			"or --replace-store to move that store aside and restore the one from the backup", name)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 func checkRoom(dir string, more int64) error {
 	free, total, ok := diskfree.Of(dir)
 	if margin := backupstatus.Margin(total); ok && free-more < margin {
-		return fmt.Errorf("the disk of %s has too little room: %d MiB are free, %d are needed, and %d must stay free",
+		return fmt.Errorf("not enough disk space for %s: %d MiB free, %d MiB needed, and %d MiB must stay free",
 			dir, free>>20, more>>20+1, margin>>20)
 	}
 	return nil

@@ -57,7 +57,7 @@ func Verify(ctx context.Context, a Archive, scratch string) (*Summary, error) {
 	defer removeScratch(dir)
 	u, err := a.unpack(ctx, func(r *archiveReader) (string, error) {
 		if err := checkRoom(scratch, r.room()); err != nil {
-			return "", fmt.Errorf("%w; name another folder with TMPDIR", err)
+			return "", fmt.Errorf("%w; set TMPDIR to another directory", err)
 		}
 		return dir, nil
 	})
@@ -108,14 +108,15 @@ func (u *unpacked) checkContent(ctx context.Context, progress snapshot.Progress)
 	defer dir.Close()
 	k, err := readKeys(dir)
 	if err != nil {
-		return damaged("its keys are incomplete or do not belong together: %v", err)
+		return damaged("its keys are incomplete or do not match each other: %v", err)
 	}
 	if k.Identity != u.Identity {
 		return damaged("its manifest and its keys belong to different overlords")
 	}
 	if u.Config != "" {
 		if u.config, err = settings.LoadConfig(filepath.Join(u.dir, entryConfig)); err != nil {
-			return fmt.Errorf("this program cannot read its configuration, which version %.50s could: %w", u.Version,
+			return fmt.Errorf("this version cannot read the configuration in the backup, which was created by "+
+				"version %.50s: %w", u.Version,
 				err)
 		}
 	}
@@ -128,7 +129,7 @@ func (u *unpacked) checkContent(ctx context.Context, progress snapshot.Progress)
 	case err != nil:
 		return err
 	case c.Log.Problem != nil && u.AuditProblem == "":
-		return damaged("its audit log does not verify with its keys: %s", c.Log.Problem.What)
+		return damaged("its audit log fails verification with its keys: %s", c.Log.Problem.What)
 	case !c.Restored:
 		return damaged("its store is not marked as a backup")
 	}

@@ -45,10 +45,10 @@ func writeArchive(ctx context.Context, w io.Writer, m *Manifest, entries []entry
 		return err
 	}
 	if len(manifest) > maxManifest || len(entries) > maxEntries {
-		return fmt.Errorf("%d files and %d omissions are too many for an archive", len(entries), len(m.LeftOut))
+		return fmt.Errorf("too many files for one archive: %d included and %d skipped", len(entries), len(m.LeftOut))
 	}
 	if err := checkRestorable(m, entries); err != nil {
-		return fmt.Errorf("a restore would refuse it: %w", err)
+		return fmt.Errorf("the backup would not be restorable: %w", err)
 	}
 	buffer := bufio.NewWriterSize(w, 64<<10)
 	var sealed io.WriteCloser = nopCloser{buffer}

@@ -21,7 +21,7 @@ func (a API) RecordBackup(ctx context.Context, r *connect.Request[apipb.RecordBa
 ) (*connect.Response[apipb.RecordBackupResponse], error) {
 	c := caller.From(ctx)
 	if !c.Local {
-		return nil, call.Errorf(call.Denied, "only root on the overlord's host makes backups")
+		return nil, call.Errorf(call.Denied, "only root on the overlord's host may create backups")
 	}
 	detail := "sha256:" + truncate.Bytes(r.Msg.Sha256, 64)
 	if r.Msg.Encrypted {

@@ -91,11 +91,11 @@ func TestStatusShowsTheSavedHistory(t *testing.T) {
 			t.Errorf("notice %v; want %s with %q", n, level, text)
 		}
 	}
-	check(apipb.NoticeAdvice, "none was made")
+	check(apipb.NoticeAdvice, "no backup has been made")
 	must(t, History{Made: time.Now().Add(-50 * time.Hour), File: "/mnt/a"}.Save(co.Dir))
 	check(apipb.NoticeInfo, "2d old: /mnt/a")
 	coretest.WriteFile(t, co, FileHistory, "{")
-	check(apipb.NoticeWarning, "make a new backup")
+	check(apipb.NoticeWarning, "create a new backup")
 }
 
 func TestTimerCountsOnlyForTheOverlordOfTheDefaultConfiguration(t *testing.T) {

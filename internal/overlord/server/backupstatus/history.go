@@ -63,7 +63,7 @@ func (h History) Save(dir *pki.Dir) error {
 func Notices(co *core.Core) []*apipb.Notice {
 	h, err := ReadHistory(co.Dir)
 	if err != nil {
-		return []*apipb.Notice{notice(apipb.NoticeWarning, "%v; make a new backup: dominion backup FILE", err)}
+		return []*apipb.Notice{notice(apipb.NoticeWarning, "%v; create a new backup: dominion backup FILE", err)}
 	}
 	var enabled time.Time
 	if co.Config.File == settings.DefaultConfig { // the timer knows no other overlord
@@ -80,18 +80,18 @@ func notice(level, format string, args ...any) *apipb.Notice {
 
 // judge describes the history at a time. enabled is when the timer was enabled, or zero if it is not.
 func (h History) judge(now, enabled time.Time) *apipb.Notice {
-	last := "none was made on this host"
+	last := "no backup has been made on this host"
 	if !h.Made.IsZero() {
-		last = fmt.Sprintf("the last one is %s old", age(now.Sub(h.Made)))
+		last = fmt.Sprintf("the last backup is %s old", age(now.Sub(h.Made)))
 	}
 	switch {
 	case !h.Failed.IsZero():
 		return notice(apipb.NoticeWarning, "%s, and the attempt %s ago failed: %s", last, age(now.Sub(h.Failed)),
 			h.Error)
 	case !enabled.IsZero() && now.Sub(enabled) > overdueAfter && now.Sub(h.Made) > overdueAfter:
-		return notice(apipb.NoticeWarning, "the daily one is overdue: %s; see: journalctl -u dominion-backup", last)
+		return notice(apipb.NoticeWarning, "the daily backup is overdue: %s; see: journalctl -u dominion-backup", last)
 	case h.Made.IsZero() && !enabled.IsZero():
-		return notice(apipb.NoticeAdvice, "%s yet; the timer makes one each night, or run: dominion backup --daily",
+		return notice(apipb.NoticeAdvice, "%s yet; the timer creates one each night, or run: dominion backup --daily",
 			last)
 	case h.Made.IsZero():
 		return notice(apipb.NoticeAdvice, "%s; see: dominion backup --help", last)

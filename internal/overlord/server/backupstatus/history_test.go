@@ -18,11 +18,11 @@ func TestNoticeTellsWhetherBackupsAreMade(t *testing.T) {
 		timer       time.Time
 		level, text string
 	}{
-		{"never set up", History{}, time.Time{}, apipb.NoticeAdvice, "none was made"},
+		{"never set up", History{}, time.Time{}, apipb.NoticeAdvice, "no backup has been made"},
 		{"new timer", History{}, ago(2), apipb.NoticeAdvice, "each night"},
-		{"timer that never ran", History{}, ago(31), apipb.NoticeWarning, "overdue: none was made"},
+		{"timer that never ran", History{}, ago(31), apipb.NoticeWarning, "overdue: no backup has been made"},
 		{"fresh", History{Made: ago(25), File: "/mnt/a"}, ago(99), apipb.NoticeInfo, "25h old: /mnt/a"},
-		{"overdue", History{Made: ago(72)}, ago(99), apipb.NoticeWarning, "overdue: the last one is 3d old"},
+		{"overdue", History{Made: ago(72)}, ago(99), apipb.NoticeWarning, "overdue: the last backup is 3d old"},
 		{"old, without a timer", History{Made: ago(72)}, time.Time{}, apipb.NoticeInfo, "3d old"},
 		{"old, with a new timer", History{Made: ago(72)}, ago(1), apipb.NoticeInfo, "3d old"},
 		{"same disk", History{Made: now, SameDisk: true}, time.Time{}, apipb.NoticeInfo, "own disk"},

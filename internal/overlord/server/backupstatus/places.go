@@ -83,7 +83,8 @@ func Open(co *core.Core) error {
 		return nil
 	}
 	if err := co.Dir.WriteFile(FilePlaces, text); err != nil { // a full disk must not keep the overlord down
-		co.Log.Warn("backups go by the configuration file alone", "error", errors.Join(err, co.Dir.Remove(FilePlaces)))
+		co.Log.Warn("cannot save the overlord's paths; backups will use only those in the configuration file", "error",
+			errors.Join(err, co.Dir.Remove(FilePlaces)))
 	}
 	return nil
 }

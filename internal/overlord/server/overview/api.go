@@ -85,7 +85,7 @@ func (a *API) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMinionR
 	}
 	if addr := r.Msg.DialAddress; addr != "" {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
-			return nil, call.Errorf(call.Invalid, "address %q is not host:port", addr)
+			return nil, call.Errorf(call.Invalid, "%q is not a valid address; expected host:port", addr)
 		}
 	}
 	c, err := a.Access.Admit(ctx, policy.MinionSet, name)
@@ -98,10 +98,11 @@ func (a *API) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMinionR
 	}
 	st, ok := a.Fleet.State(name)
 	if !ok {
-		return nil, call.Errorf(call.NotFound, "no machine %q; dominion machines lists them", name)
+		return nil, call.Errorf(call.NotFound, "machine %q not found; list machines with: dominion machines", name)
 	}
 	if st.Sub {
-		return nil, call.Errorf(call.Invalid, "%q is a sub-overlord: it dials its parent, and is not dialled", name)
+		return nil, call.Errorf(call.Invalid, "cannot set an address for %q: it is a sub-overlord, which always "+
+			"connects to its parent", name)
 	}
 	if err := a.Storage.SetDial(ctx, c, name, r.Msg.DialAddress); err != nil {
 		return nil, err

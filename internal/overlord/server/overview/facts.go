@@ -14,7 +14,7 @@ const maxFacts = 256 << 10 // bytes of JSON
 func (a *API) receiveFacts(ctx context.Context, s *session.Session, facts []byte) error {
 	var doc map[string]json.RawMessage
 	if len(facts) > maxFacts || json.Unmarshal(facts, &doc) != nil {
-		return call.Errorf(call.Invalid, "facts are a JSON object of at most %d bytes", maxFacts)
+		return call.Errorf(call.Invalid, "facts must be a JSON object of at most %d bytes", maxFacts)
 	}
 
 	return a.Storage.PutFacts(ctx, s.Peer().Name, facts)
@@ -44,7 +44,7 @@ func (a *API) refreshFacts(s *session.Session) {
 			err = a.receiveFacts(ctx, s, facts)
 		}
 		if err != nil && s.Err() == nil {
-			a.Log.Warn("facts not refreshed after the restore", "machine", s.Peer().Name, "error", err)
+			a.Log.Warn("cannot refresh a machine's facts after the restore", "machine", s.Peer().Name, "error", err)
 		}
 	})
 }

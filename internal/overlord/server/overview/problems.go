@@ -13,7 +13,8 @@ func (r *Reporter) adviseStrictOrders() []*apipb.Notice {
 	}
 	return []*apipb.Notice{{
 		Subject: "mistakes", Level: apipb.NoticeAdvice,
-		Text: "only get a warning; to refuse them, set strict_orders: true in overlord.yaml and restart",
+		Text: "likely mistakes in orders only cause a warning; to refuse such orders, set strict_orders: true in " +
+			"overlord.yaml and restart",
 	}}
 }
 
@@ -57,6 +58,6 @@ func (r *Reporter) adviseAddress() []*apipb.Notice {
 	}
 	return []*apipb.Notice{{
 		Subject: "address", Level: apipb.NoticeAdvice,
-		Text: "the install line has the container's own address; start the overlord with --address HOST",
+		Text: "the install command uses the container's internal address; start the overlord with --address HOST",
 	}}
 }

@@ -45,7 +45,8 @@ func NewReporter(co *core.Core, parts ReporterParts) *Reporter {
 func (r *Reporter) Part() core.Part {
 	return core.Part{
 		Notices: func() []*apipb.Notice { return append(r.adviseStrictOrders(), r.adviseAddress()...) },
-		Tasks:   []core.Task{core.Every(time.Second, "raise events about notices", r.RaiseNotices)},
+		Tasks: []core.Task{core.Every(time.Second, "raise events for the problems in dominion status",
+			r.RaiseNotices)},
 		Collect: func(ctx context.Context, s *core.Scrape) {
 			r.collectProblems(ctx, s)
 			r.collectStoreSize(ctx, s)

@@ -83,7 +83,7 @@ func (r *Reporter) measureStore(ctx context.Context) uint64 {
 	defer stop()
 	size, err := r.Storage.DB.Size(ctx)
 	if err != nil {
-		r.Log.Debug("store not measured", "error", err)
+		r.Log.Debug("cannot get the size of the store", "error", err)
 	}
 	return uint64(size)
 }
@@ -104,7 +104,7 @@ func (r *Reporter) countMachines(ctx context.Context, req *apipb.CensusRequest, 
 	defer stop()
 	census, err := r.Routes.CountMachines(ctx, req)
 	if err != nil {
-		r.Log.Debug("machines not counted", "error", err)
+		r.Log.Debug("cannot count the machines", "error", err)
 	}
 	return census
 }

@@ -66,7 +66,7 @@ func (p *PolicyPreview) PreviewPolicy(
 func checkDraftWork(draft *policy.Policy, machines int) error {
 	if draft != nil && draft.Lines()*machines > maxDraftWork {
 		return call.Errorf(call.TooMany,
-			"a draft of %d lines can be tried on at most %d machines; give a smaller target",
+			"a draft policy of %d lines can be tested on at most %d machines; use a smaller target",
 			draft.Lines(), maxDraftWork/draft.Lines())
 	}
 	return nil

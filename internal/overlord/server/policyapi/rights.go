@@ -149,7 +149,7 @@ func (a API) checkCall(
 	out := &apipb.CheckPolicyResponse{Notes: a.listNotes(ctx, p, machines)}
 	if p == nil && d.Denied == nil {
 		out.Verdicts = append(out.Verdicts, &apipb.PolicyVerdict{
-			Machines: target.Fold(machines), Allowed: true, Reason: "no policy limits " + who.Name,
+			Machines: target.Fold(machines), Allowed: true, Reason: "no policy restricts " + who.Name,
 		})
 	}
 	lines := p.ListLinesOf(who)
@@ -198,9 +198,12 @@ func describeDenials(
 			d.Denied = nameset.Subtract(d.Denied, visible.List())
 		}
 	}
-	add(d.Excluded, "a line allows it by this overlord's labels and groups, but those of a sub-overlord exclude it")
-	add(d.Unknown, "a line allows it by this overlord's labels and groups, but those of a sub-overlord are not known")
-	add(onlyBySites, "a line allows it only by a sub-overlord's labels or groups, which give no right; set them here")
+	add(d.Excluded, "a policy line allows it based on this overlord's labels and groups, but those of a "+
+		"sub-overlord exclude the machine")
+	add(d.Unknown, "a policy line allows it based on this overlord's labels and groups, but those of a sub-overlord "+
+		"are unknown")
+	add(onlyBySites, "a policy line matches only through a sub-overlord's labels or groups, which grant no rights; "+
+		"set them on this overlord")
 
 	if len(d.Denied) > 0 {
 		verdicts = append(verdicts, describeDenial(p, who, d))
@@ -218,7 +221,7 @@ func describeDenial(p *policy.Policy, who policy.Subject, d policy.Decision) *ap
 	for _, u := range d.Unmet {
 		text := fmt.Sprintf("line %d allows it only when %s", u.Line, u.When)
 		if u.Err != nil {
-			text += fmt.Sprintf(", which cannot be decided: %.200v", u.Err)
+			text += fmt.Sprintf(", which cannot be evaluated: %.200v", u.Err)
 		}
 		reasons = append(reasons, text)
 	}
@@ -264,7 +267,7 @@ func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string)
 		return !isHere
 	}
 	if p != nil || len(a.Fleet.Subs()) > 0 && slices.ContainsFunc(machines, isElsewhere) {
-		notes = append(notes, "a machine or a sub-overlord may deny more by its own policy")
+		notes = append(notes, "a machine or a sub-overlord may have its own policy that denies more")
 	}
 	if p == nil {
 		return notes
@@ -277,7 +280,7 @@ func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string)
 		}
 	}
 	if older != nil {
-		notes = append(notes, target.Fold(older)+": an older agent knows no teams or conditions, "+
+		notes = append(notes, target.Fold(older)+": older agents do not support teams or conditions, "+
 			"so only the overlord checks them")
 	}
 	return notes

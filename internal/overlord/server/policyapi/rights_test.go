@@ -117,7 +117,7 @@ func TestCheckNamesTheLineThatDecides(t *testing.T) {
 		{"no machine", &request{Target: "mail*", Method: "test.ping"}, call.NoMatch.String(), `"mail*"`},
 		{"arguments", &request{Target: "web1", Method: "service.restart", Args: nginx}, "web1 true 3", ""},
 		{"too many", &request{Target: "web*", Method: "service.restart", Args: nginx}, "web[1,2] false 3", "only when"},
-		{"no arguments", &request{Target: "web1", Method: "service.restart"}, "web1 false 3", "cannot be decided"},
+		{"no arguments", &request{Target: "web1", Method: "service.restart"}, "web1 false 3", "cannot be evaluated"},
 		{"in the window", &request{Target: "web1", Method: "command.run", AtMs: atHour(3)}, "web1 true 4", ""},
 		{"after it", &request{Target: "web1", Method: "command.run", AtMs: atHour(4)}, "web1 false 4", "only when now"},
 		{"action", &request{Target: "web1", Method: "cert.sign"}, " false 0", "no line gives ann"},

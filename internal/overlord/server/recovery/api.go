@@ -67,7 +67,8 @@ func (sv *Service) recover(ctx context.Context, req *apipb.RecoverRequest, force
 		return nil, call.Errorf(call.Denied, "only root on the overlord's host may recover it from a restore")
 	}
 	if len(req.Lists) > pki.MaxHeldLists {
-		return nil, call.Errorf(call.Invalid, "%d revocation lists; give at most %d at a time", len(req.Lists),
+		return nil, call.Errorf(call.Invalid, "too many revocation lists: %d (the limit is %d at a time)",
+			len(req.Lists),
 			pki.MaxHeldLists)
 	}
 	sv.confirming.Lock()
@@ -79,7 +80,8 @@ func (sv *Service) recover(ctx context.Context, req *apipb.RecoverRequest, force
 	}
 	sv.awaitLists(ctx)
 	if sv.MustRestart() {
-		return nil, call.Errorf(call.Unavailable, "the overlord has just detected a restore, and restarts to put its "+
+		return nil, call.Errorf(call.Unavailable, "the overlord has just detected a restore, and is restarting to "+
+			"put its "+
 			"jobs on hold; try again")
 	}
 	out, err := sv.describe(ctx, req.Keep)
@@ -151,15 +153,17 @@ func (sv *Service) awaitLists(ctx context.Context) {
 func checkListsKnown(state *apipb.RecoverResponse, hasList bool) error {
 	heard, _ := target.Unfold(state.Heard) // describe folded both
 	unheard, _ := target.Unfold(state.Unheard)
-	const otherwise = "or repeat the revocations since the backup, and give this command again with --force"
+	const otherwise = "or repeat the revocations made since the backup and run this command again with --force"
 	switch {
 	case state.Ahead != "":
-		return call.Errorf(call.Conflict, "older agents have revocations that this overlord lacks, and cannot return them: %s; "+
-			"copy the file revoked from the state directory of one and give it with --revocations, %s",
+		return call.Errorf(call.Conflict, "older agents have revocations that are missing on this overlord, and "+
+			"cannot send them: %s; copy the file \"revoked\" from the state directory of one of them and specify it "+
+			"with --revocations, %s",
 			truncate.Line(state.Ahead, maxNames), otherwise)
 	case state.HeldSinceMs == 0 || len(unheard) == 0 || hasList:
 	case len(heard) == 0:
-		return call.Errorf(call.Conflict, "no machine has connected since the restore, so revocations may be missing; wait for them, %s", otherwise)
+		return call.Errorf(call.Conflict, "no machine has connected since the restore, so revocations may be "+
+			"missing; wait for machines to connect, %s", otherwise)
 	case len(heard) <= len(unheard): // the few that have may be the revoked ones
 		return call.Errorf(call.Conflict, "only %d of %d machines have connected since the restore, so revocations may be missing; wait for more, %s",
 			len(heard), len(heard)+len(unheard), otherwise)
@@ -244,7 +248,8 @@ func findKept(state *apipb.RecoverResponse, words []string) (kept []string, err 
 			return len(word) < minKeep || !strings.HasPrefix(id, word) && !strings.HasSuffix(id, word)
 		})
 		if len(named) != 1 {
-			return nil, call.Errorf(call.Invalid, "%.60q names %d held jobs or tokens, and must name one; dominion recover lists them", word, len(named))
+			return nil, call.Errorf(call.Invalid, "%.60q matches %d held jobs or tokens, but must match exactly "+
+				"one; list them with: dominion recover", word, len(named))
 		}
 		kept = append(kept, named[0])
 	}
@@ -261,16 +266,16 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 	}
 	if state.HeldSinceMs != 0 {
 		if err := sv.redoLost(ctx, c.Actor()); err != nil {
-			return fmt.Errorf("make the lost changes again: %w", err)
+			return fmt.Errorf("reapply the changes lost in the restore: %w", err)
 		}
 		if err := sv.Nodes.HoldAfterRestore(ctx, c.Actor()); err != nil {
-			return fmt.Errorf("hold the nodes that may be installed: %w", err)
+			return fmt.Errorf("put nodes that may already be installed on hold: %w", err)
 		}
 		if err := sv.Storage.EndHold(ctx, func(tx *store.Tx) error {
 			return endHeld(ctx, tx, c.Actor(),
 				state)
 		}); err != nil {
-			return fmt.Errorf("end the hold: %w", err)
+			return fmt.Errorf("release the hold after the restore: %w", err)
 		}
 	}
 	sv.adoptMachines(ctx, sv.Fleet.Sessions()...)

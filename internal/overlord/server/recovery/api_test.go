@@ -67,9 +67,9 @@ func TestRefusedRequestLeavesTheHold(t *testing.T) {
 		remote := caller.With(t.Context(), caller.Caller{Identity: o.identity("operator/root")})
 		wantError(t, errorOf(o.Recover(remote, connect.NewRequest(&request{Confirm: true}))), call.Denied, "only root")
 		for text, r := range map[string]*request{
-			"give at most":        {Confirm: true, Lists: slices.Repeat([][]byte{o.signList(1)}, pki.MaxHeldLists+1)},
+			"at a time":           {Confirm: true, Lists: slices.Repeat([][]byte{o.signList(1)}, pki.MaxHeldLists+1)},
 			"bad revocation list": {Confirm: true, Lists: [][]byte{[]byte("damaged")}},
-			"names 0 held jobs":   {Confirm: true, Keep: []string{token[:minKeep-1]}},
+			"matches 0 held jobs": {Confirm: true, Keep: []string{token[:minKeep-1]}},
 		} {
 			wantError(t, errorOf(o.tryRecover(r)), call.Invalid, text)
 		}
@@ -167,7 +167,7 @@ func TestForceOverrulesAgentsThatAreAhead(t *testing.T) {
 			t.Errorf("list %d, and nobody is ahead", o.Access.Revocations().Number())
 		}
 		o.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"old": 7, "liar": 1 << 60} })
-		wantError(t, errorOf(o.tryRecover(&request{Confirm: true})), call.Conflict, "cannot return them: liar,old")
+		wantError(t, errorOf(o.tryRecover(&request{Confirm: true})), call.Conflict, "cannot send them: liar,old")
 		o.wantFault("uniteLists", force)
 		if o.mustRecover(&request{Force: true}); len(o.Storage.Restore().Ahead) != 2 {
 			t.Error("the agents were overruled without a confirmation")

@@ -71,7 +71,8 @@ func (sv *Service) adoptMachines(ctx context.Context, sessions ...*session.Sessi
 		case member.Fingerprint != pki.FingerprintOf(s.PeerCert()) && member.NotBefore.After(s.PeerCert().NotBefore):
 			// The name was given away while this machine was away. A recorded certificate is not affected.
 			if err := sv.Access.Ban(ctx, s.Peer(), "another key got its name after a restore"); err != nil {
-				sv.Log.Warn("second key of a name is refused only until a restart", "machine", s.Peer().Name, "error",
+				sv.Log.Warn("cannot revoke a machine's old key; it is refused only until the overlord restarts",
+					"machine", s.Peer().Name, "error",
 					err)
 			}
 			sv.Certs.CutRevoked()
@@ -101,7 +102,7 @@ func (sv *Service) askAndWait(s *session.Session) {
 	if err := sv.fetchLists(s); err == nil {
 		sv.noteHeard(s.Peer().Name)
 	} else if s.Err() == nil {
-		sv.Log.Warn("revocation lists not taken back", "machine", s.Peer().Name, "error", err)
+		sv.Log.Warn("cannot recover revocation lists from a machine", "machine", s.Peer().Name, "error", err)
 	}
 }
 
@@ -165,7 +166,7 @@ func (sv *Service) noteReturned(from string, entries []pki.Revoked) {
 	for _, e := range entries {
 		if e.Identity != "" && !known.Names(e.Serial) {
 			names = append(names, e.Identity)
-			sv.Log.Warn("revocation taken back from a machine", "identity", e.Identity, "machine", from)
+			sv.Log.Warn("recovered a revocation from a machine", "identity", e.Identity, "machine", from)
 		}
 	}
 	if len(names) == 0 || !sv.Storage.Held() {
@@ -228,7 +229,7 @@ func (sv *Service) uniteLists(ctx context.Context, floor uint64) error {
 		},
 	})
 	if err != nil {
-		return fmt.Errorf("unite the revocation lists: %w", err)
+		return fmt.Errorf("merge the revocation lists: %w", err)
 	}
 	sv.Certs.OnRevoked(next.Signed, next.List, ids)
 	return nil

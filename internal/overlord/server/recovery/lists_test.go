@@ -83,7 +83,7 @@ func TestListThatTheOverlordMadeProvesNothing(t *testing.T) {
 		if out := o.mustRecover(&request{}); out.Heard != "web1" || o.Storage.Held() {
 			t.Errorf("Recover = %v; want web2 unheard, and no hold", out)
 		}
-		o.wantLogged(`"revocation lists not taken back" machine=web2`)
+		o.wantLogged(`"cannot recover revocation lists from a machine" machine=web2`)
 	})
 }
 
@@ -135,7 +135,7 @@ func TestMachinesEnrolledAfterTheBackupAreRecorded(t *testing.T) {
 		successor := o.enrol("minion/reused")
 		o.faults.FailAll("(*Control).Ban")
 		wantError(t, o.arrive(former).Err(), call.Revoked, "another key got its name")
-		o.wantLogged("refused only until a restart")
+		o.wantLogged("refused only until the overlord restarts")
 		if o.isRevoked(successor) {
 			t.Error("the key that has the name now is refused too")
 		}

@@ -48,7 +48,7 @@ func (sv *Service) prepareRecall(context.Context) (delivery.Compose, error) {
 func (sv *Service) takeRecalled(s *session.Session, answer []byte) error {
 	var got session.ChangesResult
 	if err := json.Unmarshal(answer, &got); err != nil {
-		return call.Errorf(call.Invalid, "the answer to %s: %v", session.MethodChanges, err)
+		return call.Errorf(call.Invalid, "cannot parse the response to %s: %v", session.MethodChanges, err)
 	}
 	sv.stopDoubtedSteps(s, got.Steps)
 

@@ -91,11 +91,11 @@ func (sv *Service) Run(ctx context.Context) error {
 		}
 		restart := sv.MustRestart() // first, so that the hold which asks for it gets stored
 		if err := sv.Storage.SaveRestore(ctx); err != nil {
-			sv.Log.Debug("the state of the restore is not stored yet", "error", err)
+			sv.Log.Debug("cannot store the state of the restore yet", "error", err)
 			continue
 		}
 		if err := sv.uniteLists(ctx, 0); err != nil {
-			sv.Log.Debug("returned revocations are not stored yet", "error", err)
+			sv.Log.Debug("cannot store the recovered revocations yet", "error", err)
 		}
 		if restart {
 			return ErrRestored
@@ -137,31 +137,34 @@ func (sv *Service) Notices() (out []*apipb.Notice) {
 	r := sv.Storage.Restore()
 	lost, revoked := sv.Access.LostSubs()
 	if len(revoked) > 0 && (r.Held() || time.Since(r.Ended) < call.MaxLife) {
-		add(apipb.NoticeWarning, "revoked sub-overlords that were admitted after the backup cannot be told of their "+
+		add(apipb.NoticeWarning, "revoked sub-overlords that were admitted after the backup cannot be notified of "+
+			"their "+
 			"revocation, and their machines may still run orders: %s; shut them down",
 			truncate.Line(target.Fold(revoked), maxNames))
 	}
 	if len(lost) > 0 {
-		add(apipb.NoticeWarning, "sub-overlords that were admitted after the backup are turned away: %s; "+
-			"their waiting orders still run; within minutes they ask for a new certificate, see: dominion cert pending",
+		add(apipb.NoticeWarning, "sub-overlords that were admitted after the backup are refused: %s; their pending "+
+			"orders still run; they will request a new certificate within minutes; see: dominion cert pending",
 			truncate.Line(target.Fold(lost), maxNames))
 	}
 	if r.Held() {
-		add(apipb.NoticeFailure, "the store was restored (%s); jobs and tokens are held, and only root on its host is served; next: dominion recover", r.Why)
+		add(apipb.NoticeFailure, "the store was restored (%s); jobs and tokens are on hold, and only root on the "+
+			"overlord's host has access; next: dominion recover", r.Why)
 		return out
 	}
 	if len(r.Ahead) > 0 {
-		add(apipb.NoticeWarning, "older agents have a revocation list that this overlord lacks, and get no new "+
+		add(apipb.NoticeWarning, "older agents have a revocation list that is missing on this overlord, so they "+
+			"receive no new "+
 			"revocations: %s; next: dominion recover",
 			truncate.Line(target.Fold(slices.Collect(maps.Keys(r.Ahead))), maxNames))
 	}
 	if late := sv.Storage.LateWitnesses(); len(late) > 0 {
-		add(apipb.NoticeWarning, "more audit records were lost than the recovery gave up, according to %s; "+
+		add(apipb.NoticeWarning, "more audit records were lost than the recovery accounted for, according to %s; "+
 			"next: dominion recover",
 			truncate.Line(strings.Join(late, ", "), maxNames))
 	}
 	if n := len(sv.Access.Returned()); n > 0 {
-		add(apipb.NoticeWarning, "revocations that machines brought back are not yet in a signed list: %d; "+
+		add(apipb.NoticeWarning, "revocations recovered from machines are not yet in a signed list: %d; "+
 			"the host with the root key adds them when it is the active host", n)
 	}
 	return out

@@ -40,7 +40,8 @@ func TestRestoreFoundWithAJobOpenRestartsOnceTheHoldIsStored(t *testing.T) {
 		o.faults.FailAll("SaveRestore")
 		done := o.run()
 		o.Storage.Hold(t.Context(), "a test")
-		wantError(t, errorOf(o.tryRecover(&request{Confirm: true})), call.Unavailable, "restarts to put its jobs on hold")
+		wantError(t, errorOf(o.tryRecover(&request{Confirm: true})), call.Unavailable, "is restarting to put its "+
+			"jobs on hold")
 		if len(done) > 0 {
 			t.Fatalf("Run = %v, and the next start would know of no hold", <-done)
 		}
@@ -98,7 +99,7 @@ func TestReturnedRevocationsAreEnforcedUntilTheyCanBeStored(t *testing.T) {
 			t.Error("the operator is admitted")
 		}
 		o.wantNotices("not yet in a signed list: 1")
-		o.wantLogged("returned revocations are not stored yet")
+		o.wantLogged("cannot store the recovered revocations yet")
 		o.faults.Mend()
 		if settle(); o.Access.Revocations().Number() != 4 || len(done) > 0 {
 			t.Errorf("list %d, Run has ended: %v; want list 4", o.Access.Revocations().Number(), len(done) > 0)
@@ -117,7 +118,7 @@ func TestStatusNamesPeersThatARestoreHasCutOff(t *testing.T) {
 		}
 		must(t, o.Access.Ban(t.Context(), o.identity("overlord/dc2"), "stolen"))
 		o.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"old1": 7} })
-		o.wantNotices("may still run orders: dc2", "turned away: dc1", "get no new revocations: old1")
+		o.wantNotices("may still run orders: dc2", "are refused: dc1", "receive no new revocations: old1")
 	})
 }
 

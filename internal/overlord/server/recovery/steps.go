@@ -43,6 +43,7 @@ func (sv *Service) stopDoubtedList(s *session.Session, id call.JobID) {
 	case err == nil && args.Refuse != nil:
 		sv.Jobs.NoteWithdrawn(id, s.Peer().Name)
 	case err != nil && s.Err() == nil:
-		sv.Log.Warn("steps not stopped after the restore", "job", id.String(), "machine", s.Peer().Name, "error", err)
+		sv.Log.Warn("cannot stop a job's steps after the restore", "job", id.String(), "machine",
+			s.Peer().Name, "error", err)
 	}
 }

@@ -202,7 +202,7 @@ func (sv *Service) sendNotes(s *session.Session, w *witness) {
 	ctx, stop := context.WithTimeout(sv.Life, sessiontable.CallTimeout)
 	defer stop()
 	if err := s.Ask(ctx, session.MethodChanges, args, nil); err != nil {
-		sv.Log.Debug("notes about changes not kept", "machine", s.Peer().Name, "error", err)
+		sv.Log.Debug("cannot store the record of recent changes on a machine", "machine", s.Peer().Name, "error", err)
 		return
 	}
 	w.hasNote = all

@@ -95,7 +95,7 @@ func (c *Cleaner) prune(ctx context.Context) error {
 func (c *Cleaner) pruneByAge(ctx context.Context) error {
 	now, sure := c.TrustedTime()
 	if !sure {
-		c.Log.Debug("nothing pruned by age: the clock may be wrong")
+		c.Log.Debug("not pruning old data, because the clock may be wrong")
 		return nil
 	}
 
@@ -132,7 +132,7 @@ func (c *Cleaner) FreeFullDisk(ctx context.Context) {
 	}
 	if advice := c.adviseOnFullDisk(); advice != c.loggedAdvice {
 		c.loggedAdvice = advice
-		c.Log.Error("the disk is full, and the overlord can delete nothing more", "next", advice)
+		c.Log.Error("the disk is full, and the overlord has nothing left that it can delete", "next", advice)
 	}
 }
 
@@ -165,7 +165,7 @@ func (c *Cleaner) logFailure(ctx context.Context, err error) {
 	case ctx.Err() != nil, call.CodeOf(err) == call.Unavailable: // the store reports its own outage
 	case err.Error() != c.loggedError:
 		c.loggedError = err.Error()
-		c.Log.Error("old data not pruned", "error", err)
+		c.Log.Error("cannot prune old data", "error", err)
 	}
 }
 

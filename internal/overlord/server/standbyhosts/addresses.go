@@ -108,7 +108,7 @@ func (b *addressBook) learn(h http.Header) {
 		err = b.dir.WriteFile(fileHosts, text)
 	}
 	if err != nil {
-		b.log.Warn("addresses of the other hosts not saved", "error", err)
+		b.log.Warn("cannot save the addresses of the other hosts", "error", err)
 	}
 }
 

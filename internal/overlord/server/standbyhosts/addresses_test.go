@@ -18,11 +18,11 @@ func TestHostsRememberEachOther(t *testing.T) {
 	}
 
 	h.block(fileHosts)
-	if b.learn(heard); h.log.has("not saved") {
+	if b.learn(heard); h.log.has("cannot save") {
 		t.Error("the file is written although nothing is new")
 	}
 	b.learn(http.Header{headerHosts: {"dc1c:7"}})
-	if got := b.all(b.own()); len(got) != 3 || !h.log.has("addresses of the other hosts not saved") {
+	if got := b.all(b.own()); len(got) != 3 || !h.log.has("cannot save the addresses of the other hosts") {
 		t.Errorf("with a file that cannot be written the hosts are %q; want three, and a warning", got)
 	}
 }

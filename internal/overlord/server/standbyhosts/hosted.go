@@ -102,7 +102,7 @@ func (hs *Host) FindHosted() []string {
 	if now = nameset.Sort(now); !slices.Equal(now, h.machines) {
 		h.machines = now
 		if err := hs.Dir.ReplaceFile(fileHosted, []byte(target.Fold(now)+"\n")); err != nil {
-			hs.Log.Debug("machines on hosts of overlords not noted", "error", err)
+			hs.Log.Debug("cannot save the list of machines that run on overlord hosts", "error", err)
 		}
 		hs.logPolicy(hostWarnings(hs.access.Policy(), hs.methods.Table, now, nil))
 	}
@@ -118,7 +118,7 @@ func (hs *Host) WarnOfPolicy() {
 
 func (hs *Host) logPolicy(warnings []string) {
 	for _, w := range warnings {
-		hs.Log.Warn("the policy grants more than it seems to", "warning", w)
+		hs.Log.Warn("the policy may grant more access than intended", "warning", w)
 	}
 }
 

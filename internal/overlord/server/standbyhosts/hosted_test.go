@@ -92,7 +92,7 @@ func TestMachinesOnOverlordsHostsAreFound(t *testing.T) {
 
 	h.block(fileHosted)
 	h.Fleet.Forget("away")
-	if got := h.FindHosted(); slices.Contains(got, "away") || !h.log.has("machines on hosts of overlords not noted") {
+	if got := h.FindHosted(); slices.Contains(got, "away") || !h.log.has("cannot save the list of machines") {
 		t.Errorf("with a file that cannot be written FindHosted() = %q; want the change, and a line in the log", got)
 	}
 }

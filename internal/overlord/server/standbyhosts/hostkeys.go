@@ -56,13 +56,13 @@ func sharedFiles() []string {
 // overlord's name.
 func (hs *Host) ServeKeys(w http.ResponseWriter, r *http.Request) {
 	if !hs.joining.TryLock() { // one at a time: joins are rare, and anybody can ask
-		http.Error(w, "another host is joining; ask again", http.StatusServiceUnavailable)
+		http.Error(w, "another host is joining; try again later", http.StatusServiceUnavailable)
 		return
 	}
 	defer hs.joining.Unlock()
 	if err := hs.mayJoin(r); err != nil {
 		if more, ok := hs.access.LogLimit.Take(); ok {
-			hs.Log.Warn("a host may not join", "from", r.RemoteAddr, "error", err, "not_told_before", more)
+			hs.Log.Warn("refused a host's request to join", "from", r.RemoteAddr, "error", err, "not_told_before", more)
 		}
 		http.Error(w, call.DetailOf(err), http.StatusForbidden)
 		return
@@ -78,15 +78,15 @@ func (hs *Host) ServeKeys(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		if err != nil {
-			hs.Log.Error("keys not given", "to", r.RemoteAddr, "error", err)
-			http.Error(w, "a file of the overlord cannot be read", http.StatusInternalServerError)
+			hs.Log.Error("cannot send the keys to another host", "to", r.RemoteAddr, "error", err)
+			http.Error(w, "the overlord cannot read one of its key files", http.StatusInternalServerError)
 			return
 		}
 		files[name] = b
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(files); err != nil {
-		hs.Log.Warn("keys not given", "to", r.RemoteAddr, "error", err)
+		hs.Log.Warn("cannot send the keys to another host", "to", r.RemoteAddr, "error", err)
 	}
 	now := time.Now()
 	hs.askedKeys.Store(&now)
@@ -98,9 +98,9 @@ func (hs *Host) mayJoin(r *http.Request) error {
 	switch {
 	case hs.Config.Store == "" || hs.Parent != nil:
 		return call.Errorf(call.Invalid, "overlord/%s cannot share its store; "+
-			"several hosts need a store in a PostgreSQL database, and an overlord without a parent", hs.Config.Name)
+			"standby hosts require a PostgreSQL store and an overlord without a parent", hs.Config.Name)
 	case r.Method != http.MethodPost || r.TLS == nil:
-		return call.Errorf(call.Denied, "it needs a token")
+		return call.Errorf(call.Denied, "a token is required to join")
 	case len(r.TLS.PeerCertificates) > 0:
 		v, err := hs.Trust.Verify(r.TLS.PeerCertificates, hostTime(r.TLS.PeerCertificates[0]))
 		if err == nil {
@@ -113,7 +113,7 @@ func (hs *Host) mayJoin(r *http.Request) error {
 	}
 	token := serving.Bearer(r)
 	if token == "" {
-		return call.Errorf(call.Denied, "it needs a token")
+		return call.Errorf(call.Denied, "a token is required to join")
 	}
 	source, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
@@ -172,7 +172,7 @@ func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", fileJoined, err)
 	}
-	hs.Log.Info("joined; this host has all keys but the root's", "address", from.Address)
+	hs.Log.Info("joined; this host has all keys except the root key", "address", from.Address)
 	return from, hs.Dir.WriteFile(fileJoined, b)
 }
 
@@ -183,7 +183,7 @@ func (j joined) fetchWithToken(ctx context.Context, o *Host) error {
 		return err
 	}
 	if token == "" {
-		return fmt.Errorf("join: it needs a token; on the other host, run: dominion token create --role overlord " +
+		return fmt.Errorf("join: a token is required; on the other host, run: dominion token create --role overlord " +
 			"--name NAME, where NAME is that overlord's name")
 	}
 	for said := ""; ; {
@@ -196,7 +196,7 @@ func (j joined) fetchWithToken(ctx context.Context, o *Host) error {
 		}
 		if err.Error() != said {
 			said = err.Error()
-			o.Log.Warn("the other host is not reached; asking again", "address", j.Address, "error", err)
+			o.Log.Warn("cannot reach the other host; trying again", "address", j.Address, "error", err)
 		}
 		if err := await.Sleep(ctx, joinPatience); err != nil {
 			return err
@@ -250,7 +250,8 @@ func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, b
 	case http.StatusForbidden:
 		return nil, call.Errorf(call.Denied, "%s", strings.TrimSpace(truncate.Bytes(string(b), 1000)))
 	case http.StatusServiceUnavailable:
-		return nil, fmt.Errorf("it answers %q; if that host runs an older program, install this version there, or "+
+		return nil, fmt.Errorf("the other host responded with %q; if it runs an older version, install this version "+
+			"there, or "+
 			"stop this host so that the other takes over", strings.TrimSpace(truncate.Bytes(string(b), 200)))
 	}
 	return nil, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(truncate.Bytes(string(b), 200)))
@@ -298,20 +299,20 @@ func ownCertificate(dir *pki.Dir) (tls.Certificate, error) {
 func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	var files map[string][]byte
 	if err := json.Unmarshal(answer, &files); err != nil {
-		return fmt.Errorf("read the other host's answer: %w", err)
+		return fmt.Errorf("read the other host's response: %w", err)
 	}
 	root, err := pki.ParseCerts(files[statedir.RootCert])
 	if err != nil || pki.Pin(root[0]) != pin {
-		return fmt.Errorf("%w: the other host has a root that does not match the pin", pki.ErrUntrusted)
+		return fmt.Errorf("%w: the other host's root certificate does not match the pin", pki.ErrUntrusted)
 	}
 	for key, cert := range map[string]string{statedir.IssuingKey: statedir.IssuingCert, statedir.TLSKey: statedir.TLSCert} {
 		if _, err := tls.X509KeyPair(files[cert], files[key]); err != nil { // as in the middle of a renewal
-			return fmt.Errorf("the other host gives a %s that does not fit its key: %w", cert, err)
+			return fmt.Errorf("the %s from the other host does not match its key: %w", cert, err)
 		}
 	}
 	came, err := pki.ParseCerts(files[statedir.IssuingCert])
 	if err != nil {
-		return fmt.Errorf("the other host gives an issuing CA that cannot be read: %w", err)
+		return fmt.Errorf("cannot read the issuing CA from the other host: %w", err)
 	}
 	if olderThanLocal(dir, came[0], time.Now()) {
 		return errors.New("the other host's keys are due for renewal, and this host's are not; is its clock wrong?")
@@ -320,7 +321,7 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 		b, there := files[name]
 		old, err := dir.ReadFile(name)
 		if !there && err != nil && name != statedir.FormerCerts && name != statedir.Checkpoint { // a standby sends only the files that it may have renewed
-			return fmt.Errorf("the other host gives no %s", name)
+			return fmt.Errorf("the other host did not send %s", name)
 		}
 		if !there || err == nil && bytes.Equal(old, b) {
 			continue
@@ -356,8 +357,8 @@ func (hs *Host) RootAway() string {
 	if hs.joinedTo == nil {
 		return ""
 	}
-	return "the host that this one joined (" + hs.joinedTo.Address + "): if that host stands by, stop this host, and " +
-		"it takes over"
+	return "the host that this one joined (" + hs.joinedTo.Address + "): if that host stands by, stop this host so " +
+		"that it takes over"
 }
 
 // LoadKeys sets Keys as a sub-overlord, a joined host or the host of the root's key needs them.

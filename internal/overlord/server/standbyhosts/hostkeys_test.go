@@ -45,11 +45,11 @@ func TestKeysGoOnlyToValidHosts(t *testing.T) {
 	ended, err := h.Keys.Root.Sign(pki.Template{Identity: overlordID, PublicKey: key.Public(), Life: 1}, time.Now())
 	must(t, err)
 	wantAnswer(t, ask(&tls.Certificate{Leaf: ended}), 403, "")
-	wantAnswer(t, ask(nil), 403, "it needs a token")
+	wantAnswer(t, ask(nil), 403, "a token is required")
 	nowhere := postAs(t, nil, PathKeys, nil)
 	nowhere.RemoteAddr, nowhere.Header["Authorization"] = "@", []string{"Bearer abc"}
 	wantError(t, h.mayJoin(nowhere), "not an ip:port")
-	if !h.log.has("a host may not join") || h.hasHosts() {
+	if !h.log.has("refused a host's request to join") || h.hasHosts() {
 		t.Error("a refused host is not logged, or counts as a host")
 	}
 	wantAnswer(t, ask(h.sign(overlordID, time.Now().AddDate(1, 0, 0))), 200, statedir.IssuingKey)
@@ -65,11 +65,11 @@ func TestKeysAreGivenWholeOrNotAtAll(t *testing.T) {
 	h.joining.Lock()
 	wantAnswer(t, answerOf(h.ServeKeys, r), 503, "another host is joining")
 	h.joining.Unlock()
-	if h.ServeKeys(goneClient{httptest.NewRecorder()}, r); !h.log.has("keys not given") {
+	if h.ServeKeys(goneClient{httptest.NewRecorder()}, r); !h.log.has("cannot send the keys") {
 		t.Error("an answer that was not sent is not logged")
 	}
 	h.block(statedir.LogKey)
-	wantAnswer(t, answerOf(h.ServeKeys, r), 500, "cannot be read")
+	wantAnswer(t, answerOf(h.ServeKeys, r), 500, "cannot read")
 }
 
 func TestHostJoinsWithATokenOnce(t *testing.T) {
@@ -102,7 +102,7 @@ func TestJoinThatCannotSucceedEndsTheStart(t *testing.T) {
 		"unknown token abc": func(*testHost) {},
 		"dominion token":    func(h *testHost) { h.Config.Token = "" },
 		"read token":        func(h *testHost) { h.Config.Token, h.Config.TokenFile = "", t.TempDir() },
-		"needs a fresh one": func(h *testHost) { h.write(statedir.LogKey, nil) },
+		"unused directory":  func(h *testHost) { h.write(statedir.LogKey, nil) },
 		"read joined":       func(h *testHost) { h.write(fileJoined, []byte("{")) },
 		"is a directory":    func(h *testHost) { h.block(fileJoined) },
 	} {
@@ -121,7 +121,7 @@ func TestJoinWaitsForABusyHost(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	over := make(chan error, 1)
 	go func() { over <- h.OpenHosts(ctx, nil) }()
-	h.wantLogged("the other host is not reached; asking again")
+	h.wantLogged("cannot reach the other host; trying again")
 	stop()
 	if err := <-over; !errors.Is(err, context.Canceled) {
 		t.Errorf("OpenHosts = %v; want it to wait until it is stopped", err)
@@ -179,10 +179,10 @@ func TestFaultyKeysFromAHostAreNotSaved(t *testing.T) {
 	must(t, err)
 	noise := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("noise")})
 	for want, answer := range map[string][]byte{
-		"read the other host's answer": []byte("{"),
-		"does not match the pin":       with(statedir.RootCert, rootHost(t).shared()[statedir.RootCert]),
-		"CA that cannot be read":       with(statedir.IssuingCert, slices.Concat(good[statedir.IssuingCert], noise)),
-		"is its clock wrong?":          with(statedir.IssuingCert, pki.MarshalCerts(old)),
+		"read the other host's response": []byte("{"),
+		"does not match the pin":         with(statedir.RootCert, rootHost(t).shared()[statedir.RootCert]),
+		"cannot read the issuing CA":     with(statedir.IssuingCert, slices.Concat(good[statedir.IssuingCert], noise)),
+		"is its clock wrong?":            with(statedir.IssuingCert, pki.MarshalCerts(old)),
 	} {
 		wantError(t, saveKeys(h.Dir, first.Keys.Pin(), answer), want)
 		if !maps.EqualFunc(h.shared(), good, bytes.Equal) {
@@ -197,7 +197,7 @@ func TestFaultyKeysFromAHostAreNotSaved(t *testing.T) {
 	if !maps.EqualFunc(h.shared(), good, bytes.Equal) {
 		t.Error("a file that was not sent has changed")
 	}
-	wantError(t, saveKeys(freshHost(t).Dir, first.Keys.Pin(), toJSON(t, partial)), "gives no log.key")
+	wantError(t, saveKeys(freshHost(t).Dir, first.Keys.Pin(), toJSON(t, partial)), "did not send log.key")
 	h.block(statedir.LogKey)
 	wantError(t, saveKeys(h.Dir, first.Keys.Pin(), toJSON(t, good)), "write ")
 }

@@ -65,7 +65,8 @@ func (b *settingsBook) loadInherited() {
 		err = json.Unmarshal(text, &b.inherited)
 	}
 	if err != nil {
-		b.log.Warn("inherited settings are lost until the other host answers", "error", err)
+		b.log.Warn("cannot read the inherited settings; they are unavailable until the other host responds", "error",
+			err)
 	}
 }
 
@@ -114,7 +115,7 @@ func (b *settingsBook) learnFromAnswer(address string, h http.Header) {
 
 	b.inherited = keys
 	if err := b.saveInherited(); err != nil {
-		b.log.Warn("inherited settings not saved", "error", err)
+		b.log.Warn("cannot save the inherited settings", "error", err)
 	}
 }
 
@@ -173,8 +174,9 @@ func (b *settingsBook) listNotices(inForce *settings.Config) (out []*apipb.Notic
 		maps.Copy(keys, b.others[address].Keys)
 
 		if differing := inForce.CompareOrderKeys(keys); len(differing) > 0 {
-			text := address + " has other values of " + strings.Join(differing, ", ") + ", so a failover would " +
-				"change what orders mean; make overlord.yaml agree, and restart the overlord on the host that you change"
+			text := address + " has different values for " + strings.Join(differing, ", ") + ", so a failover would " +
+				"change how orders behave; set the same values in overlord.yaml on both hosts, and restart the " +
+				"overlord on the host that you change"
 			out = append(out, &apipb.Notice{Subject: "standby", Level: apipb.NoticeWarning, Text: text})
 		}
 	}

@@ -60,8 +60,8 @@ func TestJoinedHostKeepsInheritedSettingsAcrossARestart(t *testing.T) {
 	}
 
 	swapSettings(next, first)
-	first.wantSettingsNotice("dc2:7 has other values of guard")
-	next.wantSettingsNotice("dc1:7 has other values of guard")
+	first.wantSettingsNotice("dc2:7 has different values for guard")
+	next.wantSettingsNotice("dc1:7 has different values for guard")
 }
 
 func TestHostThatJoinedWithAReleaseInheritsNothing(t *testing.T) {
@@ -72,7 +72,7 @@ func TestHostThatJoinedWithAReleaseInheritsNothing(t *testing.T) {
 	if next.Config.Delegate {
 		t.Error("the upgrade has turned delegate on")
 	}
-	first.wantSettingsNotice("dc2:7 has other values of delegate, strict_orders")
+	first.wantSettingsNotice("dc2:7 has different values for delegate, strict_orders")
 }
 
 func TestDamagedInheritedSettingsAreFetchedAgain(t *testing.T) {
@@ -81,7 +81,7 @@ func TestDamagedInheritedSettingsAreFetchedAgain(t *testing.T) {
 	next.write(fileInherited, []byte("{"))
 	swapSettings(next.startWith(""), first)
 	next.startWith("").settings.applyInherited(&next.Config)
-	if next.Config.Guard != 7 || !next.log.has("inherited settings are lost") {
+	if next.Config.Guard != 7 || !next.log.has("cannot read the inherited settings") {
 		t.Errorf("guard is %d; want 7, and a warning", next.Config.Guard)
 	}
 }
@@ -91,7 +91,7 @@ func TestStatusForgetsTheSettingsOfASilentHost(t *testing.T) {
 	first, next := freshHost(t).startWith("guard: 7"), freshHost(t).startWith("")
 	synctest.Test(t, func(*testing.T) {
 		swapSettings(next, first)
-		first.wantSettingsNotice("dc2:7 has other values of guard")
+		first.wantSettingsNotice("dc2:7 has different values for guard")
 		time.Sleep(forgetSettings + time.Second)
 		first.wantSettingsNotice("")
 	})

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/text/lazyregexp"
 )
 
-const anotherLine = "; get a new line on the overlord with: dominion token create --install"
+const anotherLine = "; get a new install command on the overlord with: dominion token create --install"
 
 // ProgramPath matches the URL path of a program download and captures the architecture.
 var ProgramPath = lazyregexp.New(`^` + install.Path + `/` + install.ProgramPrefix + `([a-z0-9_]{1,16})$`)
@@ -33,7 +33,7 @@ func (hs *Host) Installer(d *serving.ConnLimit) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		why, err := hs.Registrar.CheckToken(r.Context(), serving.Bearer(r), serving.IPOf(r.RemoteAddr))
 		if why != "" {
-			why = "the token is refused: " + why + anotherLine
+			why = "the token was refused: " + why + anotherLine
 		}
 		switch {
 		case call.CodeOf(err) == call.Denied:
@@ -42,7 +42,7 @@ func (hs *Host) Installer(d *serving.ConnLimit) http.HandlerFunc {
 			}
 			http.Error(w, call.DetailOf(err)+anotherLine, http.StatusForbidden)
 		case err != nil:
-			http.Error(w, "the overlord's store does not answer", http.StatusServiceUnavailable)
+			http.Error(w, "the overlord's store is not responding", http.StatusServiceUnavailable)
 		case r.URL.Path == install.Path && why != "":
 			writeScript(w, install.Refusal(why))
 		case r.URL.Path == install.Path:

@@ -48,8 +48,8 @@ func TestInstallerServesHoldersOfAToken(t *testing.T) {
 		{"dc1:7", "/other", good, 404, "not found"},
 		{"0.0.0.0", "", good, 403, "is not HOST or HOST:PORT"},
 		{"dc1:7", "", "unknown", 403, anotherLine},
-		{"dc1:7", "", elsewhere, 200, "the token is refused: it may not be used from"},
-		{"dc1:7", program + runtime.GOARCH, elsewhere, 403, "the token is refused"},
+		{"dc1:7", "", elsewhere, 200, "the token was refused: it may not be used from"},
+		{"dc1:7", program + runtime.GOARCH, elsewhere, 403, "the token was refused"},
 	} {
 		wantAnswer(t, get(tt.host, tt.path, tt.token), tt.status, tt.says)
 	}
@@ -64,5 +64,5 @@ func TestInstallerServesHoldersOfAToken(t *testing.T) {
 		t.Error("strangers evicted the connection that downloads the program")
 	}
 	h.faults.FailAll("CheckToken")
-	wantAnswer(t, get("dc1:7", "", good), 503, "store does not answer")
+	wantAnswer(t, get("dc1:7", "", good), 503, "store is not responding")
 }

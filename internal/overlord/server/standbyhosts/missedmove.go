@@ -110,7 +110,7 @@ func (hs *Host) NoteMoved(ctx context.Context, p *job.Plan, machines []string) {
 	// A later order may give some machines other addresses on purpose.
 	if r := hs.move.record.Load(); r != nil && (slices.Equal(r.Addresses, in.Addresses) || p.Created.After(r.At)) {
 		if err := hs.excuseLocked(ctx, r, machines); err != nil {
-			hs.Log.Warn("progress of the move not stored", "error", err)
+			hs.Log.Warn("cannot store the progress of the move to a new address", "error", err)
 		}
 	}
 }
@@ -176,7 +176,8 @@ func (hs *Host) describeMissed(r *moveRecord) string {
 	if len(names) <= maxNames {
 		fix += " " + shellword.Quote(names)
 	}
-	return fmt.Sprintf("the new address is not confirmed by %s; while the old one works, run: %s --wait-for 7d --async",
+	return fmt.Sprintf("the new address is not confirmed by %s; while the old address still works, run: %s "+
+		"--wait-for 7d --async",
 		truncate.Marked(names, maxNames), fix)
 }
 
@@ -189,6 +190,6 @@ func (hs *Host) describeLostFailover(r *moveRecord) string {
 	}
 
 	all := nameset.Sort(slices.Concat(r.Addresses, hosts))
-	return fmt.Sprintf("the last move named %d of %d hosts, so machines may not follow a takeover; "+
+	return fmt.Sprintf("the last move listed only %d of %d hosts, so machines may not reconnect after a failover; "+
 		"run: dominion move %s", len(r.Addresses), len(hosts), shellword.Quote(strings.Join(all, ",")))
 }

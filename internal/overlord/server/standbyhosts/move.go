@@ -119,7 +119,7 @@ func (hs *Host) MoveNotices() []*apipb.Notice {
 	if announced == nil || slices.Contains(*announced, hs.Addresses.own()) {
 		return nil
 	}
-	text := "install lines still use " + hs.Addresses.own() + "; when the overlord answers at " + (*announced)[0] +
-		", set that as address in overlord.yaml"
+	text := "install commands still use " + hs.Addresses.own() + "; when the overlord answers at " + (*announced)[0] +
+		", set that as the address in overlord.yaml"
 	return []*apipb.Notice{{Subject: "move", Level: apipb.NoticeAdvice, Text: text}}
 }

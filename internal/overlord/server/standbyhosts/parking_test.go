@@ -71,7 +71,7 @@ func TestParkedMachinesAreCheckedAtTheTakeover(t *testing.T) {
 	left := park(h.sign(minionID("left"), time.Now()))
 	wait.Until(t, "three machines wait", func() bool { return r.countReady() == 3 })
 	left.Close()
-	h.wantLogged("a machine stopped waiting")
+	h.wantLogged("a machine's standby connection closed")
 	h.revoke(stolen)
 	if got := r.Admit(); !slices.Equal(slices.Sorted(slices.Values(got)), []string{"good", "stolen"}) {
 		t.Errorf("Admit() = %q; want the machines that still wait", got)
@@ -90,7 +90,7 @@ func TestOneMachineCannotFillTheStandby(t *testing.T) {
 	r := new(Host).newStandbyServer(nil)
 	defer r.end()
 	must(t, r.countParked("web1", maxParked))
-	wantError(t, r.countParked("web1", 1), "connections that wait")
+	wantError(t, r.countParked("web1", 1), "standby connections")
 	must(t, r.countParked("web2", 1))
 }
 
@@ -119,15 +119,15 @@ func TestStandbyTellsDetailsOnlyOnItsSocket(t *testing.T) {
 	h.Addresses = openAddressBook(h.Host, nil)
 	h.block(statedir.Address)
 	r := h.standBy(t, make(memoryListener))
-	if !h.log.has("without publishing the address") {
+	if !h.log.has("cannot write its address file") {
 		t.Error("the address that cannot be written is not logged")
 	}
 	conn, err := client.Dial(t.Context(), client.Endpoint{State: h.Dir.Path()})
 	must(t, err)
 	defer conn.Close()
 	_, err = conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
-	wantError(t, err, "with 0 machines ready to change over: the store is taken")
-	wantAnswer(t, answerOf(r.answer, postAs(t, nil, "/", nil)), 503, "ask another one")
+	wantError(t, err, "with 0 machines ready to fail over: the store is taken")
+	wantAnswer(t, answerOf(r.answer, postAs(t, nil, "/", nil)), 503, "connect to the active host")
 	script := postAs(t, nil, install.Path, nil)
 	script.Header.Set("Authorization", "Bearer "+strings.Repeat("ab", 32))
 	wantAnswer(t, answerOf(r.answer, script), 200, h.Keys.Pin())
@@ -155,7 +155,7 @@ func TestStandbyFollowsRenewedKeys(t *testing.T) {
 		refusing.Store(true)
 		time.Sleep(keysEvery)
 	})
-	if !h.log.has("newer keys not read") || !h.log.has("it answers 404") {
+	if !h.log.has("cannot read the newer keys") || !h.log.has("it answers 404") {
 		t.Error("one of the two failures is not logged")
 	}
 }
@@ -176,7 +176,7 @@ func TestStandbyWatchesCertificatesEachHour(t *testing.T) {
 			t.Errorf("closed: %v and %v; want only the one whose certificate ends", isClosed(stays), isClosed(goes))
 		}
 	})
-	if !h.log.has("own certificates not renewed") {
+	if !h.log.has("cannot renew this overlord's certificates") {
 		t.Error("the failed renewal is not logged")
 	}
 }

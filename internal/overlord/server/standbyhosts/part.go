@@ -19,13 +19,14 @@ func (hs *Host) Part() core.Part {
 		OnSuccess: hs.NoteMoved,
 		Load:      hs.loadMove,
 		Tasks: []core.Task{
-			core.Every(5*time.Second, "follow a move", hs.excuseOldAgents),
+			core.Every(5*time.Second, "track the move to a new address", hs.excuseOldAgents),
 			core.EveryDo(5*time.Minute, "find the machines on this host", func(context.Context) { hs.FindHosted() }),
-			core.EveryDo(keyring.ClockEvery, "find them for the policy", func(context.Context) {
-				if hs.access.Policy() != nil {
-					hs.FindHosted()
-				}
-			}),
+			core.EveryDo(keyring.ClockEvery, "find the machines on this host, to check the policy",
+				func(context.Context) {
+					if hs.access.Policy() != nil {
+						hs.FindHosted()
+					}
+				}),
 		},
 		Run:     hs.KeepShared,
 		Notices: func() []*apipb.Notice { return append(hs.MoveNotices(), hs.settings.listNotices(&hs.Config)...) },

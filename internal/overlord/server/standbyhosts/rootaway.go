@@ -59,7 +59,7 @@ func (hs *Host) KeepShared(ctx context.Context) {
 		if hs.joinedTo == nil {
 			hs.SaveRevocations()
 		} else if err := hs.takeShared(ctx); err != nil && ctx.Err() == nil {
-			hs.Log.Debug("no newer keys", "error", err)
+			hs.Log.Debug("cannot fetch newer keys from the other host", "error", err)
 			hs.contact.Store(&rootContact{heard: hs.contact.Load().heard, err: err.Error()})
 		}
 		if !hs.Keys.SleepWhileValid(ctx, takeEvery) {
@@ -76,7 +76,7 @@ func (hs *Host) SaveRevocations() {
 	hs.keepingList.Lock()
 	defer hs.keepingList.Unlock()
 	if _, err := newestList(hs.Dir, hs.Keys.RootCert, hs.access.SignedRevocations()); err != nil {
-		hs.Log.Warn("the revocation list is not kept beside the store", "error", err)
+		hs.Log.Warn("cannot save the revocation list in the state directory", "error", err)
 	}
 }
 
@@ -100,7 +100,7 @@ func (hs *Host) takeShared(ctx context.Context) error {
 	now := hs.Keys.Issuing.Load()
 	hs.Registrar.SetIssuing(now)
 	if !now.Cert.Equal(before) {
-		hs.Log.Info("took the keys that the host of the root's key has renewed", "until", now.Cert.NotAfter)
+		hs.Log.Info("received renewed keys from the host that has the root key", "until", now.Cert.NotAfter)
 	}
 	return nil
 }
@@ -111,10 +111,10 @@ func (hs *Host) Overdue(now time.Time) string {
 	if hs.joinedTo == nil || c == nil || c.err == "" || now.Sub(c.heard) < awayFor {
 		return ""
 	}
-	what := fmt.Sprintf("operators are locked out when their certificates expire, %d days after they were issued",
+	what := fmt.Sprintf("operators will be locked out when their certificates expire, %d days after they were issued",
 		pki.OperatorLife/(24*time.Hour))
 	if due := hs.Keys.RenewAt(); now.After(due) {
-		what += ", and all machines on " + hs.Keys.SharedExpiry().UTC().Format(time.DateOnly)
+		what += ", and all machines will be locked out on " + hs.Keys.SharedExpiry().UTC().Format(time.DateOnly)
 	}
 	return fmt.Sprintf("renewals are overdue: the host with the root key has not answered since %s; "+
 		"start dominion overlord on %s (it may run as a standby), or else %s (%s)",
@@ -155,8 +155,8 @@ func (j joined) renew(ctx context.Context, dir *pki.Dir, r renewal) ([]byte, err
 	if _, refused := errors.AsType[*call.Error](err); refused {
 		return nil, err
 	}
-	return nil, call.Errorf(call.Unavailable, "the root's key is on the host that this one joined, and that host "+
-		"does not renew certificates; start dominion overlord on %s (it may run as a standby): %v", j.Address, err)
+	return nil, call.Errorf(call.Unavailable, "the root key is on the host that this one joined, and that host is "+
+		"not renewing certificates; start dominion overlord on %s (it may run as a standby): %v", j.Address, err)
 }
 
 // fromHost reports whether a request comes from another host of this overlord.
@@ -189,15 +189,15 @@ func (r *standbyServer) serveKeys(w http.ResponseWriter) {
 			continue
 		}
 		if err != nil {
-			r.hs.Log.Error("keys not given", "error", err)
-			http.Error(w, "a file of the overlord cannot be read", http.StatusInternalServerError)
+			r.hs.Log.Error("cannot send the keys to another host", "error", err)
+			http.Error(w, "the overlord cannot read one of its key files", http.StatusInternalServerError)
 			return
 		}
 		files[name] = b
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(files); err != nil {
-		r.hs.Log.Debug("keys not given", "error", err)
+		r.hs.Log.Debug("cannot send the keys to another host", "error", err)
 	}
 }
 
@@ -209,7 +209,7 @@ func (r *standbyServer) serveRenewal(w http.ResponseWriter, req *http.Request) {
 		_, _ = w.Write(leaf) //nolint:gosec,nolintlint // No browser asks, and a peer that is gone asks again.
 		return
 	}
-	r.hs.Log.Warn("a certificate is not renewed", "from", req.RemoteAddr, "error", err)
+	r.hs.Log.Warn("cannot renew a certificate", "from", req.RemoteAddr, "error", err)
 	status := http.StatusInternalServerError
 	if _, refused := errors.AsType[*call.Error](err); refused {
 		status = http.StatusForbidden
@@ -224,7 +224,7 @@ func (r *standbyServer) renewal(req *http.Request) ([]byte, error) {
 	}
 	var in renewal
 	if err := json.Unmarshal(b, &in); err != nil || in.Hops < 0 {
-		return nil, call.Errorf(call.Invalid, "a renewal that cannot be read")
+		return nil, call.Errorf(call.Invalid, "the renewal request is malformed")
 	}
 	list, err := newestList(r.hs.Dir, r.keys.RootCert, in.Revocations)
 	if err != nil {
@@ -237,7 +237,7 @@ func (r *standbyServer) renewal(req *http.Request) ([]byte, error) {
 		return enrol.SignRenewal(r.keys.Root, list, in.Cert, in.CSR, time.Now())
 	}
 	if in.Hops++; r.hs.joinedTo == nil || in.Hops > maxHops {
-		return nil, errors.New("no host that stands by has the root's key")
+		return nil, errors.New("no host that stands by has the root key")
 	}
 	return r.hs.joinedTo.renew(req.Context(), r.hs.Dir, in)
 }
@@ -270,7 +270,7 @@ func newestList(dir *pki.Dir, root *x509.Certificate, signed []byte) (*pki.Revoc
 func (r *standbyServer) renewShared(ctx context.Context) {
 	for r.keys.SleepWhileValid(ctx, keyring.RenewEvery) {
 		if err := r.keys.Renew(time.Now()); err != nil {
-			r.hs.Log.Error("own certificates not renewed", "error", err)
+			r.hs.Log.Error("cannot renew this overlord's certificates", "error", err)
 		}
 	}
 }

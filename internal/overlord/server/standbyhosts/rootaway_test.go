@@ -41,7 +41,7 @@ func TestRootHostKeepsTheListForStandingBy(t *testing.T) {
 		t.Errorf("the saved list has %d bytes, %v; want the one in force", len(got), err)
 	}
 	h.block(fileRevocations)
-	if h.SaveRevocations(); !h.log.has("the revocation list is not kept") {
+	if h.SaveRevocations(); !h.log.has("cannot save the revocation list") {
 		t.Error("a list that cannot be saved is not logged")
 	}
 }
@@ -63,7 +63,7 @@ func TestActiveHostTakesRenewedKeys(t *testing.T) {
 	if !h.Keys.Issuing.Load().Cert.Equal(want) || !strings.Contains(stored, string(pki.MarshalCerts(want))) {
 		t.Error("the new issuing CA is not in use, or not in the store")
 	}
-	if !h.log.has("took the keys") {
+	if !h.log.has("received renewed keys") {
 		t.Error("the renewal is not logged")
 	}
 	h.block(statedir.FormerCerts)
@@ -92,7 +92,7 @@ func TestSilentRootHostMakesRenewalsOverdue(t *testing.T) {
 	if !named || strings.Contains(got, "machines") {
 		t.Errorf("Overdue = %q; want the host and its answer, and nothing about machines", got)
 	}
-	if got := h.Overdue(h.Keys.SharedExpiry()); !strings.Contains(got, "and all machines on") {
+	if got := h.Overdue(h.Keys.SharedExpiry()); !strings.Contains(got, "and all machines will be locked out on") {
 		t.Errorf("when the shared keys are due Overdue = %q", got)
 	}
 }
@@ -140,11 +140,11 @@ func TestStandbyGivesNoKeysInDoubt(t *testing.T) {
 	r, own, stolen := h.standing(), h.Keys.Server.Load(), h.sign(overlordID, time.Now())
 	h.write(fileRevocations, h.revoke(stolen))
 	wantAnswer(t, answerOf(r.answer, postAs(t, stolen, PathKeys, nil)), 503, "stands by")
-	if r.answer(goneClient{httptest.NewRecorder()}, postAs(t, own, PathKeys, nil)); !h.log.has("keys not given") {
+	if r.answer(goneClient{httptest.NewRecorder()}, postAs(t, own, PathKeys, nil)); !h.log.has("cannot send the keys") {
 		t.Error("an answer that was not sent is not logged")
 	}
 	h.block(statedir.TLSKey)
-	wantAnswer(t, answerOf(r.answer, postAs(t, own, PathKeys, nil)), 500, "cannot be read")
+	wantAnswer(t, answerOf(r.answer, postAs(t, own, PathKeys, nil)), 500, "cannot read")
 	h.write(fileRevocations, []byte("noise"))
 	wantAnswer(t, answerOf(r.answer, postAs(t, own, PathKeys, nil)), 503, "stands by")
 }
@@ -154,7 +154,7 @@ func TestStandbyRefusesMalformedRenewals(t *testing.T) {
 	h := rootHost(t)
 	r, own := h.standing(), h.Keys.Server.Load()
 	for _, body := range []string{"{", `{"hops":-1}`} {
-		wantAnswer(t, answerOf(r.answer, postAs(t, own, pathRenew, []byte(body))), 403, "cannot be read")
+		wantAnswer(t, answerOf(r.answer, postAs(t, own, pathRenew, []byte(body))), 403, "is malformed")
 	}
 	cut := postAs(t, own, pathRenew, nil)
 	cut.Body = io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF))

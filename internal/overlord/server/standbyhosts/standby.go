@@ -133,9 +133,9 @@ func (r *standbyServer) standby(text string) {
 func (r *standbyServer) fetchKeysLoop(ctx context.Context) {
 	for r.keys.SleepWhileValid(ctx, keysEvery) {
 		if err := r.hs.joinedTo.fetch(ctx, r.hs.Dir, ""); err != nil {
-			r.hs.Log.Debug("no newer keys", "error", err)
+			r.hs.Log.Debug("cannot fetch newer keys from the other host", "error", err)
 		} else if err := r.keys.ReadShared(); err != nil {
-			r.hs.Log.Warn("newer keys not read", "error", err)
+			r.hs.Log.Warn("cannot read the newer keys", "error", err)
 		}
 	}
 }
@@ -171,12 +171,12 @@ func (r *standbyServer) open() {
 	r.hs.Background.Go(func() { _ = split.Run(ctx) }) // returns when the last session that began here has ended
 	r.over.Go(func() error { _ = api.Serve(split.HTTP()); return nil })
 	if err := r.hs.Dir.UpdateFile(statedir.Address, []byte(r.port.Addr().String()+"\n")); err != nil {
-		r.hs.Log.Warn("standing by without publishing the address", "error", err)
+		r.hs.Log.Warn("this standby host cannot write its address file", "error", err)
 	}
 	if sock, err := r.hs.ListenSocket(); err == nil {
 		r.over.Go(func() error { _ = api.Serve(sock); return nil })
 	} else {
-		r.hs.Log.Warn("standing by without a socket", "error", err)
+		r.hs.Log.Warn("this standby host cannot open its local socket", "error", err)
 	}
 }
 
@@ -218,10 +218,12 @@ func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
 		r.hs.serveScript(w, req, r.keys)
 		return
 	}
-	err := call.Errorf(call.Unavailable, "this host of overlord/%s stands by; ask another one", r.hs.Config.Name)
+	err := call.Errorf(call.Unavailable, "this host of overlord/%s stands by; connect to the active host",
+		r.hs.Config.Name)
 	if req.TLS == nil { // details only on the socket: anybody can reach the port
 		r.mu.Lock()
-		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to change over: %s", r.hs.Config.Name, r.countReady(), r.text)
+		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to fail "+
+			"over: %s", r.hs.Config.Name, r.countReady(), r.text)
 		r.mu.Unlock()
 	}
 	if refuse := connect.NewErrorWriter(); refuse.IsSupported(req) {
@@ -247,7 +249,7 @@ func (r *standbyServer) parkConn(conn *tls.Conn) {
 		_ = r.countParked(id.Name, -1)
 	}
 	if err != nil {
-		r.hs.Log.Debug("a machine stopped waiting", "from", conn.RemoteAddr().String(), "error", err)
+		r.hs.Log.Debug("a machine's standby connection closed", "from", conn.RemoteAddr().String(), "error", err)
 		return
 	}
 	if err := r.hs.access.VerifyMinion(conn.ConnectionState()); err != nil {
@@ -287,7 +289,7 @@ func (r *standbyServer) countParked(machine string, n int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.parked[machine]+n > maxParked {
-		return fmt.Errorf("%s has %d connections that wait", machine, maxParked)
+		return fmt.Errorf("%s already has %d standby connections, which is the limit", machine, maxParked)
 	}
 	if r.parked[machine] += n; r.parked[machine] == 0 {
 		delete(r.parked, machine)

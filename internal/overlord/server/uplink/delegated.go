@@ -42,7 +42,7 @@ func (l *Link) delegated(ctx context.Context, d agent.Delegation) *fleetpb.Resul
 		err = jobs.ErrStopping
 	}
 	if closed, ok := errors.AsType[*session.StreamError](err); ok {
-		err = call.Errorf(call.Unavailable, "the answer was not taken: %s", closed.Reason)
+		err = call.Errorf(call.Unavailable, "the parent overlord did not accept the response: %s", closed.Reason)
 	}
 	r := &fleetpb.Result{Code: uint32(call.CodeOf(err)), Output: events}
 	if err != nil {
@@ -123,7 +123,8 @@ func withdrawn(ctx context.Context) bool {
 // operator's own overlord can make.
 func (l *Link) planDelegated(ctx context.Context, parent string, req *fleetpb.Delegate) (*job.Plan, error) {
 	if problem := l.Storage.AuditProblem(); problem != "" {
-		return nil, call.Errorf(call.AuditRefused, "the audit log of overlord/%s is damaged, so no order is taken: %s", l.Config.Name, problem)
+		return nil, call.Errorf(call.AuditRefused, "the audit log of overlord/%s is damaged, so it accepts no "+
+			"orders: %s", l.Config.Name, problem)
 	}
 	if err := l.checkWay(parent, req); err != nil {
 		return nil, err
@@ -173,7 +174,8 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 		r, j, err := l.Jobs.Find(ctx, p.ID.String())
 		switch {
 		case err == nil && !jobs.IsFromParent(r, j):
-			return nil, j, nil, call.Errorf(call.Conflict, "the order was given to overlord/%s itself, and does not concern overlord/%s", l.Config.Name, parent)
+			return nil, j, nil, call.Errorf(call.Conflict, "the order was sent directly to overlord/%s, so "+
+				"overlord/%s cannot delegate it", l.Config.Name, parent)
 		case r != nil && slices.Equal(r.Run.Plan.Machines(), p.Machines()), r == nil && err == nil && j.Names == folded:
 			return r, j, nil, nil
 		case err == nil: // the order also came by another route, for other machines
@@ -259,7 +261,7 @@ func (l *Link) answerParent(ctx context.Context, d agent.Delegation, r *jobs.Run
 	case up.st == nil:
 		return nil, err
 	case err != nil:
-		up.st.CloseWithReason("it goes on later")
+		up.st.CloseWithReason("the output will resume later")
 		return nil, err
 	}
 	return nil, up.st.Close()
@@ -286,7 +288,7 @@ func (l *Link) sendOutput(ctx context.Context, d agent.Delegation, r *jobs.Runni
 			_ = st.Close() // fails only if the session has ended
 			return
 		case <-ctx.Done():
-			st.CloseWithReason("it goes on later")
+			st.CloseWithReason("the output will resume later")
 			return
 		}
 	}

@@ -107,8 +107,8 @@ func TestBadOrderStartsNoJob(t *testing.T) {
 		text   string
 	}{
 		{func(d *fleetpb.Delegate) { d.Via = nil }, call.Invalid, "through 0 overlords"},
-		{func(d *fleetpb.Delegate) { d.Via = []string{"mid", "top"} }, call.Invalid, "in a loop"},
-		{func(d *fleetpb.Delegate) { d.Via = []string{"A", "top"} }, call.Invalid, "not an overlord's name"},
+		{func(d *fleetpb.Delegate) { d.Via = []string{"mid", "top"} }, call.Invalid, "contains a loop"},
+		{func(d *fleetpb.Delegate) { d.Via = []string{"A", "top"} }, call.Invalid, "not a valid overlord name"},
 		{func(d *fleetpb.Delegate) { d.Via = []string{"other"} }, call.Invalid, "not from other"},
 		{func(d *fleetpb.Delegate) { d.Reach.Name = "low" }, call.Invalid, "is for overlord/low"},
 		{func(d *fleetpb.Delegate) { d.Order = []byte("damaged") }, call.BadOrder, ""},
@@ -354,7 +354,7 @@ func TestOrdersThatEndedAtTheParentEndHere(t *testing.T) {
 		d := s.order("m1")
 		open, ids = append(open, s.begin(d)), append(ids, idOf(d).String())
 	}
-	if s.CancelEndedOrders(); !s.logged("unknown which orders have ended") || s.Jobs.Table.Count() != 3 {
+	if s.CancelEndedOrders(); !s.logged("cannot ask the parent which orders have finished") || s.Jobs.Table.Count() != 3 {
 		t.Errorf("without a session %d jobs are open; want all, and the reason in the log", s.Jobs.Table.Count())
 	}
 	s.top.says(session.MethodOrders, session.OrdersResult{Over: ids[:1], GivenUp: ids[1:2]})
@@ -375,7 +375,7 @@ func TestCancelledOrderEndsHereThoughTheParentFailedToAnswer(t *testing.T) {
 			open := s.begin(d)
 			s.top.says(session.MethodOrders, call.Errorf(code, "not now"))
 			s.connect()
-			s.awaitLog("unknown which orders have ended")
+			s.awaitLog("cannot ask the parent which orders have finished")
 			s.top.says(session.MethodOrders, session.OrdersResult{Over: []string{idOf(d).String()}})
 			if got := s.outcome(open); got != call.Cancelled {
 				t.Errorf("the order ends with %v; want cancelled", got)
@@ -395,11 +395,11 @@ func TestSubOverlordLearnsWhichOrdersAreOver(t *testing.T) {
 	}
 	unknown := call.NewJobID(time.Now()).String()
 	_, err := s.OrdersOver(t.Context(), machine, []byte("{}"))
-	wantCode(t, "a machine", err, call.NotFound, "minions may not call")
+	wantCode(t, "a machine", err, call.NotFound, "machines may not call")
 	_, err = s.OrdersOver(t.Context(), low, []byte("7"))
 	wantCode(t, "no object", err, call.Invalid, "arguments: ")
 	_, err = ask(slices.Repeat([]string{unknown}, session.MaxOrders+1)...)
-	wantCode(t, "too many", err, call.Invalid, "at most")
+	wantCode(t, "too many", err, call.Invalid, "the limit is")
 	_, err = ask("no id")
 	wantCode(t, "no id", err, call.Invalid, "")
 	s.faults.Sweep(t, "OrdersOver", func() error { _, err := ask(unknown); return err })

@@ -26,7 +26,10 @@ func (h parentHandler) Routes() []session.Route { return h.routes }
 func (h parentHandler) Map(ctx context.Context, alive bool) (delegation.Map, error) {
 	probe := h.l.Routes.Probe
 	if alive {
-		probe = h.l.Routes.NewPingingProbe(func(text string) { h.l.Log.Warn("machines not pinged", "why", text) })
+		probe = h.l.Routes.NewPingingProbe(func(text string) {
+			h.l.Log.Warn("some machines were not pinged", "why",
+				text)
+		})
 	}
 	m, err := delegation.Build(ctx, probe, delegation.Options{
 		Name: h.l.Config.Name, Fingerprint: pki.FingerprintOf(h.l.Keys.Server.Load().Leaf),

@@ -54,7 +54,7 @@ func (l *Link) readOrder(ctx context.Context, d agent.Delegation) (*fleetpb.Dele
 	return req, p, err
 }
 
-var errNoOrder = call.Errorf(call.Unavailable, "the order did not come within %s", orderTime)
+var errNoOrder = call.Errorf(call.Unavailable, "the order did not arrive within %s", orderTime)
 
 // awaitOrder waits until the parent opens the stream with the order.
 func awaitOrder(ctx context.Context, d agent.Delegation) (*session.Stream, error) {
@@ -82,7 +82,7 @@ func receiveOrder(ctx context.Context, st *session.Stream) ([]byte, error) {
 		return nil, err
 	case len(b) > jobs.MaxOrder:
 		st.CloseWithReason("too long")
-		return nil, call.Errorf(call.Invalid, "the order has more than %d bytes", jobs.MaxOrder)
+		return nil, call.Errorf(call.Invalid, "the order is too large (the limit is %d bytes)", jobs.MaxOrder)
 	}
 	return b, nil
 }
@@ -100,8 +100,8 @@ func decodeOrder(b []byte) (*fleetpb.Delegate, error) {
 }
 
 var (
-	errTooMany    = errors.New("more sub-overlords than there can be")
-	errUnreadable = errors.New("it is not a message")
+	errTooMany    = errors.New("it lists too many sub-overlords")
+	errUnreadable = errors.New("it is not a valid protocol message")
 )
 
 // Fields of an order that take much more memory when decoded than on the wire.
@@ -175,11 +175,12 @@ func eachMessage(b []byte, f func(field protowire.Number, part []byte) error) er
 // checkWay checks the route that an order came by, and that it is addressed to this overlord.
 func (l *Link) checkWay(parent string, req *fleetpb.Delegate) error {
 	if len(req.Via) == 0 || len(req.Via) > call.MaxHops || slices.Contains(req.Via, l.Config.Name) {
-		return call.Errorf(call.Invalid, "the order came through %d overlords, or in a loop", len(req.Via))
+		return call.Errorf(call.Invalid, "the order's route through %d overlords is empty, too long or contains "+
+			"a loop", len(req.Via))
 	}
 	for _, name := range req.Via {
 		if n, err := call.ParseName(name); err != nil || n != name {
-			return call.Errorf(call.Invalid, "the order came through %.80q, which is not an overlord's name", name)
+			return call.Errorf(call.Invalid, "the order came through %.80q, which is not a valid overlord name", name)
 		}
 	}
 	if last := req.Via[len(req.Via)-1]; last != parent {

@@ -29,7 +29,8 @@ func (l *Link) subRequest() (pki.OverlordRequest, error) {
 // Enrol gets this sub-overlord's certificates from its parent, unless it has them. It has no timeout.
 func (l *Link) Enrol(ctx context.Context) error {
 	if len(l.Config.Names) > 0 {
-		l.Log.Warn("the certificate of a sub-overlord has only its name; names: in the configuration is ignored", "name", l.Config.Name)
+		l.Log.Warn("the names setting is ignored, because a sub-overlord's certificate contains only its own name",
+			"name", l.Config.Name)
 	}
 	if l.Keys.RootCert == nil {
 		if err := l.enrolWithParent(ctx); err != nil {
@@ -45,7 +46,8 @@ func (l *Link) Enrol(ctx context.Context) error {
 		return fmt.Errorf("read %s: %w", statedir.LogCert, err)
 	}
 	if k.LogID != l.Storage.LogID() || !k.PublicKey.Equal(l.Keys.LogKey.Public()) {
-		return fmt.Errorf("read %s: it is about another log (%s); restore store.db, log.key and log.crt together", statedir.LogCert, k.LogID)
+		return fmt.Errorf("read %s: it belongs to a different audit log (%s); restore store.db, log.key and log.crt "+
+			"together", statedir.LogCert, k.LogID)
 	}
 	l.Storage.LogKeyCert.Store(&cert)
 	return nil
@@ -101,9 +103,10 @@ func (l *Link) tellJoining(p enrol.Progress, said string) string {
 	switch {
 	case text == said:
 	case p.Err != nil:
-		l.Log.Warn("parent not reached; asking again", "parent", l.Parent.Address, "error", p.Err)
+		l.Log.Warn("cannot reach the parent overlord; trying again", "parent", l.Parent.Address, "error", p.Err)
 	default:
-		l.Log.Info("waiting for an operator to sign", "parent", l.Parent.Address, "detail", p.Detail, "fingerprint", p.Fingerprint)
+		l.Log.Info("waiting for an operator to sign the certificate request", "parent", l.Parent.Address, "detail",
+			p.Detail, "fingerprint", p.Fingerprint)
 	}
 	return text
 }
@@ -126,7 +129,7 @@ func (l *Link) StartAgent(ctx context.Context, fromParent ...session.Route) erro
 	}
 	if signed := l.Access.SignedRevocations(); len(signed) > 0 {
 		if err := agent.TakeRevocations(signed); err != nil {
-			return errors.Join(fmt.Errorf("give the agent the revocation list: %w", err), agent.Close())
+			return errors.Join(fmt.Errorf("pass the revocation list to the agent: %w", err), agent.Close())
 		}
 	}
 	if held := agent.Revocations(); len(held) > 0 {
@@ -156,7 +159,8 @@ func (l *Link) KeepRenewed(ctx context.Context) error {
 			err = l.Rejoin(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			l.Log.Warn("certificates of this overlord not renewed; trying again", "until", l.Keys.Server.Load().Leaf.NotAfter, "error", err)
+			l.Log.Warn("cannot renew this overlord's certificates; trying again", "until",
+				l.Keys.Server.Load().Leaf.NotAfter, "error", err)
 		}
 		return err
 	})

@@ -54,7 +54,7 @@ func TestEnrolmentIsWholeOrRepeated(t *testing.T) {
 
 	s.Config.Names = []string{"mid.example.org"}
 	check(t, s.Enrol(t.Context()))
-	if s.Parent.Name != "top" || s.storedList() != 2 || !s.logged("names: in the configuration is ignored") {
+	if s.Parent.Name != "top" || s.storedList() != 2 || !s.logged("the names setting is ignored") {
 		t.Errorf("parent %q, list %d; want top, 2, and a warning about names", s.Parent.Name, s.storedList())
 	}
 }
@@ -67,7 +67,7 @@ func TestStartNeedsTheStatementAboutItsOwnLog(t *testing.T) {
 		LogID: "other", Overlord: "mid", PublicKey: s.Keys.LogKey.Public().(ed25519.PublicKey), NotAfter: time.Now(),
 	}))
 	check(t, s.Dir.WriteFile(statedir.LogCert, other))
-	wantError(t, "another log", s.Enrol(t.Context()), "it is about another log (other)")
+	wantError(t, "another log", s.Enrol(t.Context()), "it belongs to a different audit log (other)")
 	check(t, s.Dir.WriteFile(statedir.LogCert, []byte("damaged")))
 	_, damaged := pki.OpenLogKey(s.Keys.RootCert, []byte("damaged"))
 	wantError(t, "a damaged file", s.Enrol(t.Context()), damaged.Error())
@@ -109,7 +109,7 @@ func TestAgentAndOverlordStartWithTheNewerList(t *testing.T) {
 	s.Parent.Agent = nil
 	_, list := s.top.list(3)
 	s.Access.SetRevocations([]byte("damaged"), list)
-	wantError(t, "a damaged list", s.StartAgent(t.Context()), "give the agent the revocation list")
+	wantError(t, "a damaged list", s.StartAgent(t.Context()), "pass the revocation list to the agent")
 }
 
 func TestListsOfTheParentTakeEffect(t *testing.T) {
@@ -136,7 +136,7 @@ func TestListHoldsAlthoughTheStoreFails(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	s.Adopt(gone, signed, list)
-	if s.Access.Revocations().Number() != 1 || s.storedList() != 0 || !s.logged("revocation list not stored") {
+	if s.Access.Revocations().Number() != 1 || s.storedList() != 0 || !s.logged("cannot store the revocation list") {
 		t.Errorf("list %d is in force and %d is stored; want 1, none, and an error in the log",
 			s.Access.Revocations().Number(), s.storedList())
 	}
@@ -149,7 +149,7 @@ func TestRenewalTakesOnlyNewerCertificatesOfTheRoot(t *testing.T) {
 	t.Parallel()
 	s := enrolled(t, ageDue)
 	had, req := s.Keys.Server.Load(), must(s.subRequest())
-	wantCode(t, "without a session", s.Renew(t.Context()), call.Unavailable, "no session with its parent")
+	wantCode(t, "without a session", s.Renew(t.Context()), call.Unavailable, "not connected to its parent")
 	s.connect()
 	stranger := &parent{root: must(pki.NewRoot(time.Now()))}
 	for _, tt := range []struct {
@@ -157,8 +157,9 @@ func TestRenewalTakesOnlyNewerCertificatesOfTheRoot(t *testing.T) {
 		want   string
 	}{
 		{call.Errorf(call.Busy, "not now"), "not now"},
-		{session.GrantResult{State: "odd"}, `answers with the state "odd"`},
-		{session.GrantResult{State: session.GrantRejected, Detail: "revoked"}, "does not renew: revoked"},
+		{session.GrantResult{State: "odd"}, `responded with the unknown state "odd"`},
+		{session.GrantResult{State: session.GrantRejected, Detail: "revoked"}, "did not renew the certificates: " +
+			"revoked"},
 		{stranger.grant(req, 0), pki.ErrUntrusted.Error()},
 		{s.top.grant(req, ageDue+time.Hour), "expire before the current ones"},
 	} {
@@ -180,7 +181,7 @@ func TestFailedRenewalIsLogged(t *testing.T) {
 	t.Parallel()
 	s := enrolled(t, ageDue)
 	s.background(func(ctx context.Context) { _ = s.KeepRenewed(ctx) })
-	s.awaitLog("certificates of this overlord not renewed")
+	s.awaitLog("cannot renew this overlord's certificates")
 }
 
 // A certificate that is not valid yet gets no session, so it cannot be renewed.
@@ -229,9 +230,9 @@ func TestRejectedSubOverlordDropsTheWorkOfItsParent(t *testing.T) {
 	s.top.rejects()
 	s.faults.FailAll("sharedrules.(*Keeper).Inherit")
 	s.background(s.KeepEnrolled)
-	s.awaitLog("the parent's rules are not removed from the store")
+	s.awaitLog("cannot remove the parent's rules from the store")
 	got := s.outcome(r)
-	if got != call.CodeOf(recheck.ErrOverlordRevoked) || !s.logged("and it grants nothing") {
+	if got != call.CodeOf(recheck.ErrOverlordRevoked) || !s.logged("cannot get new certificates") {
 		t.Errorf("the waiting call ends with %v; want it refused, and a warning", got)
 	}
 }

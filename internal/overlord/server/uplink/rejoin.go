@@ -29,14 +29,15 @@ func (l *Link) KeepEnrolled(ctx context.Context) {
 		defer asking.Unlock()
 		err := l.Rejoin(ctx)
 		if err != nil && ctx.Err() == nil {
-			l.Log.Warn("no session with the parent, and it grants nothing", "parent", l.Parent.CurrentAddress(), "error", err)
+			l.Log.Warn("no session with the parent overlord, and cannot get new certificates from it", "parent",
+				l.Parent.CurrentAddress(), "error", err)
 		}
 		if errors.Is(err, enrol.ErrRejected) { // It was revoked while it was away, so it has no list that says so.
 			l.Jobs.StopInherited()
 			l.Parent.Agent.Dismiss(err.Error())
 			_, _ = l.Schedules.Inherit(ctx, []byte("{}")) // An empty offer is valid.
 			if err := l.Rules.Inherit(ctx, []byte("[]")); err != nil {
-				l.Log.Error("the parent's rules are not removed from the store", "error", err)
+				l.Log.Error("cannot remove the parent's rules from the store", "error", err)
 			}
 		}
 	}

@@ -57,7 +57,7 @@ func (p *relayLimit) take(now time.Time, most float64) bool {
 func (l *Link) mayRelay(peer string) error {
 	now := time.Now()
 	if !l.Fleet.AllowRequest(peer, session.Urgent, now) || !l.relayed.take(now, passBelow) {
-		return call.Errorf(call.Busy, "overlord/%s is relaying too much at the moment", l.Config.Name)
+		return call.Errorf(call.Busy, "overlord/%s is relaying too many requests at the moment", l.Config.Name)
 	}
 	return nil
 }
@@ -73,7 +73,8 @@ func (l *Link) GrantRelay() func(context.Context, enrol.Request) (enrol.Decision
 // relay passes a request on to the parent. GrantBelow has already counted one that came over a session.
 func (l *Link) relay(ctx context.Context, req enrol.Request) (enrol.Decision, error) {
 	if len(req.Via) == 0 && !req.Renew && !l.relayed.take(time.Now(), passStrangers) {
-		return enrol.Decision{}, call.Errorf(call.Busy, "too many overlords ask for certificates through this one at the moment")
+		return enrol.Decision{}, call.Errorf(call.Busy, "too many overlords are requesting certificates through "+
+			"this one at the moment")
 	}
 	from := req.From
 	if len(req.Via) == 0 {
@@ -93,7 +94,9 @@ func (l *Link) askGrant(ctx context.Context, args session.GrantArgs) (enrol.Deci
 	var out session.GrantResult
 	if err := l.Parent.Agent.Ask(ctx, session.MethodGrant, args, &out); err != nil {
 		if call.CodeOf(err) == call.NoSession {
-			return enrol.Decision{}, call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment; the root's key is above it", l.Config.Name, l.Parent.Name)
+			return enrol.Decision{}, call.Errorf(call.Unavailable, "overlord/%s is not connected to its parent "+
+				"overlord/%s at the moment, and issuing this certificate requires the top overlord's root key",
+				l.Config.Name, l.Parent.Name)
 		}
 		return enrol.Decision{}, err
 	}
@@ -105,7 +108,8 @@ func (l *Link) askGrant(ctx context.Context, args session.GrantArgs) (enrol.Deci
 		Revocations: out.Revocations, Fingerprint: out.Fingerprint, Issuing: out.Issuing, LogKey: out.LogKey, RootHost: out.RootHost,
 	}
 	if d.State == 0 {
-		return d, call.Errorf(call.Internal, "overlord/%s answers with the state %.40q", l.Parent.Name, string(out.State))
+		return d, call.Errorf(call.Internal, "overlord/%s responded with the unknown state %.40q",
+			l.Parent.Name, string(out.State))
 	}
 	return d, nil
 }
@@ -114,18 +118,20 @@ func (l *Link) askGrant(ctx context.Context, args session.GrantArgs) (enrol.Deci
 func (l *Link) GrantBelow(ctx context.Context, s *session.Session, args []byte) (any, error) {
 	peer := s.Peer()
 	if peer.Role != pki.Overlord {
-		return nil, call.Errorf(call.NotFound, "minions may not call %q", session.MethodGrant)
+		return nil, call.Errorf(call.NotFound, "machines may not call %q", session.MethodGrant)
 	}
 	var in session.GrantArgs
 	if len(args) > session.MaxGrant {
-		return nil, call.Errorf(call.Invalid, "a request of %d bytes; at most %d are allowed", len(args), session.MaxGrant)
+		return nil, call.Errorf(call.Invalid, "the request is too large: %d bytes (the limit is %d)",
+			len(args), session.MaxGrant)
 	}
 	if err := json.Unmarshal(args, &in); err != nil {
 		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	via := append(slices.Clone(in.Via), peer.Name)
 	if len(via) > session.MaxVia || slices.Contains(via, l.Config.Name) {
-		return nil, call.Errorf(call.Invalid, "the request went through %d overlords, or in a loop", len(via))
+		return nil, call.Errorf(call.Invalid, "the request's route through %d overlords is too long or contains "+
+			"a loop", len(via))
 	}
 	if in.Renew && len(in.Via) == 0 && ownRequest(peer, in.CSR) {
 		via = nil
@@ -179,7 +185,8 @@ func (l *Link) Renew(ctx context.Context) error {
 		return err
 	}
 	if d.State != enrol.StateGranted {
-		return fmt.Errorf("the root's host does not renew: %s", truncate.Bytes(d.Detail, 300))
+		return fmt.Errorf("the overlord with the root key did not renew the certificates: %s",
+			truncate.Bytes(d.Detail, 300))
 	}
 	g, err := req.VerifyGrant(l.Trust, d.Chain, d.Issuing, d.LogKey, time.Now())
 	if err != nil {
@@ -224,7 +231,7 @@ func (l *Link) Adopt(ctx context.Context, signed []byte, list *pki.RevocationLis
 	l.adopting.Unlock()
 
 	if err := l.lists.Await(ctx); err != nil { // The agent has a copy on disk.
-		l.Log.Error("revocation list not stored; trying again", "number", list.Number(), "error", err)
+		l.Log.Error("cannot store the revocation list; trying again", "number", list.Number(), "error", err)
 	}
 }
 

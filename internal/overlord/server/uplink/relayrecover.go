@@ -20,7 +20,7 @@ import (
 func (l *Link) RecoverySigner(c caller.Caller, token string) func(context.Context, *fleetpb.Recovery) ([]byte, error) {
 	if l.Hosts.RootAway() != "" {
 		return func(context.Context, *fleetpb.Recovery) ([]byte, error) {
-			return nil, call.Errorf(call.Unavailable, "the root's key is on %s", l.Hosts.RootAway())
+			return nil, call.Errorf(call.Unavailable, "the root key is on %s", l.Hosts.RootAway())
 		}
 	}
 	if l.Parent == nil {
@@ -48,12 +48,13 @@ func (l *Link) relayRecover(ctx context.Context, c caller.Caller, token string, 
 	}
 	got, err := pki.OpenRecovery(l.Keys.RootCert, out.Statement)
 	if err != nil {
-		return nil, call.Errorf(call.Internal, "the statement that overlord/%s sends: %v", l.Parent.Name, err)
+		return nil, call.Errorf(call.Internal, "invalid recovery statement from overlord/%s: %v", l.Parent.Name, err)
 	}
 	got.TimeMs = 0
 	b, err := canonical.Marshal(got)
 	if err != nil || !bytes.Equal(b, req.Recovery) {
-		return nil, call.Errorf(call.Internal, "the statement that overlord/%s sends explains something else: epoch %d of log %.64q", l.Parent.Name, got.Epoch, got.LogId)
+		return nil, call.Errorf(call.Internal, "the recovery statement from overlord/%s does not match the request: "+
+			"it is for epoch %d of log %.64q", l.Parent.Name, got.Epoch, got.LogId)
 	}
 	return out.Statement, nil
 }
@@ -64,8 +65,8 @@ func (l *Link) askRecover(ctx context.Context, args session.RecoverArgs) (out se
 	defer cancel()
 	err = l.Parent.Agent.Ask(ctx, session.MethodRecover, args, &out)
 	if call.CodeOf(err) == call.NoSession {
-		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment, "+
-			"and recovering a restored log needs the root's key, which is above it", l.Config.Name, l.Parent.Name)
+		err = call.Errorf(call.Unavailable, "overlord/%s is not connected to its parent overlord/%s at the moment, "+
+			"and recovering a restored audit log requires the top overlord's root key", l.Config.Name, l.Parent.Name)
 	}
 	return out, err
 }
@@ -73,17 +74,18 @@ func (l *Link) askRecover(ctx context.Context, args session.RecoverArgs) (out se
 // RecoverBelow serves a sub-overlord's request for a recovery statement, or relays it to the parent.
 func (l *Link) RecoverBelow(ctx context.Context, s *session.Session, args []byte) (any, error) {
 	if s.Peer().Role != pki.Overlord {
-		return nil, call.Errorf(call.NotFound, "minions may not call %q", session.MethodRecover)
+		return nil, call.Errorf(call.NotFound, "machines may not call %q", session.MethodRecover)
 	}
 	var in session.RecoverArgs
 	if len(args) > session.MaxRecover {
-		return nil, call.Errorf(call.Invalid, "a request of %d bytes; at most %d are allowed", len(args), session.MaxRecover)
+		return nil, call.Errorf(call.Invalid, "the request is too large: %d bytes (the limit is %d)",
+			len(args), session.MaxRecover)
 	}
 	if err := json.Unmarshal(args, &in); err != nil {
 		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if in.Hops < 0 || in.Hops >= session.MaxVia {
-		return nil, call.Errorf(call.Invalid, "the request went through %d overlords", in.Hops)
+		return nil, call.Errorf(call.Invalid, "the request passed through too many overlords (%d)", in.Hops)
 	}
 	if in.Hops++; l.Parent != nil {
 		if err := l.mayRelay(s.Peer().Name); err != nil {

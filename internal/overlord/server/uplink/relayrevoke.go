@@ -34,7 +34,7 @@ func (l *Link) relayRevoke(ctx context.Context, req pki.RevokeRequest) (uint64, 
 	}
 	list, err := pki.ParseRevocations(l.Keys.RootCert, out.List)
 	if err != nil {
-		return 0, call.Errorf(call.Internal, "the list that overlord/%s sends: %v", l.Parent.Name, err)
+		return 0, call.Errorf(call.Internal, "invalid revocation list from overlord/%s: %v", l.Parent.Name, err)
 	}
 	l.Adopt(context.WithoutCancel(ctx), out.List, list)
 	if err := l.Parent.Agent.TakeRevocations(out.List); err != nil {
@@ -49,8 +49,8 @@ func (l *Link) AskRevoke(ctx context.Context, args session.RevokeArgs) (out sess
 	defer cancel()
 	err = l.Parent.Agent.Ask(ctx, session.MethodRevoke, args, &out)
 	if call.CodeOf(err) == call.NoSession {
-		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment, "+
-			"and revoking needs the root's key, which is above it", l.Config.Name, l.Parent.Name)
+		err = call.Errorf(call.Unavailable, "overlord/%s is not connected to its parent overlord/%s at the moment, "+
+			"and revoking requires the top overlord's root key", l.Config.Name, l.Parent.Name)
 	}
 	return out, err
 }
@@ -58,17 +58,18 @@ func (l *Link) AskRevoke(ctx context.Context, args session.RevokeArgs) (out sess
 // RevokeBelow serves a sub-overlord's request to revoke its machines, or relays it to the parent.
 func (l *Link) RevokeBelow(ctx context.Context, s *session.Session, args []byte) (any, error) {
 	if s.Peer().Role != pki.Overlord {
-		return nil, call.Errorf(call.NotFound, "minions may not call %q", session.MethodRevoke)
+		return nil, call.Errorf(call.NotFound, "machines may not call %q", session.MethodRevoke)
 	}
 	var in session.RevokeArgs
 	if len(args) > session.MaxRevoke {
-		return nil, call.Errorf(call.Invalid, "a request of %d bytes; at most %d are allowed", len(args), session.MaxRevoke)
+		return nil, call.Errorf(call.Invalid, "the request is too large: %d bytes (the limit is %d)",
+			len(args), session.MaxRevoke)
 	}
 	if err := json.Unmarshal(args, &in); err != nil {
 		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if in.Hops++; in.Hops < 1 || in.Hops > session.MaxVia {
-		return nil, call.Errorf(call.Invalid, "the request went through %d overlords", in.Hops)
+		return nil, call.Errorf(call.Invalid, "the request passed through too many overlords (%d)", in.Hops)
 	}
 	if l.Parent != nil {
 		if err := l.mayRelay(s.Peer().Name); err != nil {

@@ -53,13 +53,13 @@ func TestRequestsFromBelowAreCheckedAndPassedUp(t *testing.T) {
 	} {
 		args := must(json.Marshal(tt.args))
 		_, err := tt.serve(t.Context(), machine, args)
-		wantCode(t, method+" of a machine", err, call.NotFound, "minions may not call")
+		wantCode(t, method+" of a machine", err, call.NotFound, "machines may not call")
 		_, err = tt.serve(t.Context(), low, []byte("7"))
 		wantCode(t, method+" without an object", err, call.Invalid, "arguments: ")
 		_, err = tt.serve(t.Context(), low, []byte(string(args)+strings.Repeat(" ", tt.limit)))
-		wantCode(t, method+" of too many bytes", err, call.Invalid, "at most")
+		wantCode(t, method+" of too many bytes", err, call.Invalid, "the limit is")
 		_, err = tt.serve(t.Context(), removed, args)
-		wantCode(t, method+" of a peer without a share", err, call.Busy, "relaying too much")
+		wantCode(t, method+" of a peer without a share", err, call.Busy, "relaying too many requests")
 
 		_, err = tt.serve(t.Context(), low, args)
 		check(t, err)
@@ -90,7 +90,7 @@ func TestStrangersAreRelayedWithTheirAddressWithinALimit(t *testing.T) {
 		s.relayed.take(time.Now(), passOwn)
 	}
 	_, err = s.GrantRelay()(t.Context(), req)
-	wantCode(t, "beyond the limit", err, call.Busy, "too many overlords ask")
+	wantCode(t, "beyond the limit", err, call.Busy, "too many overlords are requesting")
 }
 
 func TestTopOverlordDecidesItself(t *testing.T) {
@@ -135,12 +135,12 @@ func TestRevocationThroughTheParentNeedsAListOfTheRoot(t *testing.T) {
 	s := enrolled(t, 0)
 	revoke := func() (uint64, error) { return s.RevokeRelay()(t.Context(), pki.RevokeRequest{Overlord: "mid"}) }
 	_, err := revoke()
-	wantCode(t, "without a session", err, call.Unavailable, "no session with its parent")
+	wantCode(t, "without a session", err, call.Unavailable, "not connected to its parent")
 	s.connect()
 	foreign, _ := (&parent{root: must(pki.NewRoot(time.Now()))}).list(9)
 	s.top.says(session.MethodRevoke, session.RevokeResult{List: foreign})
 	_, err = revoke()
-	wantCode(t, "a list of another root", err, call.Internal, "the list that overlord/top sends")
+	wantCode(t, "a list of another root", err, call.Internal, "invalid revocation list from overlord/top")
 	signed, _ := s.top.list(2)
 	s.top.says(session.MethodRevoke, session.RevokeResult{List: signed})
 	if n, err := revoke(); err != nil || n != 2 || s.storedList() != 2 || len(s.Parent.Agent.Revocations()) != 1 {
@@ -160,14 +160,14 @@ func TestRecoveryStatementMustBeTheOneAskedFor(t *testing.T) {
 	sign := func() ([]byte, error) { return s.RecoverySigner(caller.Caller{}, "")(t.Context(), recovery(1)) }
 	answer := func(statement []byte) { s.top.says(session.MethodRecover, session.RecoverResult{Statement: statement}) }
 	_, err := sign()
-	wantCode(t, "without a session", err, call.Unavailable, "no session with its parent")
+	wantCode(t, "without a session", err, call.Unavailable, "not connected to its parent")
 	s.connect()
 	answer(must(pki.SignRecovery(must(pki.NewRoot(time.Now())), recovery(1))))
 	_, err = sign()
-	wantCode(t, "another root", err, call.Internal, "the statement that overlord/top sends: ")
+	wantCode(t, "another root", err, call.Internal, "invalid recovery statement from overlord/top: ")
 	answer(must(pki.SignRecovery(s.top.root, recovery(2))))
 	_, err = sign()
-	wantCode(t, "another epoch", err, call.Internal, "explains something else: epoch 2")
+	wantCode(t, "another epoch", err, call.Internal, "does not match the request: it is for epoch 2")
 	want := must(pki.SignRecovery(s.top.root, recovery(1)))
 	answer(want)
 	if got, err := sign(); err != nil || !slices.Equal(got, want) {
@@ -183,5 +183,5 @@ func TestJoinedHostCannotSignARecovery(t *testing.T) {
 	check(t, s.Hosts.OpenHosts(t.Context(), nil))
 	s.Parent = nil
 	_, err := s.RecoverySigner(caller.Caller{}, "")(t.Context(), nil)
-	wantCode(t, "sign", err, call.Unavailable, "the root's key is on the host that this one joined")
+	wantCode(t, "sign", err, call.Unavailable, "the root key is on the host that this one joined")
 }

@@ -29,7 +29,7 @@ func (l *Link) CancelEndedOrders() {
 		if err == nil {
 			return
 		}
-		l.Log.Debug("unknown which orders have ended", "parent", l.Parent.Name, "error", err)
+		l.Log.Debug("cannot ask the parent which orders have finished", "parent", l.Parent.Name, "error", err)
 		if slices.Contains(final, call.CodeOf(err)) || backoff.Wait(l.Life) != nil {
 			return
 		}
@@ -53,12 +53,14 @@ func (l *Link) cancelEndedOnce() error {
 		for _, r := range page {
 			// An order that does not wait has begun wherever it will, so a doubt is no reason to break it off.
 			if id := r.Run.Plan.Order.Job.String(); slices.Contains(out.Over, id) || r.Run.Plan.Wait && slices.Contains(out.Doubted, id) {
-				l.Log.Info("order withdrawn: it has ended at the parent", "job", r.Run.Plan.ID.String(), "parent", l.Parent.Name)
+				l.Log.Info("order withdrawn, because it is no longer running on the parent overlord", "job",
+					r.Run.Plan.ID.String(), "parent", l.Parent.Name)
 				l.Jobs.Withdraw(r, l.Parent.Name)
 			} else if r.Run.Plan.Steps != nil && slices.Contains(out.Doubted, id) {
 				r.StopAfterRestore()
 			} else if slices.Contains(out.GivenUp, id) {
-				l.Log.Info("order given up by the parent; only started calls go on", "job", r.Run.Plan.ID.String(),
+				l.Log.Info("the parent abandoned an order; only calls that have already started continue", "job",
+					r.Run.Plan.ID.String(),
 					"parent", l.Parent.Name)
 				r.RefuseUnstarted(l.Parent.Name)
 			}
@@ -72,13 +74,14 @@ func (l *Link) OrdersOver(ctx context.Context, s *session.Session, args []byte) 
 	var in session.OrdersArgs
 	var out session.OrdersResult
 	if s.Peer().Role != pki.Overlord {
-		return out, call.Errorf(call.NotFound, "minions may not call %q", session.MethodOrders)
+		return out, call.Errorf(call.NotFound, "machines may not call %q", session.MethodOrders)
 	}
 	if err := json.Unmarshal(args, &in); err != nil {
 		return out, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	if len(in.Jobs) > session.MaxOrders {
-		return out, call.Errorf(call.Invalid, "%d orders; at most %d are allowed", len(in.Jobs), session.MaxOrders)
+		return out, call.Errorf(call.Invalid, "too many orders in one request: %d (the limit is %d)",
+			len(in.Jobs), session.MaxOrders)
 	}
 	for _, text := range in.Jobs {
 		id, err := call.ParseJobID(text)

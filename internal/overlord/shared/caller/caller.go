@@ -102,6 +102,6 @@ func ViewOf(ctx context.Context) *policy.View {
 
 // ErrUnreadable names the right that the operator behind ctx lacks.
 func ErrUnreadable(ctx context.Context, r policy.Reading, machines string) error {
-	return call.Errorf(call.Denied, "operator %q lacks the right read: %s on %.300s; see: dominion whoami",
+	return call.Errorf(call.Denied, "operator %q does not have the right \"read: %s\" on %.300s; see: dominion whoami",
 		From(ctx).Name, r, machines)
 }

@@ -38,6 +38,6 @@ func (co *Core) MarkClock(ctx context.Context) {
 	mark := co.Clock.Mark()
 	err := co.Storage.DB.Update(ctx, func(tx *store.Tx) error { return metaClock.Set(ctx, tx, mark) })
 	if err != nil && ctx.Err() == nil {
-		co.Log.Debug("state of the clock not stored; trying again", "error", err)
+		co.Log.Debug("cannot store the state of the clock; trying again", "error", err)
 	}
 }

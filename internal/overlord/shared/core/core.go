@@ -88,7 +88,7 @@ func (co *Core) ListenSocket() (net.Listener, error) {
 	}
 	if err := os.Chmod(path, 0o600); err != nil {
 		ln.Close()
-		return nil, fmt.Errorf("protect the socket: %w", err)
+		return nil, fmt.Errorf("set the socket's permissions: %w", err)
 	}
 	return ln, nil
 }
@@ -100,12 +100,12 @@ func (co *Core) Reply(s *session.Session, id uint64, out any, err error) {
 		e, internal := apierr.ToPeer(err)
 		r.Detail = e.Message()
 		if internal {
-			co.Log.Error("request of a minion failed", "machine", s.Peer().Name, "error", err)
+			co.Log.Error("a request from a machine failed", "machine", s.Peer().Name, "error", err)
 		}
 	} else if r.Output, err = json.Marshal(out); err != nil {
 		r.Code = uint32(call.Internal)
 	}
 	if err := s.Reply(id, r); err != nil {
-		co.Log.Debug("reply not sent", "machine", s.Peer().Name, "error", err)
+		co.Log.Debug("cannot send a reply", "machine", s.Peer().Name, "error", err)
 	}
 }

@@ -205,7 +205,7 @@ func TestReplyKeepsInternalErrorsInTheLog(t *testing.T) {
 		}
 	}
 	log := keepLog(co)
-	if co.Reply(ours, 1000, nil, nil); !strings.Contains(log.String(), "reply not sent") {
+	if co.Reply(ours, 1000, nil, nil); !strings.Contains(log.String(), "cannot send a reply") {
 		t.Errorf("after a reply that nobody waits for, the log has %q", log)
 	}
 }

@@ -31,7 +31,7 @@ func (all PartList) Roster() RosterGuard {
 			return guard
 		}
 	}
-	panic("no part of the overlord guards the roster")
+	panic("the overlord was built without a component that enforces the roster")
 }
 
 // NoteJobStart calls Part.OnJobStart.

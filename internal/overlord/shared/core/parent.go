@@ -49,7 +49,8 @@ func OpenParent(dir *pki.Dir, cfg settings.Config) (*Parent, error) {
 	switch {
 	case cfg.Parent == "":
 	case cfg.Pin != p.Pin:
-		return nil, fmt.Errorf("pin: this state directory (%s) belongs to an overlord under the root %s, not %s; to join another fleet, give a fresh one with --state",
+		return nil, fmt.Errorf("pin: this state directory (%s) belongs to the fleet with the pin %s, not %s; to "+
+			"join another fleet, specify an empty directory with --state",
 			dir.Path(), p.Pin, cfg.Pin)
 	case cfg.Parent != p.Address:
 		p.Address = cfg.Parent

@@ -26,14 +26,16 @@ func TestOpenParent(t *testing.T) {
 	}{
 		{name: "an overlord of its own", cfg: settings.Config{}},
 		{name: "a fresh directory", cfg: at("a:1", noPin), want: "a:1"},
-		{name: "an old root", before: statedir.RootKey, cfg: at("a:1", noPin), err: "--parent needs a fresh one"},
-		{name: "half an old root", before: statedir.RootCert, cfg: at("a:1", noPin), err: "--parent needs a fresh one"},
+		{name: "an old root", before: statedir.RootKey, cfg: at("a:1", noPin), err: "--parent requires an unused " +
+			"directory"},
+		{name: "half an old root", before: statedir.RootCert, cfg: at("a:1", noPin), err: "--parent requires an " +
+			"unused directory"},
 		{name: "an old store", before: statedir.Store, cfg: at("a:1", noPin), err: "store.db"},
 		{name: "an old log key", before: statedir.LogKey, cfg: at("a:1", noPin), err: "log.key"},
 		{name: "started again without flags", first: new(at("a:1", noPin)), cfg: settings.Config{}, want: "a:1"},
 		{name: "started again with the same flags", first: new(at("a:1", noPin)), before: statedir.TLSKey, cfg: at("a:1", noPin), want: "a:1"},
 		{name: "the parent has moved", first: new(at("a:1", noPin)), cfg: at("b:2", noPin), want: "b:2"},
-		{name: "another fleet", first: new(at("a:1", noPin)), cfg: at("a:1", other), err: "under the root " + noPin},
+		{name: "another fleet", first: new(at("a:1", noPin)), cfg: at("a:1", other), err: "with the pin " + noPin},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir, err := pki.OpenDir(filepath.Join(t.TempDir(), "state"))

@@ -205,6 +205,6 @@ func (d *Sender) logFirstFailure(p *peer, err error) {
 	case d.kind.LogFailure != nil:
 		d.kind.LogFailure(name, err)
 	default:
-		d.co.Log.Warn("state not delivered", "what", d.kind.Subject, "machine", name, "error", err)
+		d.co.Log.Warn("cannot send an update to a machine", "what", d.kind.Subject, "machine", name, "error", err)
 	}
 }

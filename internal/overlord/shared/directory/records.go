@@ -115,10 +115,10 @@ func (r *Records) Extends(old *Records) bool {
 func (r *Records) Apply(pages []session.DirectoryResult, room int) (*Records, error) {
 	first := pages[0]
 	if len(first.Version) > maxVersion {
-		return nil, errMalformed("the version has %d bytes", len(first.Version))
+		return nil, errMalformed("the version is too long (%d bytes)", len(first.Version))
 	}
 	if len(first.Key) > maxKey {
-		return nil, errMalformed("the key has %d bytes", len(first.Key))
+		return nil, errMalformed("the key is too long (%d bytes)", len(first.Key))
 	}
 
 	next := &Records{Via: r.Via, machines: make(map[string]*Record)}
@@ -136,7 +136,7 @@ func (r *Records) Apply(pages []session.DirectoryResult, room int) (*Records, er
 
 	for _, page := range pages {
 		if page.IsChange != first.IsChange {
-			return nil, errMalformed("its pages do not fit together")
+			return nil, errMalformed("the pages of the response are inconsistent")
 		}
 		if err := next.addPage(page, room); err != nil {
 			return nil, err
@@ -151,7 +151,8 @@ func errMalformed(format string, args ...any) error {
 
 // ErrTooManyRecords returns the error for a branch that exceeds MaxBranchRecords.
 func ErrTooManyRecords() error {
-	return call.Errorf(call.TooMany, "the labels and groups of its branch have more than %d MiB", MaxBranchRecords>>20)
+	return call.Errorf(call.TooMany, "the labels and groups below this sub-overlord exceed the limit of %d MiB",
+		MaxBranchRecords>>20)
 }
 
 func (r *Records) setCatalogue(c session.GroupCatalogue) error {

@@ -85,14 +85,14 @@ func TestDamagedKeyStopsTheStart(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []damagedFile{
 		{statedir.RootKey, remove, "one of ca/root.key and ca/root.crt is missing"},
-		{statedir.RootKey, putOtherKey, "ca/root.key does not belong to ca/root.crt"},
+		{statedir.RootKey, putOtherKey, "ca/root.key does not match the certificate ca/root.crt"},
 		{statedir.RootKey, garble, "read ca/root.key"},
 		{statedir.RootCert, garble, "read ca/root.crt"},
 		{statedir.RootCert, block, "is a directory"},
 		{statedir.LogKey, block, "is a directory"},
 		{statedir.LogKey, garble, "log.key: no PEM block"},
 		{statedir.LogKey, putEmptyKey, "log.key: asn1"},
-		{statedir.LogKey, putOtherKey, "is not an Ed25519 key"},
+		{statedir.LogKey, putOtherKey, "expected an Ed25519 key"},
 		{statedir.FormerCerts, garble, "renew the issuing CA: read ca/former.crt"},
 		{statedir.FormerCerts, block, "is a directory"},
 		{statedir.IssuingKey, garble, "renew the issuing CA: read ca/issuing.key"},
@@ -163,7 +163,7 @@ func TestRootThatCannotBeSavedIsNotUsed(t *testing.T) {
 	t.Parallel()
 	k := loadKeys(t, emptyDir(t))
 	block(t, k.dir, statedir.RootCert)
-	wantError(t, k.Renew(time.Now().Add(8*aYear)), "sign the root again")
+	wantError(t, k.Renew(time.Now().Add(8*aYear)), "renew the root certificate")
 	if !k.NewestRoot().Equal(k.RootCert) {
 		t.Error("a root is in force that is not on the disk")
 	}

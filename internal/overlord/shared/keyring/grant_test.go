@@ -60,8 +60,8 @@ func TestSubOverlordRefusesDamagedKeys(t *testing.T) {
 		{statedir.LogKey, garble, "read log.key"},
 		{statedir.RootCert, remove, "no such file"},
 		{statedir.IssuingCert, garble, "read ca/issuing.crt"},
-		{statedir.TLSKey, putOtherKey, "does not belong to its key"},
-		{statedir.IssuingKey, remove, "does not belong to its key"},
+		{statedir.TLSKey, putOtherKey, "does not match its key"},
+		{statedir.IssuingKey, remove, "does not match its key"},
 		{statedir.RootCert, putOtherRoot, "read ca/issuing.crt"},
 	} {
 		t.Run(tt.file, func(t *testing.T) {

@@ -55,7 +55,7 @@ func Disown(dir *pki.Dir) (bool, error) {
 func (k *Keys) EndDisowning() error {
 	k.Disowned = false
 	if err := k.dir.Root().Remove(statedir.Disowned); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("take the new issuing CA into use: %w", err)
+		return fmt.Errorf("activate the new issuing CA: %w", err)
 	}
 	return nil
 }
@@ -64,14 +64,15 @@ func (k *Keys) EndDisowning() error {
 func (k *Keys) VerifyMinion(leaf *x509.Certificate, verify func([]*x509.Certificate) (pki.Verified, error)) error {
 	issuer := k.IssuerOf(leaf)
 	if issuer == nil {
-		return call.Errorf(call.Denied, "the certificate was not granted by this overlord (issuer %q)", leaf.Issuer.CommonName)
+		return call.Errorf(call.Denied, "the certificate was not issued by this overlord (issuer %q)",
+			leaf.Issuer.CommonName)
 	}
 	v, err := verify([]*x509.Certificate{leaf, issuer})
 	if err != nil {
 		return err
 	}
 	if v.Identity.Role != pki.Minion {
-		return call.Errorf(call.Denied, "%s is not a minion", v.Identity)
+		return call.Errorf(call.Denied, "%s is not a machine", v.Identity)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func TestRemovedIssuersStayDisownedUntilTheNewOneIsStored(t *testing.T) {
 	check("after its end", false)
 
 	block(t, k.dir, statedir.Disowned)
-	wantError(t, k.EndDisowning(), "take the new issuing CA into use")
+	wantError(t, k.EndDisowning(), "activate the new issuing CA")
 }
 
 func TestOnlyMachinesOfOurIssuersAreAdmitted(t *testing.T) {

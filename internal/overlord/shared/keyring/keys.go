@@ -110,7 +110,7 @@ func (k *Keys) storeNeverOpened() bool {
 
 // errHalf means that a key and its certificate do not match or one is missing, as after a crash between
 // the two writes. Callers recreate the pair where that is safe.
-var errHalf = errors.New("half of a pair")
+var errHalf = errors.New("incomplete key pair")
 
 // readPair reads a key and its certificate. The error wraps fs.ErrNotExist only if both are missing.
 func (k *Keys) readPair(keyFile, certFile string) (crypto.Signer, *x509.Certificate, error) {
@@ -131,7 +131,7 @@ func (k *Keys) readPair(keyFile, certFile string) (crypto.Signer, *x509.Certific
 		return nil, nil, fmt.Errorf("read %s: %w", certFile, err)
 	}
 	if !key.PublicKey.Equal(certs[0].PublicKey) {
-		return nil, nil, fmt.Errorf("%w: %s does not belong to %s", errHalf, keyFile, certFile)
+		return nil, nil, fmt.Errorf("%w: the key %s does not match the certificate %s", errHalf, keyFile, certFile)
 	}
 	return key, certs[0], nil
 }
@@ -152,11 +152,11 @@ func (k *Keys) loadLogKey() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		_, key, err := ed25519.GenerateKey(rand.Reader)
 		if err != nil {
-			return fmt.Errorf("make log key: %w", err)
+			return fmt.Errorf("create the audit log key: %w", err)
 		}
 		der, err := x509.MarshalPKCS8PrivateKey(key)
 		if err != nil {
-			return fmt.Errorf("make log key: %w", err)
+			return fmt.Errorf("create the audit log key: %w", err)
 		}
 		k.LogKey = key
 		return k.dir.WriteFile(statedir.LogKey, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
@@ -174,7 +174,7 @@ func (k *Keys) loadLogKey() error {
 	}
 	ed, ok := key.(ed25519.PrivateKey)
 	if !ok {
-		return fmt.Errorf("read %s: a %T is not an Ed25519 key", statedir.LogKey, key)
+		return fmt.Errorf("read %s: expected an Ed25519 key, found %T", statedir.LogKey, key)
 	}
 	k.LogKey = ed
 	return nil

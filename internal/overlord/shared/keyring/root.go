@@ -36,7 +36,7 @@ func (k *Keys) RenewRoot(root *pki.Authority, now time.Time) (*pki.Authority, er
 		err = k.dir.WriteFile(statedir.RootCert, pki.MarshalCerts(next.Cert))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("sign the root again: %w", err)
+		return nil, fmt.Errorf("renew the root certificate: %w", err)
 	}
 	return next, nil
 }

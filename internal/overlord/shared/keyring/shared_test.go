@@ -18,8 +18,8 @@ func TestJoinedHostRefusesDamagedKeys(t *testing.T) {
 		{statedir.RootCert, remove, "no such file"},
 		{statedir.RootCert, garble, "read ca/root.crt"},
 		{statedir.LogKey, garble, "read log.key"},
-		{statedir.IssuingKey, putOtherKey, "ca/issuing.key does not belong"},
-		{statedir.TLSKey, putOtherKey, "tls.key does not belong"},
+		{statedir.IssuingKey, putOtherKey, "ca/issuing.key does not match"},
+		{statedir.TLSKey, putOtherKey, "tls.key does not match"},
 		{statedir.FormerCerts, garble, "read ca/former.crt"},
 	} {
 		t.Run(tt.file, func(t *testing.T) {

@@ -58,7 +58,8 @@ func (k *Keys) loadSubCerts() error {
 		}
 	}
 	if !k.Sub.TLS.PublicKey.Equal(leaf[0].PublicKey) || !k.Sub.Issuing.PublicKey.Equal(issuing[0].PublicKey) {
-		return fmt.Errorf("%s or %s does not belong to its key; restore it from backup", statedir.TLSCert, statedir.IssuingCert)
+		return fmt.Errorf("%s or %s does not match its key; restore it from backup",
+			statedir.TLSCert, statedir.IssuingCert)
 	}
 	if err := pki.VerifyIssuing(root[0], issuing[0]); err != nil {
 		return fmt.Errorf("read %s: %w", statedir.IssuingCert, err)

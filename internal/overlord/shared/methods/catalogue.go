@@ -115,7 +115,7 @@ func (c *Catalogue) Arrived(s *session.Session) {
 			if err == nil {
 				return
 			}
-			c.Log.Warn("a machine's methods are not known", "machine", s.Peer().Name, "error", err)
+			c.Log.Warn("cannot fetch a machine's list of methods", "machine", s.Peer().Name, "error", err)
 			if !errors.Is(err, errOfferLate) && call.CodeOf(err) != call.Busy {
 				return
 			}
@@ -173,7 +173,7 @@ func (c *Catalogue) assignIfKnownLocked(machine string, digest []byte) bool {
 // fetchOffer fetches a machine's offer, or waits for a running fetch of the same digest.
 func (c *Catalogue) fetchOffer(ctx context.Context, s *session.Session, digest []byte) error {
 	if len(digest) != len(offerDigest{}) {
-		return call.Errorf(call.Invalid, "a digest of %d bytes", len(digest))
+		return call.Errorf(call.Invalid, "the digest of its method list has the wrong length (%d bytes)", len(digest))
 	}
 	d := offerDigest(digest)
 	for {
@@ -220,19 +220,19 @@ func (c *Catalogue) pullOffer(ctx context.Context, s *session.Session, d offerDi
 	}
 	var r session.OfferResult
 	if err := json.Unmarshal(out, &r); err != nil {
-		return call.Errorf(call.Invalid, "its offer cannot be read: %v", err)
+		return call.Errorf(call.Invalid, "its method list cannot be read: %v", err)
 	}
 	if sha256.Sum256(r.Offer) != d {
-		return call.Errorf(call.Invalid, "its offer is not the one that it announced")
+		return call.Errorf(call.Invalid, "its method list does not match the digest that it announced")
 	}
 	parsed, err := module.ParseOffer(r.Offer)
 	if err != nil {
-		return call.Errorf(call.Invalid, "its offer: %v", err)
+		return call.Errorf(call.Invalid, "its method list is invalid: %v", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.size+len(r.Offer) > maxOffers {
-		return call.Errorf(call.Busy, "machines offer more than %d bytes of methods", maxOffers)
+		return call.Errorf(call.Busy, "the method lists of all machines exceed the limit of %d bytes", maxOffers)
 	}
 	if name := s.Peer().Name; c.last[name] == string(d[:]) { // otherwise its offer has changed meanwhile
 		known := &offer{Offer: parsed, size: len(r.Offer)}

@@ -111,7 +111,7 @@ func (c *Catalogue) Modules(name string) (*apipb.ModulesResponse, error) {
 		}
 	}
 	if len(schemas)+len(out.Disabled) == 0 {
-		return nil, call.Errorf(call.NotFound, "there is no module or method %q; list them with: dominion modules", name)
+		return nil, call.Errorf(call.NotFound, "module or method %q not found; list them with: dominion modules", name)
 	}
 	if schemas == nil {
 		schemas = []module.Schema{}

@@ -162,13 +162,14 @@ func TestBadOfferIsRefusedWithItsReason(t *testing.T) {
 			t.Errorf("Learn = %v; want %v with %q", err, code, text)
 		}
 	}
-	refused([]byte("short"), answerWith(offer), call.Invalid, "a digest of 5 bytes")
+	refused([]byte("short"), answerWith(offer), call.Invalid, "wrong length (5 bytes)")
 	refused(sum(offer), &fleetpb.Result{Code: uint32(call.Failed), Detail: "no modules"}, call.Failed, "no modules")
 	refused(sum(offer), &fleetpb.Result{Output: []byte("[")}, call.Invalid, "cannot be read")
-	refused(sum(offer), answerWith(readMethod(t, "raid.wipe")), call.Invalid, "not the one that it announced")
-	refused(sum([]byte("x")), answerWith([]byte("x")), call.Invalid, "its offer: ")
+	refused(sum(offer), answerWith(readMethod(t, "raid.wipe")), call.Invalid, "does not match the digest that it "+
+		"announced")
+	refused(sum([]byte("x")), answerWith([]byte("x")), call.Invalid, "its method list is invalid: ")
 	c.size = maxOffers
-	refused(sum(offer), answerWith(offer), call.Busy, "machines offer more than")
+	refused(sum(offer), answerWith(offer), call.Busy, "exceed the limit of")
 	wantOffered(t, c, "")
 }
 

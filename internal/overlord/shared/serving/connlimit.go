@@ -102,11 +102,11 @@ func (d *ConnLimit) leave(c net.Conn) {
 // LimitPeerCerts refuses oversized client chains, which stay in memory as long as the connection.
 func LimitPeerCerts(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) > 3 {
-		return errors.New("more certificates than a chain has here")
+		return errors.New("the client's certificate chain is too long")
 	}
 	for _, c := range cs.PeerCertificates {
 		if len(c.Raw) > maxShown {
-			return errors.New("a certificate that is too large")
+			return errors.New("a client certificate is too large")
 		}
 	}
 	return nil

@@ -33,7 +33,8 @@ func (c *ListenerLimit) Accept() (net.Conn, error) {
 		if err == nil && c.conns.Take(ap.Addr(), maxBootConns, maxBootSource) {
 			return &countedConn{Conn: conn, leave: sync.OnceFunc(func() { c.conns.Free(ap.Addr()) })}, nil
 		}
-		c.log.Debug("connection of a booting node refused: too many", "from", conn.RemoteAddr().String())
+		c.log.Debug("refused a connection from a booting node: too many connections", "from",
+			conn.RemoteAddr().String())
 		conn.Close()
 	}
 }

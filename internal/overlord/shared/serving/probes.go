@@ -62,5 +62,6 @@ func AskProbe(ctx context.Context, socket, path string) error {
 	case response.StatusCode == http.StatusServiceUnavailable && path == PathReady:
 		return ErrNotReady
 	}
-	return fmt.Errorf("the overlord answers with status %d; it may be older than this program", response.StatusCode)
+	return fmt.Errorf("the overlord responded with HTTP status %d; it may be older than this program",
+		response.StatusCode)
 }

@@ -122,7 +122,8 @@ func (f *Fleet) CloneEvents(open []store.Event, now time.Time, after time.Durati
 			continue
 		}
 		if delete(untold, e.Machine); f.clones[e.Machine] == nil {
-			due = append(due, store.Event{Machine: e.Machine, Name: CloneEvent, Text: "no second machine uses its certificate any more", Since: now})
+			due = append(due, store.Event{Machine: e.Machine, Name: CloneEvent, Text: "its certificate is no longer " +
+				"used by a second machine", Since: now})
 		}
 	}
 	for name, c := range untold {

@@ -343,7 +343,7 @@ func (f *Fleet) State(name string) (State, bool) {
 		st := *m
 		if st.Session == nil && !st.ends.IsZero() && time.Now().After(st.ends) {
 			st.Reason = fmt.Sprintf("its certificate expired on %s; when it connects again, it gets a new one, or "+
-				"its request waits in: dominion cert pending", st.ends.UTC().Format(time.DateOnly))
+				"its request appears in: dominion cert pending", st.ends.UTC().Format(time.DateOnly))
 		}
 		return st, true
 	}
@@ -371,7 +371,7 @@ func (f *Fleet) SetDial(name, address string) error {
 	defer f.mu.Unlock()
 	m := f.known[name]
 	if m == nil {
-		return call.Errorf(call.NotFound, "no machine %q; dominion machines lists them", name)
+		return call.Errorf(call.NotFound, "machine %q not found; list machines with: dominion machines", name)
 	}
 	m.DialAddress = address
 	return nil

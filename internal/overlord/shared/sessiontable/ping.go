@@ -42,7 +42,7 @@ func (p *pinger) Result(s *session.Session, _ uint64, _ []byte) {
 func (p *pinger) Lost(s *session.Session, _ uint64, _ error) {
 	name := s.Peer().Name
 	if newer := p.fleet.Session(name); newer == nil || newer == s || p.fleet.WithSession(name, p.start) != nil {
-		p.answer(name, call.SessionLost, "the connection ended before the answer")
+		p.answer(name, call.SessionLost, "the connection closed before the machine responded")
 	}
 }
 

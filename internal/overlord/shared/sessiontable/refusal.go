@@ -41,7 +41,7 @@ func (r *refusal) Why(now time.Time) string {
 	case r.ahead < -call.Tolerance:
 		return fmt.Sprintf("refuses every order: its clock is %s behind this overlord's", r.ahead.Abs().Round(time.Second))
 	case r.audit != "":
-		return "refuses every order, as it does not accept the audit log: " + r.audit
+		return "refuses every order, because it does not accept the audit log: " + r.audit
 	case r.own != "":
 		return "refuses every order that changes something: " + r.own
 	case r.birth.Sub(now) > call.Tolerance:
@@ -183,5 +183,6 @@ func (f *Fleet) RefusedByMost(now time.Time) string {
 	if refuse < leastMost || 2*refuse <= f.up {
 		return ""
 	}
-	return truncate.Line(fmt.Sprintf("%d of %d connected machines refuse orders; look at this overlord, and at its clock first: %s", refuse, f.up, why), event.MaxText)
+	return truncate.Line(fmt.Sprintf("%d of %d connected machines refuse orders; check this overlord, starting with "+
+		"its clock: %s", refuse, f.up, why), event.MaxText)
 }

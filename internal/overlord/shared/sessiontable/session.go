@@ -26,7 +26,7 @@ func ResultError(body []byte) string {
 	var r fleetpb.Result
 	switch err := proto.Unmarshal(body, &r); {
 	case err != nil:
-		return "its answer cannot be read"
+		return "its response cannot be read"
 	case r.Code != 0:
 		return truncate.Bytes(call.Code(r.Code).String()+": "+r.Detail, 300)
 	}

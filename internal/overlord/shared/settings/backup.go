@@ -29,7 +29,7 @@ func (c BackupConfig) WithDefaults() (BackupConfig, error) {
 	case !filepath.IsAbs(c.Dir):
 		return c, fmt.Errorf("backup: dir: %q is not an absolute path", c.Dir)
 	case c.Keep < 0:
-		return c, fmt.Errorf("backup: keep: %d is less than 1", c.Keep)
+		return c, fmt.Errorf("backup: keep: %d is too small (the minimum is 1)", c.Keep)
 	}
 	return c, nil
 }

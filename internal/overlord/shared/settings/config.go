@@ -293,24 +293,24 @@ func (c Config) WithDefaults() (Config, error) {
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(c.LogLevel)); err != nil {
-		return c, fmt.Errorf("log_level: %q is not debug, info, warn or error", c.LogLevel)
+		return c, fmt.Errorf("log_level: %q is not a valid level; use debug, info, warn or error", c.LogLevel)
 	}
 	if c.Level != nil {
 		c.Level.Set(level)
 	}
 	if c.MaxJobs < 0 {
-		return c, fmt.Errorf("max_jobs: %d is less than 1", c.MaxJobs)
+		return c, fmt.Errorf("max_jobs: %d is too small (the minimum is 1)", c.MaxJobs)
 	}
 	if c.Blobs.Max < 0 {
-		return c, fmt.Errorf("blobs.max: %d is less than 0", c.Blobs.Max)
+		return c, fmt.Errorf("blobs.max: %d is too small (the minimum is 0)", c.Blobs.Max)
 	}
 	if c.Guard < 0 {
-		return c, fmt.Errorf("guard: %d is less than 1", c.Guard)
+		return c, fmt.Errorf("guard: %d is too small (the minimum is 1)", c.Guard)
 	}
 	if c.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return c, fmt.Errorf("name: ask the host for its name: %w", err)
+			return c, fmt.Errorf("name: cannot get the host name: %w", err)
 		}
 		c.Name, c.hostNamed = host, true
 	}
@@ -381,14 +381,14 @@ func (c *Config) checkParent() error {
 	key, to := "parent", &c.Parent
 	switch {
 	case c.Parent != "" && c.Join != "":
-		return fmt.Errorf("parent, join: an overlord with a parent has no other hosts")
+		return fmt.Errorf("parent, join: specify only one of them; a sub-overlord cannot have standby hosts")
 	case c.Join != "" && c.Store == "":
-		return fmt.Errorf("join: several hosts need one store; give store: the URL of its PostgreSQL database")
+		return fmt.Errorf("join: the hosts must share one store; set store to the URL of the PostgreSQL database")
 	case c.Join != "":
 		key, to = "join", &c.Join
 	case c.Parent == "":
 		if c.Pin != "" || c.TokenFile != "" {
-			return fmt.Errorf("pin, token_file: they need parent or join; give that address too")
+			return fmt.Errorf("pin, token_file: these settings require parent or join; set that address too")
 		}
 		return nil
 	}
@@ -404,7 +404,8 @@ func (c *Config) checkParent() error {
 	}
 	*to = strings.Join(hosts, ",")
 	if c.Pin == "" {
-		return fmt.Errorf("pin: with %s the pin of the fleet's root is needed; dominion pin prints it there", key)
+		return fmt.Errorf("pin: the fleet's pin is required when %s is set; on the other overlord, run: dominion pin",
+			key)
 	}
 	if err := pki.CheckPin(c.Pin); err != nil {
 		return fmt.Errorf("pin: %w", err)
@@ -426,7 +427,8 @@ func (c Config) checkAutosign() error {
 		}
 		for _, n := range r.Networks {
 			if _, err := netip.ParsePrefix(n); err != nil {
-				return fmt.Errorf("autosign rule %d: networks: %q is not a network such as 10.0.0.0/8", i+1, n)
+				return fmt.Errorf("autosign rule %d: networks: %q is not a valid network; use CIDR notation, such "+
+					"as 10.0.0.0/8", i+1, n)
 			}
 		}
 	}
@@ -445,7 +447,8 @@ func loopback(host string) bool {
 // and the audit log is signed with it.
 func (c *Config) KeepName(first string) error {
 	if first != "" && first != c.Name && !c.hostNamed {
-		return fmt.Errorf("name: this overlord has been %q since its first start, and its minions accept no other name; it cannot become %q", first, c.Name)
+		return fmt.Errorf("name: this overlord has been named %q since its first start, and its machines accept no "+
+			"other name; it cannot be renamed to %q", first, c.Name)
 	}
 	c.Name = cmp.Or(first, c.Name)
 	return nil

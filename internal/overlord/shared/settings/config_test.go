@@ -15,7 +15,7 @@ import (
 func TestWrongValueIsNamedByItsKey(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"log_level: loud":                         `log_level: "loud" is not debug`,
+		"log_level: loud":                         `log_level: "loud" is not a valid level`,
 		"max_jobs: -1":                            "max_jobs: -1",
 		"guard: -1":                               "guard: -1",
 		"name: a b":                               "name: ",
@@ -31,7 +31,7 @@ func TestWrongValueIsNamedByItsKey(t *testing.T) {
 		"groups: {dir: here}":                     "groups: dir: ",
 		"hooks: {dir: here}":                      "hooks: dir: ",
 		"hooks: {proxy: 'ftp://proxy'}":           "hooks: proxy: ",
-		"hooks: {proxy: 'http://a:b@proxy:80'}":   "others can read this file",
+		"hooks: {proxy: 'http://a:b@proxy:80'}":   "other users can read this file",
 		"hooks: {allow_networks: [here]}":         "hooks: allow_networks: ",
 		"address: a b":                            "address: ",
 		"autosign: [{networks: [10.0.0.0/8]}]":    "autosign rule 1: names is missing",
@@ -77,7 +77,7 @@ func TestOverlordKeepsItsFirstName(t *testing.T) {
 		t.Errorf("on a renamed host it is %q, %v; want first", unnamed.Name, err)
 	}
 	named := Config{Name: "second"}
-	if err := named.KeepName("first"); err == nil || !strings.Contains(err.Error(), `cannot become "second"`) {
+	if err := named.KeepName("first"); err == nil || !strings.Contains(err.Error(), `cannot be renamed to "second"`) {
 		t.Errorf("KeepName = %v; want a refusal", err)
 	}
 }
@@ -126,7 +126,7 @@ func TestNodesFilesStayApartFromTheKeys(t *testing.T) {
 		{files: "state", state: "state", off: true},
 		{files: "state", state: "state", want: "nodes would read the overlord's keys"},
 		{files: "here", state: "state", want: "nodes would read the overlord's keys"},
-		{files: "state/ca/x", state: "state", want: "holds the overlord's own files"},
+		{files: "state/ca/x", state: "state", want: "contains the overlord's own files"},
 		{files: "dead", state: "state", want: "provision.statedir: " + dir + "/dead is a dangling"},
 		{files: "other", state: "dead", want: "state: " + dir + "/dead is a dangling"},
 	} {

@@ -45,14 +45,15 @@ func (c HooksConfig) Site() (s notify.Site, err error) {
 			return s, fmt.Errorf("hooks: proxy: %w", err)
 		}
 		if s.Proxy.User != nil {
-			return s, errors.New("hooks: proxy: others can read this file; give a proxy with a login " +
-				"to each destination: dominion alert add --proxy @FILE")
+			return s, errors.New("hooks: proxy: a login is not allowed here, because other users can read this " +
+				"file; set such a proxy for each destination instead: dominion alert add --proxy @FILE")
 		}
 	}
 	for _, text := range c.AllowNetworks {
 		network, err := netip.ParsePrefix(text)
 		if err != nil {
-			return s, fmt.Errorf("hooks: allow_networks: %q is not a network such as 127.0.0.1/32", text)
+			return s, fmt.Errorf("hooks: allow_networks: %q is not a valid network; use CIDR notation, such as "+
+				"127.0.0.1/32", text)
 		}
 		s.Allowed = append(s.Allowed, network)
 	}

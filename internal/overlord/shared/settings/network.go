@@ -22,7 +22,7 @@ func (c Config) ParentDialer() dial.Dialer {
 
 func (c Config) checkNetwork() error {
 	if c.ParentProxy != "" && c.Parent == "" {
-		return errors.New("parent_proxy: it needs parent; give that address too")
+		return errors.New("parent_proxy: this setting requires parent; set that address too")
 	}
 	if _, err := dial.NewProxy("parent_proxy", c.ParentProxy, c.ParentProxyLoginFile); err != nil {
 		return err
@@ -41,7 +41,8 @@ func parseBalancers(texts []string) (networks []netip.Prefix, err error) {
 		case err != nil:
 			return nil, fmt.Errorf("proxy_protocol_from: %q is not an IP address or a network like 10.0.0.0/28", text)
 		case network.Bits() == 0:
-			return nil, fmt.Errorf("proxy_protocol_from: with %q anybody could claim any address; list balancers", text)
+			return nil, fmt.Errorf("proxy_protocol_from: %q would let any client claim any address; list only your "+
+				"load balancers", text)
 		}
 		networks = append(networks, network)
 	}

@@ -14,10 +14,10 @@ func TestNetworkKeys(t *testing.T) {
 	}
 	parent := Config{Parent: "top", Pin: "sha256:" + strings.Repeat("0", 64), ParentProxy: "http://ann:s3cret@proxy"}
 	for want, c := range map[string]Config{
-		`"lb1" is not an IP address`:      from("lb1"),
-		"anybody could claim any address": from("0.0.0.0/0"),
-		"parent_proxy: it needs parent":   {ParentProxy: "proxy:3128"},
-		"in parent_proxy_login_file":      parent,
+		`"lb1" is not an IP address`:                 from("lb1"),
+		"any client claim any address":               from("0.0.0.0/0"),
+		"parent_proxy: this setting requires parent": {ParentProxy: "proxy:3128"},
+		"in parent_proxy_login_file":                 parent,
 	} {
 		c.Name = "dc1"
 		if err := c.Check(); err == nil || !strings.Contains(err.Error(), want) {

@@ -21,12 +21,12 @@ func TestSettleParent(t *testing.T) {
 		{Config{Parent: "10.0.0.1:7", Pin: noPin}, "10.0.0.1:7"},
 		{Config{Parent: "a, b:7", Pin: noPin}, "a:51235,b:7"},
 		{Config{Parent: "a,,b", Pin: noPin}, `parent: "" is not host:port`},
-		{Config{Parent: "top"}, "the pin of the fleet's root is needed"},
+		{Config{Parent: "top"}, "the fleet's pin is required"},
 		{Config{Parent: "top", Pin: "x"}, "pin: not a valid pin"},
 		{Config{Parent: "a b", Pin: noPin}, "is not host:port"},
 		{Config{Parent: ":7", Pin: noPin}, "is not host:port"},
-		{Config{Pin: noPin}, "give that address too"},
-		{Config{TokenFile: "f"}, "give that address too"},
+		{Config{Pin: noPin}, "set that address too"},
+		{Config{TokenFile: "f"}, "set that address too"},
 		{Config{Confd: minion.Confd{Listen: "a b"}}, "confd: listen:"},
 	} {
 		c := tt.cfg

@@ -102,7 +102,7 @@ type ApproveRule struct {
 func (a *ApproveRules) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind == yaml.ScalarNode {
 		if n.Value != "all" {
-			return fmt.Errorf("%q is neither all nor a list of {mac, network}", n.Value)
+			return fmt.Errorf("invalid value %q; expected \"all\" or a list of {mac, network}", n.Value)
 		}
 		*a = ApproveRules{{MAC: "*"}}
 		return nil
@@ -123,7 +123,7 @@ func (c *ProvisionConfig) applyDefaults(state string) error {
 		return err
 	}
 	if _, _, err := net.SplitHostPort(c.Listen); err != nil {
-		return fmt.Errorf("provision.listen: %q is not host:port", c.Listen)
+		return fmt.Errorf("provision.listen: %q is not a valid address; expected host:port", c.Listen)
 	}
 	if err := boot.CheckArgs(c.KernelArgs); err != nil {
 		return fmt.Errorf("provision.kernel_args: %w", err)
@@ -138,7 +138,7 @@ func (c *ProvisionConfig) applyDefaults(state string) error {
 		return fmt.Errorf("provision.shell: %q is not an absolute path", c.Shell)
 	}
 	if c.VNFS.Method != "http" && c.VNFS.Method != "nfs" {
-		return fmt.Errorf("provision.vnfs.method: %q is not http or nfs", c.VNFS.Method)
+		return fmt.Errorf("provision.vnfs.method: %q is not a valid method; use http or nfs", c.VNFS.Method)
 	}
 	for _, key := range c.Labels {
 		if err := label.CheckKey(key); err != nil {
@@ -169,7 +169,7 @@ func (c *ProvisionConfig) checkStates() error {
 		init = init || s == provision.StateInit
 	}
 	if !init {
-		return errors.New("provision.states: init is missing; nodes are provisioned in it")
+		return errors.New("provision.states: the state init is required, because nodes are provisioned in it")
 	}
 	return nil
 }
@@ -184,10 +184,10 @@ func (c *ProvisionConfig) ApprovalRules() ([]provision.Rule, error) {
 	out := make([]provision.Rule, len(c.Approve))
 	for i, r := range c.Approve {
 		if r == (ApproveRule{}) {
-			return nil, fmt.Errorf("provision.approve: rule %d is empty; to approve every node, write approve: all", i+1)
+			return nil, fmt.Errorf("provision.approve: rule %d is empty; to approve every node, use approve: all", i+1)
 		}
 		if _, err := path.Match(strings.ToUpper(r.MAC), ""); err != nil {
-			return nil, fmt.Errorf("provision.approve: rule %d: mac: %q is not a glob", i+1, r.MAC)
+			return nil, fmt.Errorf("provision.approve: rule %d: mac: %q is not a valid glob", i+1, r.MAC)
 		}
 		out[i].MAC = r.MAC
 		if r.Network == "" {
@@ -195,7 +195,8 @@ func (c *ProvisionConfig) ApprovalRules() ([]provision.Rule, error) {
 		}
 		p, err := netip.ParsePrefix(r.Network)
 		if err != nil {
-			return nil, fmt.Errorf("provision.approve: rule %d: network: %q is not a network such as 10.0.0.0/8", i+1, r.Network)
+			return nil, fmt.Errorf("provision.approve: rule %d: network: %q is not a valid network; use CIDR "+
+				"notation, such as 10.0.0.0/8", i+1, r.Network)
 		}
 		out[i].Network = p.Masked()
 	}
@@ -222,7 +223,7 @@ func CheckOutsideState(statedir, state string) error {
 		return nil
 	}
 	if head, _, _ := strings.Cut(own, "/"); head == "ca" || head == "minion" {
-		return fmt.Errorf("provision.statedir: %s holds the overlord's own files", statedir)
+		return fmt.Errorf("provision.statedir: %s contains the overlord's own files", statedir)
 	}
 	return nil
 }

@@ -38,15 +38,17 @@ func (c *RetentionConfig) check() error {
 		value time.Duration
 	}{{"results", results}, {"audit", time.Duration(c.Audit)}} {
 		if d.value != 0 && d.value < time.Second {
-			return fmt.Errorf("retention: %s: %s is less than a second; 0 keeps all", d.key, d.value)
+			return fmt.Errorf("retention: %s: %s is less than a second; use 0 to keep everything", d.key, d.value)
 		}
 	}
 	limited := c.Audit > 0 || c.AuditSize > 0
 	switch {
 	case limited && results == 0:
-		return errors.New("retention: the audit log vouches for results, so it can't be limited while results are kept for ever")
+		return errors.New("retention: the audit log cannot be limited while results are kept forever, because " +
+			"results need their audit records")
 	case c.Audit > 0 && time.Duration(c.Audit) < results:
-		return fmt.Errorf("retention: audit: %s is less than the %s of results; results need their audit records", time.Duration(c.Audit), results)
+		return fmt.Errorf("retention: audit: %s is shorter than the retention of results (%s); results need their "+
+			"audit records", time.Duration(c.Audit), results)
 	}
 	return nil
 }

@@ -115,7 +115,8 @@ func (c SSOConfig) FindMistakes() (mistakes []string) {
 			mistakes = append(mistakes, fmt.Sprintf("sso.groups: %q is read as the team %s and the group %q; "+
 				"put a team before an LDAP name: %q", entry, team, group, "TEAM="+entry))
 		case i > 0 && ldapHead().MatchString(string(c.Groups[i-1])) && ldapNextPart().MatchString(string(entry)):
-			mistakes = append(mistakes, fmt.Sprintf("sso.groups: %q is an entry of its own, and admits the group %q; "+
+			mistakes = append(mistakes, fmt.Sprintf("sso.groups: %q is read as a separate entry, and admits the "+
+				"group %q; "+
 				`put an LDAP name in quotes, after a team: "TEAM=CN=ops,OU=groups"`, entry, group))
 		}
 	}
@@ -149,22 +150,23 @@ func (c SSOConfig) check(isSub bool) error {
 	forPeople := c.Issuer != "" || c.ClientID != "" || len(c.Groups) > 0 || c.ClientSecret != "" || c.UserInfo
 	switch {
 	case c.IsOn() && isSub:
-		return errors.New("operators log in at the top overlord, and their certificates are valid here too")
+		return errors.New("not supported on a sub-overlord; operators log in at the top overlord, and their " +
+			"certificates are valid here too")
 	case c.RedirectPort < 0 || c.RedirectPort > 65535:
-		return fmt.Errorf("redirect_port: %d is no port", c.RedirectPort)
+		return fmt.Errorf("redirect_port: %d is not a valid port", c.RedirectPort)
 	case c.UserInfoAnyClient && !c.UserInfo:
-		return errors.New("userinfo_any_client: it needs userinfo: true")
+		return errors.New("userinfo_any_client: this setting requires userinfo: true")
 	case !forPeople:
 	case openid.CheckURL(c.Issuer) != nil:
 		return fmt.Errorf("issuer: %w", openid.CheckURL(c.Issuer))
 	case c.ClientID == "":
-		return errors.New("client_id: it is missing")
+		return errors.New("client_id: a value is required")
 	case len(c.Groups) == 0:
-		return errors.New("groups: name those that are admitted, or the whole company could log in")
+		return errors.New("groups: list the groups that may log in; otherwise anyone in your organisation could log in")
 	}
 	for _, team := range c.ListTeams() {
 		if _, err := policy.ParseTeam(team); err != nil {
-			return fmt.Errorf("%w; for a group with another name, write TEAM=GROUP", err)
+			return fmt.Errorf("%w; for a group with a different name, use TEAM=GROUP", err)
 		}
 	}
 	for i, r := range c.Runners {
@@ -178,17 +180,17 @@ func (c SSOConfig) check(isSub bool) error {
 
 func (r Runner) check() error {
 	if name, err := call.ParseName(r.Name); err != nil || name != r.Name || strings.Contains(name, ".") {
-		return fmt.Errorf("name: %q; use lower-case letters, digits and hyphens", r.Name)
+		return fmt.Errorf("name: %q is not valid; use lower-case letters, digits and hyphens", r.Name)
 	}
 	if err := openid.CheckURL(r.Issuer); err != nil {
 		return fmt.Errorf("issuer: %w", err)
 	}
 	if r.Audience == "" || len(r.Claims) == 0 {
-		return errors.New("give audience and claims, or every job of that platform could log in")
+		return errors.New("audience and claims are required; without them, any job on that platform could log in")
 	}
 	for _, claim := range r.Claims {
 		if key, value, _ := strings.Cut(string(claim), "="); key == "" || strings.Trim(value, "*") == "" {
-			return fmt.Errorf("claims: %q would fit anybody; write CLAIM=VALUE", claim)
+			return fmt.Errorf("claims: %q would match anyone; use CLAIM=VALUE", claim)
 		}
 	}
 	return nil

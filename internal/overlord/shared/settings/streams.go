@@ -27,9 +27,9 @@ func (c *StreamsConfig) applyDefaults() error {
 	c.PerOperator = cmp.Or(c.PerOperator, 128)
 	switch {
 	case c.PerOperator < 0:
-		return fmt.Errorf("streams: per_operator: %d is less than 1", c.PerOperator)
+		return fmt.Errorf("streams: per_operator: %d is too small (the minimum is 1)", c.PerOperator)
 	case c.Window != 0 && (c.Window < session.MinWindow || c.Window > session.MaxDuplexWindow):
-		return fmt.Errorf("streams: window: %d bytes are not between 32K and 8M", c.Window)
+		return fmt.Errorf("streams: window: must be between 32K and 8M, not %d bytes", c.Window)
 	}
 	return nil
 }

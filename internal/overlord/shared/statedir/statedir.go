@@ -46,7 +46,8 @@ func RequireFresh(dir *pki.Dir, flag string) error {
 	for _, name := range []string{RootKey, RootCert, IssuingKey, TLSKey, TLSCert, LogKey, Store} {
 		switch _, err := dir.Root().Stat(name); {
 		case err == nil:
-			return fmt.Errorf("%[1]s: the state directory %[2]s already holds an overlord (%[3]s); --%[1]s needs a fresh one: give another with --state, or start without --%[1]s",
+			return fmt.Errorf("%[1]s: the state directory %[2]s already contains an overlord's state (%[3]s); "+
+				"--%[1]s requires an unused directory; specify another with --state, or start without --%[1]s",
 				flag, dir.Path(), name)
 		case !errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("read the state directory: %w", err)

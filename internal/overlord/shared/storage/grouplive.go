@@ -48,7 +48,7 @@ func NewLiveGroup(row store.Group, expr *target.Expr) *LiveGroup {
 	if g.Condition, err = where.New(facts.Schema()).Compile(row.Where); err != nil {
 		g.Invalid = call.Errorf(call.Invalid, "%v", err)
 	} else if named, all := g.Condition.Groups(); all || len(named) > 0 {
-		g.Invalid = call.Errorf(call.Invalid, "the condition of a group cannot ask for groups")
+		g.Invalid = call.Errorf(call.Invalid, "a group's condition cannot refer to groups")
 	}
 	return g
 }

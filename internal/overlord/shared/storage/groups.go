@@ -38,7 +38,7 @@ func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string)
 
 // ErrNoGroup returns the error for a group that does not exist.
 func ErrNoGroup(name string) error {
-	return call.Errorf(call.NotFound, "no group %q; dominion group list shows them", name)
+	return call.Errorf(call.NotFound, "group %q not found; list groups with: dominion group list", name)
 }
 
 // ErrLive returns the error for an attempt to edit the members of a live group.
@@ -47,7 +47,7 @@ func ErrLive(g store.Group) error {
 	if g.Where != "" {
 		flags += " --where " + shellword.Quote(g.Where)
 	}
-	const text = "group %s is dynamic (%s); change its target in: dominion group set %[1]s %[3]s %s"
+	const text = "group %s is dynamic (%s); change its target with: dominion group set %[1]s %[3]s %s"
 	return call.Errorf(call.Invalid, text, g.Name, g.Live, shellword.Quote(g.Live), flags)
 }
 

@@ -98,7 +98,7 @@ func (k *Storage) Hold(ctx context.Context, why string) {
 	k.ChangeRestore(func(r *store.Restore) {
 		if !r.Held() {
 			r.Since, r.Why, r.List = time.Now(), why, list.Number
-			k.log.Error("the store was restored; only root on this host is served", "proof", why, "next",
+			k.log.Error("the store was restored; only root on this host has access", "proof", why, "next",
 				"dominion recover")
 		}
 	})
@@ -147,7 +147,7 @@ func (k *Storage) loadRestore(ctx context.Context, joined bool) error {
 		r.IsStoreLost = r.IsStoreLost || k.LogSize() == 0 && exists(k.dir, statedir.StoreLost)
 	})
 	if err := k.SaveRestore(ctx); err != nil {
-		return fmt.Errorf("store that it is on hold after a restore: %w", err)
+		return fmt.Errorf("save the hold after a restore: %w", err)
 	}
 	return k.dir.Remove(statedir.StoreLost)
 }
@@ -195,6 +195,7 @@ func (k *Storage) followMark() {
 	}
 	newest := func() []byte { _, note := k.DB.Checkpoint(); return note }
 	if err := errors.Join(k.mark.follow(k.dir, newest), k.dir.Remove(statedir.StoreLost)); err != nil {
-		k.log.Warn("only the machines can show a restore of the store", "error", err)
+		k.log.Warn("cannot save the audit checkpoint in the state directory; only the machines can now detect a "+
+			"restored store", "error", err)
 	}
 }

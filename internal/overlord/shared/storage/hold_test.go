@@ -75,7 +75,7 @@ func TestRestoredStoreStartsOnHold(t *testing.T) {
 			s.addRecord()
 			tt.restore(s)
 			s.faults.FailAll("SaveRestore")
-			wantError(t, s.start(), "store that it is on hold")
+			wantError(t, s.start(), "save the hold after a restore")
 			s.faults.Mend()
 			for range 2 { // A restart neither ends the hold nor begins another.
 				must(t, s.start())
@@ -144,7 +144,7 @@ func TestLostStoreIsReplacedOnlyOnRequest(t *testing.T) {
 	s := newSite(t)
 	s.addRecord()
 	s.remove(statedir.Store)
-	wantError(t, s.start(), "this overlord has had a store, with 1 audit records")
+	wantError(t, s.start(), "this overlord previously had one with 1 audit records")
 	must(t, s.dir.WriteFile(statedir.StoreLost, nil))
 	must(t, s.start())
 	if _, err := s.dir.ReadFile(statedir.StoreLost); !s.Held() || !errors.Is(err, fs.ErrNotExist) {

@@ -81,9 +81,9 @@ func checkMayCreate(dir *pki.Dir) error {
 	}
 	for _, note := range [][]byte{readMark(dir), outside} {
 		if c, err := audit.PeekCheckpoint(note); err == nil && c.Size > 0 {
-			return fmt.Errorf("it is missing or empty, but this overlord has had a store, with %d audit records; "+
-				"check the key store in the configuration, or restore a backup: dominion restore FILE; "+
-				"if there is none, begin an empty store: touch %s", c.Size,
+			return fmt.Errorf("the store is missing or empty, but this overlord previously had one with %d audit "+
+				"records; check the store setting in the configuration, or restore a backup: dominion restore FILE; "+
+				"if you have no backup, start with an empty store: touch %s", c.Size,
 				filepath.Join(dir.Path(), statedir.StoreLost))
 		}
 	}

@@ -40,8 +40,8 @@ func (s *site) wantRedoneAfterRestart(want ...string) {
 func TestUnstoredStopsAreRedoneOnceAndInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		wantError(t, s.leaveUnstored("local/root", "first"), "also after a restart; offline")
-		wantError(t, s.leaveUnstored("operator/ann", "second"), "also after a restart; offline")
+		wantError(t, s.leaveUnstored("local/root", "first"), "even after a restart; offline")
+		wantError(t, s.leaveUnstored("operator/ann", "second"), "even after a restart; offline")
 		s.wantRedoneAfterRestart("first by local/root", "second by operator/ann")
 		s.wantRedoneAfterRestart()
 	})
@@ -50,7 +50,7 @@ func TestUnstoredStopsAreRedoneOnceAndInOrder(t *testing.T) {
 func TestStoredStopLeavesNoFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		wantError(t, s.leaveUnstored("local/root", "job"), "also after a restart")
+		wantError(t, s.leaveUnstored("local/root", "job"), "even after a restart")
 		s.faults.Mend()
 		time.Sleep(2 * time.Second)
 		_, err := s.dir.ReadFile(statedir.Stops)
@@ -63,7 +63,7 @@ func TestStoredStopLeavesNoFile(t *testing.T) {
 func TestStopOutlastsStartsThatCannotStoreIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
-		wantError(t, s.leaveUnstored("local/root", "job"), "also after a restart")
+		wantError(t, s.leaveUnstored("local/root", "job"), "even after a restart")
 
 		must(t, s.start())
 		failToRead := func(context.Context, *unstoredstops.Note) error { return call.Errorf(call.Unavailable, "away") }
@@ -82,9 +82,10 @@ func TestStopThatNoFileTakesWarnsOfARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		must(t, s.dir.Root().Mkdir(statedir.Stops, 0o700))
-		wantError(t, s.leaveUnstored("local/root", "job"), "a restart before that would undo it")
+		wantError(t, s.leaveUnstored("local/root", "job"), "a restart before it succeeds would undo the change")
 		must(t, s.dir.Remove(statedir.Stops))
-		wantError(t, s.leaveUnstored("local/root", strings.Repeat("x", 16<<20)), "a restart before that would undo it")
+		wantError(t, s.leaveUnstored("local/root", strings.Repeat("x", 16<<20)), "a restart before it succeeds "+
+			"would undo the change")
 	})
 }
 

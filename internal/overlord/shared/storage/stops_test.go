@@ -54,7 +54,7 @@ func TestClosingGivesUpOnStops(t *testing.T) {
 		await := s.queueStop("lost")
 		s.stop()
 		wantError(t, await(t.Context()), "")
-		s.wantLogged("a stop was not stored")
+		s.wantLogged("cannot save a stop request")
 	})
 }
 

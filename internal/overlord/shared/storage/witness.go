@@ -46,7 +46,7 @@ func (k *Storage) AuditProblem() string {
 	if len(k.seen) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s remember a newer checkpoint than this log holds: it was rolled back; "+
+	return fmt.Sprintf("the audit log was rolled back: a newer checkpoint was seen by %s; "+
 		"if the store was restored, run: dominion recover",
 		target.Fold(slices.Collect(maps.Keys(k.seen))))
 }
@@ -133,7 +133,7 @@ func (k *Storage) findAmendment(ctx context.Context, at audit.Checkpoint) (*flee
 	for _, row := range rows {
 		r, err := pki.OpenRecovery(k.rootCert(), row.Statement)
 		if err != nil {
-			return nil, fmt.Errorf("read the statement of epoch %d: %w", row.Epoch, err)
+			return nil, fmt.Errorf("read the recovery statement of epoch %d: %w", row.Epoch, err)
 		}
 		switch size := uint64(at.Size); {
 		case r.Epoch != at.Epoch+1 || r.AbandonedSize < size:
@@ -181,7 +181,7 @@ func (k *Storage) AmendRecoveries(ctx context.Context, c caller.Caller, explain 
 				})
 			}
 			if err != nil {
-				return amended, fmt.Errorf("give up the audit records that %s remembers: %w", name, err)
+				return amended, fmt.Errorf("record the loss of the audit records that %s has seen: %w", name, err)
 			}
 			k.mu.Lock()
 			k.amendments++

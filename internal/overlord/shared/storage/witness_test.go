@@ -137,5 +137,5 @@ func TestRecoveryIsAmendedForThoseWhoRememberMore(t *testing.T) {
 
 	s.update(func(tx storage.EnrolTx) error { return tx.Tx.AmendRecovery(ctx, "test", r, []byte("damaged")) })
 	_, err = s.Head(ctx, "m2", [][]byte{s.lostNote(12)})
-	wantError(t, err, "read the statement of epoch 1")
+	wantError(t, err, "read the recovery statement of epoch 1")
 }

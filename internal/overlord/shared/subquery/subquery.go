@@ -51,11 +51,11 @@ func CheckDepth(hops int) error {
 func Ask(ctx context.Context, co *core.Core, name, method string, args, result any) error {
 	if co.Fleet.Session(name) == nil {
 		why := truncate.Bytes(co.Fleet.WhyAway(name), maxWhy)
-		return call.Errorf(call.NoSession, "%s has no session with overlord/%s: %s", name, co.Config.Name, why)
+		return call.Errorf(call.NoSession, "%s is not connected to overlord/%s: %s", name, co.Config.Name, why)
 	}
 	return co.Fleet.WithSession(name, func(s *session.Session) error {
 		if !s.PeerAnswers(method) {
-			return call.Errorf(call.NotFound, "%s is too old for %s", name, method)
+			return call.Errorf(call.NotFound, "the version on %s is too old to support %s", name, method)
 		}
 		if w := watchOf(ctx); w != nil {
 			return w.ask(ctx, s, method, args, result)
@@ -105,7 +105,7 @@ func Relay[A, R any](ctx context.Context, hop string, args A, ask func(context.C
 	wait := LimitWait(ctx, call.MaxLife)
 	if wait <= 0 {
 		var none R
-		return none, call.Errorf(call.Timeout, "no time was left to ask %.80q", hop)
+		return none, call.Errorf(call.Timeout, "the timeout expired before %.80q could be queried", hop)
 	}
 
 	late := call.Errorf(call.Timeout, "no answer from %.80q within %s", hop, wait.Round(time.Millisecond))

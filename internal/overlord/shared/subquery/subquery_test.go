@@ -48,7 +48,7 @@ func TestLessTimeAtEachHop(t *testing.T) {
 		if call.CodeOf(err) != call.Timeout || !strings.Contains(err.Error(), `no answer from "x" within `) {
 			t.Errorf("late: %v", err)
 		}
-		if _, err := Relay(above, "x", time.Now(), hang); !strings.Contains(err.Error(), "no time was left") {
+		if _, err := Relay(above, "x", time.Now(), hang); !strings.Contains(err.Error(), "the timeout expired before") {
 			t.Errorf("with only the reserve left: %v", err)
 		}
 	})

@@ -24,7 +24,7 @@ import (
 // maxStopFile is the most bytes that pki.Dir reads back.
 const maxStopFile = 16 << 20
 
-var errDamagedStops = errors.New("the file of unstored stops is damaged")
+var errDamagedStops = errors.New("the file of pending stop requests is damaged")
 
 // Kind says what a Note stops.
 type Kind string
@@ -122,7 +122,7 @@ func (w *Writer) saveNotesLocked() {
 	stops := w.file.listStops()
 	err := writeNotes(w.dir, stops)
 	if err != nil {
-		w.log.Error("the file of unstored stops was not written", "error", err)
+		w.log.Error("cannot write the file of pending stop requests", "error", err)
 		return
 	}
 
@@ -142,7 +142,7 @@ func writeNotes(dir *pki.Dir, stops []*queuedStop) error {
 	}
 	text, _ := json.Marshal(notes) // Their fields cannot fail.
 	if len(text) > maxStopFile {
-		return fmt.Errorf("the stops need more than %d bytes", maxStopFile)
+		return fmt.Errorf("the pending stop requests exceed the limit of %d bytes", maxStopFile)
 	}
 	return dir.WriteFile(statedir.Stops, text)
 }
@@ -155,7 +155,7 @@ func decodeNotes(text []byte) (notes []Note, _ error) {
 
 	for _, n := range notes {
 		if n.Kind == "" || n.Version < 0 || !strings.Contains(n.Actor, "/") {
-			return nil, fmt.Errorf("%w: a stop has an invalid kind, version or actor", errDamagedStops)
+			return nil, fmt.Errorf("%w: a request has an invalid kind, version or actor", errDamagedStops)
 		}
 	}
 	return notes, nil
@@ -182,7 +182,8 @@ func (w *Writer) Redo(
 		return err
 	}
 	for _, n := range notes {
-		w.log.Info("unstored stop found", "kind", n.Kind, "object", n.Object, "operator", n.Actor)
+		w.log.Info("found a stop request that was not yet saved in the store", "kind", n.Kind, "object",
+			n.Object, "operator", n.Actor)
 		err := redo(caller.With(ctx, caller.ParseActor(n.Actor)), &n)
 		if call.CodeOf(err) == call.Unavailable {
 			return err
@@ -192,7 +193,8 @@ func (w *Writer) Redo(
 
 	if damage != nil {
 		err := w.dir.Root().Rename(statedir.Stops, statedir.DamagedStops)
-		w.log.Error("unstored stops not applied", "file", statedir.DamagedStops, "error", errors.Join(damage, err))
+		w.log.Error("cannot apply the pending stop requests", "file", statedir.DamagedStops, "error",
+			errors.Join(damage, err))
 	}
 
 	w.file.saving.Lock()

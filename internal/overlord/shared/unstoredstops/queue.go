@@ -98,7 +98,7 @@ func (w *Writer) QueueStop(
 			return err
 		})
 		if stop.err != nil {
-			w.log.Warn("a stop was not stored", "error", stop.err)
+			w.log.Warn("cannot save a stop request in the store", "error", stop.err)
 		}
 	})
 
@@ -138,16 +138,17 @@ func (q *Queue) awaitDone(ctx context.Context, stop *queuedStop) error {
 	if err := q.problem.Load(); err != nil && IsFault(*err) {
 		why = call.DetailOf(*err)
 	}
-	return call.Errorf(call.Unavailable, "this is in force, but not stored yet: %s; "+
-		"the overlord keeps trying, %s; offline machines have not heard of it", why, stop.describeRestart())
+	return call.Errorf(call.Unavailable, "the change is in force, but not stored yet: %s; the overlord keeps "+
+		"trying, %s; offline machines have not been notified", why, stop.describeRestart())
 }
 
 func (stop *queuedStop) describeRestart() string {
 	switch {
 	case !stop.isInFile.Load():
-		return "and a restart before that would undo it"
+		return "but a restart before it succeeds would undo the change"
 	case stop.isShared:
-		return "also after a restart; a standby host that takes over does not know of it, so repeat the command there"
+		return "even after a restart; a standby host that takes over will not know about the change, so repeat the " +
+			"command there"
 	}
-	return "also after a restart"
+	return "even after a restart"
 }

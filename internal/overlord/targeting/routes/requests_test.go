@@ -31,8 +31,8 @@ func TestParentsBadQuestionIsRefused(t *testing.T) {
 		wantCode(t, ask(path(slices.Repeat([]string{"low"}, call.MaxHops+1)...)), call.Invalid, "the limit")
 		wantCode(t, ask(path("../x")), call.Invalid, "path: ")
 		wantCode(t, ask(path("web")), call.NotFound, "web is not a sub-overlord of overlord/mid")
-		wantCode(t, ask(path("low")), call.NoSession, "low has no session with overlord/mid")
-		wantCode(t, errOf(s.answer(late, method, path("low"))), call.Timeout, "no time was left")
+		wantCode(t, ask(path("low")), call.NoSession, "low is not connected to overlord/mid")
+		wantCode(t, errOf(s.answer(late, method, path("low"))), call.Timeout, "the timeout expired before")
 	}
 	after := encoded(session.MapArgs{After: strings.Repeat("a", call.MaxName+1)})
 	wantCode(t, errOf(s.MapBelow(t.Context(), after)), call.Invalid, "page starts is too long")

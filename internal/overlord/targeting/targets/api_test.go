@@ -114,19 +114,19 @@ func TestRefusedGroupChangesNothing(t *testing.T) {
 	s := newSite(t)
 	type request = apipb.SetGroupRequest
 	for text, in := range map[string]*request{
-		`"a b"`:                 {Name: "a b", Members: "web1"},
-		`"web["`:                {Name: "web", Members: "web["},
-		"refers to a group":     {Name: "web", Members: "@big"},
-		"requires --dynamic":    {Name: "web", Members: "*", Where: "true"},
-		"cannot be added":       {Name: "web", Members: "*", Live: true, Mode: apipb.SetGroupRequest_ADD},
-		"limit is 2000 bytes":   {Name: "web", Members: strings.Repeat("web1,", 400) + "db1", Live: true},
-		"unknown fact":          {Name: "web", Members: "*", Live: true, Where: "facts.memry_gb > 1"},
-		"cannot ask for groups": {Name: "web", Members: "*", Live: true, Where: "size(groups) > 0"},
-		"group big is dynamic":  {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
+		`"a b"`:                  {Name: "a b", Members: "web1"},
+		`"web["`:                 {Name: "web", Members: "web["},
+		"refers to a group":      {Name: "web", Members: "@big"},
+		"requires --dynamic":     {Name: "web", Members: "*", Where: "true"},
+		"cannot be added":        {Name: "web", Members: "*", Live: true, Mode: apipb.SetGroupRequest_ADD},
+		"limit is 2000 bytes":    {Name: "web", Members: strings.Repeat("web1,", 400) + "db1", Live: true},
+		"unknown fact":           {Name: "web", Members: "*", Live: true, Where: "facts.memry_gb > 1"},
+		"cannot refer to groups": {Name: "web", Members: "*", Live: true, Where: "size(groups) > 0"},
+		"group big is dynamic":   {Name: "big", Members: "db1", Mode: apipb.SetGroupRequest_ADD},
 	} {
 		wantError(t, s.set(in), call.Invalid, text)
 	}
-	wantError(t, s.remove("db"), call.NotFound, `no group "db"`)
+	wantError(t, s.remove("db"), call.NotFound, `group "db" not found`)
 	coretest.WriteFile(t, s.Core, statedir.Policy, "[]")
 	must(t, s.access.LoadPolicy())
 	wantError(t, s.set(&request{Name: "web", Members: "db1"}), call.Denied, "groups.set")
@@ -170,7 +170,7 @@ func TestGroupThatCannotBeShownSaysWhy(t *testing.T) {
 	s.useSources(dir)
 	s.wantGroups("Batch/idle", "batch/idle=db1")
 	_, err := s.list(&apipb.GroupsRequest{Name: "db"})
-	wantError(t, err, call.NotFound, `no group "db"`)
+	wantError(t, err, call.NotFound, `group "db" not found`)
 	_, err = s.list(&apipb.GroupsRequest{Name: "a b/idle"})
 	wantError(t, err, call.Invalid, `"a b/idle"`)
 	s.useSources(dir + "/batch")
