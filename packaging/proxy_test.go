@@ -44,6 +44,6 @@ sudo xargs stat -c '%a %n'`
 	// The service lacks the shell's environment, so setup keeps the proxy that it needed.
 	web2.run("sudo dpkg -i "+deb+"; export https_proxy=http://ann:s3cret@192.0.2.1:3128\n"+
 		"echo "+tokenOf(line)+" | sudo -E dominion setup minion --overlord top.test:443 --token-file - --pin "+
-		server.run("sudo dominion pin"), "using the environment's proxy http://192.0.2.1:3128", "web2 has joined")
+		server.run("sudo dominion pin"), "using the proxy http://192.0.2.1:3128", "web2 has joined")
 	server.await("sudo dominion ping web1,web2")
 }

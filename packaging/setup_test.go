@@ -68,7 +68,7 @@ func TestMistakes(t *testing.T) {
 	server.exits(1, "test ! -e /etc/dominion; sudo bin/dominion setup overlord --listen 192.0.2.99:1", "installed /usr/local/bin/dominion", "cannot assign requested address")
 	server.exits(2, "sudo dominion setup overlord --listen :8443", "overlord.yaml:", "a different listen")
 	line := server.line("sudo rm /etc/dominion/overlord.yaml; sudo dominion setup overlord --listen :8443", ":8443/install")
-	server.exits(2, "sudo dominion setup overlord --name other", "fixed its name")
+	server.exits(2, "sudo dominion setup overlord --name other", "cannot change its name")
 
 	web.run(regexp.MustCompile(`sha256//....`).ReplaceAllString(line, "sha256//AAAA"), "pinned public key")
 	web.run(strings.Replace(line, tokenOf(line), strings.Repeat("0", 64), 1), "403")
@@ -106,7 +106,8 @@ func TestMistakes(t *testing.T) {
 	}
 
 	other := add(t, n, "other")
-	other.exits(1, "sudo mv /run/systemd/system /run/systemd/away; "+line, "systemd does not run here", "\n  /usr/local/bin/dominion minion\n")
+	other.exits(1, "sudo mv /run/systemd/system /run/systemd/away; "+line, "systemd is not running on this machine",
+		"\n  /usr/local/bin/dominion minion\n")
 	other.run("stat -c %a /etc/dominion/minion.token; sudo setsid -f /usr/local/bin/dominion minion >log 2>&1", "600")
 	server.await("sudo dominion ping other")
 }

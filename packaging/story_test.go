@@ -122,7 +122,7 @@ func dailyWork() []page {
 	}, {
 		path: "docs/operate/machines.md",
 		notes: map[string]note{
-			"--ephemeral 15m":    {varies: `reach .* by TCP`},
+			"--ephemeral 15m":    {varies: `reach .* over TCP`},
 			"group set frontend": {after: "dominion group delete frontend"},
 			"--succeeds":         {by: "TestPoolIsWarnedOfItsToken"},
 			"--dry-run":          {by: "TestScripts"},

@@ -120,7 +120,7 @@ func TestUserDataOutlastsAnOutageAndAHold(t *testing.T) {
 	db.await("sudo journalctl -u dominion-install | grep 'restored from a backup'")
 	// This is the user data of 0.4.0, which runs only once.
 	download, _, _ := strings.Cut(ephemeral[strings.Index(ephemeral, "printf 'Auth"):], ";")
-	web2.exits(3, "retries=5; "+download+" | sudo sh", "restored from a backup", "keeps asking")
+	web2.exits(3, "retries=5; "+download+" | sudo sh", "restored from a backup", "will keep trying to enrol")
 
 	c.server.run("sudo dominion recover --confirm" + formatKeep(ephemeral) + formatKeep(ordinary))
 	c.server.await("sudo dominion run web1,web2,db-a -- true && sudo dominion ping '*' | grep -F '(3)'")

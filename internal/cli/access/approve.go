@@ -31,7 +31,7 @@ func (a *app) approveCmd() *cobra.Command {
 	f := approveFlags{a: a}
 	cmd := &cobra.Command{
 		Use: "approve [ID]", Short: "List the requests that need approval, or approve one",
-		Long: `Where the roster demands a second person (the two-person rule), an order waits
+		Long: `If the roster requires a second person (the two-person rule), an order waits
 as a request until somebody else approves it.
 
 With ID, approve shows all machines, arguments, scripts and files of that
@@ -49,7 +49,7 @@ and is not verified.`,
 
   # Look at its large files first
   dominion approve 3fa9c1 --save request`,
-		Args: cli.Args(0, 1, "at most a request's id"), ValidArgsFunction: a.completeRequest, RunE: a.WithConn(f.run),
+		Args: cli.Args(0, 1, "at most one request id"), ValidArgsFunction: a.completeRequest, RunE: a.WithConn(f.run),
 	}
 	f.cmd = cmd
 	fl := cmd.Flags()
@@ -70,7 +70,7 @@ func (f *approveFlags) run(ctx context.Context, conn *client.Conn, words []strin
 	if len(words) == 0 {
 		return f.list(ctx, conn)
 	} else if f.yes && len(words[0]) < idLength {
-		return cli.Usagef("--yes needs all %d characters of the request's id", idLength)
+		return cli.Usagef("--yes needs all %d characters of the request id", idLength)
 	}
 	r, err := conn.Review(ctx, strings.ToLower(words[0]))
 	if err == nil && f.dir != "" {
@@ -88,7 +88,8 @@ func (f *approveFlags) run(ctx context.Context, conn *client.Conn, words []strin
 		return err
 	}
 	if f.a.Note("%s", formatReview(r)); !f.yes {
-		question := fmt.Sprintf("Approve all %d lines of this %s by %s?", strings.Count(formatReview(r), "\n"), r.Kind,
+		question := fmt.Sprintf("Approve all %d lines above (%s requested by %s)?",
+			strings.Count(formatReview(r), "\n"), r.Kind,
 			r.Author)
 		if err := f.a.AskYes(ctx, question, "run: dominion approve --yes "+r.Digest); err != nil {
 			return err
@@ -100,7 +101,7 @@ func (f *approveFlags) run(ctx context.Context, conn *client.Conn, words []strin
 
 func (f *approveFlags) list(ctx context.Context, conn *client.Conn) error {
 	if f.show || f.yes || f.dir != "" {
-		return cli.Usagef("give a request's id; list them with: dominion approve")
+		return cli.Usagef("a request id is required; list the requests with: dominion approve")
 	}
 	all, err := conn.Requests(ctx)
 	if err != nil {
@@ -138,13 +139,13 @@ func (a *app) rejectCmd() (cmd *cobra.Command) {
 		Use: "reject ID", Short: "Reject or withdraw a request, or revoke a temporary right",
 		Example: `  # Reject a request, and give the reason
   dominion reject 3fa9c1 --reason 'not before the backup'`,
-		Args: cli.Args(1, 1, "a request's id"), ValidArgsFunction: a.completeRequest,
+		Args: cli.Args(1, 1, "a request id"), ValidArgsFunction: a.completeRequest,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			out, err := a.NewActor(conn).RejectRequest(ctx, strings.ToLower(words[0]), reason)
 			return a.ShowOutcome(cmd, out, err)
 		}),
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` for the author and the audit log")
+	cmd.Flags().StringVar(&reason, "reason", "", "record `TEXT` as the reason, for the request's author and the audit log")
 	return cmd
 }
 
@@ -153,13 +154,13 @@ func (a *app) requestCmd() (cmd *cobra.Command) {
 	var length time.Duration
 	var async bool
 	cmd = &cobra.Command{
-		Use: "request TARGET METHODS", Short: "Ask a second person for a temporary right",
+		Use: "request TARGET METHODS", Short: "Request temporary access, which a second person must approve",
 		Long: `Request asks for just-in-time access: the right to call METHODS on TARGET for a
 limited time. Once it is approved, your calls of those methods on those machines
 need no further approval, whatever their arguments.
 
-Terminals, tunnels and Ansible cannot wait for an approval. So where the roster
-demands an approval for them, you must request this right first.
+Terminals, tunnels and Ansible cannot wait for an approval. So if the roster
+requires an approval for them, you must request this right first.
 
 The time (--for) counts from now, not from the approval. TARGET may contain
 names and patterns, but no groups.`,

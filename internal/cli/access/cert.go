@@ -103,11 +103,11 @@ func (a *app) certSignCmd() *cobra.Command {
 keys have requested the same name, choose one with --fingerprint. If the name is
 in use by another key, add --replace, which revokes the current certificate.
 
-The requests of operators and overlords must be signed one at a time. Write
-operator/NAME or overlord/NAME, and give --fingerprint.
+The requests of operators and overlords must be signed one at a time. Specify
+operator/NAME or overlord/NAME, with --fingerprint.
 
 Sign warns if this computer knows a different key for the name, from an earlier
-terminal or tunnel. On a terminal it also asks for confirmation, unless you give
+terminal or tunnel. On a terminal it also asks for confirmation, unless you use
 --fingerprint.`,
 		Example: `  # Admit a machine
   dominion cert sign web1
@@ -122,7 +122,7 @@ terminal or tunnel. On a terminal it also asks for confirmation, unless you give
 	cmd.RunE = a.WithStrictConn(cmd, func(ctx context.Context, conn *client.Conn, words []string) error {
 		var confirm func() error
 		if a.InTerm {
-			confirm = func() error { return a.AskYes(ctx, "Sign anyway?", "give --fingerprint") }
+			confirm = func() error { return a.AskYes(ctx, "Sign anyway?", "specify the key with --fingerprint") }
 		}
 		req := &apipb.SignCertRequest{Name: words[0], Fingerprint: fingerprint, Replace: replace}
 		out, err := a.NewActor(conn).SignCert(ctx, req, a.SpellAgain(cmd, words, nil), confirm)
@@ -130,7 +130,7 @@ terminal or tunnel. On a terminal it also asks for confirmation, unless you give
 	})
 	cmd.Flags().StringVar(&fingerprint, "fingerprint", "",
 		"sign only the request with this key `FINGERPRINT`, as cert pending shows it")
-	cmd.Flags().BoolVar(&replace, "replace", false, "revoke the name's current certificate")
+	cmd.Flags().BoolVar(&replace, "replace", false, "revoke the certificate that currently has this name")
 	return cmd
 }
 

@@ -57,7 +57,7 @@ certificates expire while it is switched off.`,
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		if role, name, ok := strings.Cut(words[0], "/"); ok {
 			if cmd.Flags().Changed("role") && role != req.Role {
-				return cli.Usagef("%s and --role %s name different roles", words[0], req.Role)
+				return cli.Usagef("the role in %s conflicts with --role %s", words[0], req.Role)
 			}
 			req.Role, words[0] = role, name
 		}
@@ -68,14 +68,14 @@ certificates expire while it is switched off.`,
 		skipped := listSkippedCleanup(ctx, conn, req.Role, words[0])
 		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
 		if dry && words[0] != "" && err != nil && strings.HasPrefix(call.DetailOf(err), errtext.EmptyIdentity) {
-			return call.Errorf(call.Unavailable, "the overlord's program is too old for --dry-run; nothing was revoked")
+			return call.Errorf(call.Unavailable, "the overlord is too old for --dry-run; nothing was revoked")
 		}
 		if err != nil {
 			return err
 		}
 		if resp.Msg.GetUnrecorded() && req.Role == "overlord" {
-			defer a.Note("dominion cert revoke: %s cannot be notified, so the orders that wait below it may still "+
-				"run; shut it and its machines down", words[0])
+			defer a.Note("dominion cert revoke: %s cannot be notified, so orders that are queued for its machines "+
+				"may still run; shut down the sub-overlord and its machines", words[0])
 		}
 		return showRevocation(a.App, conn, words[0], dry, resp.Msg, skipped)
 	})
@@ -133,8 +133,8 @@ func showRevocation(
 		})
 	}
 	if m.GetUnlisted() {
-		a.Note("dominion cert revoke: only this overlord refuses %s for now; "+
-			"the others learn of the revocation when the host that has the root key answers", name)
+		a.Note("dominion cert revoke: only this overlord refuses %s for now; the other overlords will get the "+
+			"revocation when the host with the root key is reachable again", name)
 	}
 	if a.Output != cli.OutText {
 		return a.Document(describeRevocation(dry, m, skipped))
@@ -173,17 +173,18 @@ func revocationHead(name string, dry bool, m *apipb.RevokeCertResponse) string {
 	certs := phrase.Plural(len(m.GetSerials()), "certificate") + " of " + name
 	switch {
 	case m.GetUnrecorded():
-		return "the restored store knows no certificate of " + name + "; any that appears is revoked"
+		return "the restored store has no record of a certificate for " + name + "; any such certificate will be " +
+			"revoked when it is seen"
 	case len(m.GetSerials()) == 0:
 		return name + " has no valid certificate"
 	case dry && m.GetRemoved():
-		return "would remove " + name + " from the fleet; its certificates have ended"
+		return "would remove " + name + " from the fleet; its certificates have expired"
 	case dry:
 		return "would revoke " + certs
 	case m.GetUnlisted():
 		return "revoked " + certs
 	case m.GetNumber() == 0:
-		return "removed " + name + " from the fleet; its certificates had ended"
+		return "removed " + name + " from the fleet; its certificates had expired"
 	}
 	return fmt.Sprintf("revoked %s; revocation list %d", certs, m.GetNumber())
 }
@@ -197,20 +198,23 @@ func revocationTable(dry, hasRoster bool, m *apipb.RevokeCertResponse) (t ui.Tab
 		}
 	}
 	if m.GetBarred() {
-		t = append(t, []string{verb, "its logins by single sign-on, until: dominion operator admit"})
+		t = append(t, []string{verb, "access by single sign-on; to allow it again: dominion operator admit"})
 	}
 	for _, k := range m.GetTokens() {
-		t = append(t, []string{verb, fmt.Sprintf("token %s for %s %.80s, made by %s", k.GetId(), k.GetRole(), k.GetName(), k.GetCreatedBy())})
+		t = append(t, []string{verb, fmt.Sprintf("token %s for %s %.80s, created by %s",
+			k.GetId(), k.GetRole(), k.GetName(), k.GetCreatedBy())})
 		if k.GetEphemeralMs() > 0 {
-			t = append(t, []string{"WARNING", "launch templates with that token add no more machines; for a new one: " +
+			t = append(t, []string{"WARNING", "launch templates that use this token can no longer add machines; to " +
+				"create a new token: " +
 				"dominion token create --cloud-init --succeeds " + k.GetId() + " --to user-data"})
 		}
 	}
 	for _, key := range m.GetRequests() {
-		t = append(t, []string{verb, "request for a certificate with key " + key})
+		t = append(t, []string{verb, "certificate request for key " + key})
 	}
 	if m.GetNodes() != "" {
-		t = append(t, []string{verb, "approval of node " + m.GetNodes() + "; to let it in again: dominion node approve"})
+		t = append(t, []string{verb, "approval of node " + m.GetNodes() + "; to approve it again: dominion node " +
+			"approve"})
 	}
 	for _, job := range m.GetJobs() {
 		t = append(t, []string{verb, "waiting calls of job " + job})
@@ -227,34 +231,37 @@ func revocationTable(dry, hasRoster bool, m *apipb.RevokeCertResponse) (t ui.Tab
 	for _, name := range m.GetSchedules() {
 		t = append(t, []string{verb, "schedule " + name + "; " + schedules.DescribeTakeover(name, hasRoster)})
 		if machines := m.GetSchedulesMayRun()[name]; machines != "" {
-			t = append(t, []string{"MAY RUN", "schedule " + name + " on " + machines + ", not reached, for up to 30 days"})
+			t = append(t, []string{"MAY RUN", "schedule " + name + " on " + machines + " (could not be notified) " +
+				"for up to 30 days"})
 		}
 	}
 	if m.GetStreams() > 0 {
 		t = append(t, []string{verb, phrase.Plural(int(m.GetStreams()), "open stream")})
 	}
 	if m.GetMachines() != "" {
-		t = append(t, []string{verb, "the way through it to " + m.GetMachines()})
+		t = append(t, []string{verb, "the route through this sub-overlord to " + m.GetMachines()})
 	}
 	if m.GetOverlords() != "" {
 		t = append(t, []string{verb, "certificates of the overlords below it: " + m.GetOverlords()})
 	}
 	if m.GetUntold() != "" {
 		t = append(t, []string{"MAY RUN", "schedules and waiting orders on " + m.GetUntold() +
-			", not reached, for up to 30 days; stop Dominion there"})
+			" (could not be notified) for up to 30 days; stop Dominion there"})
 	}
 	t = append(t, describeMoves(m)...)
 	for _, u := range m.GetUnreached() {
 		t = append(t, []string{"MAY RUN", admin.DescribeUnreached(u)})
 	}
 	for _, serial := range m.GetOtherSerials() {
-		t = append(t, []string{"STAYS", "certificate " + serial + " with another key; leave --serial out to revoke all"})
+		t = append(t, []string{"STAYS", "certificate " + serial + ", which has a different key; omit --serial to " +
+			"revoke all certificates"})
 	}
 	for _, id := range m.GetSameKey() {
 		t = append(t, []string{"STAYS", id + ", which has the same key; if the key was stolen: dominion cert revoke " + id})
 	}
 	for _, k := range m.GetSharedTokens() {
-		t = append(t, []string{"STAYS", fmt.Sprintf("token %s, which the machine knows, for other names; if it was stolen: dominion token revoke %[1]s", k.GetId())})
+		t = append(t, []string{"STAYS", fmt.Sprintf("token %s, which this machine has seen and which can enrol "+
+			"other machines; if it was stolen: dominion token revoke %[1]s", k.GetId())})
 	}
 	return t
 }
@@ -266,7 +273,7 @@ func describeMoves(m *apipb.RevokeCertResponse) (t ui.Table) {
 		t = append(t, []string{"MOVED", fmt.Sprintf("%s is enrolled at %s, so it keeps its key and loses only the "+
 			"certificates of this overlord", name, machine.GetOverlord())})
 		if labels := label.Set(machine.GetLabels()); len(labels) > 0 {
-			t = append(t, []string{"LOST", "the labels that this overlord gave " + name + ": " + labels.String()})
+			t = append(t, []string{"LOST", "the labels that this overlord set on " + name + ": " + labels.String()})
 		}
 		if groups := machine.GetGroups(); len(groups) > 0 {
 			t = append(t, []string{"LOST", "the groups of " + name + " at this overlord: @" + strings.Join(groups, ", @")})
@@ -275,12 +282,13 @@ func describeMoves(m *apipb.RevokeCertResponse) (t ui.Table) {
 			t = append(t, []string{"LOST", "the maintenance of " + name + " " + period})
 		}
 		for _, site := range machine.GetSites() {
-			t = append(t, []string{"LOST", "the labels, groups and maintenances that " + site + " gave " + name})
+			t = append(t, []string{"LOST", "the labels, groups and maintenance periods that " + site + " set for " +
+				name})
 		}
 	}
 	if names := m.GetMayHaveMoved(); names != "" {
 		t = append(t, []string{"STAYS", "the key of " + names + " at other overlords, because the top overlord " +
-			"did not say whether it has moved"})
+			"did not report whether the machine has moved to one of them"})
 	}
 	return t
 }

@@ -78,10 +78,10 @@ until you accept it with --accept-provider.`,
 	f.StringVar(&a.Overlord, "overlord", "",
 		"`ADDR` of the overlord, HOST[:PORT]; separate several hosts of one overlord by commas")
 	f.StringVar(&a.Context, "context", "", "`NAME` of the new context (default: the operator's name)")
-	f.StringVar(&given.name, "name", "", "the released name of --context")
+	f.StringVar(&given.name, "name", "", "an older name for --context")
 	f.Lookup("name").Hidden = true
-	given.proxy.Register(f, "that the context always uses (or "+cli.ProxyVariable+")")
-	f.DurationVar(&given.wait, "wait", 0, "give up after `DURATION` (default: never; 10m with --sso)")
+	given.proxy.Register(f, "to use for every connection of this context (or "+cli.ProxyVariable+")")
+	f.DurationVar(&given.wait, "wait", 0, "stop waiting after `DURATION` (default: never; 10m with --sso)")
 	f.BoolVar(&given.sso, "sso", false, "log in by single sign-on, in a browser")
 	f.BoolVar(&given.device, "device", false, "like --sso, but use a browser on another computer")
 	f.DurationVar(&given.life, "for", 0, "with --sso: stay logged in for `DURATION` (default: 12h; 1h for a CI job)")
@@ -89,7 +89,7 @@ until you accept it with --accept-provider.`,
 		"with --sso: accept the provider with this `DIGEST`, and refuse any other")
 	f.StringVar(&given.keyFile, "key", "", "use the key in ssh-agent whose public key is in `FILE`")
 	f.BoolVar(&given.list, "list", false, "list your logins")
-	f.StringVar(&given.use, "use", "", "make the login `CONTEXT` the current one")
+	f.StringVar(&given.use, "use", "", "switch to the saved login `CONTEXT`")
 	_ = cmd.RegisterFlagCompletionFunc("use", completeLogins) // The flag exists.
 	return cmd
 }
@@ -104,13 +104,14 @@ func (a *app) runLogin(ctx context.Context, f *loginFlags, words []string) error
 	case f.use != "":
 		return a.useLogin(dir, f.use)
 	case f.life != 0 && (!f.sso || f.life < time.Second):
-		return cli.Usagef("--for needs --sso, and at least 1s; logins without --sso are renewed automatically")
+		return cli.Usagef("--for requires --sso and a duration of at least 1s; logins without --sso are renewed " +
+			"automatically")
 	case f.acceptProvider != "" && !f.sso:
 		return cli.Usagef("--accept-provider needs --sso")
 	case f.sso:
 		f.wait = cmp.Or(f.wait, signOnTime)
 	case len(words) == 0:
-		return cli.Usagef("give the operator's name, or --sso")
+		return cli.Usagef("specify an operator name, or use --sso")
 	}
 	proxy, err := f.proxy.Read(a.Getenv(cli.ProxyVariable))
 	if err != nil {
@@ -124,7 +125,8 @@ func (a *app) runLogin(ctx context.Context, f *loginFlags, words []string) error
 	}
 	if f.wait > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, f.wait, fmt.Errorf("no certificate within %s", f.wait))
+		ctx, cancel = context.WithTimeoutCause(ctx, f.wait, fmt.Errorf("timed out after %s waiting for a certificate",
+			f.wait))
 		defer cancel()
 	}
 	if f.sso {
@@ -146,7 +148,8 @@ func (a *app) readAgentKey(file string) (key *sshagent.Key, _ error) {
 
 func explainUntrusted(err error, oc *client.Context) error {
 	if errors.Is(err, pki.ErrUntrusted) {
-		return fmt.Errorf("%w; is the pin right, and is an overlord at %s?", err, oc.Overlord)
+		return fmt.Errorf("%w; check that the pin is correct and that %s is the address of an overlord",
+			err, oc.Overlord)
 	}
 	return err
 }
@@ -158,14 +161,15 @@ func (a *app) loginContext(operator, pin, name string) (*client.Context, error) 
 		return nil, cli.Usagef("%q is not a valid operator name: use letters, digits, hyphens and dots", operator)
 	}
 	if a.Overlord == "" {
-		return nil, cli.Usagef("give the overlord's address with --overlord HOST:PORT")
+		return nil, cli.Usagef("specify the overlord's address with --overlord HOST:PORT")
 	}
 	addr, err := client.Address(a.Overlord)
 	if err != nil {
 		return nil, cli.Usagef("--overlord: %v", call.DetailOf(err))
 	}
 	if pin == "" {
-		return nil, cli.Usagef("give the fleet's pin with --pin; on the overlord's host dominion pin prints it")
+		return nil, cli.Usagef("specify the fleet's pin with --pin; to print it, run this on the overlord's host: " +
+			"dominion pin")
 	}
 	if err := pki.CheckPin(pin); err != nil {
 		return nil, cli.Usagef("--pin: %v", err)
@@ -173,7 +177,7 @@ func (a *app) loginContext(operator, pin, name string) (*client.Context, error) 
 	name = cmp.Or(name, id)
 	parsed, err := input.Name(name)
 	if err != nil {
-		return nil, cli.Usagef("--context %q: use letters, digits, hyphens and dots", name)
+		return nil, cli.Usagef("--context %q is not a valid name: use letters, digits, hyphens and dots", name)
 	}
 	return &client.Context{Name: parsed, Overlord: addr, Pin: pin, Operator: id}, nil
 }
@@ -215,7 +219,8 @@ func (a *app) login(
 		return err
 	}
 	leaf := granted.Chain[0]
-	a.Note("%s: operator %s at %s, certificate until %s, renewed automatically while in use; context %s is the current one",
+	a.Note("%s: logged in as operator %s at %s; the certificate is valid until %s and is renewed automatically "+
+		"while in use; the current context is %s",
 		cmd, oc.Operator, oc.Overlord, leaf.NotAfter.UTC().Format(time.RFC3339), oc.Name)
 	return nil
 }
@@ -224,7 +229,8 @@ func (a *app) login(
 func (a *app) loginProgress(cmd, operator string) func(enrol.Progress) {
 	last := ""
 	return func(p enrol.Progress) {
-		text := fmt.Sprintf("waiting for: dominion cert sign %s; the key is %s", operator, p.Fingerprint)
+		text := fmt.Sprintf("waiting for an administrator to run: dominion cert sign %s; the key's fingerprint is %s",
+			operator, p.Fingerprint)
 		if p.Err != nil {
 			text = fmt.Sprintf("%v; trying again", p.Err)
 		}

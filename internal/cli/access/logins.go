@@ -52,7 +52,7 @@ func (a *app) useLogin(dir, name string) error {
 		err = client.UseContext(dir, oc.Name)
 	}
 	if err == nil {
-		a.Note("dominion login: context %s is the current one", oc.Name)
+		a.Note("dominion login: the current context is %s", oc.Name)
 	}
 	return err
 }
@@ -88,7 +88,7 @@ To prevent that, use dominion cert revoke.`,
 		case err != nil:
 			return err
 		case all && len(names) > 0:
-			return cli.Usagef("give a context or --all, not both")
+			return cli.Usagef("specify either a context or --all, not both")
 		case all:
 			names, _ = completeLogins(nil, nil, "")
 		case len(names) == 0:
@@ -158,7 +158,8 @@ func (a *app) avoidOtherFleet(dir string, oc *client.Context) {
 		oc.Name = nameByFleet(oc)
 	}
 	if oc.Name != wanted {
-		a.Note("dominion login: context %s is for another fleet and is kept; this login is named %s", wanted, oc.Name)
+		a.Note("dominion login: context %s is already used for another fleet, so this login is saved as %s",
+			wanted, oc.Name)
 	}
 }
 
@@ -179,7 +180,7 @@ func (a *app) saveLogin(dir string, oc *client.Context, key crypto.Signer, chain
 	case before == nil || before.Pin == oc.Pin:
 	case a.Getenv("DOMINION_STATE") != "":
 		a.Note("dominion login: DOMINION_STATE still sends commands to the overlord on this host; "+
-			"unset it, or give --context %s", oc.Name)
+			"unset it, or use --context %s", oc.Name)
 	case chosen != "":
 		a.Note("dominion login: DOMINION_CONTEXT still sends commands to the other fleet at %s; set it to %s",
 			before.Overlord, oc.Name)

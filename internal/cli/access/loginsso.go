@@ -57,7 +57,7 @@ func (a *app) signOn(ctx context.Context, dir string, f *loginFlags, key crypto.
 		return err
 	}
 	teams, _ := pki.TeamsOf(leaf)
-	a.Note("dominion login: operator %s (teams: %s) at %s until %s; context %s is the current one",
+	a.Note("dominion login: logged in as operator %s (teams: %s) at %s until %s; the current context is %s",
 		oc.Operator, strings.Join(teams, ", "), oc.Overlord, phrase.StampOf(&leaf.NotAfter), oc.Name)
 	return nil
 }
@@ -72,8 +72,8 @@ func (a *app) chooseContext(dir string, oc *client.Context, key crypto.Signer) {
 	}
 	if _, inAgent := key.(*sshagent.Key); err == nil && !inAgent {
 		if oldKey, _, _ := old.Reusable(); oldKey != nil {
-			a.Note("dominion login: this login keeps its key in a file; your previous login had its key in " +
-				"ssh-agent, by --key")
+			a.Note("dominion login: this login stores its key in a file; your previous login used a key in " +
+				"ssh-agent (--key)")
 		}
 	}
 }
@@ -112,7 +112,8 @@ func (a *app) fetchTokens(
 		return openid.Tokens{ID: token}, err
 	}
 	if at.Issuer == "" {
-		return openid.Tokens{}, errors.New("this overlord admits only CI runners; give the job's token with --token-file")
+		return openid.Tokens{}, errors.New("this overlord accepts single sign-on only from CI runners; pass the CI " +
+			"job's token with --token-file")
 	}
 
 	provider := consent.ProviderOf(at)
@@ -141,7 +142,7 @@ func (a *app) askProvider(
 		})
 	}
 	return login.ByBrowser(ctx, openid.NonceOf(csr, at.Challenge), func(link string) {
-		a.Note("dominion login: open this page on this computer; without a browser here, add --device:")
+		a.Note("dominion login: open the following page in a browser on this computer (if it has none, use --device):")
 		a.Note("%s", link)
 		// The link may be an argument: without the verifier of PKCE and the key it gives nobody this login.
 		cmd := exec.Command(a.FindBrowser(), link) //nolint:gosec,noctx // The user has chosen it, and it outlives the login.
@@ -162,20 +163,22 @@ func (a *app) checkProvider(dir string, f *loginFlags, offered consent.Provider)
 
 	switch {
 	case f.acceptProvider != "" && !strings.EqualFold(f.acceptProvider, digest):
-		show("the overlord names this provider")
-		return false, fmt.Errorf("that is not the provider of --accept-provider %.64q, so nothing was sent to it; "+
+		show("the overlord offers this sign-on provider")
+		return false, fmt.Errorf("the overlord's sign-on provider does not match --accept-provider %.64q, so "+
+			"nothing was sent to it; "+
 			"ask your administrators", f.acceptProvider)
 	case known != nil && known.Digest() == digest:
 		return false, nil
 	case f.acceptProvider != "" || known == nil && damage == nil:
-		show("this computer will remember the provider " + digest + ", and the overlord gets your token for it")
+		show("this computer will remember the provider " + digest + ", and your token from this provider will be " +
+			"sent to the overlord")
 		return true, nil
 	case damage != nil:
-		show("the overlord names this provider")
-		return false, fmt.Errorf("%w; if the values above are right, repeat the command with: --accept-provider %s",
+		show("the overlord offers this sign-on provider")
+		return false, fmt.Errorf("%w; if the values above are correct, repeat the command with: --accept-provider %s",
 			damage, digest)
 	}
-	show("the overlord names another provider than at your last sign-on")
+	show("the overlord's sign-on provider has changed since your last login")
 	return false, fmt.Errorf("nothing was sent to the provider, because a compromised overlord could use this change "+
 		"to collect your token for another application. If your administrators confirm the change, "+
 		"repeat the command with: --accept-provider %s",

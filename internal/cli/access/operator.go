@@ -59,7 +59,7 @@ part of the operator's name, so the program logs in as NAME.only.METHOD.`,
 				return err
 			}
 			name = policy.LimitedName(name, only)
-			a.Note("dominion operator add: give dominion login the name %s", name)
+			a.Note("dominion operator add: the name to log in with is %s", name)
 		}
 		ms, err := cli.LifeMs(life)
 		if err != nil {
@@ -81,7 +81,7 @@ func (a *app) operatorListCmd() *cobra.Command {
 		Use: "list [NAME]", Aliases: []string{"show"},
 		Short: "List the operators' certificates", Example: `  # List them as JSON
   dominion operator list -o json`,
-		Args: cli.Args(0, 1, "at most an operator's name"), ValidArgsFunction: a.CompleteOperator,
+		Args: cli.Args(0, 1, "at most one operator name"), ValidArgsFunction: a.CompleteOperator,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Admin.Operators(ctx, connect.NewRequest(&apipb.OperatorsRequest{}))
 			if err != nil {
@@ -123,7 +123,7 @@ were revoked stay revoked, so the operator must log in again.`,
 			return a.Text("%s may log in again\n", req.Operator)
 		}),
 	}
-	cmd.Flags().BoolVar(&req.Unbind, "unbind", false, "release the name from its account at the provider; "+
+	cmd.Flags().BoolVar(&req.Unbind, "unbind", false, "unlink the name from its account at the sign-on provider; "+
 		"the next account that logs in under this name gets the name and its jobs")
 	return cmd
 }

@@ -20,7 +20,7 @@ func Part() cli.Part {
 		Traits: map[string]cli.Traits{
 			"approve": {Operand: &cli.Operand{Noun: "request", Lists: true, Verbs: map[string]string{"show": "show"}}},
 			"cert": {EmptyFlags: []cli.EmptyFlag{
-				{Name: "fingerprint", Effect: "any key with that name is matched; copy the fingerprint from: " +
+				{Name: "fingerprint", Effect: "a request with any key would match; copy the fingerprint from: " +
 					"dominion cert pending"},
 			}},
 			"cert revoke": {EmptyFlags: []cli.EmptyFlag{
@@ -35,7 +35,7 @@ func Part() cli.Part {
 			},
 			"reject": {Operand: &cli.Operand{Noun: "request", ListCommand: "dominion approve"}},
 			"token create": {EmptyFlags: []cli.EmptyFlag{
-				{Name: "network", Effect: "the token works from anywhere; name a network"},
+				{Name: "network", Effect: "the token works from any address; specify a network"},
 			}},
 		},
 	}

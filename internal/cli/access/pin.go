@@ -21,7 +21,7 @@ import (
 func (a *app) pinCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "pin",
-		Short: "Print the pin: the fingerprint of the fleet's root",
+		Short: "Print the pin: the fingerprint of the fleet's root key",
 		Long: `Pin prints the pin: the digest of the fleet's public root key, as sha256:….
 Agents and operators need the pin to recognise the overlord. On the overlord's
 host, this command works even if the overlord is not running.`,
@@ -53,13 +53,13 @@ func FetchPin(ctx context.Context, a *cli.App) (string, error) {
 		case err == nil:
 			certs, err := pki.ParseCerts(b)
 			if err != nil {
-				return "", fmt.Errorf("read the root in %s: %w", state, err)
+				return "", fmt.Errorf("read the root certificate in %s: %w", state, err)
 			}
 			return pki.Pin(certs[0]), nil
 		case e.State != "" && errors.Is(err, fs.ErrNotExist):
-			return "", fmt.Errorf("there is no root in %s; to make one, run: dominion overlord", state)
+			return "", fmt.Errorf("no root certificate found in %s; to create one, run: dominion overlord", state)
 		case e.State != "":
-			return "", fmt.Errorf("read the root: %w", err)
+			return "", fmt.Errorf("read the root certificate: %w", err)
 		}
 	}
 	conn, err := a.Dial(ctx)

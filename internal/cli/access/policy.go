@@ -45,19 +45,20 @@ Write the lines to /var/lib/dominion/overlord/policy.yaml:
   when       a condition in CEL over args, count, labels and now
   read       what they may read: facts, jobs, outputs. If no line has this key,
              every operator may read everything
-  roster     required: the line counts only for people of the roster.
-             approvals: and only for methods that they cannot call alone there
+  roster     "required": the line applies only to people in the roster.
+             "approvals": the same, but only for methods for which the roster
+             requires an approval
 
 Administrative actions, such as token.create, are listed under methods too, and
 their line needs targets: "*". The glob "*" under methods does not include the
 actions of cert, token, operator, overlord, cluster.key and audit.redact; list
 those explicitly, or use @admin.
 
-A machine can have its own policy, which no overlord overrides. @admin bypasses
-neither that policy nor a roster, and both refuse the word.`,
+A machine can have its own policy, which no overlord overrides. @admin does not
+bypass that policy or a roster, and cannot be used in either of them.`,
 		`  # Find mistakes in the file
   dominion config check
-  # Put it in force
+  # Apply it
   dominion reload
   # Try it
   dominion policy check bob web1 service.restart sshd`,
@@ -131,7 +132,7 @@ that apply to you.`,
 			case d.All && d.Unlimited:
 				a.Note("dominion policy show: there is no policy, so every operator may do everything")
 			case d.All && len(d.Lines) == 0:
-				a.Note("dominion policy show: no line of a policy is in force, so only root may act; see: " +
+				a.Note("dominion policy show: no policy lines are in effect, so only root has access; see: " +
 					"dominion status")
 			case !d.All:
 				a.Note("dominion policy show: rights of %s: %s", d.Operator, d.Summarize())
@@ -145,7 +146,8 @@ func (a *app) policyCheckCmd() *cobra.Command {
 	var at, draftFile string
 	req := new(apipb.CheckPolicyRequest)
 	cmd := &cobra.Command{
-		Use: "check OPERATOR TARGET METHOD [ARGUMENT]...", Short: "Say whether a call is allowed, and by which line",
+		Use: "check OPERATOR TARGET METHOD [ARGUMENT]...", Short: "Check whether a call is allowed, and by which " +
+			"policy line",
 		Long: `Check tests whether the overlord's policy and the roster allow a call. It runs
 nothing. Write the arguments as for dominion call.
 

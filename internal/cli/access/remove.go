@@ -29,7 +29,7 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 			return cli.Usagef("%v", err)
 		}
 		awaitActiveHost(ctx, a, conn)
-		if err := conn.Needs(ctx, "remove, but not for dominion cert revoke"); err != nil {
+		if err := conn.Needs(ctx, "this command (dominion cert revoke still works)"); err != nil {
 			return err
 		}
 		if role == pki.Minion {
@@ -69,9 +69,9 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 func (a *app) operatorRemoveCmd() *cobra.Command {
 	return RemoveCmd(a.App, &cobra.Command{
 		Short: "Remove an operator permanently",
-		Long: `Remove revokes the operator's keys and tokens, cancels the operator's open jobs,
-and stops the monitoring rules that the operator signed. It does not edit the
-policy file.`,
+		Long: `Remove revokes the operator's keys and tokens, cancels the operator's running
+jobs, and stops the monitoring rules that the operator signed. It does not edit
+the policy file.`,
 		Example: `  # Preview what would be revoked or cancelled
   dominion operator remove alice --dry-run
   # Remove the operator
@@ -84,7 +84,7 @@ policy file.`,
 				failed = errors.Join(failed, err)
 			}
 		}
-		a.Note("removed operator %s; delete the policy's lines for that name before somebody else gets it", name)
+		a.Note("removed operator %s; delete the policy lines for that name before the name is reused", name)
 		return failed
 	})
 }
@@ -92,7 +92,7 @@ policy file.`,
 // noteRosterKey warns that the removal of an operator leaves that person in the roster.
 func noteRosterKey(ctx context.Context, a *cli.App, conn *client.Conn, name string) {
 	if v, _ := conn.Roster(ctx); v != nil && v.Has(name) { // It is only advice.
-		a.Note("the ssh key of %s still counts in the roster, also for earlier approvals; remove it with: "+
+		a.Note("the ssh key of %s is still valid in the roster, and so are its earlier approvals; remove it with: "+
 			"dominion roster edit", name)
 	}
 }

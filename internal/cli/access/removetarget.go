@@ -44,7 +44,7 @@ func AcceptTargets(a *cli.App, cmd *cobra.Command) *cobra.Command {
 	t.which.Register(cmd)
 	cli.ForceFlag(cmd)
 	fl := cmd.Flags()
-	fl.BoolVar(&t.remover.Offline, "offline", false, "only machines that are not connected")
+	fl.BoolVar(&t.remover.Offline, "offline", false, "only machines that are offline")
 	fl.DurationVar(&t.remover.OfflineFor, "offline-for", 0,
 		"only machines that have been offline for at least `DURATION` (default: no such limit)")
 	fl.BoolVar(&t.remover.OverlordHosts, "overlord-hosts", false,
@@ -76,9 +76,10 @@ func (t *targetRemoval) settle() (o client.Options, err error) {
 	given := t.cmd.Flags().Changed
 	switch {
 	case given("yes-count") && t.yesCount <= 0:
-		return o, cli.Usagef("--yes-count %d: give a number of machines", t.yesCount)
+		return o, cli.Usagef("--yes-count %d: the number of machines must be at least 1", t.yesCount)
 	case given("offline-for") && t.remover.OfflineFor < time.Second:
-		return o, cli.Usagef("--offline-for %s: give at least 1s, or use --offline", t.remover.OfflineFor)
+		return o, cli.Usagef("--offline-for %s: the minimum is 1s; to select all offline machines, use --offline",
+			t.remover.OfflineFor)
 	}
 
 	t.remover.Offline = t.remover.Offline || given("offline-for")
@@ -172,7 +173,8 @@ func (t *targetRemoval) confirm(ctx context.Context, plan *admin.Removal) error 
 	machines := phrase.Plural(n, "machine")
 	switch {
 	case t.yesCount > 0 && t.yesCount != n:
-		return cli.Usagef("%d confirmed, but %s would be removed now; nothing was removed; to list them, add --dry-run",
+		return cli.Usagef("--yes-count is %d, but %s would be removed; nothing was removed; to list them, add "+
+			"--dry-run",
 			t.yesCount, machines)
 	case t.yesCount > 0 || t.yes:
 		return nil
@@ -199,10 +201,10 @@ func (t *targetRemoval) tell(format string, args ...any) {
 func (t *targetRemoval) show(m *admin.Removal, dry bool) error {
 	if m.Effects.GetUnlisted() {
 		t.tell("only this overlord refuses these machines for now; " +
-			"the others learn of the removal when the host that has the root key answers")
+			"the other overlords will learn of the removal when the host with the root key is reachable again")
 	}
 	if m.HasUnknownEffects && dry {
-		t.tell("the overlord's store does not answer, so the effects are not listed")
+		t.tell("the overlord's store is not responding, so the effects of the removal cannot be listed")
 	}
 	if t.a.Output != cli.OutText {
 		return t.a.Document(document.Removal{
@@ -224,7 +226,7 @@ func (t *targetRemoval) show(m *admin.Removal, dry bool) error {
 	table := append(revocationTable(dry, false, m.Effects), admin.DescribeStoppedSteps(m.Steps)...)
 	table = slices.Concat(table, t.describeKept("left out", m.LeftOut), t.describeKept("FAILED", m.Failed))
 	if len(m.Remaining) > 0 {
-		table = append(table, []string{"REMAINING", t.a.Fold(m.Remaining) + ": not known to be removed"})
+		table = append(table, []string{"REMAINING", t.a.Fold(m.Remaining) + ": removal not confirmed"})
 	}
 	return cmp.Or(t.a.Text("%s\n", head), t.a.Write([]byte(t.a.FormatAdvice(table))))
 }

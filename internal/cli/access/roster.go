@@ -19,7 +19,7 @@ import (
 var errNoRoster = errors.New("no roster is in force, or you may not see it; see: dominion roster status")
 
 func (a *app) rosterCmd() *cobra.Command {
-	return cli.ParentCommand("roster", "Make machines obey only your people's ssh keys",
+	return cli.ParentCommand("roster", "Make machines accept only orders signed with trusted ssh keys",
 		`The roster is a signed list of people and their ssh keys. A machine that has a
 roster obeys only orders that one of these people has signed. Only a quorum of
 the roster's keepers (the people who sign the roster itself) can change it. So
@@ -28,7 +28,7 @@ even root on the overlord's host cannot give orders to such a machine.
 Each person needs a login and an ssh key. The key must be in ssh-agent, in
 ~/.ssh, or in the file that DOMINION_SSH_KEY names. You type orders as usual,
 and the command signs them with that key.`,
-		`  # Begin a roster
+		`  # Create a roster
   dominion roster init --keeper alice=a.pub --keeper bob=b.pub --keeper safe=s.pub
 
   # Sign it as the second keeper
@@ -44,13 +44,13 @@ func (a *app) rosterAdoptCmd() *cobra.Command {
 	var how jobview.OrderFlags
 	var which cli.TargetFlags
 	cmd := &cobra.Command{
-		Use: "adopt TARGET", Short: "Give machines their first roster",
+		Use: "adopt TARGET", Short: "Install the roster on machines that have none",
 		Long: `Adopt installs the roster on the machines of TARGET. From then on they obey only
 the roster, and they receive its later versions automatically. Only root on a
 machine can remove that machine's roster.
 
 The roster must itself allow you to give this order (agent.adopt) on each
-machine. Machines where it does not are left out, and the exit status is then 3.`,
+machine. Machines where it does not are skipped, and the exit status is then 3.`,
 		Example: `  # Try one machine first
   dominion roster adopt '*' --canary 1,100%
 
@@ -99,7 +99,7 @@ func prepareAdoption(ctx context.Context, o *jobview.Ordering) (barred string, _
 	case v == nil:
 		return "", errNoRoster
 	case !v.Has(conn.Login().Operator):
-		return "", errors.New("only one of the roster's people can give it to machines; " +
+		return "", errors.New("only a person who is listed in the roster can install it on machines; " +
 			"run this with such a person's login, on that person's computer")
 	}
 	unsigned, err := listUnsignedWork(ctx, conn)
@@ -152,7 +152,7 @@ func (a *app) rosterShowCmd() *cobra.Command {
 			return a.Write(v.Text) // A roster has only printable characters, and a signature needs its exact bytes.
 		}),
 	}
-	cmd.Flags().BoolVar(&wantsDraft, "draft", false, "show the version that waits for signatures")
+	cmd.Flags().BoolVar(&wantsDraft, "draft", false, "show the draft that is waiting for signatures")
 	cmd.Flags().StringVar(&dir, "save", "", "write the text, its signatures and allowed_signers into the new `DIR`")
 	return cmd
 }
@@ -165,7 +165,7 @@ func (a *app) rosterPublishCmd() *cobra.Command {
 		Use: "publish", Short: "Send the overlord the roster versions saved on this computer",
 		Long: `Your computer saves each version of the roster that it has seen. Publish sends
 these versions to the overlord. Use it after the overlord was restored from a
-backup that lacks the newest versions.`,
+backup that predates the newest versions.`,
 		Example: `  # Bring the roster back
   dominion roster publish`,
 		Args: cli.Args(0, 0, "flags only"),
@@ -213,9 +213,9 @@ In both cases the machines keep their roster.`,
 			} else if a.Output != cli.OutText {
 				return a.Document(map[string]string{"forgotten_by": where})
 			}
-			return a.Text("%s has forgotten the roster; machines keep theirs\n", where)
+			return a.Text("%s has forgotten the roster; the machines keep their copies\n", where)
 		}),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }

@@ -55,7 +55,7 @@ Do not change the keys serial, previous and fleet; edit sets them itself.`,
 	}
 	p.register(cmd)
 	p.registerForce(cmd)
-	cmd.Flags().StringVar(&file, "file", "", "take the new text from `FILE`; - is standard input")
+	cmd.Flags().StringVar(&file, "file", "", "read the new roster from `FILE`; - is standard input")
 	cmd.Flags().BoolVar(&p.isDryRun, "dry-run", false, "show the difference and the warnings, and sign nothing")
 	return cmd
 }
@@ -63,7 +63,7 @@ Do not change the keys serial, previous and fleet; edit sets them itself.`,
 func (p *proposal) editCopy(ctx context.Context) error {
 	editor := cmp.Or(p.a.Getenv("VISUAL"), p.a.Getenv("EDITOR"))
 	if editor == "" && !p.a.InTerm {
-		return cli.Usagef("there is no terminal for an editor; give --file FILE")
+		return cli.Usagef("cannot open an editor without a terminal; use --file FILE")
 	}
 	f, err := os.CreateTemp("", "roster-*.yaml")
 	if err != nil {
@@ -82,11 +82,11 @@ func (p *proposal) editCopy(ctx context.Context) error {
 		return os.Remove(f.Name())
 	}
 	if now, _, unread := p.conn.RosterDraft(ctx); unread == nil && now != nil && now.Digest != p.previous.Digest {
-		p.a.Note("version %d came into force meanwhile; your text is kept in %s; repeat its changes with: "+
+		p.a.Note("version %d took effect while you were editing; your edits are saved in %s; apply them again with: "+
 			"dominion roster edit", now.Serial, f.Name())
 		return err
 	}
-	p.a.Note("your text is kept; go on with: dominion roster edit %s", p.formatEditFlags(f.Name()))
+	p.a.Note("your edits are saved; continue with: dominion roster edit %s", p.formatEditFlags(f.Name()))
 	return err
 }
 
@@ -115,7 +115,7 @@ func (p *proposal) proposeFile(ctx context.Context, file string) error {
 	}
 	old := p.previous
 	if given.Previous != old.Digest && (given.Serial != old.Serial || given.Previous != old.Previous) {
-		return cli.Usagef("the text is not based on version %d, and would undo that version's changes; "+
+		return cli.Usagef("the file is not based on version %d, and would undo that version's changes; "+
 			"start again from: dominion roster show", old.Serial)
 	}
 	if bytes.Equal(old.Succeed(text), old.Succeed(old.Text)) {
@@ -136,7 +136,8 @@ func (p *proposal) proposeText(ctx context.Context, text []byte) error {
 	if err = cmp.Or(err, noRoot); err != nil {
 		return err
 	} else if !slices.Contains(v.Roots, pki.Pin(root)) {
-		return cli.Usagef("the list roots lacks this overlord's root key, so all machines would leave this overlord; " +
+		return cli.Usagef("this overlord's root key is missing from the roster's \"roots\" list, so all machines " +
+			"would leave this overlord; " +
 			"see: dominion roster move --help")
 	}
 	if err := p.checkNoFork(ctx, v); err != nil {
@@ -190,7 +191,8 @@ give the new overlord the old one's DNS name or IP address.`,
 				return cmp.Or(err, errNoRoster)
 			}
 			if slices.Equal(p.previous.Roots, []string{pki.Pin(root)}) && address+stay == "" {
-				return errors.New("the roster names this overlord's root key already; use your login at the new overlord")
+				return errors.New("the roster already has this overlord's root key; run this command with your " +
+					"login for the new overlord")
 			}
 			quote := func(value string) string { return map[bool]string{true: strconv.Quote(value)}[value != ""] }
 			text := roster.SetKey(p.previous.Text, "roots", pki.Pin(root))

@@ -54,7 +54,7 @@ the roster can no longer be changed, and root must remove it on each machine.`,
 
 func (r *rosterInit) run(ctx context.Context, _ []string) error {
 	if r.previous != nil {
-		return errors.New("this fleet has a roster; change it with: dominion roster edit")
+		return errors.New("this fleet already has a roster; change it with: dominion roster edit")
 	}
 	people, err := r.readPeople()
 	if err != nil {
@@ -78,7 +78,7 @@ func (r *rosterInit) readPeople() (people []roster.Person, _ error) {
 		word, file, _ := strings.Cut(pair, "=")
 		name, err := input.Name(word)
 		if err != nil || file == "" {
-			return nil, cli.Usagef("%.80q: write NAME=FILE, such as alice=alice.pub", pair)
+			return nil, cli.Usagef("%.80q: expected NAME=FILE, such as alice=alice.pub", pair)
 		}
 		keys, err := readPublicKeys(file)
 		if err == nil && name == r.conn.Login().Operator && strings.HasSuffix(file, ".pub") {
@@ -94,10 +94,10 @@ func (r *rosterInit) readPeople() (people []roster.Person, _ error) {
 		}
 	}
 	if r.quorum < 1 {
-		return nil, cli.Usagef("--quorum %d: give a number of keepers", r.quorum)
+		return nil, cli.Usagef("--quorum %d: the number of keepers must be at least 1", r.quorum)
 	} else if len(people) <= r.quorum || !people[r.quorum].IsKeeper {
-		return nil, cli.Usagef("a quorum of %d needs at least %d keepers, so that one lost key locks nobody out; "+
-			"add a spare one: --keeper safe=FILE", r.quorum, r.quorum+1)
+		return nil, cli.Usagef("a quorum of %d needs at least %d keepers, so that losing one key does not lock you "+
+			"out; add a spare keeper: --keeper safe=FILE", r.quorum, r.quorum+1)
 	}
 	return people, nil
 }
@@ -116,7 +116,7 @@ func readPublicKeys(file string) (keys []string, _ error) {
 		keys = append(keys, key.String())
 	}
 	if err == nil && keys == nil {
-		err = errors.New("the file has no key")
+		err = errors.New("the file contains no public key")
 	}
 	return keys, err
 }
@@ -130,5 +130,5 @@ func (r *rosterInit) tellLeftOut(ctx context.Context, v *client.Roster) {
 			}
 		}
 	}
-	r.a.Note("machines with this roster will no longer obey: %s", strings.Join(names, ", "))
+	r.a.Note("machines with this roster will no longer accept orders from: %s", strings.Join(names, ", "))
 }

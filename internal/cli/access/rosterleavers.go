@@ -18,7 +18,7 @@ func listFreedLogins(ctx context.Context, conn *client.Conn, previous, v *client
 		return nil
 	}
 
-	machines := "the overlord did not say which" // A failure must not keep a keeper from signing.
+	machines := "the overlord did not report which machines" // A failure must not keep a keeper from signing.
 	if states, err := conn.RosterStates(ctx); err == nil {
 		unprotected := admin.ListUnprotected(states)
 		if len(unprotected) == 0 {
@@ -29,8 +29,8 @@ func listFreedLogins(ctx context.Context, conn *client.Conn, previous, v *client
 
 	for _, name := range leavers {
 		warnings = append(warnings, fmt.Sprintf("if %s still has a login, it will NEED NO APPROVAL on machines without "+
-			"the roster (%s), unless its lines in the overlord's policy have the key roster; an administrator "+
-			"first runs: dominion operator remove %[1]s", name, machines))
+			"the roster (%s), unless its lines in the overlord's policy have a \"roster\" key; to prevent that, an "+
+			"administrator must first run: dominion operator remove %[1]s", name, machines))
 	}
 	return warnings
 }

@@ -38,7 +38,8 @@ func (p *proposal) register(cmd *cobra.Command) {
 
 // registerForce is for the commands that call checkNoFork.
 func (p *proposal) registerForce(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&p.isForced, "force", false, "sign even if machines have a version that the overlord lacks")
+	cmd.Flags().BoolVar(&p.isForced, "force", false, "sign even if machines have a roster version that the overlord "+
+		"does not have")
 }
 
 // checkNoFork refuses a version that machines could never take. A machine may lie, so --force overrides it.
@@ -113,7 +114,8 @@ func describeKeyChanges(previous, v *client.Roster) (warnings []string) {
 		for _, key := range lost {
 			if heir := v.OwnerOf(key); heir != "" {
 				warnings = append(warnings,
-					fmt.Sprintf("a key of %s STAYS VALID, and signs for %s; to prevent that, remove its line too",
+					fmt.Sprintf("a key of %s STAYS VALID, because it is also listed for %s; to prevent that, remove "+
+						"that line too",
 						name, heir))
 			}
 		}
@@ -155,9 +157,10 @@ func (a *app) reportVersion(previous, v *client.Roster) error {
 	case a.Output != cli.OutText:
 		return a.Document(doc)
 	case doc.Lacks != "":
-		return a.Text("%s\nthey run: dominion roster sign %s\n", doc.Lacks, roster.Shorten(v.Digest))
+		return a.Text("%s\nto sign it, a keeper must run: dominion roster sign %s\n",
+			doc.Lacks, roster.Shorten(v.Digest))
 	case v.Serial == 1:
-		return a.Text("version 1 is in force; give it to machines with: dominion roster adopt TARGET\n")
+		return a.Text("version 1 is in force; install it on machines with: dominion roster adopt TARGET\n")
 	}
 	return a.Text("version %d is in force; see: dominion roster status\n", v.Serial)
 }
@@ -179,14 +182,15 @@ public key from a colleague's by looking at it.`,
 
   # Add the result of: ssh-keygen -Y sign -n dominion-roster -f KEY roster.yaml
   dominion roster sign --signature roster.yaml.sig`,
-		Args: cli.Args(0, 1, "at most the draft's digest"), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: cli.Args(0, 1, "at most one digest of a draft"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: p.action(func(ctx context.Context, words []string) error {
 			word := strings.TrimPrefix(strings.ToLower(cmp.Or(words...)), "sha256:")
 			switch {
 			case p.draft == nil:
 				return errNoDraft
 			case !strings.HasPrefix(p.draft.Digest, "sha256:"+word):
-				return fmt.Errorf("the draft is not %.64s; ask who has replaced it, and see: dominion roster show --draft", word)
+				return fmt.Errorf("the current draft does not have the digest %.64s; find out who replaced it, and "+
+					"see: dominion roster show --draft", word)
 			case yes && signature == "" && len(word) < idLength:
 				return cli.Usagef("--yes needs at least %d characters of the draft's digest", idLength)
 			}
@@ -235,7 +239,7 @@ func (p *proposal) addSignature(ctx context.Context, file string) error {
 		v, err = v.With(signature)
 	}
 	if err == nil && len(v.Trim(p.previous).Signatures()) == 0 {
-		err = errors.New("the key that made it does not belong to a keeper")
+		err = errors.New("the signing key does not belong to a keeper")
 	}
 	if err != nil {
 		return cli.Usagef("--signature %s: %v", file, err)

@@ -23,12 +23,13 @@ import (
 
 // rosterLimits has the ways around every roster. They depend on no answer, so no overlord can hide them.
 var rosterLimits = []string{
-	"network boot and power need no personal signature and no approval, also at sub-overlords: " +
-		"the overlord's root key, or one operator with node.set, can reinstall a node",
+	"network boot and power control need no personal signature or approval, even at sub-overlords: anyone with the " +
+		"overlord's root key, or a single operator with the right node.set, can reinstall a node",
 	"cluster facts are not signed: the overlord can make a machine answer queries on a UDP port, " +
 		"unless its minion.yaml has confd: {listen: off}",
-	"the overlord names the provider of your first sign-on on a computer, and the hosts for ssh-config",
-	"a stolen overlord can still read, delay, stop and misreport work; see docs/security/security.md",
+	"the overlord chooses the sign-on provider for your first login on each computer, and the hosts that ssh-config " +
+		"lists",
+	"a compromised overlord can still read, delay, stop and misreport work; see docs/security/security.md",
 }
 
 func (a *app) rosterStatusCmd() *cobra.Command {
@@ -116,8 +117,8 @@ func readRosterStatus(ctx context.Context, conn *client.Conn) (doc document.Rost
 	}
 	served, digest := conn.ServedRoster()
 	if digest == roster.Hidden {
-		return doc, call.Errorf(call.Denied, "a roster is in force; only its people, and operators who see all machines, "+
-			"may read it")
+		return doc, call.Errorf(call.Denied, "a roster is in force; only the people listed in it, and operators who "+
+			"can see all machines, may read it")
 	}
 	states, isPartial, err := readRosterStates(ctx, conn)
 	unsigned, unread := listUnsignedWork(ctx, conn)
@@ -134,7 +135,8 @@ func readRosterStatus(ctx context.Context, conn *client.Conn) (doc document.Rost
 		doc.Warnings = append(doc.Warnings, "the policy shows you only some machines, so others may be unprotected")
 	}
 	if served < v.Number() {
-		doc.Warnings = append(doc.Warnings, "the overlord lacks this version; see: dominion roster publish --help")
+		doc.Warnings = append(doc.Warnings, "the overlord does not have this version of the roster; see: dominion "+
+			"roster publish --help")
 	}
 	if v == nil {
 		return doc, nil

@@ -22,7 +22,7 @@ func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts 
 	if err != nil {
 		why := call.DetailOf(err)
 		if errkind.Is(err, errkind.NoService) { // A released overlord lacks the service.
-			why = "its program is too old"
+			why = "the overlord is too old"
 		}
 		return []string{"the overlord cannot tell which schedules, rules and orders this version stops: " + why}
 	}
@@ -32,13 +32,13 @@ func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts 
 	}
 	if n := int(resp.Msg.GetHidden()); n > 0 {
 		texts = append(texts, fmt.Sprintf("this version stops work that you may not read (%s); "+
-			"root on the overlord's host sees it with: dominion roster edit --dry-run --file FILE",
+			"root on the overlord's host can list it with: dominion roster edit --dry-run --file FILE",
 			phrase.Plural(n, "item")))
 	}
 	texts = append(texts, describeGranted(resp.Msg)...)
 	if resp.Msg.GetHasSubOverlords() {
-		texts = append(texts, "orders and rules that were given at a sub-overlord are not checked here; "+
-			"try the text there with: dominion roster edit --dry-run --file FILE")
+		texts = append(texts, "orders and rules that were created at a sub-overlord are not checked here; check the "+
+			"new version there with: dominion roster edit --dry-run --file FILE")
 	}
 	return texts
 }
@@ -50,12 +50,12 @@ func describeGranted(m *apipb.PreviewRosterResponse) (texts []string) {
 		if r.Uncertain {
 			verb = "may start"
 		}
-		texts = append(texts, fmt.Sprintf("this version %s the waiting request of %s without a further approval: "+
+		texts = append(texts, fmt.Sprintf("this version %s the pending request of %s without further approval: "+
 			"%.300s; to prevent that: dominion reject %s", verb, r.Operator, r.Summary, shellword.Quote(r.Id)))
 	}
 	if n := int(m.GetHiddenGranted()); n > 0 {
-		texts = append(texts, fmt.Sprintf("this version may start %s that you may not read, without a further approval",
-			phrase.Plural(n, "waiting request")))
+		texts = append(texts, fmt.Sprintf("this version may start %s that you may not read, without further approval",
+			phrase.Plural(n, "pending request")))
 	}
 	return texts
 }
@@ -67,7 +67,8 @@ func describeStop(w *apipb.StoppedWork) string {
 		advice = "; see: dominion schedule show " + shellword.Quote(w.Name)
 	case roster.Rules:
 		what = "rules for " + w.Name
-		advice = "; whoever the new version allows can take them over with: dominion rule sign " + shellword.Quote(w.Name)
+		advice = "; anyone who is authorised by the new version can sign them again with: dominion rule sign " +
+			shellword.Quote(w.Name)
 	case roster.Order:
 		what = "job " + w.Name
 		advice = "; a command that has already started keeps running"

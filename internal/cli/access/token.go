@@ -23,7 +23,7 @@ the install line: a shell command that contains a token, and installs and enrols
 the agent.`,
 		`  # Let ten web servers enrol within an hour
   dominion token create --name 'web*' --uses 10 --ttl 1h --to token
-  # Print the line that adds machines
+  # Print the install line, which adds machines
   dominion token create --install
   # List the tokens
   dominion token list
@@ -44,7 +44,7 @@ func (a *app) tokenListCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "list [ID]", Aliases: []string{"show"}, Short: "List the tokens", Example: `  # List them as JSON
   dominion token list -o json`,
-		Args: cli.Args(0, 1, "at most a token's id"),
+		Args: cli.Args(0, 1, "at most one token id"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
 			if err != nil {
@@ -87,7 +87,7 @@ func (a *app) tokenRevokeCmd() *cobra.Command {
 		Short: "Revoke a token", Long: "Revoke makes a token invalid. Machines that enrolled with it stay enrolled.",
 		Example: `  # Revoke a token by its id
   dominion token revoke 1a2b3c4d`,
-		Args: cli.Args(1, 1, "the id that token list shows"),
+		Args: cli.Args(1, 1, "a token id, as shown by token list"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			_, err := conn.Admin.RevokeToken(ctx, connect.NewRequest(&apipb.RevokeTokenRequest{Id: words[0]}))
 			return err

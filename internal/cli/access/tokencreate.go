@@ -33,7 +33,7 @@ type tokenCreate struct {
 func (a *app) tokenCreateCmd() *cobra.Command {
 	c := &tokenCreate{a: a}
 	cmd := &cobra.Command{
-		Use: "create --name NAME | --install", Short: "Create a join token, or the line that adds machines",
+		Use: "create --name NAME | --install", Short: "Create a join token, or an install command for new machines",
 		Long: `Create prints a join token. The token is not stored, so you see it only once. It
 enrols machines whose names match --name.
 
@@ -47,10 +47,12 @@ the same. With either flag, the token by default accepts any name, enrols up to
 
 --ephemeral is for machines that come and go, as in an autoscaling group. Such
 a machine raises no alert when it goes offline, and is retired after DURATION.
-By default the token then enrols up to 100,000 machines within 90 days. Before
-it expires, create the next one with --succeeds: that token has the same terms,
-unless you give others, and may reuse the names of the old token's machines.`,
-		Example: `  # Print the line that adds machines
+By default the token then enrols up to 100,000 machines within 90 days.
+
+To replace an ephemeral token before it expires, create a new token with
+--succeeds ID. The new token copies the old token's settings, except those that
+you specify. Its machines may reuse the names of the old token's machines.`,
+		Example: `  # Print the install line, which adds machines
   dominion token create --install
   # Write user data for cloud-init
   dominion token create --cloud-init --name 'web*' --to user-data
@@ -91,15 +93,16 @@ unless you give others, and may reuse the names of the old token's machines.`,
 	f.Uint64Var(&c.req.Uses, "uses", 1, "let `N` machines enrol")
 	cli.TTLFlag(cmd, &c.life, time.Hour)
 	f.StringVar(&c.req.Role, "role", "minion", "`ROLE` to grant: minion or overlord")
-	f.BoolVar(&c.req.Replace, "replace", false, "let the new machine replace the name's current certificate")
+	f.BoolVar(&c.req.Replace, "replace", false, "let the new machine replace an existing certificate with the "+
+		"same name")
 	f.StringSliceVar(&c.req.Networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")
 	f.StringArrayVar(&c.labels, "label", nil, "give each machine the label `KEY=VALUE`; may be repeated")
 	f.DurationVar(&c.ephemeral, "ephemeral", 0,
 		"retire each machine when it has been offline for `DURATION` (default: never)")
-	f.StringVar(&c.req.Succeeds, "succeeds", "", "continue the ephemeral token `ID`, and reuse the names of its machines")
-	f.BoolVar(&c.line, "install", false, "print the line that installs and enrols a machine")
+	f.StringVar(&c.req.Succeeds, "succeeds", "", "create a successor to the ephemeral token `ID`, which copies its settings and may reuse its machine names")
+	f.BoolVar(&c.line, "install", false, "print a shell command that installs the agent and enrols a machine")
 	f.BoolVar(&c.cloudInit, "cloud-init", false, "print user data for cloud-init that installs and enrols a machine")
-	c.proxy.Register(f, "through which the machines of an install line connect")
+	c.proxy.Register(f, "through which the newly installed machines connect")
 	f.StringVar(&c.to, "to", "", "write to `FILE`, readable only by you (default: standard output)")
 	return cmd
 }
@@ -120,11 +123,12 @@ func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 	}
 	switch {
 	case c.line && c.req.Role != string(pki.Minion):
-		return cli.Usagef("the install line is for machines; for another overlord see: dominion setup overlord --help")
+		return cli.Usagef("--install and --cloud-init work only for machines; to set up another overlord, see: " +
+			"dominion setup overlord --help")
 	case !c.line && c.proxy != cli.ProxyFlags{}:
-		return cli.Usagef("a proxy is part of the install line; add --install or --cloud-init")
+		return cli.Usagef("the proxy flags require --install or --cloud-init")
 	case c.req.Name == "":
-		return cli.Usagef("give the names that the token is for with --name, such as --name 'web*'")
+		return cli.Usagef("specify which machines may use the token with --name, such as --name 'web*'")
 	case c.req.Uses == 0:
 		return cli.Usagef("--uses 0: a token needs at least one use")
 	}
@@ -156,7 +160,7 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 	text := cmp.Or(doc.CloudInit, doc.Install, doc.Token)
 	if c.to != "" {
 		if err := setup.WriteSecret(c.to, text); err != nil {
-			return fmt.Errorf("write the token %s (it was created, but nobody has received it): %w", doc.ID, err)
+			return fmt.Errorf("write the token %s (it was created, but could not be saved): %w", doc.ID, err)
 		}
 		doc = document.TokenOf("", token.Info)
 	}

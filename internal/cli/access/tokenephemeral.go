@@ -23,9 +23,9 @@ func (c *tokenCreate) settleEphemeral(ctx context.Context, conn *client.Conn, gi
 	case !given("ephemeral") && !given("succeeds"):
 		return nil
 	case given("ephemeral") && c.ephemeral < time.Millisecond:
-		return cli.Usagef("--ephemeral %s: give how long a machine may be offline, such as 15m", c.ephemeral)
+		return cli.Usagef("--ephemeral %s: specify how long a machine may be offline, such as 15m", c.ephemeral)
 	case given("succeeds") && c.req.Succeeds == "":
-		return cli.Usagef("--succeeds: give a token's id; list them with: dominion token list")
+		return cli.Usagef("--succeeds requires a token id; list the tokens with: dominion token list")
 	}
 
 	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
@@ -33,7 +33,7 @@ func (c *tokenCreate) settleEphemeral(ctx context.Context, conn *client.Conn, gi
 		return err
 	}
 	if status.Msg.GetLevel() < ephemeralLevel {
-		return call.Errorf(call.Unavailable, "the overlord's program is too old for ephemeral machines; upgrade it first")
+		return call.Errorf(call.Unavailable, "the overlord is too old for ephemeral machines; upgrade it first")
 	}
 
 	c.req.EphemeralMs = uint64(c.ephemeral.Milliseconds())
@@ -63,14 +63,16 @@ func (c *tokenCreate) inheritTerms(ctx context.Context, conn *client.Conn, given
 
 	former := all[at]
 	if former.GetName() == "" && !given("name") {
-		return cli.Usagef("a restore has lost the terms of token %s; give --name, and its labels and networks again",
+		return cli.Usagef("the settings of token %s were lost in a restore; specify --name and any labels and "+
+			"networks again",
 			former.GetId())
 	}
 	if !given("ttl") {
 		c.life = min(c.life, time.Duration(former.GetExpiresMs()-former.GetCreatedMs())*time.Millisecond)
 	}
 	if (c.line || c.cloudInit) && c.proxy == (cli.ProxyFlags{}) {
-		c.a.Note("A token does not remember a proxy. If the old line had one, repeat this command with --proxy.")
+		c.a.Note("The proxy is not copied from the old token. If the old install line used one, repeat this command " +
+			"with --proxy.")
 	}
 	if !given("ephemeral") {
 		c.req.EphemeralMs = former.GetEphemeralMs()

@@ -78,7 +78,7 @@ record of the log.`,
 			return err
 		}
 		if req.Follow && search.Until != "" {
-			return cli.Usagef("--follow and --until exclude each other")
+			return cli.Usagef("--follow and --until cannot be used together")
 		} else if req.Follow {
 			return a.auditFollow(ctx, req, cursor)
 		} else if cursor != "" {
@@ -97,7 +97,7 @@ record of the log.`,
 	})
 	f := cmd.Flags()
 	f.Uint64Var(&req.From, "from", 0, "start at the record with this `INDEX` (default: show the newest)")
-	f.Uint64Var(&req.Limit, "limit", 50, "show at most `N` records; 0: all")
+	f.Uint64Var(&req.Limit, "limit", 50, "show at most `N` records; 0 means no limit")
 	f.StringVar(&req.Action, "action", "", "only this `ACTION`, such as order, results, denied, enrolled")
 	f.StringVar(&req.Actor, "actor", "", "only records of this `ACTOR`, such as operator/alice")
 	f.StringVar(&req.Subject, "subject", "", "only records about this `SUBJECT`: a job, a machine or a token")
@@ -152,7 +152,7 @@ func (a *app) auditShowCmd() *cobra.Command {
   dominion audit show 17 --proof
   # Show all records of a job
   dominion audit show 0199f1a2-7c3e-7def-8123-456789abcdef`,
-		Args: cli.Args(1, 1, "a record's index or a job's id"),
+		Args: cli.Args(1, 1, "a record index or a job id"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			if index, err := strconv.ParseUint(words[0], 10, 63); err == nil {
 				return a.auditShow(ctx, conn, &apipb.AuditListRequest{From: index, Limit: 1}, words[0], proof)
@@ -239,9 +239,10 @@ func (a *app) auditShow(ctx context.Context, conn *client.Conn, req *apipb.Audit
 func whyRemoved(ctx context.Context, conn *client.Conn, index uint64) (string, error) {
 	d, err := logcompare.FindRemoval(ctx, conn, index)
 	if err != nil || d == nil {
-		return "the content is missing, and no record says why; see: dominion audit verify", err
+		return "the content is missing, and no record explains its removal; see: dominion audit verify", err
 	}
-	return fmt.Sprintf("the content was removed at %s, the hash is kept; record %d: %s", d.Time.Format(time.RFC3339), d.Index, d.Detail), nil
+	return fmt.Sprintf("the content was removed at %s, but its hash is kept; see record %d: %s",
+		d.Time.Format(time.RFC3339), d.Index, d.Detail), nil
 }
 
 func (a *app) auditRecoverCmd() *cobra.Command {
@@ -299,12 +300,13 @@ root key:
 				"epoch": m.GetEpoch(), "abandoned_size": m.GetAbandonedSize(), "restored_size": m.GetRestoredSize(), "done": m.GetDone(),
 			})
 		}
-		what := fmt.Sprintf("checkpoint of %d records abandoned for the restored log of %d records: epoch %d",
+		what := fmt.Sprintf("the checkpoint of %d records is abandoned, and the restored log of %d records "+
+			"continues as epoch %d",
 			m.GetAbandonedSize(), m.GetRestoredSize(), m.GetEpoch())
 		if m.GetDone() {
 			return a.Text("recovered: %s\n", what)
 		}
-		return a.Text("would be recovered: %s\nto do it: dominion audit recover --confirm\n", what)
+		return a.Text("would be recovered: %s\nto proceed, run: dominion audit recover --confirm\n", what)
 	})
 	cmd.Flags().BoolVar(&confirm, "confirm", false, "accept the restored log; without this flag, nothing is changed")
 	cmd.Flags().StringVar(&file, "token-file", "", "on a sub-overlord: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")

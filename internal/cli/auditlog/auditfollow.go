@@ -28,7 +28,7 @@ type auditFollower struct {
 
 func (a *app) auditFollow(ctx context.Context, req *apipb.AuditListRequest, cursor string) (err error) {
 	if a.Output == cli.OutJSON {
-		return cli.Usagef("--follow never ends, so it cannot print one document; use -o jsonl")
+		return cli.Usagef("--follow cannot be used with -o json; use -o jsonl")
 	}
 	f := &auditFollower{Follower: a.NewFollower("dominion audit list"), a: a, req: req}
 	if cursor != "" {
@@ -41,7 +41,7 @@ func (a *app) auditFollow(ctx context.Context, req *apipb.AuditListRequest, curs
 			req.From, err = strconv.ParseUint(text, 10, 63)
 		}
 		if err != nil {
-			return cli.Usagef("--cursor %s does not contain a record's index; name a new file", cursor)
+			return cli.Usagef("--cursor %s does not contain a record index; specify a new file", cursor)
 		}
 		req.Newest = false
 	}

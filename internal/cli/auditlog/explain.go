@@ -35,17 +35,17 @@ func (a *app) auditExplainCmd() *cobra.Command {
 		Short: "Accept that a machine was reverted to a snapshot",
 		Long: `A machine that was reverted to a snapshot has lost the newest part of its own
 log, so "dominion audit verify --fleet" reports differences. Explain lists the
-answers that the overlord has recorded but the machine's log lacks, and asks you
+results that are in the overlord's log but missing from the machine's, and asks
 whether the revert explains them. Check that all of them are from the time
-between the snapshot and the revert, because a forged answer would look the
+between the snapshot and the revert, because a forged result would look the
 same.
 
 If you agree, the command sends the order agent.explain, which is recorded in
 the overlord's log and in the machine's. From then on,
-"dominion audit verify --fleet" shows these answers as explained, with your
+"dominion audit verify --fleet" shows these results as explained, with your
 name. The explanation does not cover other machines, later records, or a job
 whose order is missing from the overlord's log.`,
-		Example: `  # Accept that the log of web1 lacks some answers
+		Example: `  # Accept that some results are missing from the log of web1
   dominion audit explain web1 --comment 'reverted after the failed update'
   # Cover only the time since the snapshot
   dominion audit explain web1 --since '2027-01-05 02:00'`,
@@ -54,7 +54,7 @@ whose order is missing from the overlord's log.`,
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		machine, err := call.ParseName(words[0])
 		if err != nil {
-			return cli.Usagef("give one machine's name: %v", err)
+			return cli.Usagef("specify the name of a single machine: %v", err)
 		}
 		var since time.Time
 		if f.since != "" {
@@ -77,9 +77,9 @@ whose order is missing from the overlord's log.`,
 	})
 
 	fl := cmd.Flags()
-	fl.StringVar(&f.since, "since", "", "only answers since `TIME`: 2h, 7d, 04:00, 2027-01-05 (default: any time)")
+	fl.StringVar(&f.since, "since", "", "only results since `TIME`: 2h, 7d, 04:00, 2027-01-05 (default: any time)")
 	fl.StringVar(&f.comment, "comment", "", "record `TEXT` with the order, such as a ticket number")
-	fl.IntVar(&f.answers, "answers", 0, "do not ask for confirmation if the machine's log lacks exactly `N` answers")
+	fl.IntVar(&f.answers, "answers", 0, "do not ask for confirmation if exactly `N` results are missing from the machine's log")
 	return cmd
 }
 
@@ -99,7 +99,7 @@ func (a *app) prepareExplanation(ctx context.Context, o *jobview.Ordering, since
 		return err
 	}
 	if gap.Count == 0 {
-		return fmt.Errorf("%s lacks no answer that needs an explanation; nothing was done", machine)
+		return fmt.Errorf("the log of %s has no missing results to explain; nothing was done", machine)
 	}
 
 	o.Request.Arguments = func(module.Schema) ([]byte, error) { return document.Marshal(gap.Explanation) }
@@ -111,11 +111,11 @@ func (a *app) prepareExplanation(ctx context.Context, o *jobview.Ordering, since
 		a.Note("%s", ui.EscapeLine(line))
 	}
 	if more := gap.Count - len(gap.Lines); more > 0 {
-		a.Note("and %d later ones", more)
+		a.Note("and %d more results", more)
 	}
 	question := fmt.Sprintf("Has %s lost %s because it was reverted to a snapshot?",
-		machine, phrase.Plural(gap.Count, "answer"))
-	return a.AskYes(ctx, question, fmt.Sprintf("if a revert explains them all, give --answers %d", gap.Count))
+		machine, phrase.Plural(gap.Count, "result"))
+	return a.AskYes(ctx, question, fmt.Sprintf("if a revert explains them all, add --answers %d", gap.Count))
 }
 
 // suggestExplaining names the command for each machine that lacks answers.

@@ -43,7 +43,7 @@ Machines, sub-overlords and backups keep their copies, so change the secret too.
   dominion audit redact 17
   # Remove a secret from a schedule and all its runs
   dominion audit redact schedule/dump`,
-		Args: cli.Args(1, 1, "a record's index, a job's id or schedule/NAME"),
+		Args: cli.Args(1, 1, "a record index, a job id or schedule/NAME"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			if name, ok := strings.CutPrefix(words[0], "schedule/"); ok {
 				return a.redactSchedule(ctx, conn, name)
@@ -71,7 +71,7 @@ func (a *app) redactSchedule(ctx context.Context, conn *client.Conn, name string
 		return err
 	}
 	if status.Msg.GetLevel() < 4 {
-		return errors.New("the overlord's program is too old for redacting a schedule; upgrade it first")
+		return errors.New("the overlord is too old to redact a schedule; upgrade it first")
 	}
 	resp, err := conn.ScheduleControl.RedactSchedule(ctx, connect.NewRequest(&apipb.RedactScheduleRequest{Name: name}))
 	if err != nil {
@@ -85,7 +85,7 @@ func (a *app) redactSchedule(ctx context.Context, conn *client.Conn, name string
 			NotReached: m.GetNotReached(),
 		})
 	}
-	head := fmt.Sprintf("removed the lines of the schedule %s and of %s; scheduled runs now keep no output\n",
+	head := fmt.Sprintf("removed the command lines of the schedule %s and of %s; scheduled runs now keep no output\n",
 		name, phrase.Plural(int(runs), "run"))
 	return a.showRemoved(head, document.Redaction{
 		Details: m.GetDetails(), OutputBytes: m.GetOutputBytes(), Open: m.GetOpen(), NotReached: m.GetNotReached(),
@@ -100,7 +100,8 @@ func (a *app) showRedaction(index uint64, m *apipb.RedactResponse) error {
 	line := m.GetLine()
 	if len(doc.NotReached) == 0 { // a released overlord removes only the line, and answers nothing
 		line, doc.NotReached = true, []string{
-			"errors and outputs: upgrade the overlord, and repeat this command", "machines, sub-overlords and backups",
+			"errors and outputs; to redact those too, upgrade the overlord and repeat this command",
+			"machines, sub-overlords and backups",
 		}
 	}
 	if a.Output != cli.OutText {
@@ -123,7 +124,7 @@ func (a *app) showRemoved(text string, doc document.Redaction) error {
 		text += fmt.Sprintf("removed %s\n", phrase.Plural(int(doc.Files), "cached file"))
 	}
 	if doc.Open {
-		text += "removed the stored arguments: the job is open, and a restart of the overlord cancels it\n"
+		text += "removed the stored arguments: the job is still running, and restarting the overlord will cancel it\n"
 	}
 	for _, place := range doc.NotReached {
 		text += "not reached: " + ui.EscapeLine(a.AddressHints(place)) + "\n"

@@ -33,7 +33,7 @@ func (a *app) demoCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Try a whole fleet on this machine",
-		Long: `Demo starts an overlord, three sub-overlords and their minions in a temporary
+		Long: `Demo starts an overlord, three sub-overlords and their agents in a temporary
 directory, on free loopback ports. You need not be root. It then runs a tour of
 the four parts of Dominion:
 
@@ -58,10 +58,10 @@ event and an offline machine. It then opens the web console. As with
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if minions < 1 || minions > 500 {
-			return cli.Usagef("--minions %d: give 1 to 500", minions)
+			return cli.Usagef("--minions %d: expected a number from 1 to 500", minions)
 		}
 		if once && pages {
-			return cli.Usagef("--once and --console exclude each other")
+			return cli.Usagef("--once and --console cannot be used together")
 		}
 		// A closed pipe or terminal must not leave the directory behind.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
@@ -103,11 +103,11 @@ func (a *app) demo(ctx context.Context, minions int, once, pages bool) (err erro
 	defer runtime.UnlockOSThread()
 	exe, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program: %w", err)
+		return fmt.Errorf("find the path of this executable: %w", err)
 	}
 	dir, err := os.MkdirTemp(chooseDemoParent(), "dominion-demo-")
 	if err != nil {
-		return fmt.Errorf("make the demo's directory: %w", err)
+		return fmt.Errorf("create the demo's directory: %w", err)
 	}
 	d := &demo{
 		a: a, exe: exe, dir: dir, env: demoEnv(dir), died: make(chan *child, 1),

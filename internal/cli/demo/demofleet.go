@@ -44,7 +44,7 @@ func demoNames(n int) []string {
 
 // startOverlord starts the top overlord, and returns when it answers.
 func (d *demo) startOverlord(ctx context.Context) error {
-	minions := phrase.Plural(len(d.minions), "minion")
+	minions := phrase.Plural(len(d.minions), "machine")
 	if err := d.say("starting an overlord, %s and three sites in %s\n", minions, d.dir); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (d *demo) spawnMinions(ctx context.Context, conn *client.Conn, address stri
 func (d *demo) writeToken(ctx context.Context, conn *client.Conn, ask *apipb.CreateTokenRequest) (string, error) {
 	token, err := conn.Admin.CreateToken(ctx, connect.NewRequest(ask))
 	if err != nil {
-		return "", fmt.Errorf("make a token: %w", err)
+		return "", fmt.Errorf("create a token: %w", err)
 	}
 	name := "token-" + token.Msg.GetInfo().GetId()
 	return filepath.Join(d.dir, name), d.writeFile(name, token.Msg.GetToken()+"\n", 0o600)

@@ -57,7 +57,7 @@ func (d *demo) showFunc(ctx context.Context) error {
 func (d *demo) showDelegation(ctx context.Context) error {
 	return d.show(ctx,
 		demoCommand{
-			why:   "2. Delegation: the map leads a call through two levels of sub-overlords.",
+			why:   "2. Delegation: the map routes a call through two levels of sub-overlords.",
 			words: []string{"func-build-map"},
 		},
 		demoCommand{words: []string{"dominion", "map", "route", "potsdam-app01"}},

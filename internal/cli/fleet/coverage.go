@@ -15,9 +15,9 @@ import (
 // treeListLevel is the API level from which lists of labels, groups and maintenances can cover the tree.
 const treeListLevel = 5
 
-const treeListHelp = `With --delegate, or with one_fleet in overlord.yaml, the list also has what was
-set at sub-overlords, and names the sub-overlord in the last column. If one does
-not answer, the list has its last known entries, and the command names it.`
+const treeListHelp = `With --delegate, or with one_fleet in overlord.yaml, the list includes the
+entries of sub-overlords, with the sub-overlord in the last column. If one does
+not respond, the command warns and shows its last known entries.`
 
 // listScope says how much of the tree a list of labels, groups or maintenances covers.
 type listScope struct {
@@ -54,12 +54,13 @@ func (s listScope) addSiteCell(row []string, cell string) []string {
 func (a *app) tellCoverage(cmd *cobra.Command, s listScope, c *apipb.Coverage) {
 	name := cmd.CommandPath()
 	if s.isWhole && s.hasSites && s.isOld {
-		a.Note("%s: left out what was set at sub-overlords, because the overlord's program is too old", name)
+		a.Note("%s: left out the entries of sub-overlords, because the overlord is too old", name)
 	}
 	if sites := c.GetLeftOut(); sites != "" {
-		a.Note("%s: left out what was set at %s; to see all, add --delegate", name, target.Readable(sites))
+		a.Note("%s: left out the entries that were set at %s; to see all, add --delegate", name, target.Readable(sites))
 	}
 	if sites := c.GetSilent(); sites != "" {
-		a.Note("%s: no answer from %s: what was set there may be missing or out of date", name, target.Readable(sites))
+		a.Note("%s: no response from %s: the entries that were set there may be missing or out of date",
+			name, target.Readable(sites))
 	}
 }

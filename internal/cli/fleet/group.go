@@ -30,11 +30,11 @@ Members can be machines, network-boot nodes, or names that have not enrolled
 yet. A node also has a primary group, which selects its boot scripts; set that
 with "dominion node set". Programs on the overlord's host can provide further
 groups; see "dominion group list --help".`,
-		`  # Make a group
+		`  # Create a group
   dominion group set web 'web[01-20]'
   # Add two machines
   dominion group add web web21,web22
-  # Make a dynamic group, which also includes machines that enrol later
+  # Create a dynamic group, which also includes machines that enrol later
   dominion group set db 'db*' --dynamic
   # Use a group
   dominion ping @web`,
@@ -137,7 +137,8 @@ func (a *app) showGroups(ctx context.Context, cmd *cobra.Command, conn *client.C
 	var incomplete error
 	for _, g := range docs {
 		if g.Undecided != "" {
-			a.Note("%s: it is unknown whether @%s includes %s", cmd.CommandPath(), g.Name, target.Readable(g.Undecided))
+			a.Note("%s: cannot determine whether @%s includes %s",
+				cmd.CommandPath(), g.Name, target.Readable(g.Undecided))
 			incomplete = cli.QuietExit(cli.ExitIncomplete)
 		}
 	}
@@ -214,7 +215,7 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 // because a script with an empty variable would then lose it.
 func checkGroupWords(cmd *cobra.Command, words []string) error {
 	if cmd.Name() == "remove" && len(words) == 1 {
-		return cli.Usagef("name the machines to take out of the group; to remove the whole group: "+
+		return cli.Usagef("specify the machines to remove from the group; to delete the whole group: "+
 			"dominion group delete %s", shellword.Quote(words[0]))
 	}
 	return cli.Args(2, 2, "a group's name and its members")(cmd, words)
@@ -226,7 +227,8 @@ func refuseExistingGroup(ctx context.Context, conn *client.Conn, name string) er
 	case err != nil && call.CodeOf(err) != call.NotFound:
 		return err
 	case err == nil && len(resp.Msg.GetGroups()) > 0:
-		return fmt.Errorf("the group %s exists; to replace its members, write set; to add some, write add", name)
+		return fmt.Errorf("the group %s already exists; use \"group set\" to replace its members, or \"group add\" "+
+			"to add members", name)
 	}
 	return nil
 }

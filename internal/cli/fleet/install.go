@@ -32,31 +32,32 @@ until it is connected. Run it again at any time: it changes only what is missing
 
 ssh reads ~/.ssh/config as usual, and must log in without a prompt. The user
 must be root or have sudo. Install asks once for a sudo password if a machine
-wants one. Machines need systemd and curl, and must reach the overlord (server).
+needs one. Machines need systemd and curl, and must reach the overlord (server).
 
 If you run install under sudo, ssh first runs as root. For machines where that
 login fails, ssh runs again as your own user. sudo hides your ssh agent, unless
-you write sudo --preserve-env=SSH_AUTH_SOCK.
+you use sudo --preserve-env=SSH_AUTH_SOCK.
 
 TARGET is a name, an IP address or a range, with an optional USER@ in front. Each
 machine enrols under the name that you give.
 
---inventory reads an Ansible inventory (INI, YAML or a folder), and adds the
+--inventory reads an Ansible inventory (INI, YAML or a directory), and adds the
 installed machines to the groups that the inventory gives them. TARGET then
 chooses among the inventory's hosts, also by glob or @group; the default is all.
 The inventory's user, port and ssh arguments override the flags of this command,
 and the flags override ansible.cfg.
 
 Install reads group_vars and host_vars beside the inventory and in the current
-folder, which wins. From ansible.cfg it takes remote_user, remote_port,
-private_key_file and become_method. It reads neither from a world-writable
-current folder. An underscore in a name becomes a hyphen.
+directory; the latter take precedence. From ansible.cfg it reads remote_user,
+remote_port, private_key_file and become_method. If the current directory is
+world-writable, these files are not read from it. An underscore in a name
+becomes a hyphen.
 
 A plain variable in a template is filled in. A host whose connection needs any
 other template is skipped; for ansible_user, the user that you give applies.
 Vaults, unknown keys and ssh_args in ansible.cfg are ignored, with a warning. In
-a folder, .ini files are read too. Inventory scripts and plugins are not run, so
-export their hosts with ansible-inventory.`
+a directory, .ini files are read too. Inventory scripts and plugins are not run,
+so export their hosts with ansible-inventory.`
 
 const installExample = `  # As the user admin, with sudo
   dominion install 'web[01-50]' --user admin
@@ -99,26 +100,27 @@ func (a *app) installCmd() *cobra.Command {
 	}
 	fl := cmd.Flags()
 	fl.StringVarP(&f.inventory, "inventory", "i", "",
-		"read hosts and groups from the Ansible inventory `FILE` or folder, or - for standard input")
+		"read hosts and groups from the Ansible inventory `FILE` or directory, or - for standard input")
 	fl.BoolVar(&f.groups, "groups", true, "add the machines to the inventory's groups")
 	cli.ExcludeFlag(fl, &f.exclude, "machines")
-	fl.StringVarP(&f.user, "user", "u", "", "log in as `USER` (default: as ssh does)")
-	fl.Uint16VarP(&f.port, "port", "p", 0, "ssh `PORT` (default: as ssh does)")
+	fl.StringVarP(&f.user, "user", "u", "", "log in as `USER` (default: the same as ssh)")
+	fl.Uint16VarP(&f.port, "port", "p", 0, "ssh `PORT` (default: the same as ssh)")
 	fl.StringVar(&f.identity, "identity", "", "log in with the private key in `FILE`, as ssh -i")
 	fl.StringVarP(&f.jump, "jump", "J", "", "connect through the jump `HOST`, as ssh -J")
-	fl.StringVarP(&f.sshConfig, "ssh-config", "F", "", "read `FILE` in place of ~/.ssh/config")
+	fl.StringVarP(&f.sshConfig, "ssh-config", "F", "", "read `FILE` instead of ~/.ssh/config")
 	fl.StringArrayVar(&f.sshOptions, "ssh-option", nil, "pass `KEY=VALUE` to ssh -o; may be repeated")
 	fl.BoolVar(&f.acceptNew, "accept-new-host-keys", false,
-		"trust unknown ssh host keys, and list the machines that had one; a changed key is still refused")
+		"trust unknown ssh host keys, and list the machines whose keys were accepted; a changed key is still refused")
 	fl.StringVar(&f.passwordFile, "sudo-password-file", "", "read the sudo password from `FILE`, or - for standard input")
-	fl.StringVar(&f.address, "address", "", "`HOST` by which the machines reach the overlord (default: as in the install line)")
+	fl.StringVar(&f.address, "address", "", "`HOST` that the machines use to reach the overlord (default: the same as token create --install)")
 	f.proxy.Register(fl, "through which the machines reach the overlord")
 	fl.BoolVar(&f.replace, "replace", false, "for reinstalled machines: revoke the current certificate of each name")
 	fl.IntVar(&f.parallel, "parallel", 32, "work on `N` machines at a time")
 	fl.DurationVar(&f.connectTimeout, "connect-timeout", 20*time.Second,
-		"give up on an ssh login after this `DURATION`")
-	fl.DurationVarP(&f.timeout, "timeout", "t", 10*time.Minute, "give up the installation on a machine after this `DURATION`")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "list the machines with their addresses and groups, and connect to nothing")
+		"time limit for each ssh login, a `DURATION`")
+	fl.DurationVarP(&f.timeout, "timeout", "t", 10*time.Minute, "time limit for the installation on each machine, a `DURATION`")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "list the machines with their addresses and groups, without connecting "+
+		"to them")
 	cli.ForceFlag(cmd)
 	cli.RefuseRepeats(fl, "inventory")
 	return cmd
@@ -127,11 +129,12 @@ func (a *app) installCmd() *cobra.Command {
 func (f *installFlags) check(words []string) error {
 	switch {
 	case len(words) == 0 && f.inventory == "":
-		return cli.Usagef("give machines such as 'web[01-50]', or --inventory FILE; see: dominion install --help")
+		return cli.Usagef("specify machines such as 'web[01-50]', or use --inventory FILE; see: dominion install " +
+			"--help")
 	case f.parallel < 1 || f.parallel > maxInstallParallel:
-		return cli.Usagef("--parallel %d: give a number from 1 to %d", f.parallel, maxInstallParallel)
+		return cli.Usagef("--parallel %d: expected a number from 1 to %d", f.parallel, maxInstallParallel)
 	case f.timeout <= 0 || f.connectTimeout <= 0:
-		return cli.Usagef("a timeout must be longer than 0, such as 30s")
+		return cli.Usagef("--timeout and --connect-timeout must be greater than 0, such as 30s")
 	case f.inventory == "-" && f.passwordFile == "-":
 		return cli.Usagef("--inventory and --sudo-password-file cannot both read standard input")
 	}
@@ -195,7 +198,7 @@ func (a *app) install(ctx context.Context, f *installFlags, words []string) erro
 		return err
 	}
 	if in.Program, err = exec.LookPath("ssh"); err != nil {
-		return errors.New("the ssh program is missing; install OpenSSH's client")
+		return errors.New("the ssh command was not found; install the OpenSSH client")
 	}
 	if r.conn, err = a.Dial(ctx); err != nil {
 		return err
@@ -230,7 +233,7 @@ func (r *installRun) password() (*ssh.Password, error) {
 	}
 	text := strings.TrimRight(string(b), "\n")
 	if text == "" || strings.Contains(text, "\n") {
-		return nil, cli.Usagef("--sudo-password-file %s: it must hold the password on one line", file)
+		return nil, cli.Usagef("--sudo-password-file %s: the file must contain the password on a single line", file)
 	}
 	return &ssh.Password{Text: text}, nil
 }
@@ -264,7 +267,7 @@ func (r *installRun) script(ctx context.Context, name string) (script string, re
 		Name: name, Uses: 1, LifeMs: uint64(life.Milliseconds()), Replace: r.flags.replace,
 	}))
 	if err != nil {
-		return "", nil, fmt.Errorf("make a join token: %w", err)
+		return "", nil, fmt.Errorf("create a join token: %w", err)
 	}
 	revoke = func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), installCleanupWait)
@@ -314,7 +317,7 @@ func (r *installRun) addToGroups(ctx context.Context) (done []string, err error)
 	}
 	for group, names := range members {
 		if failed := r.addToGroup(ctx, group, names); failed != nil {
-			err = errors.Join(err, fmt.Errorf("the group %s is not updated: %w", group, failed))
+			err = errors.Join(err, fmt.Errorf("cannot update the group %s: %w", group, failed))
 		} else {
 			done = append(done, group)
 		}

@@ -98,9 +98,9 @@ func (a *app) installHosts(ctx context.Context, f *installFlags, words []string)
 		return nil, err
 	}
 	if len(pool.hosts)+len(pool.invalid) == 0 && f.inventory != "" {
-		return nil, cli.ExitWith(cli.ExitNoMatch, "--inventory "+f.inventory+": it names no host")
+		return nil, cli.ExitWith(cli.ExitNoMatch, "--inventory "+f.inventory+": the inventory contains no hosts")
 	} else if len(chosen) == 0 {
-		return nil, cli.ExitWith(cli.ExitNoMatch, "no machine is left to install")
+		return nil, cli.ExitWith(cli.ExitNoMatch, "no machines to install: none matches, or all are excluded")
 	}
 	hosts := slices.SortedFunc(maps.Values(chosen), func(x, y *installHost) int { return strings.Compare(x.Name, y.Name) })
 	for _, h := range hosts {
@@ -121,7 +121,7 @@ func (p *hostPool) findMergedGroups(chosen []*installHost) (texts []string) {
 
 	for _, name := range slices.Compact(used) {
 		if groups := p.caseConflicts[name]; groups != nil {
-			texts = append(texts, fmt.Sprintf("the groups %s differ only in case, so @%s has the machines of each; "+
+			texts = append(texts, fmt.Sprintf("the groups %s differ only in case, so they are merged into @%s; "+
 				"rename one in the inventory", strings.Join(groups, " and "), name))
 		}
 	}
@@ -175,11 +175,12 @@ func (p *hostPool) add(word string) (names []string, err error) {
 	addresses := input.List(word) // as typed, because case matters in ssh's configuration
 	switch {
 	case strings.ContainsAny(word, "*?@"):
-		return nil, cli.Usagef("%q: a glob or group needs --inventory; without one, give names and ranges", word)
+		return nil, cli.Usagef("%q: a glob or group needs --inventory; without an inventory, use names and ranges",
+			word)
 	case strings.Contains(word, "/"), slices.Contains([]string{".ini", ".yml", ".yaml"}, filepath.Ext(word)):
-		return nil, cli.Usagef("%q looks like a file; give it as: --inventory %[1]s", word)
+		return nil, cli.Usagef("%q looks like a file; to read it as an inventory, use: --inventory %[1]s", word)
 	case strings.Contains(word, ":"):
-		return nil, cli.Usagef("%q is not a name or a range such as web[01-50]; give a port with --port", word)
+		return nil, cli.Usagef("%q is not a name or a range such as web[01-50]; to specify a port, use --port", word)
 	case strings.Contains(word, "["):
 		if addresses, err = target.ReadList(word); err != nil {
 			return nil, cli.Usagef("%v", err)
@@ -223,7 +224,7 @@ func (p *hostPool) read(stdin io.Reader, file string, getenv func(string) string
 	groupNames := map[string]string{}
 	for _, g := range inv.Groups {
 		if name, err := target.GroupName(g); err != nil {
-			warnings = append(warnings, fmt.Sprintf("the group %.80q is left out: %v", g, err))
+			warnings = append(warnings, fmt.Sprintf("the group %.80q is skipped: %v", g, err))
 		} else {
 			groupNames[g], p.groups[name] = name, nil
 		}
@@ -260,7 +261,7 @@ func hostOf(from ansible.Host, groupNames map[string]string) (h *installHost, va
 	var err error
 	if h.Name, err = machineName(from.Name); err != nil {
 		h.Name = from.Name
-		h.skipFor(errors.New("this cannot be a machine's name; write it as NAME ansible_host=ADDRESS"))
+		h.skipFor(errors.New("not a valid machine name; in the inventory, use NAME ansible_host=ADDRESS"))
 	}
 	return h, err == nil
 }
@@ -317,7 +318,7 @@ func (p *hostPool) resolve(word string) ([]string, error) {
 	}
 	text := "the inventory has no host " + phrase.FoldedNames(r.Unknown)
 	if _, isGroup := p.groups[strings.ToLower(word)]; isGroup {
-		text += "; for the group write @" + word
+		text += "; to select the group, use @" + word
 	}
 	return nil, cli.ExitWith(cli.ExitNoMatch, text)
 }

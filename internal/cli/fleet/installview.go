@@ -83,7 +83,7 @@ func (v *installView) askPassword(ctx context.Context, machine string, again boo
 		return "", context.Cause(ctx)
 	}
 	v.bar.Clear()
-	prompt := "sudo password for " + machine + " and the others: "
+	prompt := "sudo password for " + machine + " and the other machines: "
 	if again {
 		prompt = "Wrong password. Try again: "
 	}

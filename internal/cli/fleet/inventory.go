@@ -43,7 +43,7 @@ func (a *app) inventoryCmd() *cobra.Command {
 	var which minionsView
 	cmd := &cobra.Command{
 		Use:   "inventory TARGET [SECTION [PATTERN]]",
-		Short: "See packages, services, ports and users, now or on a past day",
+		Short: "See packages, services, ports and users, now or in the past",
 		Long: `Inventory shows what the agents last reported, so it also covers machines that
 are offline. Each agent scans its machine every 10 minutes, and before and after
 each order that changes something.
@@ -171,7 +171,7 @@ except updates, security, lists, sources and unfinished.
 	f.StringVar(&span.Since, "since", "", "only changes since `TIME`: 2h, 7d, yesterday, 2027-01-05 (default: any time)")
 	f.StringVar(&span.Until, "until", "",
 		"only changes before `TIME`; a time without a date means today, or the first such time after --since")
-	f.BoolVar(&r.Outside, "outside", false, "only changes that are attributed to no job")
+	f.BoolVar(&r.Outside, "outside", false, "only changes that were made outside Dominion, while no job ran")
 	f.Uint32Var(&r.Limit, "limit", 1000, "show the newest `N` changes, at most 10000")
 	which.TargetFlags.Register(cmd)
 	registerTreeFlag(cmd)
@@ -180,7 +180,7 @@ except updates, security, lists, sources and unfinished.
 
 func (a *app) showChanges(doc document.Changes) error {
 	if doc.More {
-		defer a.Note("dominion changes: older changes are left out; raise --limit, or give --until")
+		defer a.Note("dominion changes: older changes are not shown; increase --limit, or use --until")
 	}
 	if a.Output == cli.OutJSON && !a.CSV {
 		return a.Document(doc)

@@ -36,7 +36,7 @@ at most 64 labels. To change labels, you need the right groups.set.`,
   dominion ping '*' --where 'labels.env == "prod"'
   # Show labels as columns
   dominion machines --fields name,labels.rack,labels.env
-  # Make a group from a label, to use it in the policy, rules and alerts
+  # Create a group from a label, to use it in the policy, rules and alerts
   dominion group set prod '*' --dynamic --where 'labels.env == "prod"'`,
 		a.labelListCmd(), a.labelSetCmd(), a.labelRemoveCmd(), a.labelImportCmd())
 	cmd.SuggestFor = []string{"tag", "tags"}
@@ -46,10 +46,10 @@ at most 64 labels. To change labels, you need the right groups.set.`,
 func (a *app) labelSetCmd() *cobra.Command {
 	return a.withLabelChange(&cobra.Command{
 		Use: "set TARGET KEY=VALUE...", Aliases: []string{"add"},
-		Short: "Give machines labels",
+		Short: "Set labels on machines",
 		Long: `Set adds labels to machines, or changes the values of existing labels. Other
 labels are left unchanged. You can label a machine that has not enrolled yet, if
-you give its exact name.
+you specify its exact name.
 
 ` + cli.TargetHelp,
 		Example: `  # Label nine machines

@@ -18,7 +18,7 @@ import (
 	"dominion/target"
 )
 
-const labelImportLong = `Import reads a CSV file that has one row for each machine. Give - as FILE to
+const labelImportLong = `Import reads a CSV file that has one row for each machine. Use - as FILE to
 read standard input. The first line has the column headings. The column "name"
 identifies the machine, and every other heading becomes the key of a label:
 
@@ -28,19 +28,19 @@ identifies the machine, and every other heading becomes the key of a label:
 Import also reads NetBox's exports, and the output of -o csv from the commands
 label list, machines and call.
 
-An empty cell leaves that label unchanged, unless you give --remove-empty. A row
+An empty cell leaves that label unchanged, unless you use --remove-empty. A row
 that is not about a machine, such as a patch panel in NetBox, is skipped with a
 note. If any other line has an error, the command lists all errors and changes
 no label.
 
 Headings are converted to keys: "Position (U)" becomes position_u, and a heading
 without Latin letters or digits becomes a key such as column_3. --columns also
-takes such keys, and numbers of columns. Newlines and no-break spaces in a cell
+accepts such keys, and column numbers. Newlines and no-break spaces in a cell
 become spaces. For a dash as a value, write '- in the cell. Title lines and rows
 that begin with # are skipped.
 
-The output of inventory gives a label for each item, and that of call one for
-each field, such as result_os.`
+Importing the output of "dominion inventory" creates a label for each item. The
+output of "dominion call" creates one for each field, such as result_os.`
 
 // labelImportFlags are the flags of label import.
 type labelImportFlags struct {
@@ -67,7 +67,7 @@ func (a *app) labelImportCmd() *cobra.Command {
 		"read only the columns in `LIST`, each as HEADING or KEY=HEADING (default: all)")
 	fl.StringVar(&f.table.NameColumn, "name-column", "",
 		"take the machine names from the column `HEADING` (default: name, machine, hostname or host)")
-	fl.BoolVar(&f.enrolled, "enrolled", false, "leave out the rows of machines that are not enrolled")
+	fl.BoolVar(&f.enrolled, "enrolled", false, "skip the rows of machines that are not enrolled")
 	fl.BoolVar(&f.table.RemoveEmpty, "remove-empty", false, "remove a label whose cell is empty or a dash")
 	cli.PreviewFlag(cmd, &f.dryRun)
 	cli.ForceFlag(cmd)
@@ -78,7 +78,7 @@ func (a *app) importLabels(
 	ctx context.Context, cmd *cobra.Command, conn *client.Conn, f *labelImportFlags, file string,
 ) error {
 	if cmd.Flags().Changed("columns") && len(f.table.Columns) == 0 {
-		return cli.Usagef("--columns: give at least one heading")
+		return cli.Usagef("--columns: specify at least one column heading")
 	}
 	text, err := cli.ReadText(cmd.InOrStdin(), file, label.MaxTable)
 	if err != nil {
@@ -138,7 +138,7 @@ func (a *app) noteOmissions(prefix string, table label.Table) {
 		a.Note("%s: %s", prefix, note)
 	}
 	if len(table.Unknown) > 0 {
-		a.Note("%s: not enrolled, and left out: %s", prefix, phrase.ReadableNames(table.Unknown))
+		a.Note("%s: skipped because they are not enrolled: %s", prefix, phrase.ReadableNames(table.Unknown))
 	}
 }
 

@@ -34,8 +34,8 @@ type maintaining struct {
 const maintenanceHelp = `Maintenance protects machines from changes, and silences their alerts, for a
 limited time. While a machine is in maintenance:
 
-  - An order that changes something leaves the machine out and says so, unless
-    you give --during-maintenance. If such an order was already waiting for the
+  - An order that changes something skips the machine and says so, unless
+    you use --during-maintenance. If such an order was already waiting for the
     machine, it is dropped for that machine.
   - Read-only orders, checks, terminals and tunnels still work.
   - The machine raises no alert when it is offline or when a rule triggers.
@@ -92,18 +92,18 @@ func (a *app) maintenanceCmd() *cobra.Command {
 	m.which.Register(cmd)
 	cli.ForceFlag(cmd)
 	f := cmd.Flags()
-	f.DurationVar(&m.length, "for", 0, "begin a maintenance that lasts `DURATION`, at most 90d (default: none)")
+	f.DurationVar(&m.length, "for", 0, "start a maintenance period that lasts `DURATION`, at most 90d (default: none)")
 	f.StringVar(&m.until, "until", "",
-		"begin a maintenance that lasts until `TIME` in your time zone: 18:00, '2027-01-05 04:00'")
-	f.StringVar(&m.at, "at", "", "begin at `TIME` in your time zone: 23:00, '2027-01-05 04:00', +2h (default: now)")
+		"start a maintenance period that lasts until `TIME` in your time zone: 18:00, '2027-01-05 04:00'")
+	f.StringVar(&m.at, "at", "", "start at `TIME` in your time zone: 23:00, '2027-01-05 04:00', +2h (default: now)")
 	f.StringVar(&m.reason, "reason", "",
-		"give `TEXT` as the reason; operators see it when their orders leave the machines out")
+		"record `TEXT` as the reason; operators see it when their orders skip these machines")
 	f.BoolVar(&m.end, "end", false, "take the machines out of maintenance now; the same as maintenance remove")
 	f.BoolVar(&m.cancel, "cancel", false,
 		"cancel a planned maintenance; if there are several, select one by its start time with --at")
 	f.BoolVar(&m.list, "list", false, "list current and planned maintenance; the same as maintenance list")
 	f.BoolVar(&m.here, "here", false,
-		"act on the agent of this machine, in place of a TARGET; --state then names the agent's state directory")
+		"act on the agent of this machine, instead of a TARGET; --state is then the agent's state directory")
 	return cmd
 }
 
@@ -118,18 +118,18 @@ func (m *maintaining) settle(cmd *cobra.Command, words []string) error {
 	}
 	switch {
 	case actions != 1:
-		return cli.Usagef("a new maintenance needs an end: give either --for 2h or --until 18:00; list, remove and " +
-			"cancel take neither flag")
+		return cli.Usagef("to start a maintenance period, specify either --for 2h or --until 18:00; list, remove " +
+			"and cancel do not accept these flags")
 	case given("reason") && (m.end || m.cancel || m.list):
 		return cli.Usagef("--reason needs --for or --until")
 	case given("at") && (m.end || m.list):
 		return cli.Usagef("--at needs a target, and --for, --until or --cancel")
 	case m.here && (given("at") || m.cancel):
-		return cli.Usagef("a maintenance can be planned only on the overlord; give a target in place of --here")
+		return cli.Usagef("--here does not support planned maintenance; specify a target instead")
 	case m.here && (len(words) > 0 || m.filters(cmd)):
-		return cli.Usagef("--here means this machine; leave out the target")
+		return cli.Usagef("--here applies to this machine only; omit the target")
 	case !m.here && !m.list && len(words) == 0:
-		return cli.Usagef("give a target, or --here for the machine that you are on")
+		return cli.Usagef("specify a target, or use --here for the local machine")
 	}
 	return m.readTimes(cmd)
 }
@@ -256,8 +256,8 @@ func (m *maintaining) runHere() error {
 	}
 
 	if len(change.Periods) > 0 && !m.end && !own.IsHeeded() {
-		m.a.Note("dominion maintenance: warning: no agent of this release runs here, and an older agent ignores the " +
-			"maintenance and still accepts changes")
+		m.a.Note("dominion maintenance: warning: no agent of this release is running on this machine; an older " +
+			"agent would ignore the maintenance and still accept changes")
 	}
 	if m.list {
 		return m.showList(document.ListSitePeriods("", change.Periods), listScope{})

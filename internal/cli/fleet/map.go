@@ -50,7 +50,7 @@ func (s *Seconds) Type() string { return "SECONDS" }
 func (s *Seconds) Set(text string) error {
 	d, err := input.Duration(text)
 	if err != nil || d <= 0 || d > 24*time.Hour {
-		return fmt.Errorf("give seconds, such as 60, or a duration such as 2m; at most 24h")
+		return fmt.Errorf("expected a number of seconds such as 60, or a duration such as 2m; the limit is 24h")
 	}
 	*s = Seconds(d)
 	return nil
@@ -73,9 +73,9 @@ func (f *MapBuildFlags) On(cmd *cobra.Command) {
 		fl.BoolVarP(&f.onlyAlive, "only-alive", short, false, "the same as --onlyalive")
 		fl.Lookup("only-alive").Hidden, short = true, ""
 	}
-	fl.BoolVarP(&f.onlyAlive, "onlyalive", short, false, "ping all machines, and leave out those that do not answer")
+	fl.BoolVarP(&f.onlyAlive, "onlyalive", short, false, "ping all machines, and omit those that do not respond")
 	fl.BoolVarP(&f.Verbose, "verbose", "v", false, "show each step")
-	fl.VarP(&f.timeout, "timeout", "t", "wait `SECONDS` for each overlord's answer")
+	fl.VarP(&f.timeout, "timeout", "t", "wait `SECONDS` for each overlord's response")
 }
 
 // BuildMap has the overlord build its map; with -v each step goes to standard output.
@@ -132,7 +132,7 @@ build is interrupted, the old map stays in place.
 
 By default, a sub-overlord that does not answer appears in the map without
 machines. With --append it keeps the machines that it had in the old map. With
---onlyalive it is left out. With both flags, everything that answers is added to
+--onlyalive it is omitted. With both flags, everything that answers is added to
 the old map. --onlyalive also pings each machine, and waits 5 seconds or half of
 --timeout for the answer, whichever is less.
 
@@ -144,8 +144,8 @@ A sub-overlord that keeps sending its answer gets four times --timeout. If an
 overlord has just restarted, --onlyalive waits for its machines to reconnect: 30
 seconds at the top, and 5 seconds at a sub-overlord.
 
-An agent with the same name as its overlord is taken to run on that overlord's
-host. At a sub-overlord, an order by the map for that name reaches the built-in
+An agent with the same name as its overlord is assumed to run on that overlord's
+host. For a sub-overlord, a delegated order to that name reaches its built-in
 agent, and not the separate one.
 
 In this command, --output has no short form.`,
@@ -163,7 +163,7 @@ In this command, --output has no short form.`,
 			return err
 		}
 		m.Cut = admin.ListMapCuts(m)
-		out := admin.DescribeBuiltMap(m)
+		out := admin.DescribeBuiltMap(m, a.Wording().State("silent"))
 		out.Document = mapSummaryOf(m)
 		return a.ShowOutcome(cmd, out, nil)
 	})
@@ -280,7 +280,7 @@ the picture shows the content of that file.`,
 				}
 				return nil
 			}
-			return a.Write([]byte(renderMap(m)))
+			return a.Write([]byte(renderMap(m, a.Wording().State("silent"))))
 		}),
 	}
 	cmd.Flags().BoolVar(&isBuilt, "built", false, "show the map of the last build, even if overlord.yaml has live_map")

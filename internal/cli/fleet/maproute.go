@@ -59,7 +59,8 @@ connection to the first sub-overlord of that route is lost.`,
 				return cli.Usagef("%v", err)
 			}
 			if len(res.Names)+len(res.Unknown) == 0 {
-				return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no machine of the map matches %q; see: dominion map show", words[0]))
+				return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no machine in the map matches %q; see: dominion "+
+					"map show", words[0]))
 			}
 			if err := a.showRoutes(document.RoutesOf(ix, res.Names)); err != nil {
 				return err
@@ -154,7 +155,7 @@ func wayText(d document.Route) string {
 	}
 	switch {
 	case d.Conflict:
-		return "not routed, machines with different keys share the name: " + strings.Join(others, ", ")
+		return "not routed, because machines with different keys share the name: " + strings.Join(others, ", ")
 	case len(others) > 0:
 		return jobview.HopsText(d.Route) + "; also " + strings.Join(others, ", ")
 	}
@@ -177,7 +178,7 @@ are some.`,
   dominion map diff
   # Compare it with a local map
   dominion map diff ./map`,
-		Args: cli.Args(0, 1, "a map's file or nothing"),
+		Args: cli.Args(0, 1, "at most one map file"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		old, err := conn.Map(mapchoice.With(ctx, mapchoice.File))
@@ -211,7 +212,7 @@ are some.`,
 		}
 		return nil
 	})
-	cmd.Flags().VarP(&f.timeout, "timeout", "t", "wait `SECONDS` for each overlord's answer")
+	cmd.Flags().VarP(&f.timeout, "timeout", "t", "wait `SECONDS` for each overlord's response")
 	return cmd
 }
 

@@ -18,15 +18,16 @@ const (
 	maxSilences = 10 // lines for one overlord's machines: one for those alive, one per reason of silence
 )
 
-func renderMap(m client.FleetMap) string {
+// renderMap draws the tree. silent is the word for a machine that did not answer.
+func renderMap(m client.FleetMap, silent string) string {
 	var b strings.Builder
 	head := cmp.Or(m.Self.Name, "map")
-	fmt.Fprintf(&b, "%s: %s", ui.EscapeLine(head), admin.SummariseMap(m))
+	fmt.Fprintf(&b, "%s: %s", ui.EscapeLine(head), admin.SummariseMap(m, silent))
 	if !m.Built.IsZero() {
 		fmt.Fprintf(&b, "; built %s", phrase.Stamp(m.Built.UnixMilli()))
 	}
 	b.WriteByte('\n')
-	drawBelow(&b, &m.Self, "", m.Built.IsZero())
+	drawBelow(&b, &m.Self, "", silent, m.Built.IsZero())
 	if names := duplicateNames(m); len(names) > 0 {
 		fmt.Fprintf(&b, "\nFound in several places; see dominion map route:\n  %s\n", phrase.FoldedNames(names))
 	}
@@ -65,14 +66,14 @@ func duplicateNames(m client.FleetMap) []string {
 
 // drawBelow draws the tree below a node: first each overlord with its subtree, then the machines. plain
 // means that the map has only names.
-func drawBelow(b *strings.Builder, n *delegation.Node, indent string, plain bool) {
+func drawBelow(b *strings.Builder, n *delegation.Node, indent, silent string, plain bool) {
 	var overlords []*delegation.Node
 	for i := range n.Below {
 		if k := &n.Below[i]; isOverlord(k) {
 			overlords = append(overlords, k)
 		}
 	}
-	lines := leafLines(n.Below, plain)
+	lines := leafLines(n.Below, silent, plain)
 	left := len(overlords) + len(lines)
 	branch := func() (here, below string) {
 		if left--; left == 0 {
@@ -82,8 +83,8 @@ func drawBelow(b *strings.Builder, n *delegation.Node, indent string, plain bool
 	}
 	for _, k := range overlords {
 		here, below := branch()
-		fmt.Fprintf(b, "%s%s: %s\n", here, ui.EscapeLine(k.Name), overlordLine(k, plain))
-		drawBelow(b, k, below, plain)
+		fmt.Fprintf(b, "%s%s: %s\n", here, ui.EscapeLine(k.Name), overlordLine(k, silent, plain))
+		drawBelow(b, k, below, silent, plain)
 	}
 	for _, line := range lines {
 		here, _ := branch()
@@ -94,22 +95,22 @@ func drawBelow(b *strings.Builder, n *delegation.Node, indent string, plain bool
 func isOverlord(n *delegation.Node) bool { return n.Overlord || len(n.Below) > 0 }
 
 // overlordLine describes a sub-overlord's state and the number of machines below it.
-func overlordLine(n *delegation.Node, plain bool) string {
+func overlordLine(n *delegation.Node, silent string, plain bool) string {
 	places, _ := countBelow(n)
 	s := phrase.Plural(places, "machine")
 	switch {
 	case n.Life == delegation.Silent:
-		s = "silent, " + cmp.Or(n.Problem, "for an unknown reason")
+		s = silent + ", " + cmp.Or(n.Problem, "for an unknown reason")
 		if places > 0 {
 			s += fmt.Sprintf("; %s, from the previous map", phrase.Plural(places, "machine"))
 		}
 	case n.Problem != "":
 		s += "; " + n.Problem
 	case n.Life == delegation.Unasked && !plain:
-		s += "; not asked, from the previous map"
+		s += "; not checked, copied from the previous map"
 	default:
-		if _, silent := countBelow(n); silent > 0 {
-			s += fmt.Sprintf(", %d silent", silent)
+		if _, count := countBelow(n); count > 0 {
+			s += fmt.Sprintf(", %d %s", count, silent)
 		}
 	}
 	return ui.EscapeLine(s)
@@ -129,7 +130,7 @@ func countBelow(n *delegation.Node) (places, silent int) {
 }
 
 // leafLines folds sibling machines into one line for those alive and one per reason of silence.
-func leafLines(nodes []delegation.Node, plain bool) []string {
+func leafLines(nodes []delegation.Node, silent string, plain bool) []string {
 	byState := make(map[string][]string)
 	for i := range nodes {
 		n := &nodes[i]
@@ -139,11 +140,11 @@ func leafLines(nodes []delegation.Node, plain bool) []string {
 		state := ""
 		switch {
 		case n.Life == delegation.Silent:
-			state = "silent, " + cmp.Or(n.Problem, "for an unknown reason")
+			state = silent + ", " + cmp.Or(n.Problem, "for an unknown reason")
 		case n.Problem != "":
 			state = n.Problem
 		case n.Life == delegation.Unasked && !plain:
-			state = "not asked, from the previous map"
+			state = "not checked, copied from the previous map"
 		}
 		byState[state] = append(byState[state], n.Name)
 	}
@@ -161,7 +162,7 @@ func leafLines(nodes []delegation.Node, plain bool) []string {
 			for _, s := range states[i:] {
 				rest += len(byState[s])
 			}
-			out = append(out, fmt.Sprintf("and %s silent for other reasons", phrase.Plural(rest, "more machine")))
+			out = append(out, fmt.Sprintf("and %s %s for other reasons", phrase.Plural(rest, "more machine"), silent))
 			break
 		}
 		line := phrase.FoldedNames(byState[s])

@@ -81,10 +81,10 @@ Found in several places; see dominion map route:
 │   ├── rack2: 0 machines
 │   └── mail1
 ├── dc2: silent, no answer within 1m0s; 2 machines, from the previous map
-│   └── old[1,2] (2): not asked, from the previous map
+│   └── old[1,2] (2): not checked, copied from the previous map
 ├── dc3: 0 machines; not queried: a map can have at most 64 levels
-├── dc4: 1 machine; not asked, from the previous map
-│   └── db1: not asked, from the previous map
+├── dc4: 1 machine; not checked, copied from the previous map
+│   └── db1: not checked, copied from the previous map
 └── top-1
 
 Not routed, because machines with different keys share the name:
@@ -95,15 +95,15 @@ Left out:
 `},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := renderMap(tt.m); got != tt.want {
+			if got := renderMap(tt.m, "silent"); got != tt.want {
 				t.Errorf("it is\n%s\nwant\n%s", got, tt.want)
 			}
 		})
 	}
-	if got := renderMap(mapOf(t, wide...)); len(got) > 1200 || !strings.Contains(got, "… (4000)\n") || strings.Count(got, "\n") != 2 {
+	if got := renderMap(mapOf(t, wide...), "silent"); len(got) > 1200 || !strings.Contains(got, "… (4000)\n") || strings.Count(got, "\n") != 2 {
 		t.Errorf("a wide fleet takes %d bytes: %.300s", len(got), got)
 	}
-	if got := renderMap(mapOf(t, reasons...)); strings.Count(got, "\n") != 2+maxSilences || !strings.HasSuffix(got, "└── and 10 more machines silent for other reasons\n") {
+	if got := renderMap(mapOf(t, reasons...), "not responding"); strings.Count(got, "\n") != 2+maxSilences || !strings.HasSuffix(got, "└── and 10 more machines not responding for other reasons\n") {
 		t.Errorf("many reasons: %s", got)
 	}
 }
@@ -117,7 +117,8 @@ func TestRoutes(t *testing.T) {
 	for _, d := range document.RoutesOf(m.Index(), []string{"mail1", "web1", "web2", "web3"}) {
 		got = append(got, d.Machine+" "+wayText(d))
 	}
-	want := []string{"mail1 direct", "web1 by a; also by b/c", "web2 by a; also by b/c", "web3 not routed, machines with different keys share the name: by a"}
+	want := []string{"mail1 direct", "web1 by a; also by b/c", "web2 by a; also by b/c", "web3 not routed, because " +
+		"machines with different keys share the name: by a"}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("routes %q; want %q", got, want)
 	}

@@ -42,8 +42,10 @@ sub-overlord knows whether TARGET includes them, the exit status is 3.
 A terminal shows the states online, offline, unknown and cloned. In a pipe and
 in JSON, the first three are connected, lost and unreachable. --state accepts
 both. "--state offline" includes unknown machines, and "--state lost" does not.
+In other commands, --state is the overlord's state directory. That works here
+too: a value that is not a state is used as the directory.
 
---fields and --sort take name, state, since, last_seen, version, address, note,
+--fields and --sort accept name, state, since, last_seen, version, address, note,
 dial_address, fingerprint, cert_expires, facts_at, overlord, groups, via,
 labels, labels.KEY, and these facts, each written as facts.NAME: hostname, os,
 version, kernel, architecture, cpu, cpu.model, cpu.count, memory_bytes,
@@ -89,8 +91,7 @@ dominion call '*' facts.all -o csv
 	})
 	v.register(a, cmd)
 	cmd.Flags().Var(stateFlag{a, &v}, "state",
-		"only machines in this `STATE`: online, offline, unknown or cloned; any other value is read as "+
-			"the overlord's state directory, as in other commands")
+		"only machines in this `STATE`: online, offline, unknown or cloned; also accepts the path of the overlord's state directory, like the global --state flag")
 	states := cobra.FixedCompletions(strings.Fields("online offline unknown cloned"), cobra.ShellCompDirectiveDefault)
 	if err := cmd.RegisterFlagCompletionFunc("state", states); err != nil {
 		panic(err) // a bug: the flag does not exist
@@ -183,7 +184,7 @@ An empty address restores the normal direction.`,
 			}
 			key, addr, ok := strings.Cut(words[1], "=")
 			if !ok || key != "address" {
-				return cli.Usagef("%q: the only thing to set is address=HOST:PORT", words[1])
+				return cli.Usagef("cannot set %q: only address=HOST:PORT is supported", words[1])
 			}
 			if addr != "" {
 				if addr, err = cli.AddressWith(addr, "51234"); err != nil {
@@ -210,8 +211,8 @@ network-boot node if it has one. The machine's jobs and audit records are kept.
 
 One name without a filter is removed at once. For any other target you must
 confirm the number of machines. Such a target covers only the overlord's own
-machines, and leaves out sub-overlords and the machines on the overlord's host.
-With --offline, a machine that reconnects while you confirm is left out too.
+machines, and skips sub-overlords and the machines on the overlord's host.
+With --offline, a machine that reconnects while you confirm is skipped too.
 
 If the revocation list has no room for all the machines, none is removed. If
 some machines cannot be removed, the others are, and the exit status is 3. After
@@ -236,11 +237,11 @@ To give a machine's name and groups to a new machine, use this instead:
 		what := "its facts and inventory"
 		if nodes, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name})); err == nil && len(nodes.Msg.GetNodes()) > 0 {
 			if _, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: name})); err != nil {
-				return fmt.Errorf("delete its node: %w", err)
+				return fmt.Errorf("delete the machine's network-boot node: %w", err)
 			}
 			what += ", and its node"
 		}
-		a.Note("removed %s with %s; its history stays: dominion job list %[1]s", name, what)
+		a.Note("removed %s with %s; its history is kept; see: dominion job list %[1]s", name, what)
 		return nil
 	})
 	return access.AcceptTargets(a.App, cmd)

@@ -72,7 +72,8 @@ func (v *minionsView) settle(a *app, cmd *cobra.Command) error {
 	}
 	v.narrow = v.TargetFlags.Narrow(cmd)
 	if cmd.Flags().Changed("fields") && len(v.fields) == 0 {
-		return cli.Usagef("--fields: give names, separated by commas: %s, or facts.NAME", strings.Join(machinelist.FieldNames(), ", "))
+		return cli.Usagef("--fields: specify field names, separated by commas: %s, or facts.NAME",
+			strings.Join(machinelist.FieldNames(), ", "))
 	}
 	for _, name := range append(slices.Clone(v.fields), strings.TrimPrefix(v.sort, "-")) {
 		if _, err := machinelist.FieldOf(name); name != "" && err != nil {

@@ -26,7 +26,7 @@ func (a *app) moveCmd() *cobra.Command {
 	var how jobview.OrderFlags
 	cmd := &cobra.Command{
 		Use:   "move ADDRESS [TARGET]",
-		Short: "Tell machines and logins a new address of the overlord",
+		Short: "Announce a new overlord address to machines and operators",
 		Long: `Move tells the overlord's machines and sub-overlords that the overlord will also
 be at ADDRESS. Run it while the old address still works. If the overlord has
 several hosts, separate their addresses by commas.
@@ -36,7 +36,7 @@ answers there. A machine keeps the old address until it has connected at the new
 one.
 
 Operators' logins learn the new address with their next command, and install
-lines include it. If you give TARGET, only those machines are told, and logins
+lines include it. If you pass TARGET, only those machines are told, and logins
 are not.
 
 Machines in maintenance are told too. To include machines that are offline, add
@@ -69,8 +69,8 @@ command to it with --overlord and --context.`,
 			return err
 		}
 		if r.Options.Delegate {
-			return cli.Usagef("machines below a sub-overlord know only its address; to move a sub-overlord, " +
-				"run this command at that sub-overlord")
+			return cli.Usagef("machines below a sub-overlord connect only to that sub-overlord, so they cannot be " +
+				"moved from here; to move a sub-overlord, send this command to it directly")
 		}
 		r.Options.DuringMaintenance, how.Way = true, order.WayDirect
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
@@ -96,8 +96,8 @@ func (a *app) followMove(
 
 	check := cli.SiteCheck{
 		Command: cmd, Subject: "the connection", Target: words[1], Words: cli.ReplaceWord(words, 1),
-		Caution: "a site's machines connect only to that site, so give an address of the site; " +
-			"an order there needs a login, and --overlord with --context",
+		Caution: "a site's machines connect only to that site, so specify an address of the site; to send an order " +
+			"there, you need a login, --overlord and --context",
 	}
 	var verdict error // It waits until the job of the own machines is shown.
 	err := o.Follow(ctx, func(ctx context.Context) (out order.Outcome, _ error) {
@@ -123,7 +123,7 @@ func (a *app) followMove(
 func reportMissingHosts(ctx context.Context, addresses, hosts []string) {
 	if len(nameset.Sort(addresses)) < len(hosts) {
 		mistake.Report(ctx, fmt.Sprintf("the overlord has %d hosts (%s), and machines would not follow a failover to "+
-			"a host that is left out; give an address for each, separated by commas",
+			"a host that is not listed; specify an address for each host, separated by commas",
 			len(hosts), strings.Join(hosts, ",")))
 	}
 }
@@ -159,9 +159,10 @@ func sendMove(ctx context.Context, o *jobview.Ordering, address string, logins b
 	if err := announce(false); err != nil {
 		out.Job.Close()
 		return none, cli.ExitWith(cli.ExitFailed,
-			"the machines are being told the address, but operators' logins are not; repeat the command: "+err.Error())
+			"the new address is being sent to the machines, but could not be announced to operators' logins; repeat "+
+				"the command: "+err.Error())
 	}
 	_ = conn.CanRenameAndMove(ctx) // Any request lets this operator's own login learn the address.
-	o.View.Tell("each login learns the address with its next command; after that, move the overlord")
+	o.View.Tell("each operator's login gets the new address with its next command; after that, move the overlord")
 	return out, nil
 }

@@ -34,7 +34,7 @@ func Part() cli.Part {
 			"group set": {EmptyFlags: []cli.EmptyFlag{
 				{
 					Name:   "where",
-					Effect: "every machine of the target is a member; give a condition, or leave the flag out",
+					Effect: "every machine of the target is a member; specify a condition, or omit the flag",
 				},
 			}},
 			"install": {

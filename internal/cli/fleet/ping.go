@@ -29,7 +29,7 @@ func (a *app) pingCmd() *cobra.Command {
 	var flags jobview.JobFlags
 	cmd := &cobra.Command{
 		Use:   "ping TARGET",
-		Short: "Check which machines answer",
+		Short: "Check which machines respond",
 		Long: `Ping checks the connection between the overlord and each machine, and shows its
 round-trip time. It signs no order and creates no job. To test that a machine
 also accepts orders, call the method test.ping.
@@ -58,7 +58,7 @@ machine. A machine below a sub-overlord also has the key "via".`,
 			return err
 		}
 		if opt.Timeout < 0 {
-			return cli.Usagef("--timeout 0: a ping needs a timeout; give a duration such as 5s")
+			return cli.Usagef("--timeout 0: a ping needs a timeout; specify a duration such as 5s")
 		}
 		ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 		defer stop()
@@ -67,7 +67,7 @@ machine. A machine below a sub-overlord also has the key "via".`,
 		}
 		return nil
 	})
-	flags.Register(cmd, "wait `DURATION` for answers (default 5s)")
+	flags.Register(cmd, "wait `DURATION` for responses (default 5s)")
 	registerTreeFlag(cmd)
 	cli.QuietFlag(cmd)
 	return cmd
@@ -218,7 +218,7 @@ func pingLine(names []string, took []time.Duration, way pingWay, w phrase.Wordin
 	}
 	switch via := ui.EscapeLine(way.via); {
 	case way.unmeasured:
-		return fmt.Sprintf("%s: %s via %s, but not pinged: an overlord on the way is too old\n",
+		return fmt.Sprintf("%s: %s via %s, but not pinged: an overlord on the route is too old\n",
 			who, w.State("connected"), via)
 	case via != "":
 		return fmt.Sprintf("%s: %s via %s, %s\n", who, w.State("alive"), via, times)

@@ -51,12 +51,12 @@ under the new name, and the hooks for signing and removing run. A later machine
 with the old name needs a token with --replace.
 
 dominion status reports a machine that is not back within a minute. It also
-reports a schedule that has lost the machine, until you sign that again.`,
+reports each schedule that no longer covers the machine, until you sign it again.`,
 		Example: `  # Rename a machine
   dominion machines rename db1 db2
   # Rename one below a sub-overlord
   dominion machines rename --delegate app1 app7`,
-		Args: cli.Args(2, 2, "the machine's name, and its new one"), ValidArgsFunction: a.CompleteTarget,
+		Args: cli.Args(2, 2, "the machine's current name and its new name"), ValidArgsFunction: a.CompleteTarget,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) (err error) {
 		for i, word := range words {
@@ -132,6 +132,7 @@ func awaitNewName(ctx context.Context, o *jobview.Ordering, old, name string) er
 		o.View.Tell("%s is now %s", old, name)
 		return nil
 	}
-	text := fmt.Sprintf("%s has taken the name %s, but the rename has not finished yet; see: dominion status", old, name)
+	text := fmt.Sprintf("%s has accepted the new name %s, but the rename has not finished yet; see: dominion status",
+		old, name)
 	return cli.ExitWith(cli.ExitIncomplete, text)
 }

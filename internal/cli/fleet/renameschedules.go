@@ -21,8 +21,8 @@ func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, rename
 	}
 	if err != nil {
 		if list, _ := conn.Schedules(ctx); len(list) > 0 {
-			tell("the overlord does not say which schedules %s loses or gains (an overlord of version 0.3.0 "+
-				"cannot); see: dominion schedule list", old)
+			tell("cannot determine which schedules are affected by renaming %s (an overlord of version 0.3.0 does "+
+				"not report this); see: dominion schedule list", old)
 		}
 		return
 	}
@@ -30,23 +30,25 @@ func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, rename
 	effect := resp.Msg
 	if effect.Refusal != "" {
 		if o.Request.DryRun {
-			tell("the overlord would refuse: %s", effect.Refusal)
+			tell("the overlord would refuse the rename: %s", effect.Refusal)
 		}
 		return
 	}
 	for _, name := range effect.Gains {
-		tell("under the name %s the machine gains the schedule %s", renamed, name)
+		tell("after the rename to %s, the schedule %s will apply to the machine", renamed, name)
 	}
 	for _, name := range effect.Loses {
-		tell("under the name %s the machine loses the schedule %s, whose pattern does not match that name",
+		tell("after the rename to %s, the schedule %s will no longer apply to the machine, because its pattern does "+
+			"not match the new name",
 			renamed, name)
 	}
 	for _, name := range effect.Outdates {
-		tell("under the name %s the machine loses the schedule %s, until you sign the schedule again: dominion "+
+		tell("after the rename to %s, the schedule %s will not apply to the machine until you sign the schedule "+
+			"again: dominion "+
 			"schedule sign %[2]s",
 			renamed, name)
 	}
 	if effect.Partial {
-		tell("an overlord above is offline or too old, so %s may lose or gain further schedules", old)
+		tell("a parent overlord is offline or too old, so renaming %s may affect other schedules too", old)
 	}
 }

@@ -51,7 +51,7 @@ sub-overlords, and each sub-overlord gets a line. A line that begins with
 SUB-OVERLORD reports a problem of a sub-overlord itself, such as a restore. All
 other lines are only about the overlord that you asked.
 
-With --bundle, status writes a support bundle in place of its output. This is a
+With --bundle, status writes a support bundle instead of its output. This is a
 tar.gz archive for a bug report, with the status, the machines, open events and
 denials, and with this host's configuration and logs. It also works while the
 overlord is down, and on a machine that has only an agent. Run it as root. The
@@ -136,7 +136,8 @@ func statusTable(d document.Status, w phrase.Wording) ui.Table {
 		t = append(t, []string{"nodes", d.Nodes.String()})
 	}
 	if d.Delegate {
-		t = append(t, []string{"orders", "by the map, to machines below sub-overlords too; --delegate=false turns that off"})
+		t = append(t, []string{"orders", "also sent to machines below sub-overlords, using the map; " +
+			"--delegate=false turns that off"})
 	}
 	if p := d.Parent; p != nil {
 		state := "not connected"
@@ -147,10 +148,12 @@ func statusTable(d document.Status, w phrase.Wording) ui.Table {
 	}
 	if !d.RootKeyHere {
 		host := cmp.Or(d.RootHost, "elsewhere")
-		t = append(t, []string{"root key", "on " + host + ": operators, revocation lists and renewal of overlords need it"})
+		t = append(t, []string{"root key", "on " + host + "; it is needed to certify operators, sign revocation " +
+			"lists and renew overlord certificates"})
 	}
 	if e := d.NextEnd; e != nil && e.Ends != nil {
-		t = append(t, []string{"certificates", "the first to end: " + e.Subject + ", on " + e.Ends.UTC().Format(time.DateOnly)})
+		t = append(t, []string{"certificates", "next to expire: " + e.Subject + ", on " +
+			e.Ends.UTC().Format(time.DateOnly)})
 	}
 	problems := ui.StatusProblems(d)
 	for _, row := range problems {

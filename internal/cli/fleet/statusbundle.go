@@ -37,15 +37,16 @@ func (b *bundleFlags) register(a *app, cmd *cobra.Command) {
 func (b *bundleFlags) write(ctx context.Context, cmd *cobra.Command, _ []string) error {
 	switch given := cmd.Flags().Changed; {
 	case b.file == "" || b.file == "-":
-		return cli.Usagef("give a name for the archive, as in: --bundle support.tar.gz")
+		return cli.Usagef("specify a file name for the archive, such as --bundle support.tar.gz")
 	case given("strict") || given("delegate"):
-		return cli.Usagef("--bundle takes neither --strict nor --delegate; make a bundle at each overlord")
+		return cli.Usagef("--bundle cannot be used with --strict or --delegate; create a separate bundle on each " +
+			"overlord")
 	}
 
 	// The file comes first, so that a name that cannot be used fails at once. O_EXCL also refuses a symbolic link.
 	out, err := os.OpenFile(b.file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s exists; delete it, or give another name", b.file)
+		return fmt.Errorf("%s already exists; delete it, or choose another name", b.file)
 	}
 	if err != nil {
 		return err
@@ -85,5 +86,6 @@ func (b *bundleFlags) show(files []support.File) error {
 	if err := b.a.Write([]byte(b.a.FormatAdvice(table))); err != nil {
 		return err
 	}
-	return b.a.Text("wrote %s; it has names and addresses of your fleet, so read it before you share it\n", b.file)
+	return b.a.Text("wrote %s; it contains names and addresses from your fleet, so review it before you share it\n",
+		b.file)
 }

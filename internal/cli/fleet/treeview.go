@@ -56,9 +56,10 @@ func chooseTreeView(cmd *cobra.Command, conn *client.Conn, s *apipb.StatusRespon
 	switch {
 	case v.whole && !knows:
 		return v, call.Errorf(call.Unavailable,
-			"the overlord's program is too old for --delegate here; upgrade it first, or see: dominion map show")
+			"the overlord is too old for --delegate with this command; upgrade it first, or see: dominion map show")
 	case v.whole && !v.canAsk:
-		return v, call.Errorf(call.Denied, "an operator who may only call one method cannot use --delegate here")
+		return v, call.Errorf(call.Denied, "an operator who is restricted to one method cannot use --delegate with "+
+			"this command")
 	}
 	return v, nil
 }
@@ -146,11 +147,12 @@ func listTreeNotes(s *apipb.TreeSummary) (notes []string) {
 	}
 	if len(unmapped) > 0 {
 		notes = append(notes,
-			"no answer from "+phrase.ReadableNames(unmapped)+", and no machine is known below: machines may be missing")
+			"no response from "+phrase.ReadableNames(unmapped)+", whose machines are unknown, so machines may be "+
+				"missing")
 	}
 	if len(brief) > 0 {
-		notes = append(notes, "only names and states came from "+phrase.ReadableNames(brief)+
-			": an overlord on the way is too old, was restored, or cannot read its store")
+		notes = append(notes, "only machine names and states were received from "+phrase.ReadableNames(brief)+
+			": an overlord on the route is too old, was restored, or cannot read its store")
 	}
 	return notes
 }

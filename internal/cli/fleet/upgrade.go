@@ -31,11 +31,11 @@ If a terminal or tunnel is still open after --wait-idle, the upgrade fails on
 that machine. With --end-streams, the agent closes terminals and tunnels
 instead.
 
-Agents that already run the program are not changed. Sub-overlords are left out;
+Agents that already run the program are not changed. Sub-overlords are skipped;
 upgrade each on its own host. dominion status shows the versions.
 
 All machines of TARGET are upgraded with the methods copy.put and command.run
-instead if any of them has an agent of version 0.1.0, or if you give
+instead if any of them has an agent of version 0.1.0, or if you use
 --end-streams and any agent is too old for that flag.
 
 ` + cli.TargetHelp + `
@@ -76,7 +76,8 @@ func (a *app) upgradeCmd() *cobra.Command {
 			return u.Send(ctx)
 		})
 		if dir := u.Leftovers(); dir != "" && (how.Async || !jobIsOver(err) || removeLeftovers(ctx, o, &u) != nil) {
-			o.View.Tell("the upload stays in %s on the machines; you can remove it when the job has closed", dir)
+			o.View.Tell("the uploaded files remain in %s on the machines; you can remove them when the job has "+
+				"finished", dir)
 		}
 		return err
 	})
@@ -85,12 +86,12 @@ func (a *app) upgradeCmd() *cobra.Command {
 	how.Stages.Register(cmd)
 	fl := cmd.Flags()
 	fl.StringArrayVar(&files, "program", nil,
-		"send this `FILE` instead; ARCHITECTURE=FILE and the folder of an unpacked package also work; may be repeated")
+		"send this `FILE` instead; ARCHITECTURE=FILE and the directory of an unpacked package also work; may be repeated")
 	fl.DurationVar(&u.Patience.Wait, "wait-idle", 5*time.Minute,
 		"fail a machine if its other jobs are still running after this `DURATION`")
 	fl.BoolVar(&u.Patience.EndStreams, "end-streams", false,
 		"close terminals and tunnels that are still open after --wait-idle")
-	fl.StringVar(&u.UploadDir, "upload-dir", "/usr/local/lib", "agents of version 0.1.0 keep the upload below this `DIR`")
+	fl.StringVar(&u.UploadDir, "upload-dir", "/usr/local/lib", "`DIR` in which agents of version 0.1.0 store the uploaded program")
 	return cmd
 }
 
@@ -98,9 +99,9 @@ func (a *app) upgradeCmd() *cobra.Command {
 func (a *app) checkUpgrade(cmd *cobra.Command, u *order.Upgrade, files []string) error {
 	switch {
 	case u.Patience.Wait < 0 || u.Patience.Wait > 24*time.Hour:
-		return cli.Usagef("--wait-idle %s: give a duration of at most 24h", u.Patience.Wait)
+		return cli.Usagef("--wait-idle %s: expected a duration from 0 to 24h", u.Patience.Wait)
 	case !path.IsAbs(u.UploadDir):
-		return cli.Usagef("--upload-dir %q: give an absolute path", u.UploadDir)
+		return cli.Usagef("--upload-dir %q: expected an absolute path", u.UploadDir)
 	}
 	u.Programs = upgrade.Programs{}
 	for _, word := range files {
@@ -113,11 +114,12 @@ func (a *app) checkUpgrade(cmd *cobra.Command, u *order.Upgrade, files []string)
 	}
 	var outdated []string
 	if u.Programs, outdated = order.OwnPrograms(u.Version); len(outdated) > 0 {
-		a.Note("%s: not sent, because the version differs from this command's: %s",
+		a.Note("%s: these programs are not sent, because their version differs from this command's: %s",
 			cmd.CommandPath(), strings.Join(outdated, ", "))
 	}
 	if len(u.Programs) == 0 {
-		return cli.Usagef("this command's package has no program for Linux; name one with --program FILE")
+		return cli.Usagef("this installation of Dominion includes no Linux binary to send; specify one with " +
+			"--program FILE")
 	}
 	return nil
 }

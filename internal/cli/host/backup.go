@@ -36,7 +36,7 @@ func (a *app) backupCmd() *cobra.Command {
 		Use: "backup FILE | --daily", Short: "Write the overlord's keys, store and files to one archive",
 		Long: `Backup writes one archive with everything that dominion restore needs: keys,
 store, policy, configuration, map, hooks, group programs, modules and node
-scripts. It lists the files that it leaves out. Run it as root on the overlord's
+scripts. It lists the files that it skips. Run it as root on the overlord's
 host. The overlord may be running or stopped, on SQLite or on PostgreSQL.
 
 The archive contains the fleet's root key. Protect it as well as the overlord's
@@ -58,16 +58,17 @@ To restore a backup (disaster recovery), see: dominion help backups`,
   (umask 077; kubectl exec POD -- dominion backup - >dominion.tar.gz)
   # Check an archive
   sudo dominion backup verify /mnt/backup/dominion.tar.gz`,
-		Args: cli.Args(0, 1, "the archive's file"),
+		Args: cli.Args(0, 1, "an archive file"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) (err error) {
 		switch {
 		case a.Overlord != "" || a.Context != "":
-			return cli.Usagef("a backup reads the overlord's files; run this as root on its host")
+			return cli.Usagef("a backup reads the overlord's local files; run this command as root on the " +
+				"overlord's host")
 		case daily == (len(words) == 1):
-			return cli.Usagef("give either the archive's file or --daily; see: dominion backup --help")
+			return cli.Usagef("specify either an archive file or --daily; see: dominion backup --help")
 		case !daily && (words[0] == "" || words[0] == "-" && a.OutTerm):
-			return cli.Usagef("give the name of a file, or - in a pipe; an archive cannot go to a terminal")
+			return cli.Usagef("specify a file name, or use - with a pipe; an archive cannot be written to a terminal")
 		case !daily && words[0] == "-":
 			opt.File, opt.Output = "standard output", a.OutFile
 			a.Stdout.Reset(a.Stderr)
@@ -128,7 +129,7 @@ func (a *app) makeBackup(ctx context.Context, opt backuparchive.Options) error {
 	}
 	if err := recordBackup(ctx, made); err != nil {
 		_, why := cli.Verdict(err)
-		a.Note("this backup is not on the audit log: %s", why)
+		a.Note("this backup was not recorded in the audit log: %s", why)
 	}
 	if a.Output != cli.OutText {
 		return errors.Join(err, a.Document(made))
@@ -174,9 +175,9 @@ func showProgress(bar *ui.Progress) snapshot.Progress {
 
 // archiveRows describes what an archive holds.
 func archiveRows(s *backuparchive.Summary) ui.Table {
-	keys := "the root key and all others"
+	keys := "the root key and all other keys"
 	if s.Role != backuparchive.RoleOverlord {
-		keys = "its own, without the root key"
+		keys = "this overlord's own keys, without the root key"
 	}
 	if s.Encrypted {
 		keys += "; encrypted"
@@ -204,17 +205,17 @@ func archiveRows(s *backuparchive.Summary) ui.Table {
 func (a *app) backupVerifyCmd() *cobra.Command {
 	var identities []string
 	cmd := &cobra.Command{
-		Use: "verify FILE", Short: "Check that an archive can be restored, and show what it holds",
-		Long: `Verify restores an archive into a scratch folder, verifies the audit log there,
-and checks that keys and store belong together. Then it removes the folder. It
-needs no overlord, and does not change a running one.
+		Use: "verify FILE", Short: "Check that an archive can be restored, and show its contents",
+		Long: `Verify restores an archive into a temporary directory, verifies the audit log
+there, and checks that the keys and the store belong together. Then it removes
+the directory. It needs no overlord, and does not change a running one.
 
-The folder is in TMPDIR, or else in /var/tmp, and needs room for the store.`,
+The directory is in TMPDIR, or else in /var/tmp, and needs room for the store.`,
 		Example: `  # Check an archive
   sudo dominion backup verify /mnt/backup/dominion.tar.gz
   # Check an encrypted one
   dominion backup verify dominion.tar.gz.age --identity ~/.ssh/id_ed25519`,
-		Args: cli.Args(1, 1, "the archive's file"),
+		Args: cli.Args(1, 1, "an archive file"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		bar := a.Bar()
@@ -228,7 +229,8 @@ The folder is in TMPDIR, or else in /var/tmp, and needs room for the store.`,
 			return adviseIdentity(err)
 		}
 		if s.AuditProblem != "" {
-			err = fmt.Errorf("it can be restored, but its audit log was damaged before the backup: %s", s.AuditProblem)
+			err = fmt.Errorf("the archive can be restored, but its audit log was damaged before the backup: %s",
+				s.AuditProblem)
 		}
 		if a.Output != cli.OutText {
 			return errors.Join(err, a.Document(s))
@@ -248,7 +250,8 @@ func identityFlag(cmd *cobra.Command, files *[]string) {
 func (a *app) nameArchive(file string, identities []string, bar *ui.Progress) (backuparchive.Archive, error) {
 	ids, err := backuparchive.ReadIdentities(identities, func(key string) ([]byte, error) {
 		if !a.InTerm {
-			return nil, fmt.Errorf("%s has a passphrase; run this on a terminal, with the archive in a file", key)
+			return nil, fmt.Errorf("%s is protected by a passphrase; run this command on a terminal, and read the "+
+				"archive from a file", key)
 		}
 		return a.askPassphrase(key)
 	})
@@ -259,7 +262,8 @@ func (a *app) nameArchive(file string, identities []string, bar *ui.Progress) (b
 	archive := backuparchive.Archive{File: file, Identities: ids, Progress: showProgress(bar)}
 	if file == "-" {
 		if a.InTerm {
-			return archive, cli.Usagef("give the name of a file, or - in a pipe; an archive cannot come from a terminal")
+			return archive, cli.Usagef("cannot read an archive from a terminal; specify a file name, or use - with " +
+				"a pipe")
 		}
 		archive.File, archive.Input = "standard input", a.Stdin
 	}
@@ -283,7 +287,7 @@ func (a *app) askPassphrase(key string) ([]byte, error) {
 
 func adviseIdentity(err error) error {
 	if errors.Is(err, backuparchive.ErrEncrypted) {
-		return fmt.Errorf("%w; give the private key with --identity FILE", err)
+		return fmt.Errorf("%w; specify the private key with --identity FILE", err)
 	}
 	return err
 }
@@ -308,7 +312,7 @@ it is when the file was last written.`,
 	}
 	cmd.RunE = a.Action(func(_ context.Context, _ *cobra.Command, folders []string) (err error) {
 		if a.Overlord != "" || a.Context != "" {
-			return cli.Usagef("this reads the overlord's files; run it as root on its host")
+			return cli.Usagef("this command reads the overlord's local files; run it as root on the overlord's host")
 		}
 		if len(folders) == 0 {
 			if err := a.findBackupState(&opt); err != nil {

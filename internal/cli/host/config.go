@@ -71,7 +71,7 @@ overlord's machines.`,
 			}
 		}
 		if !found {
-			return a.Text("there is neither %s nor %s: the daemons use only their flags\n", files[0], files[1])
+			return a.Text("neither %s nor %s exists, so the daemons use only their flags\n", files[0], files[1])
 		}
 		return nil
 	})
@@ -90,7 +90,8 @@ func (a *app) checkConfig(ctx context.Context, kind, file string) error {
 		case strings.Contains(base, "minion"):
 			kind = "minion"
 		default:
-			return cli.Usagef("%s: its name does not show its kind; add --kind overlord or --kind minion", file)
+			return cli.Usagef("%s: cannot tell the kind of configuration from the file name; add --kind overlord or "+
+				"--kind minion", file)
 		}
 	}
 	switch kind {
@@ -109,5 +110,5 @@ func (a *app) checkConfig(ctx context.Context, kind, file string) error {
 	case "policy":
 		return a.checkPolicyFile(ctx, file)
 	}
-	return cli.Usagef("--kind %q: use overlord or minion, or policy", kind)
+	return cli.Usagef("--kind %q: expected overlord, minion or policy", kind)
 }

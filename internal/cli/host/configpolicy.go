@@ -34,7 +34,8 @@ func (a *app) checkOverlordPolicy(ctx context.Context, file string, cfg settings
 	state := cmp.Or(cfg.State, settings.DefaultState)
 	p, err := minion.LoadPolicy(cmp.Or(cfg.Policy, filepath.Join(state, statedir.Policy)))
 	if p == nil && err == nil && cfg.Policy != "" {
-		warnings = append(warnings, "the overlord would not start, because there is no policy "+cfg.Policy)
+		warnings = append(warnings, "the overlord would not start, because the policy file "+
+			cfg.Policy+" does not exist")
 	}
 	if p == nil && err == nil && cfg.SSO.IsOn() {
 		warnings = append(warnings, "sso: nobody can log in until there is a policy")
@@ -90,7 +91,7 @@ func (a *app) checkPolicyFile(ctx context.Context, file string) error {
 	if p, err := minion.LoadPolicy(file); errors.Is(err, policy.ErrPolicy) {
 		return cli.Usagef("%v", err)
 	} else if p == nil {
-		return cmp.Or(err, errors.New("there is no file "+file))
+		return cmp.Or(err, errors.New("file not found: "+file))
 	}
 	cfg, _, _ := cli.LoadConfig("", settings.DefaultConfig, settings.LoadConfig) // Without it, the defaults count.
 	cfg.State, cfg.Policy = cmp.Or(a.DaemonState(), cfg.State), file

@@ -22,7 +22,7 @@ func (a *app) overlordHealthCmd() *cobra.Command {
 	var wantsReady bool
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Check that the overlord on this host answers",
+		Short: "Check that the overlord on this host responds",
 		Long: `Health exits with 0 if the overlord answers on its socket, and otherwise with 1.
 It is the health check for a container without a shell or curl. A standby host
 is healthy, and so is an overlord that waits for its database.

@@ -47,12 +47,13 @@ enrols the machine again:
 				return err
 			}
 			if cfg.Name != "" {
-				a.Note("%s still has name: %s; change it, or delete it to use the host name", minion.DefaultConfig, cfg.Name)
+				a.Note("%s still contains \"name: %s\"; change that line, or delete it to use the host name",
+					minion.DefaultConfig, cfg.Name)
 			}
 			if a.Output != cli.OutText {
 				return a.Document(map[string]string{"state": state, "former_name": former})
 			}
-			return a.Text("%s has no identity now; the agent enrols at its next start\n", state)
+			return a.Text("%s no longer contains an identity; the agent enrols at its next start\n", state)
 		}),
 	}
 	cmd.Flags().StringVar(&a.State, "state", "", "state `DIR` of the agent (or DOMINION_STATE; default /var/lib/dominion/minion)")
@@ -74,7 +75,8 @@ func (s *setupRun) resetIdentity(ctx context.Context, f *MinionFlags, file *setu
 	}
 	switch identity.EnrolledName(state) {
 	case s.doc.Name:
-		s.a.Note("this machine is %s already and keeps its identity; for a clone, give a different --name", s.doc.Name)
+		s.a.Note("this machine is already enrolled as %s and keeps its identity; for a clone, specify a different "+
+			"--name", s.doc.Name)
 		return nil
 	case "":
 		return nil

@@ -65,7 +65,7 @@ func (f *MinionFlags) Register(a *cli.App, cmd *cobra.Command) {
 	fl.StringVar(&f.listen, "listen", "", "accept connections from overlords on `ADDR`, such as :51234 (default: no port)")
 	fl.StringVar(&f.Config, "config", "", "configuration `FILE` (default /etc/dominion/minion.yaml, if it exists)")
 	cmd.AddCommand((&app{a}).minionResetCmd())
-	fl.StringVar(&f.logLevel, "log-level", "", "log from this `LEVEL` up: debug, info, warn or error (default info)")
+	fl.StringVar(&f.logLevel, "log-level", "", "minimum `LEVEL` to log: debug, info, warn or error (default info)")
 	fl.StringVar(&a.State, "state", "", "state `DIR` (or DOMINION_STATE; default /var/lib/dominion/minion)")
 }
 

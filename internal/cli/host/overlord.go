@@ -30,7 +30,7 @@ func (a *app) overlordCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "overlord",
 		Short: "Run the server in the foreground",
-		Long: `Overlord is the server. It holds the minions' sessions, carries out orders,
+		Long: `Overlord is the server. It holds the agents' sessions, carries out orders,
 grants certificates, and keeps results and the audit log. To run it as a
 service, see: dominion setup overlord
 
@@ -43,7 +43,7 @@ Without a token, it waits for dominion cert sign overlord/NAME. Later starts do
 not need --parent.
 
 --store keeps the state in PostgreSQL. For high availability, you can then add
-standby hosts with --join and a token that was made for the overlord's own name.
+standby hosts with --join and a token created for the overlord's own name.
 One host is active. If it fails, a standby host takes over within seconds; see
 docs/operate/standby.md.
 
@@ -64,7 +64,8 @@ stops the overlord at once.`,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if a.Overlord != "" || a.Context != "" {
-			return cli.Usagef("--overlord and --context are for commands that connect to an overlord; this one runs it")
+			return cli.Usagef("--overlord and --context are for commands that connect to an overlord; this command " +
+				"starts one")
 		}
 		if os.Getpid() == 1 {
 			return runAsInit()
@@ -100,15 +101,15 @@ stops the overlord at once.`,
 	fl.StringVar(&f.listen, "listen", "", "listen for machines and operators on `ADDR`; with port 0, "+
 		"a free port is chosen and written to STATE/address (default :51235)")
 	fl.StringVar(&f.address, "address", "",
-		"`HOST` or HOST:PORT by which machines reach this overlord (default: its IP address)")
+		"`HOST` or HOST:PORT that machines use to reach this overlord (default: its IP address)")
 	fl.StringVar(&f.store, "store", "", "`URL` of a PostgreSQL database; put its password into PGPASSFILE (default: SQLite in STATE/store.db)")
 	fl.StringArrayVar(&f.autosign, "autosign", nil, "enrol machines whose names match `PATTERN` without a token; may be repeated")
 	fl.StringVar(&f.parent, "parent", "", "run below the overlord at `ADDR`, or ADDR,ADDR for several hosts; needs a new state directory")
-	fl.StringVar(&f.join, "join", "", "be a standby host of the overlord at `ADDR`; needs the same --store and a new state directory")
+	fl.StringVar(&f.join, "join", "", "run as a standby host of the overlord at `ADDR`; needs the same --store and a new state directory")
 	fl.StringVar(&f.pin, "pin", "", "with --parent or --join: `PIN` of the fleet's root key")
 	fl.StringVar(&f.tokenFile, "token-file", "", "with --parent or --join: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	fl.StringVar(&f.config, "config", "", "configuration `FILE` (default /etc/dominion/overlord.yaml, if it exists)")
-	fl.StringVar(&f.logLevel, "log-level", "", "log from this `LEVEL` up: debug, info, warn or error (default info)")
+	fl.StringVar(&f.logLevel, "log-level", "", "minimum `LEVEL` to log: debug, info, warn or error (default info)")
 	cmd.AddCommand(a.overlordHealthCmd())
 	return cmd
 }

@@ -36,7 +36,7 @@ func Part() cli.Part {
 			"setup minion": {
 				HasAgentState: true,
 				EmptyFlags: []cli.EmptyFlag{
-					{Name: "roster", Effect: "the machine does not wait for a roster; give its digest"},
+					{Name: "roster", Effect: "the machine does not wait for a roster; specify the roster's digest"},
 				},
 			},
 			"store": {IsLinuxOnly: true, IgnoredFlags: "overlord context"},

@@ -36,18 +36,19 @@ func (a *app) recoverCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "recover", Short: "Show and release the hold after a restore",
 		Long: `A restored store does not know what was revoked or cancelled after its backup
-was made. So after a restore the overlord goes on hold: it suspends its open
-jobs and tokens, and serves only root on its host. Meanwhile it collects the
-missing revocations from its machines, which keep a copy of the revocation list.
+was made. So after a restore the overlord goes on hold: it suspends its
+unfinished jobs and its tokens, and serves only root on its host. Meanwhile it
+collects the missing revocations from its machines, which keep a copy of the
+revocation list.
 
 Recover shows the held jobs and tokens. It also shows changes that the store has
 lost but that machines remember.
 
 With --confirm, recover releases the hold. It cancels the held jobs, revokes the
 held tokens, stops all schedules and requests for approval, adds a statement
-about the lost records to the audit log, and lets operators in again. Before
-that it waits for machines to connect, until at most 35 seconds after the
-overlord's start. Only root on the overlord's host may run it.
+about the lost records to the audit log, and lets operators in again. If the
+overlord started less than 35 seconds ago, recover first waits up to that long
+for the machines to reconnect. Only root on the overlord's host may run it.
 
 A server may have been installed after the backup. So --confirm sets each node
 with boot=provision to boot=hold, unless its last boot finished without an
@@ -83,10 +84,10 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 		return a.showRecovery(resp.Msg, a.suggestConfirmation(req.Keep, listFiles, tokenFile))
 	})
 	f := cmd.Flags()
-	f.BoolVar(&req.Confirm, "confirm", false, "end the hold")
+	f.BoolVar(&req.Confirm, "confirm", false, "release the hold")
 	f.StringSliceVar(&req.Keep, "keep", nil,
 		"keep the held job or token with this `ID` instead of cancelling or revoking it; may be repeated; "+
-			"provision.approve resumes those rules, also after the hold")
+			"--keep provision.approve resumes the node approval rules, and also works after the hold")
 	f.BoolVar(&req.Force, "force", false, "confirm at once, even if revocations may be missing")
 	f.StringArrayVar(&listFiles, "revocations", nil,
 		"read revocations from `FILE`, a copy of the file named revoked in an agent's state directory")
@@ -213,10 +214,11 @@ func (a *app) showRecovery(m *apipb.RecoverResponse, confirmation string) error 
 	}
 	t := RecoveryTable(m, m.Done)
 	if l := m.Log; l != nil {
-		t = append(t, []string{"audit log", fmt.Sprintf("goes on from record %d in epoch %d; records known to be lost: %d",
+		t = append(t, []string{"audit log", fmt.Sprintf("continues from record %d in epoch %d; records known to be "+
+			"lost: %d",
 			l.RestoredSize, l.Epoch, l.AbandonedSize-min(l.RestoredSize, l.AbandonedSize))})
 	}
-	last := "nothing was done; to do it: " + ui.EscapeLine(confirmation)
+	last := "nothing was done; to proceed, run: " + ui.EscapeLine(confirmation)
 	if m.Done {
 		last = "recovered"
 	} else if len(t) == 0 {
@@ -242,7 +244,7 @@ func RecoveryTable(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	fate := func(id, ended string) string {
 		switch kept := slices.Contains(m.Kept, id); {
 		case kept && slices.ContainsFunc(m.Withdrawn, func(w *apipb.WithdrawnOrder) bool { return w.Job == id }):
-			return "goes on only where it was not withdrawn"
+			return "continues only on the machines where it was not withdrawn"
 		case done && kept:
 			return "kept"
 		case done:
@@ -255,14 +257,17 @@ func RecoveryTable(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	if m.HeldSinceMs != 0 {
 		add("restored", "noticed at %s: %s", phrase.Stamp(m.HeldSinceMs), m.Why)
 		if m.StoreLost {
-			add("check", "the store began empty: groups, labels, maintenance, rules, alert destinations and nodes are gone")
+			add("check", "the overlord started with an empty store: groups, labels, maintenance, rules, alert "+
+				"destinations and nodes are lost")
 		} else {
-			add("check", "the policy, groups, labels, maintenance, rules, hooks and nodes are those of the backup")
+			add("check", "the policy, groups, labels, maintenance, rules, hooks and nodes are as they were at the "+
+				"time of the backup")
 		}
-		add("revocations", "taken back from machines: %s",
+		add("revocations", "recovered from machines: %s",
 			cmp.Or(truncate.Line(strings.Join(m.Revoked, ", "), maxNames), "none"))
 		if m.Unheard != "" {
-			add("not heard", "%s; they may know more revocations, and start timed orders",
+			add("not heard", "%s; these machines may have further revocations, and may start orders that were set "+
+				"for a later time",
 				truncate.Line(m.Unheard, maxNames))
 		}
 	}
@@ -279,15 +284,16 @@ func RecoveryTable(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 		}
 	}
 	for _, w := range m.Withdrawn {
-		add("withdrawn", "%s, ordered at %s, waited at %s", w.Job, phrase.Stamp(w.OrderedMs),
+		add("withdrawn", "%s, ordered at %s, was pending on %s", w.Job, phrase.Stamp(w.OrderedMs),
 			truncate.Line(w.Machines, maxNames))
 	}
 	if m.Ahead != "" {
-		add("older agents", "%s had a newer revocation list, and cannot return it; see --revocations and --force",
+		add("older agents", "%s had a newer revocation list, but the agent is too old to send it; see --revocations "+
+			"and --force",
 			truncate.Line(m.Ahead, maxNames))
 	}
 	if len(m.Late) > 0 {
-		add("lost records", "more than the recovery gave up, as remembered by %s",
+		add("lost records", "more audit records were lost than the recovery declared, according to %s",
 			truncate.Line(strings.Join(m.Late, ", "), maxNames))
 	}
 	return t

@@ -79,7 +79,7 @@ func describeLosses(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	}
 	if m.TooOld != "" {
 		t = append(t, []string{"too old", truncate.Line(m.TooOld, maxNames) + " cannot report lost changes; " +
-			"steps that have begun there go on until you cancel their job"})
+			"steps that have started there continue until you cancel their job"})
 	}
 	return t
 }
@@ -104,7 +104,8 @@ func adviseOnLost(c *apipb.LostChange) string {
 
 func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool) string {
 	if e.State == "unknown" {
-		return "unknown on " + truncate.Line(e.Machines, maxNames) + "; any that they have stop after the hold"
+		return "unknown on " + truncate.Line(e.Machines, maxNames) + "; any schedules on these machines will stop " +
+			"after the hold"
 	}
 
 	tense := " to be "
@@ -115,12 +116,12 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 	case "maintenance":
 		return truncate.Line(e.Machines, maxNames) + tense + e.State + ": " + e.Detail
 	case "cleanup":
-		return "steps with always were missing on " + truncate.Line(e.Machines, maxNames) + "; an event" + tense +
+		return "cleanup steps (always) did not run on " + truncate.Line(e.Machines, maxNames) + "; an event" + tense +
 			"opened for each"
 	case "rename":
 		return e.Machines + " to " + e.Name + tense + e.State
 	case "changes":
-		return "the list of lost changes is cut: older ones may be missing, of these kinds: " + e.Detail
+		return "the list of lost changes is truncated; older changes of these kinds may be missing: " + e.Detail
 	case "node", "approval":
 		return describeWaitingNodes(m, e, done)
 	}
@@ -136,7 +137,7 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 	case "newer":
 		text += "; machines had a newer version than the store"
 	case "lost":
-		text += "; only machines had it"
+		text += "; it existed only on the machines, not in the store"
 	}
 
 	switch next := suggestNext(m, e); {
@@ -153,7 +154,7 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 
 // describeWaitingNodes describes the held nodes or the suspended approval rules, both of which outlast the hold.
 func describeWaitingNodes(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool) string {
-	const why = ", because the backup may lack installations; "
+	const why = ", because nodes may have been installed since the backup; "
 	what := cmp.Or(e.Name, truncate.Line(e.Machines, maxNames))
 	isKept := slices.Contains(m.Kept, e.Name)
 

@@ -52,20 +52,20 @@ changed key that needs a restart, or an unknown method in a policy, causes only
 a warning.
 
 If an overlord has had a policy and the policy file is now missing, the overlord
-denies all operators except root. To run without a policy on purpose, give
+denies all operators except root. To run without a policy on purpose, use
 --without-policy. Every operator may then do everything again.`,
-		Example: `  # Put a changed policy in force
+		Example: `  # Apply a changed policy
   sudo dominion reload
-  # Go on without a policy, after removing its file
+  # Continue without a policy, after removing its file
   sudo dominion reload --without-policy`,
 		Args: cli.Args(0, 1, "a process id"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if a.Overlord != "" || a.Context != "" {
-			return cli.Usagef("reload works on this host only; leave out --overlord and --context")
+			return cli.Usagef("reload works on this host only; omit --overlord and --context")
 		}
 		ctx, stop := context.WithTimeoutCause(ctx, reloadTime,
-			errors.New("no answer within a minute; see the daemon's log"))
+			errors.New("no response within a minute; see the daemon's log"))
 		defer stop()
 		pids, err := a.findDaemons(ctx, words, withoutPolicy)
 		if err != nil {
@@ -114,7 +114,8 @@ func (a *app) findDaemons(ctx context.Context, words []string, onlyOverlord bool
 		pids = append(pids, pid)
 	}
 	if len(pids) == 0 {
-		return nil, fmt.Errorf("found no running service, and no overlord in %s; use sudo, or give the daemon's process id", state)
+		return nil, fmt.Errorf("found no running service, and no overlord in %s; use sudo, or specify the daemon's "+
+			"process id", state)
 	}
 	return pids, nil
 }
@@ -135,7 +136,8 @@ func reloadDaemon(ctx context.Context, pid int, withoutPolicy bool) (reloadDoc, 
 			return doc, fmt.Errorf("send SIGHUP to process %d: %w", pid, err)
 		}
 		doc.signalled = true
-		out.Warnings, err = []string{"it is an older release or is being upgraded, so see its log for the outcome"},
+		out.Warnings, err = []string{"the daemon is an older release or is being upgraded, so it cannot report the " +
+			"outcome; see its log"},
 			nil
 	}
 	doc.Refused, doc.Warnings = append(doc.Refused, out.Refused...), append(doc.Warnings, out.Warnings...)

@@ -42,18 +42,18 @@ func (a *app) restoreCmd() *cobra.Command {
 	var identities []string
 	var noStart bool
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Bring an overlord back from an archive, and start it",
+		Use: "restore FILE", Short: "Restore an overlord from an archive, and start it",
 		Long: `Restore puts back what dominion backup has saved, and starts the service and the
 daily backup. A new host needs only the Dominion package, and the address at
 which the machines look for their overlord. The overlord keeps its name. If FILE
 is -, the archive comes from standard input.
 
 Restore checks the whole archive first. It replaces existing data only if you
-give --replace or --replace-store, and then it moves the old files or tables
+use --replace or --replace-store, and then it moves the old files or tables
 aside. If it is interrupted, run it again.
 
-The restored overlord is on hold: it suspends its open jobs and tokens, and
-obeys only root on its host. The next step is: dominion recover
+The restored overlord is on hold: it suspends its unfinished jobs and its
+tokens, and serves only root on its host. The next step is: dominion recover
 
 If you choose another directory with --state, the configuration is written into
 that directory, and no service is started.
@@ -73,13 +73,13 @@ root.`,
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) (err error) {
 		switch {
 		case a.Overlord != "" || a.Context != "":
-			return cli.Usagef("restore works on this machine; leave out --overlord and --context")
+			return cli.Usagef("restore works on this machine only; omit --overlord and --context")
 		case opt.Store != "" && !pgurl.IsURL(opt.Store):
 			return cli.Usagef("--store: %v", pgurl.CheckURL(opt.Store))
 		case opt.SQLite && opt.Store != "":
-			return cli.Usagef("--sqlite and --store exclude each other")
+			return cli.Usagef("--sqlite and --store cannot be used together")
 		case opt.KeepStore && opt.ReplaceStore:
-			return cli.Usagef("--keep-store and --replace-store exclude each other")
+			return cli.Usagef("--keep-store and --replace-store cannot be used together")
 		}
 		bar := a.Bar()
 		defer bar.Clear()
@@ -103,7 +103,7 @@ root.`,
 		"do not change the PostgreSQL database (the default if the archive comes from a standby host)")
 	fl.BoolVar(&opt.ReplaceStore, "replace-store", false,
 		"restore over the store in PostgreSQL, and move its tables aside")
-	fl.StringVar(&opt.Config, "config", "", "write the configuration to `FILE` (default: where it was)")
+	fl.StringVar(&opt.Config, "config", "", "write the configuration to `FILE` (default: its original path)")
 	fl.BoolVar(&noStart, "no-start", false, "do not start the service")
 	return cmd
 }
@@ -139,7 +139,8 @@ func (a *app) restore(ctx context.Context, opt backuparchive.RestoreOptions, bar
 		err, doc.Started = startRestored(ctx, service, r.To.State), true
 	}
 	if err != nil {
-		return fmt.Errorf("the backup is restored, so continue with systemctl restart dominion-overlord, then %s: %w",
+		return fmt.Errorf("the backup was restored, but setting up the service failed (to continue, run systemctl "+
+			"restart dominion-overlord, then %s): %w",
 			doc.Next, err)
 	}
 	return a.showRestore(doc, managed)
@@ -223,7 +224,7 @@ func (a *app) showRestore(doc restoreDoc, managed bool) error {
 		a.Note("warning: the audit log was damaged before the backup: %s", p)
 	}
 	for _, m := range doc.Missing {
-		a.Note("warning: this host lacks %s; %s", m.Path, m.Why)
+		a.Note("warning: %s is missing on this host; %s", m.Path, m.Why)
 	}
 	if a.Output != cli.OutText {
 		return a.Document(doc)
@@ -241,12 +242,12 @@ func (a *app) showRestore(doc restoreDoc, managed bool) error {
 	if doc.AsideSchema != "" {
 		t = append(t, []string{"old tables", "in the schema " + doc.AsideSchema})
 	}
-	end := "The overlord " + doc.Backup.Name + " runs."
+	end := "The overlord " + doc.Backup.Name + " is running."
 	if !doc.Started {
 		end = "No service was started. Start the overlord with:\n\n  " + ui.EscapeLine(doc.Start) + "\n"
 	}
 	if !doc.StoreKept {
-		end += "\nIt is on hold: open jobs and tokens wait, and it obeys only root on this host."
+		end += "\nIt is on hold: unfinished jobs and tokens are suspended, and it serves only root on this host."
 	}
 	return a.Text("%s\n%s\nNext: %s\n", a.FormatPairs(t), end, ui.EscapeLine(doc.Next))
 }

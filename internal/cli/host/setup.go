@@ -42,10 +42,10 @@ type setupRun struct {
 // beginSetup prepares the setup of a daemon: overlord or minion.
 func (a *app) beginSetup(daemon string) (*setupRun, error) {
 	if a.Overlord != "" || a.Context != "" {
-		return nil, cli.Usagef("setup works on this machine; leave out --overlord and --context")
+		return nil, cli.Usagef("setup works on this machine only; omit --overlord and --context")
 	}
 	if os.Geteuid() != 0 {
-		return nil, fmt.Errorf("it installs a service, which needs root: sudo dominion setup %s", daemon)
+		return nil, fmt.Errorf("installing a service requires root; run: sudo dominion setup %s", daemon)
 	}
 	s := &setupRun{a: a, doc: setupDoc{Changes: []string{}}}
 	s.service = setup.Service{Unit: "dominion-" + daemon + ".service", Did: s.did}
@@ -74,7 +74,7 @@ func errNoSystemd(daemon, then string) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("systemd does not run here, so no service was started. The configuration is ready. "+
+	return fmt.Errorf("systemd is not running on this machine, so no service was started. The configuration is ready. "+
 		"Have your init system run this as root, and restart it when it exits:\n\n  %s %s\n\n%s", program, daemon, then)
 }
 

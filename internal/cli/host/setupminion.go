@@ -56,7 +56,7 @@ that the agent can keep asking with it.`,
 	fl.StringVar(&f.Name, "name", "", "`NAME` of this machine (default: its host name)")
 	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
 	f.proxy.Register(fl, "through which the agent connects (or "+cli.ProxyVariable+")")
-	fl.StringVar(&f.roster, "roster", "", "obey only the roster with this `DIGEST`; dominion roster status prints it")
+	fl.StringVar(&f.roster, "roster", "", "accept only orders that the roster with this `DIGEST` allows; dominion roster status prints it")
 	fl.BoolVar(&f.newIdentity, "new-identity", false, "for a clone: delete the key and history, and enrol under --name")
 	fl.StringVar(&a.State, "state", "", "state `DIR` (default /var/lib/dominion/minion)")
 	return cmd
@@ -93,12 +93,13 @@ func (s *setupRun) minionFile(f *MinionFlags, token string, proxy dial.Proxy) (*
 	}
 	file.Value.ProxyLogin = login
 	if has := file.Value.Overlords; slices.ContainsFunc(f.overlords, func(a string) bool { return !slices.Contains(has, a) }) {
-		s.a.Note("%s keeps its overlords (%s); to use %s, change them there", minion.DefaultConfig, strings.Join(has, ", "), strings.Join(f.overlords, ", "))
+		s.a.Note("the overlords in %s were not changed (%s); to use %s, edit that file",
+			minion.DefaultConfig, strings.Join(has, ", "), strings.Join(f.overlords, ", "))
 	}
-	const otherName = "; give another with --name, in the install line as: | sudo sh -s -- --name web1"
+	const otherName = "; specify another name with --name, or end the install line with: | sudo sh -s -- --name web1"
 	s.doc.Name = strings.ToLower(file.Value.Name)
 	if first, _, _ := strings.Cut(s.doc.Name, "."); first == "localhost" && f.Name == "" {
-		return nil, cli.Usagef("the host name %s does not tell machines apart%s", s.doc.Name, otherName)
+		return nil, cli.Usagef("the host name %s is not unique%s", s.doc.Name, otherName)
 	}
 	if _, err := input.Name(s.doc.Name); err != nil && s.doc.Name != "" {
 		return nil, cli.Usagef("%v%s", err, otherName)
@@ -153,10 +154,12 @@ func (s *setupRun) minion(ctx context.Context, f *MinionFlags) error {
 		return err
 	}
 	if errors.Is(waiting, identity.ErrKeepsAsking) {
-		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%v. The agent runs, and keeps asking", waiting))
+		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%v. The agent is running, and will keep trying to enrol",
+			waiting))
 	}
 	if waiting != nil {
-		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%v. The agent runs, and connects once you sign it; on the overlord see: dominion cert pending", waiting))
+		return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%v. The agent is running, and will connect once you "+
+			"sign its request; on the overlord see: dominion cert pending", waiting))
 	}
 	if err := s.service.Await(ctx, connected); err != nil {
 		return err
@@ -182,7 +185,7 @@ func (s *setupRun) enrol(ctx context.Context, cfg minion.Config, token string) (
 	s.a.Note("enrolling as %s", s.doc.Name)
 	cfg.Token = token
 	if err = minion.EnrolOnce(ctx, cfg); errors.Is(err, pki.ErrLocked) {
-		return errors.New("an agent that was started by hand runs here; stop it, then run this again")
+		return errors.New("an agent that was started by hand is running on this machine; stop it, then run this again")
 	}
 	state := cmp.Or(cfg.State, minion.DefaultState)
 	if has := identity.EnrolledName(state); err != nil && has != "" && has != s.doc.Name {
@@ -198,7 +201,8 @@ func (s *setupRun) enrol(ctx context.Context, cfg minion.Config, token string) (
 	}
 	// An older overlord names no cure.
 	if errors.Is(err, enrol.ErrRejected) && !strings.Contains(err.Error(), errtext.TokenAdvice) {
-		return fmt.Errorf("%w; for a new key, stop dominion-minion and move %s away, then paste the line from: dominion token create --install --replace --name %s",
+		return fmt.Errorf("%w; for a new key, stop dominion-minion and move %s aside, then paste the install line "+
+			"from: dominion token create --install --replace --name %s",
 			err, state, s.doc.Name)
 	}
 	return err
@@ -225,7 +229,7 @@ func (s *setupRun) minionProxy(ctx context.Context, f *MinionFlags) (dial.Proxy,
 		}
 	}
 	if p = (dial.Dialer{}).NeededProxy(ctx, addrs); p.URL != "" {
-		s.a.Note("the overlord does not answer directly; using the environment's proxy %s", p)
+		s.a.Note("the overlord is not reachable directly; using the proxy %s from the environment", p)
 	}
 	return p, nil
 }

@@ -32,14 +32,14 @@ import (
 const setupTokenFile = "setup.token"
 
 const setupOverlordEnd = `
-The overlord %s runs.
+The overlord %s is running.
 
 %s
 
 Next:
   sudo dominion ping '*'                 see who answers
   sudo dominion run '*' -- uptime        run a command everywhere
-  sudo dominion token create --install   get another line
+  sudo dominion token create --install   get another install line
   sudo dominion operator add NAME        give orders from your own computer
   sudo dominion backup FILE              save keys and store; keep it elsewhere
 The manual begins at: man dominion
@@ -49,9 +49,9 @@ func (a *app) setupOverlordCmd() *cobra.Command {
 	var want settings.Config
 	var proxy cli.ProxyFlags
 	cmd := &cobra.Command{
-		Use: "overlord", Short: "Set up the server, and print the line that adds machines",
+		Use: "overlord", Short: "Set up the server, and print the install command for machines",
 		Long: `Setup overlord writes /etc/dominion/overlord.yaml, starts
-dominion-overlord.service, and prints the line that adds machines. It is
+dominion-overlord.service, and prints the install line for machines. It is
 idempotent: a second run changes nothing. A new installation also gets
 dominion-backup.timer, which makes a backup each night.
 
@@ -83,13 +83,13 @@ sub-overlord is never confined, because its agent must carry out orders as root.
 		}),
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&want.Address, "address", "", "`HOST` by which machines reach this host (default: its full name if that resolves, else its IP address)")
+	fl.StringVar(&want.Address, "address", "", "`HOST` that machines use to reach this host (default: its full name if that resolves, else its IP address)")
 	fl.StringVar(&want.Name, "name", "", "`NAME` of the overlord (default: the host name)")
 	fl.StringVar(&want.Listen, "listen", "", "listen on `ADDR` (default :51235)")
 	fl.StringVar(&want.Store, "store", "", "`URL` of a PostgreSQL database (default: an SQLite file)")
-	fl.StringVar(&want.Parent, "parent", "", "be a sub-overlord below the overlord at `ADDR`")
+	fl.StringVar(&want.Parent, "parent", "", "run as a sub-overlord below the overlord at `ADDR`")
 	proxy.Register(fl, "through which a sub-overlord reaches its parent")
-	fl.StringVar(&want.Join, "join", "", "be a standby host of the overlord at `ADDR`; needs --store")
+	fl.StringVar(&want.Join, "join", "", "run as a standby host of the overlord at `ADDR`; needs --store")
 	fl.StringVar(&want.Pin, "pin", "", "with --parent or --join: `PIN` of the fleet's root key")
 	fl.StringVar(&want.TokenFile, "token-file", "", "with --parent or --join: `FILE` with a token of role overlord")
 	return cmd
@@ -100,7 +100,7 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		want.Address = resolvingName(ctx)
 	}
 	if _, err := os.Stat(want.TokenFile); want.TokenFile != "" && err != nil {
-		return cli.Usagef("--token-file: the service needs a file: %v", err)
+		return cli.Usagef("--token-file: the service must be able to read the token from a file: %v", err)
 	}
 	file, err := setup.Configure[settings.Config](settings.DefaultConfig, append([]setup.Key{
 		{Name: "name", Value: want.Name},
@@ -128,13 +128,14 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		return errors.New("an overlord that was started by hand uses " + state + "; stop it, then run this again")
 	case want.Name != "" && !strings.EqualFold(want.Name, running.GetName()),
 		file.Changed && cmp.Or(want.Store, want.Parent, want.Join) != "":
-		return cli.Usagef("the overlord %s runs already, and its first start has fixed its name, store and parent; to move the store: dominion store copy", running.GetName())
+		return cli.Usagef("the overlord %s is already running, and setup cannot change its name, store or parent "+
+			"after the first start; to move the store: dominion store copy", running.GetName())
 	}
 	if err := file.Save(s.did); err != nil {
 		return err
 	}
 	if !setup.HasSystemd() {
-		return errNoSystemd("overlord", "Then get the line that adds machines with: dominion token create --install")
+		return errNoSystemd("overlord", "Then get the install line for machines with: dominion token create --install")
 	}
 	if _, err := os.Stat(filepath.Join(state, statedir.TLSCert)); errors.Is(err, fs.ErrNotExist) { // a new one
 		if err := enableDailyBackup(ctx, s.did); err != nil {
@@ -225,7 +226,8 @@ func (s *setupRun) awaitOverlord(ctx context.Context, state string) error {
 		return err
 	}
 	if standsBy {
-		return s.end("This host stands by. For a line that names all hosts, run on the active one: dominion token create --install\n")
+		return s.end("This host stands by. For an install line that lists all hosts, run this on the active host: " +
+			"dominion token create --install\n")
 	}
 	conn, err := client.Dial(ctx, client.Endpoint{State: state})
 	if err != nil {
@@ -249,7 +251,7 @@ func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string
 		if err := setup.WriteSecret(file, made.Msg.GetToken()); err != nil {
 			return "", err
 		}
-		s.did("made the join token %s", made.Msg.GetInfo().GetId())
+		s.did("created the join token %s", made.Msg.GetInfo().GetId())
 	}
 	secret, err := s.a.ReadToken(file)
 	if err != nil {
@@ -267,5 +269,5 @@ func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string
 			return fmt.Sprintf("Paste this line on each machine:\n\n  %s\n\n%s", s.doc.Install, terms), err
 		}
 	}
-	return "Its first install line is no longer valid.", nil
+	return "The install line from the first setup is no longer valid.", nil
 }

@@ -14,7 +14,8 @@ func watchReloads(ctx context.Context, log *slog.Logger) (signals <-chan os.Sign
 	hangups, stopHangups := reload.WatchHangups()
 	ln, err := reload.Listen()
 	if err != nil {
-		log.Warn("dominion reload cannot learn the outcome of a reload", "error", err)
+		log.Warn("cannot listen for reload requests, so the reload command cannot report whether a reload succeeded",
+			"error", err)
 		return hangups, stopHangups
 	}
 	ctx, cancel := context.WithCancel(ctx)

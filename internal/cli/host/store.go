@@ -46,7 +46,7 @@ SQLite, remove that line instead.`,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if from == "" && to == "" {
-			return cli.Usagef("give --to URL, --from URL, or both")
+			return cli.Usagef("specify --to URL, --from URL, or both")
 		}
 		for flag, url := range map[string]string{"--from": from, "--to": to} {
 			if url == "" {
@@ -75,9 +75,9 @@ func (a *app) storeCopy(ctx context.Context, from, to string) error {
 	if a.Output != cli.OutText {
 		return a.Document(copiedDoc{did.Tables, did.Rows, did.Log.Size})
 	}
-	next := "start the overlord with store: " + to + " in its configuration, or --store"
+	next := "start the overlord with \"store: " + to + "\" in its configuration, or with --store"
 	if to == "" {
-		next = "start the overlord without store: in its configuration, and without --store"
+		next = "remove the \"store:\" line from the configuration, and start the overlord without --store"
 	}
 	return a.Text("%d rows of %d tables copied, %d audit records verified; now %s\n", did.Rows, did.Tables, did.Log.Size, next)
 }

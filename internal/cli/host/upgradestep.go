@@ -29,7 +29,7 @@ func (a *app) upgradeStepCmd() *cobra.Command {
 		Args:    cli.Args(2, 2, "a file and a duration"),
 		Example: "  dominion " + upgrade.StepCommand + " replace DIR/SHA256 5m", RunE: a.Action(a.replaceAgent),
 	}
-	replace.Flags().Bool("end-streams", false, "end terminals and tunnels that outlast WAIT")
+	replace.Flags().Bool("end-streams", false, "close terminals and tunnels that are still open after WAIT")
 	jobs := &cobra.Command{
 		Use: "jobs DIR", Short: "List the jobs that a restart would kill", Hidden: true,
 		Args:    cli.Args(1, 1, "an agent's state directory"),
@@ -42,7 +42,8 @@ func (a *app) upgradeStepCmd() *cobra.Command {
 	}
 	cmd := cli.ParentCommand(upgrade.StepCommand, "Run a step of dominion upgrade", "An upgrade runs these commands on each machine.", example,
 		&cobra.Command{
-			Use: "version", Short: "Print the version alone", Example: example, Hidden: true, Args: cli.Args(0, 0, "nothing"),
+			Use: "version", Short: "Print only the version",
+			Example: example, Hidden: true, Args: cli.Args(0, 0, "nothing"),
 			RunE: a.Action(func(context.Context, *cobra.Command, []string) error { return a.Text("%s\n", a.Program.Version) }),
 		}, replace, jobs, check)
 	cmd.Hidden = true
@@ -67,7 +68,7 @@ func checkRestart(ctx context.Context, _ *cobra.Command, words []string) error {
 func (a *app) replaceAgent(ctx context.Context, cmd *cobra.Command, words []string) error {
 	want, err := blob.ParseDigest("sha256:" + filepath.Base(words[0]))
 	if err != nil {
-		return cli.Usagef("%s is not named after its SHA-256", words[0])
+		return cli.Usagef("the name of the file %s is not a SHA-256 digest", words[0])
 	}
 	patience := upgrade.Patience{EndStreams: cmd.Flags().Changed("end-streams")}
 	if patience.Wait, err = time.ParseDuration(words[1]); err != nil {

@@ -25,14 +25,14 @@ func (a *app) checkCmd() *cobra.Command {
 	var key string
 	cmd := &cobra.Command{
 		Use: "check", Short: "Show what an assistant's login may read and propose",
-		Long: `Check makes the checks with which "dominion mcp" starts. It fails if the login
+		Long: `Check runs the same checks as "dominion mcp" at startup. It fails if the login
 could change anything without a person's approval, and says how to limit it. It
 warns if the login can read other people's jobs, or if this account can also use
 the key of another person. It names the sub-overlords that need a check or an
 upgrade of their own.`,
 		Example: `  # Check the login named assistant
   dominion mcp check --context assistant`,
-		Args: cli.Args(0, 0, "flags only; name the login with --context"),
+		Args: cli.Args(0, 0, "flags only; specify the login with --context"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		file, err := a.chooseKey(conn, key)
@@ -61,14 +61,16 @@ func (a *app) showAccess(access *assistant.Access) error {
 
 	proposes := phrase.Plural(len(access.Proposes), "method") + ", each after an approval"
 	if len(access.Proposes) == 0 {
-		proposes = "nothing, until both the roster and the policy have its lines; see: dominion mcp setup " + access.Operator
+		proposes = "nothing, until its lines are added to both the roster and the policy; see: dominion mcp setup " +
+			access.Operator
 	}
 	reads := phrase.Plural(len(access.Reads), "method")
 	if len(access.Reads) == 0 {
-		reads = "only what the overlord has stored; for methods it needs the lines of: dominion mcp setup " + access.Operator
+		reads = "only what the overlord has stored; to let it call methods, add the policy lines printed by: " +
+			"dominion mcp setup " + access.Operator
 	}
 	rows := ui.Table{
-		{"login", access.Operator + ", whose lines let it change nothing alone"},
+		{"login", access.Operator + ", which cannot change anything without approval"},
 		{"reads", reads},
 		{"proposes", proposes},
 	}
@@ -95,17 +97,18 @@ func inspectLogin(ctx context.Context, conn *client.Conn, key string) (*assistan
 	}
 	public, err := sshsig.KeyOf(key)
 	if _, missing := os.Stat(key); err != nil || missing != nil {
-		return nil, call.Errorf(call.Denied, "the roster wants the signature of %s, and %s has no ssh key; "+
-			"name the key's file with --key", access.Operator, key)
+		return nil, call.Errorf(call.Denied, "the roster requires a signature from %s, but no ssh key was found in "+
+			"%s; specify the key file with --key", access.Operator, key)
 	}
 	if version.OwnerOf(public) != access.Operator {
-		return nil, call.Errorf(call.Denied, "the roster does not have the key in %s for %s; "+
-			"name the right file with --key, and check %s", key, access.Operator, keyVariable)
+		return nil, call.Errorf(call.Denied, "the key in %s is not listed in the roster for %s; specify the correct "+
+			"file with --key, and check %s", key, access.Operator, keyVariable)
 	}
 
 	if serial, _ := conn.ServedRoster(); serial == 0 { // This account remembers a roster that the overlord has forgotten.
 		access.Proposes = []string{}
-		access.Warnings = append(access.Warnings, "the overlord has no roster, so it takes no proposal; a keeper runs: "+
+		access.Warnings = append(access.Warnings, "the overlord has no roster, so it accepts no proposals; ask a "+
+			"keeper to run: "+
 			"dominion roster status")
 	}
 	gaps, err := describeGaps(ctx, conn, access)
@@ -121,8 +124,9 @@ func describeGaps(ctx context.Context, conn *client.Conn, access *assistant.Acce
 	}
 	for _, r := range requests {
 		if r.Kind == roster.Right && r.State == roster.Approved && r.Author == access.Operator {
-			warnings = append(warnings, fmt.Sprintf("a person has given it a temporary right (%s), which a shell can use "+
-				"WITHOUT FURTHER APPROVAL; to revoke it, an approver runs: dominion reject %s", r.Summary, r.ID))
+			warnings = append(warnings, fmt.Sprintf("this login has a temporary right (%s), which an assistant with "+
+				"a shell can use WITHOUT FURTHER APPROVAL; to revoke it, an approver runs: dominion reject %s",
+				r.Summary, r.ID))
 		}
 	}
 
@@ -132,7 +136,8 @@ func describeGaps(ctx context.Context, conn *client.Conn, access *assistant.Acce
 		if access.HasSubOverlords() {
 			adopt += " --delegate"
 		}
-		warnings = append(warnings, fmt.Sprintf("only the overlord counts approvals on %s; a keeper runs: %s",
+		warnings = append(warnings, fmt.Sprintf("the roster is not installed on %s, so only the overlord enforces "+
+			"approvals; ask a keeper to run: %s",
 			phrase.FoldedNames(unprotected), adopt))
 	}
 	return warnings, err
@@ -166,7 +171,8 @@ func describeOtherKeys(version *client.Roster, operator string) (warnings []stri
 	others := slices.DeleteFunc(slices.Clone(version.People), func(name string) bool { return name == operator })
 	for _, signer := range sshsig.Find(version.KeysOf(others...), files) {
 		if !signer.NeedsPerson() {
-			warnings = append(warnings, fmt.Sprintf("this account can sign as %s without a touch; if the assistant has a "+
+			warnings = append(warnings, fmt.Sprintf("this account can sign as %s without a passphrase or a touch of "+
+				"a security key; if the assistant has a "+
 				"shell, it can approve its own proposals, so run it in another account, or use a FIDO2 key",
 				version.OwnerOf(signer.Key)))
 		}

@@ -25,11 +25,11 @@ person has approved it with "dominion approve" or in the console. Without a
 roster, the assistant can only read.
 
 The assistant needs a login of its own; "dominion mcp setup" prints the steps.
-The server refuses root's socket, a login with administrative rights, one that
-counts as an approver, and one that may change anything alone.
+The server refuses to run with root's local socket, or with a login that has
+administrative rights, can approve requests, or can make unapproved changes.
 
 An assistant that also has a shell can use every key of its account. Run it in
-another account than the approvers, or keep their keys on FIDO2 tokens.`,
+a different account from the approvers, or keep their keys on FIDO2 tokens.`,
 		Example: `  # Print the lines for the policy, the roster and the assistant's configuration
   dominion mcp setup assistant
   # See what the assistant may do
@@ -65,7 +65,8 @@ func (a *app) serve(ctx context.Context, key string) error {
 			a.Note("dominion mcp: warning: %s", warning)
 		}
 	case !isUnsafe && (starting.Err() != nil || call.CodeOf(err) == call.Unavailable):
-		a.Note("dominion mcp: no answer from the overlord at %s (%v); each tool call will try again", conn.Where(), err)
+		a.Note("dominion mcp: no response from the overlord at %s (%v); each tool call will try again",
+			conn.Where(), err)
 	default:
 		return err
 	}

@@ -36,7 +36,7 @@ nothing else. It needs no overlord, and you can repeat it.`,
   dominion mcp setup assistant --approvers ops
   # Let an assistant call methods only on the web servers
   dominion mcp setup helper --targets 'web*' --approvers alice,bob`,
-		Args: cli.Args(0, 1, "at most the name of the assistant's login"),
+		Args: cli.Args(0, 1, "at most one name for the assistant's login"),
 	}
 	cmd.RunE = a.Action(func(_ context.Context, _ *cobra.Command, words []string) error {
 		s.Operator = cmp.Or(cmp.Or(words...), "assistant")
@@ -56,14 +56,14 @@ nothing else. It needs no overlord, and you can repeat it.`,
 	f := cmd.Flags()
 	f.StringVar(&s.Approvers, "approvers", "ops", "the roster's teams or `PEOPLE` who approve, separated by commas")
 	f.StringVar(&s.Targets, "targets", "*", "let the assistant call methods only on the machines of `TARGET`")
-	f.StringVar(&key, "key", "", "use the existing ssh key in `FILE` (default: create one beside the logins)")
+	f.StringVar(&key, "key", "", "use the existing ssh key in `FILE` (default: create one in the directory of your logins)")
 	return cmd
 }
 
 // checkSetup also puts the names into lower case.
 func checkSetup(s *assistant.Setup) (err error) {
 	if s.Operator, err = input.Name(s.Operator); err != nil {
-		return cli.Usagef("the name of a login has only letters, digits, dashes and dots; choose one such as assistant")
+		return cli.Usagef("invalid login name: use only letters, digits, hyphens and dots, such as \"assistant\"")
 	}
 	_, isLimited := policy.Limit(s.Operator)
 	if _, tooLong := policy.ParseTeam(s.Operator + "-team"); isLimited || tooLong != nil || s.Operator == "root" {
@@ -76,11 +76,12 @@ func checkSetup(s *assistant.Setup) (err error) {
 	approvers := input.List(strings.ToLower(s.Approvers))
 	for _, name := range approvers {
 		if _, err := policy.ParseTeam(name); err != nil || name == s.Operator {
-			return cli.Usagef("--approvers %q: give teams or people of the roster, without the assistant", s.Approvers)
+			return cli.Usagef("--approvers %q: specify teams or people from the roster, not including the assistant",
+				s.Approvers)
 		}
 	}
 	if s.Approvers = strings.Join(approvers, ","); s.Approvers == "" {
-		return cli.Usagef("--approvers is empty; give teams or people of the roster")
+		return cli.Usagef("--approvers is empty; specify teams or people from the roster")
 	}
 	return nil
 }
@@ -141,12 +142,12 @@ account than the approvers, or keep their keys on FIDO2 tokens.
 
 %[2]s
    With a team in the policy, a sub-overlord that has no policy refuses direct connections.
-   A policy denies all that it lacks. If this is your first one, add this line too, with the
-   names of all other operators in the place of PEOPLE:
+   A policy denies everything that it does not allow. If this is your first one, add this line
+   too, and replace PEOPLE with the names of all other operators:
 
 %[8]s
    If you have a policy in which no line has the key read, add this line instead, or the others
-   can no longer read facts and each other's jobs. For a team, write teams in place of operators.
+   can no longer read facts and each other's jobs. For a team, use teams instead of operators.
 
 %[9]s
 2. Create a token on the overlord's host, copy it here, and log in. That makes it this account's
@@ -162,8 +163,8 @@ dominion login --context %[1]s --overlord ADDRESS --pin PIN --token-file %[1]s.t
    and give approvers to each line that has approvals.
 
 %[4]s
-4. To let the assistant propose, add these lines to policy.yaml, and reload. They count only while
-   the roster demands approvals from the assistant.
+4. To let the assistant propose, add these lines to policy.yaml, and reload. They apply only while
+   the roster requires approvals for the assistant's orders.
 
 %[5]s
 5. Check the login:

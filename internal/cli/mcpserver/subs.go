@@ -45,19 +45,21 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 	if subs != nil {
 		which = " (" + phrase.FoldedNames(subs) + ")"
 	}
-	warnings := []string{fmt.Sprintf("a sub-overlord%s that has a policy of its own may allow %s more; for each that has "+
-		"one, run with the address that its machines use: dominion mcp check --context %s --overlord HOST:PORT",
+	warnings := []string{fmt.Sprintf("a sub-overlord%s that has a policy of its own may give %s more rights; check "+
+		"each such sub-overlord at the address that its machines use: dominion mcp check --context %s --overlord "+
+		"HOST:PORT",
 		which, access.Operator, conn.Login().Context)}
 
-	danger := "up to 0.3.0 it cannot read roster: approvals, so a line there can let " + access.Operator +
+	danger := "versions up to 0.3.0 do not understand \"roster: approvals\", so a policy line there can let " +
+		access.Operator +
 		" act WITHOUT APPROVAL"
 	if outdated != nil {
-		warnings = append(warnings, fmt.Sprintf("upgrade the sub-overlord %s first, which has another version than this "+
-			"overlord: %s", phrase.FoldedNames(outdated), danger))
+		warnings = append(warnings, fmt.Sprintf("upgrade the sub-overlord %s first, because its version differs "+
+			"from this overlord's: %s", phrase.FoldedNames(outdated), danger))
 	}
 	if !isComplete {
 		warnings = append(warnings, "a sub-overlord is offline, or may be hidden from this login, so its version is "+
-			"unknown: "+danger+"; to see the versions, an administrator runs: dominion machines --delegate")
+			"unknown: "+danger+"; to see the versions, ask an administrator to run: dominion machines --delegate")
 	}
 	return warnings, nil
 }

@@ -64,7 +64,7 @@ Machines below sub-overlords appear as SUB-OVERLORD/MACHINE.`,
 			req.SinceMs = t.UnixMilli()
 		}
 		if a.Output == cli.OutJSON && req.Follow {
-			return cli.Usagef("--follow never ends, so it cannot print one document; use -o jsonl")
+			return cli.Usagef("--follow cannot be used with -o json; use -o jsonl")
 		}
 		return a.events(ctx, &req)
 	})

@@ -30,7 +30,7 @@ you closed the events.`,
   dominion events close web1 --reason 'undrained by hand'
   # Close one event on all machines
   dominion events close '*' dominion.cleanup-3fa9c1`,
-		Args: cli.Args(1, 2, "a target, and perhaps the name of an event"), ValidArgsFunction: a.CompleteTarget,
+		Args: cli.Args(1, 2, "a target, and optionally an event name"), ValidArgsFunction: a.CompleteTarget,
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		req.Target = words[0]
@@ -38,7 +38,7 @@ you closed the events.`,
 			req.Name = words[1]
 		}
 		if slices.Contains(words, "") {
-			return cli.Usagef("the target or the name is empty")
+			return cli.Usagef("the target and the event name must not be empty")
 		}
 		return a.closeEvents(ctx, conn, &req)
 	})
@@ -55,7 +55,7 @@ func (a *app) closeEvents(ctx context.Context, conn *client.Conn, req *apipb.Clo
 		return err
 	}
 	if status.Msg.GetLevel() < closingLevel {
-		return call.Errorf(call.Unavailable, "the overlord's program is too old to close events; upgrade it first")
+		return call.Errorf(call.Unavailable, "the overlord is too old to close events; upgrade it first")
 	}
 
 	resp, err := conn.Cleanup.CloseEvents(ctx, connect.NewRequest(req))

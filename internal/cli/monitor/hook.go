@@ -54,7 +54,7 @@ overlord.alerts. Changes take effect without a restart.`
 			Long: "List shows where alerts are sent. To list the current problems instead, run:\n" +
 				"  dominion events --open",
 			Example: "  # List the destinations\n  dominion alert list",
-			Args:    cli.Args(0, 1, "at most a destination's name"), ValidArgsFunction: h.completeName, RunE: h.do(h.list),
+			Args:    cli.Args(0, 1, "at most one destination name"), ValidArgsFunction: h.completeName, RunE: h.do(h.list),
 		},
 		&cobra.Command{
 			Use: "test NAME", Short: "Send a test alert from the overlord to a destination",
@@ -65,7 +65,7 @@ overlord.alerts. Changes take effect without a restart.`
 		&cobra.Command{
 			Use: "send FILE", Short: "Deliver the event on standard input", Hidden: true,
 			Example: "  # The line in a hook's file\n  dominion hook send \"$0\"",
-			Args:    cli.Args(1, 1, "a hook's file"), RunE: a.Action(h.send),
+			Args:    cli.Args(1, 1, "a hook file"), RunE: a.Action(h.send),
 		})
 	cmd.Aliases = []string{"hook"} // The files of destinations call "dominion hook send".
 	cmd.PersistentFlags().StringVar(&h.config, "config", "",
@@ -119,7 +119,8 @@ func (h *hooks) list(_ context.Context, p *hookPlace, words []string) error {
 		return err
 	}
 	if len(docs) == 0 && h.a.OutTerm {
-		defer h.a.Note("alerts have no destination yet; for the problems themselves, see: dominion events --open")
+		defer h.a.Note("no alert destinations are configured; to list the current problems, run: dominion events " +
+			"--open")
 	}
 	err = cli.List(h.a.App, "hooks", docs, []string{"NAME", "DOES"}, func(d document.Hook) []string {
 		return []string{d.Name, d.String()}
@@ -200,7 +201,7 @@ func (h *hooks) test(ctx context.Context, p *hookPlace, words []string) error {
 			return h.say(d, "sent a test:", "")
 		}
 		if !told {
-			h.a.Note("dominion alert test: waiting for an answer")
+			h.a.Note("dominion alert test: waiting for the destination to respond")
 		}
 	}
 	if err := stream.Err(); err != nil {
@@ -219,7 +220,8 @@ func (h *hooks) testHere(ctx context.Context, p *hookPlace, name string) error {
 	if err != nil {
 		return err
 	}
-	h.a.Note("dominion alert test: this command sends the test itself, so repeat it when the overlord answers: %v",
+	h.a.Note("dominion alert test: sending the test from this command instead of the overlord; repeat it when the "+
+		"overlord is available: %v",
 		p.silent)
 	if err := to.Test(ctx, p.site); err != nil {
 		return err

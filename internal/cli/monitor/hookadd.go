@@ -48,9 +48,9 @@ func (h *hooks) addFlags(cmd *cobra.Command, f *hookFlags, smtp string) {
 	fl.StringVar(&f.caFile, "ca-file", "", "also trust the certificates in `FILE`")
 	fl.StringArrayVar(&f.Headers, "header", nil,
 		"add the HTTP header `'NAME: VALUE'`, or the headers in @FILE; may be repeated")
-	fl.StringVar(&f.Proxy, "proxy", "", "post through the proxy at this `URL` or in @FILE; none for no proxy")
+	fl.StringVar(&f.Proxy, "proxy", "", "post through the proxy at this `URL` or in @FILE; \"none\" disables the proxy")
 	fl.DurationVarP(&f.Timeout, "timeout", "t", 0,
-		"give up an attempt after `DURATION` (default: hooks.timeout, or 30s)")
+		"time limit for each delivery attempt, a `DURATION` (default: hooks.timeout, or 30s)")
 	for name, words := range map[string][]string{
 		"level": event.Levels()[1:], "tls": {notify.StartTLS, notify.ImplicitTLS, notify.None},
 	} {
@@ -73,11 +73,11 @@ alertmanager or webhook. Use webhook for any other receiver; it gets a POST
 request with the body {"text": …, "event": {…}, "events": […]}.
 
 To keep a secret URL, key or header off the command line, write it into a file
-and give @FILE in its place.
+and pass @FILE instead.
 
 A mail login uses PLAIN, LOGIN, SCRAM, CRAM-MD5 or NTLM, as the server offers.
 Port 465 uses implicit TLS. A server on localhost gets STARTTLS only if it
-demands that, and its certificate is verified only with --tls or --ca-file.
+requires it, and its certificate is verified only with --tls or --ca-file.
 
 With --merge-offline, machines that go offline within 2 minutes share an
 incident, under a name such as outage:3fa9c2d1:1. Neither a maintenance nor a
@@ -93,7 +93,7 @@ overlord.alerts, or the right to read the facts of all machines.`,
   dominion alert add slack @url.txt --name chat
   # Page for the critical events of one group
   dominion alert add pagerduty @key.txt --level critical --group db`,
-		Args:      cli.Args(2, -1, "mail and addresses, or a kind and a URL"),
+		Args:      cli.Args(2, -1, "\"mail\" followed by addresses, or a destination kind followed by a URL"),
 		ValidArgs: notify.Kinds(),
 	}
 	cmd.RunE = h.do(func(ctx context.Context, p *hookPlace, words []string) error {
@@ -113,11 +113,11 @@ overlord.alerts, or the right to read the facts of all machines.`,
 			return err
 		}
 		if name = cmp.Or(name, words[0]); event.CheckName(name) != nil {
-			return cli.Usagef("--name %q: use letters, digits, dots and hyphens", name)
+			return cli.Usagef("--name %q is not a valid name: use letters, digits, dots and hyphens", name)
 		}
 		for _, flag := range []string{"smtp", "from", "user", "password-file"} {
 			if to.Kind() != notify.Mail && cmd.Flags().Changed(flag) {
-				h.a.Note("dominion alert add: --%s is only for mail, and is left out", flag)
+				h.a.Note("dominion alert add: --%s applies only to mail, and is ignored", flag)
 			}
 		}
 		if p.dir == "" || stored || h.a.InContainer() { // A container's files do not outlast its image.
@@ -142,14 +142,14 @@ func (f *hookFlags) takeWords(words []string) error {
 	kind := words[0]
 	switch {
 	case !slices.Contains(notify.Kinds(), kind):
-		return cli.Usagef("%q is not a kind of destination; choose one of %s", kind, strings.Join(notify.Kinds(), ", "))
+		return cli.Usagef("unknown destination kind %q; choose one of %s", kind, strings.Join(notify.Kinds(), ", "))
 	case kind == notify.Mail:
 		if f.To = words[1:]; len(splitAddresses(f.To)) == 0 {
-			return cli.Usagef("give at least one mail address")
+			return cli.Usagef("specify at least one mail address")
 		}
 		return nil
 	case len(words) > 2 || kind != notify.PagerDuty && f.URL != "":
-		return cli.Usagef("give mail and addresses, or a kind and one URL")
+		return cli.Usagef("expected \"mail\" followed by addresses, or a destination kind followed by exactly one URL")
 	case kind == notify.PagerDuty:
 		f.Key, f.URL = words[1], cmp.Or(f.URL, pagerDutyURL)
 	default:
@@ -193,7 +193,7 @@ func (h *hooks) readFlags(f hookFlags) (to notify.Hook, err error) {
 		}
 	}
 	if err == nil && f.caFile != "" && (to.CA == "" || strings.Contains(to.CA, "PRIVATE KEY")) {
-		err = fmt.Errorf("%s must have certificates, and no private key", f.caFile)
+		err = fmt.Errorf("%s must contain certificates, and no private key", f.caFile)
 	}
 	if err == nil && f.SMTP != "" {
 		to.SMTP, err = cli.AddressWith(f.SMTP, "25")
@@ -216,7 +216,8 @@ func (h *hooks) noteUnknownGroups(ctx context.Context, p *hookPlace, to notify.H
 	known, err := cli.GroupNames(ctx, p.conn, "")
 	for _, group := range to.Groups {
 		if _, _, sourced := target.Source(group); err == nil && !sourced && !slices.Contains(known, group) {
-			h.a.Note("dominion alert: there is no group %s, so the destination gets the alerts of all machines", group)
+			h.a.Note("dominion alert: the group %s does not exist, so the destination gets the alerts of all "+
+				"machines", group)
 		}
 	}
 }
@@ -228,11 +229,11 @@ func (h *hooks) addFile(p *hookPlace, name string, to notify.Hook) error {
 	}
 	if p.stranger {
 		return errors.New("this host has no overlord that would use the destination; run dominion login first, or " +
-			"run this on the overlord's host, or name its configuration with --config")
+			"run this on the overlord's host, or specify its configuration with --config")
 	}
 	if isStored(p.listed, name) {
 		return fmt.Errorf("the overlord's store already has a destination named %s; replace it with --stored, or "+
-			"choose a --name", name)
+			"choose another --name", name)
 	}
 	file, verb := filepath.Join(p.dir, name), "added"
 	if old, _, err := notify.ReadFile(file); err == nil {
@@ -244,7 +245,7 @@ func (h *hooks) addFile(p *hookPlace, name string, to notify.Hook) error {
 		return err
 	}
 	if p.silent != nil && !errors.Is(p.silent, errNoAlertService) {
-		h.a.Note("dominion alert add: no alert is sent yet: %v", p.silent)
+		h.a.Note("dominion alert add: alerts will not be sent yet: %v", p.silent)
 	}
 	return nil
 }
@@ -291,12 +292,12 @@ func (h *hooks) setCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Change some settings of an alert destination",
-		Long: `Set changes the settings that you give, and keeps all others. An empty value
+		Long: `Set changes the specified settings, and keeps all others. An empty value
 clears a setting.
 
 If you change the address, the user, the kind of TLS, the CA or the proxy, the
 stored secrets are deleted, so that they cannot be sent to another receiver.
-Give them again in the same command.`,
+Specify them again in the same command.`,
 		Example: `  # Send only critical events
   dominion alert set mail --level critical
   # Send the events of all machines again
@@ -306,7 +307,7 @@ Give them again in the same command.`,
 	cmd.RunE = h.do(func(ctx context.Context, p *hookPlace, words []string) error {
 		only := changedSettings(cmd)
 		if len(only) == 0 {
-			return cli.Usagef("give a setting to change, such as --level critical")
+			return cli.Usagef("specify a setting to change, such as --level critical")
 		}
 		with, err := h.readFlags(f)
 		if err != nil {

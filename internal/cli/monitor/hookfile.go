@@ -38,7 +38,7 @@ func (h *hooks) saveFile(p *hookPlace, file string, to notify.Hook, verb string)
 
 	changes := preview.Compare(listFileFields(file), to.ListFields())
 	if !preview.Changes(changes) && !isFileRight(p, file, script) {
-		preview.AddStale(changes, "its file has other lines, or another owner or mode")
+		preview.AddStale(changes, "its file differs in content, owner or mode")
 	}
 	if err := checkHookDir(filepath.Dir(file)); err != nil || h.isPreview {
 		return h.a.ShowPreview(settingOfHook(name), changes, err)

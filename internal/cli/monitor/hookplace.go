@@ -62,7 +62,7 @@ func (h *hooks) do(f func(context.Context, *hookPlace, []string) error) func(*co
 			err = f(ctx, p, words)
 		}
 		if errors.Is(err, fs.ErrPermission) && (p == nil || p.dir != "") {
-			err = fmt.Errorf("%w; run this with sudo on the overlord's host, or after: dominion login", err)
+			err = fmt.Errorf("%w; run this with sudo on the overlord's host, or log in first with: dominion login", err)
 		}
 		return err
 	})
@@ -71,7 +71,7 @@ func (h *hooks) do(f func(context.Context, *hookPlace, []string) error) func(*co
 // findPlace chooses the files for root on an overlord's host, and an operator's context for everybody else.
 func (h *hooks) findPlace(ctx context.Context) (*hookPlace, error) {
 	if h.config != "" && (h.a.Overlord != "" || h.a.Context != "") {
-		return nil, cli.Usagef("--config is for the overlord's host; leave it out with --overlord or --context")
+		return nil, cli.Usagef("--config is for the overlord's host; it cannot be used with --overlord or --context")
 	}
 	e := h.a.Endpoint()
 	_, noConfig := os.Stat(settings.DefaultConfig)
@@ -88,7 +88,8 @@ func (h *hooks) findPlace(ctx context.Context) (*hookPlace, error) {
 		conn.Close()
 		p, err := h.openHost(ctx, "")
 		if err == nil && !host {
-			p.stranger, p.silent = true, errors.New("it has no overlord; for a remote one, run dominion login first")
+			p.stranger, p.silent = true, errors.New("this host has no overlord; to use a remote one, run dominion "+
+				"login first")
 		}
 		return p, err
 	}
@@ -117,7 +118,7 @@ func (h *hooks) openHost(ctx context.Context, state string) (*hookPlace, error) 
 	p.listed, p.silent = askDestinations(ctx, conn)
 	switch theirs := filepath.Dir(p.listed.GetDirectory()); {
 	case call.CodeOf(p.silent) == call.Unavailable && !errors.Is(p.silent, errNoAlertService):
-		p.silent = errors.New("no active overlord answers on this host")
+		p.silent = errors.New("no active overlord is responding on this host")
 	case p.silent != nil:
 	case h.config == "" && cfg.Hooks.Dir == "":
 		dir = theirs
@@ -134,7 +135,7 @@ func (h *hooks) openHost(ctx context.Context, state string) (*hookPlace, error) 
 }
 
 var errNoAlertService = call.Errorf(call.Unavailable,
-	"the overlord's program is too old to store or test alert destinations; upgrade it first")
+	"the overlord is too old to store or test alert destinations; upgrade it first")
 
 func askDestinations(ctx context.Context, conn *client.Conn) (*apipb.DestinationsResponse, error) {
 	resp, err := conn.Alerts.Destinations(ctx, connect.NewRequest(&apipb.DestinationsRequest{}))
@@ -156,8 +157,8 @@ func reportReplacedHook(
 		isSame := trustsDescription && old.GetDoes() == added.GetDoes() && old.GetLevel() == added.GetLevel() &&
 			slices.Equal(old.GetGroups(), added.GetGroups())
 		if old.GetName() == added.GetName() && !isSame {
-			mistake.Report(ctx, fmt.Sprintf("this replaces the destination %s, which is %s; give another --name to "+
-				"have both, or --name %[1]s to replace it", old.GetName(), document.HookOf(old)))
+			mistake.Report(ctx, fmt.Sprintf("this replaces the destination %s, which is %s; use a different --name "+
+				"to keep both, or --name %[1]s to replace it", old.GetName(), document.HookOf(old)))
 		}
 	}
 }

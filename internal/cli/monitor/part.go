@@ -17,7 +17,7 @@ func Part() cli.Part {
 		Traits: map[string]cli.Traits{
 			"events": {Operand: cli.MachineOperand()},
 			"alert add": {EmptyFlags: []cli.EmptyFlag{
-				{Name: "name", Effect: "the destination is named after its kind; give a name"},
+				{Name: "name", Effect: "the destination is named after its kind; specify a name"},
 			}},
 			"alert send": {IsLinuxOnly: true},
 		},

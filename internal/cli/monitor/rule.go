@@ -114,8 +114,8 @@ func (a *app) changeRules(
 		return err
 	}
 	if doc.revoked {
-		return fmt.Errorf("these rules have stopped because their signer was revoked; read them with dominion rule "+
-			"list, then: dominion rule sign %s", shellword.Quote(doc.Group))
+		return fmt.Errorf("these rules have stopped because their signer was revoked; review them with dominion "+
+			"rule list, then run: dominion rule sign %s", shellword.Quote(doc.Group))
 	}
 
 	doc.Overlord, doc.Replaces = status.Msg.GetName(), doc.Serial
@@ -161,9 +161,10 @@ func (a *app) changeRules(
 		a.rememberRules(v, doc.Document, signed.Body)
 	}
 	if old := resp.Msg.GetTooOld(); old != "" && slices.ContainsFunc(doc.Rules, isAboutChanges) {
-		a.Note("dominion rule: %s cannot notice changes outside Dominion: the agent is too old, or has inventory: off", old)
+		a.Note("dominion rule: %s cannot detect changes made outside Dominion: the agent is too old, or has "+
+			"\"inventory: off\"", old)
 	} else if old != "" {
-		a.Note("dominion rule: the agents of %s are too old to take rules; upgrade them", old)
+		a.Note("dominion rule: the agents of %s are too old to support rules; upgrade them", old)
 	}
 	if old := resp.Msg.GetNotStopped(); old != "" {
 		a.Note("dominion rule: the agents of %s are too old to stop a rule during the hold after a restore; they "+
@@ -214,7 +215,7 @@ It also fails if their own policies do, unless one of them is offline.`,
 				r.SetOutside(outside)
 			}
 			if r.Name = words[1]; r.When+r.Critical == "" {
-				return cli.Usagef("give a condition with --when or --critical")
+				return cli.Usagef("specify a condition with --when or --critical")
 			}
 			if err := checkRuleConditions(ctx, conn, words[0], r); err != nil {
 				return err
@@ -222,7 +223,7 @@ It also fails if their own policies do, unless one of them is offline.`,
 			return a.changeRules(ctx, conn, words[0], isPreview, func(d *groupRules) error {
 				isReplaced := func(x rules.Shared) bool { return x.Name == r.Name }
 				if cli.WantsNew(cmd) && slices.ContainsFunc(d.Rules, isReplaced) {
-					return fmt.Errorf("%s has a rule %q; to replace it, write set in place of %s",
+					return fmt.Errorf("%s already has a rule %q; to replace it, use \"set\" instead of %q",
 						d.Group, r.Name, cmd.CalledAs())
 				}
 				if !slices.Contains(d.Rules, r) {
@@ -236,7 +237,7 @@ It also fails if their own policies do, unless one of them is offline.`,
 	fl.StringVar(&r.When, "when", "", "raise a warning if `CONDITION` is true")
 	fl.StringVar(&r.Critical, "critical", "", "raise a critical event if `CONDITION` is true")
 	fl.StringSliceVar(&outside, "outside", nil,
-		"in place of a condition: warn if these `SECTIONS` of the inventory change outside Dominion, while no order "+
+		"instead of a condition: warn if these `SECTIONS` of the inventory change outside Dominion, while no order "+
 			"runs")
 	fl.DurationVar(&r.For, "for", 0,
 		"raise the event only after the condition has been true for `DURATION` (default: at once)")
@@ -277,7 +278,7 @@ func (a *app) ruleListCmd() *cobra.Command {
 		Short: "List the rules that the overlord keeps",
 		Example: `  # List all rules
   dominion rule list`,
-		Args: cli.Args(0, 2, "at most a group and a rule's name"),
+		Args: cli.Args(0, 2, "at most a group and a rule name"),
 		RunE: a.WithConn(a.listRules),
 
 		ValidArgsFunction: a.CompleteGroup,
@@ -295,7 +296,7 @@ func (a *app) listRules(ctx context.Context, conn *client.Conn, group []string) 
 	})
 	stopped, err := findStoppedRules(ctx, conn, docs)
 	if err != nil {
-		a.Note("dominion rule: it is not known whether the roster stops these rules: %v", err)
+		a.Note("dominion rule: cannot determine whether the roster stops these rules: %v", err)
 	}
 	defer a.noteStoppedRules(stopped)
 	for _, d := range docs {

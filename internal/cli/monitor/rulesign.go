@@ -25,7 +25,7 @@ func (a *app) ruleSignCmd() *cobra.Command {
 example, when the rules have stopped because their signer was revoked.
 
 If the fleet has a roster (the signed list of people that machines obey), sign
-shows the rules and asks for confirmation. Without a terminal, you must give
+shows the rules and asks for confirmation. Without a terminal, you must use
 --yes in two cases: if nobody on the roster has signed the rules, or if this
 computer has signed a later version than the overlord has.`,
 		Example: `  # Sign a group's rules yourself
@@ -67,7 +67,7 @@ func (d *groupRules) checkOrigin(v *client.Roster) error {
 	d.origin = &rulesOrigin{isLast: standing == consent.Last}
 	switch {
 	case v.CheckAuthor(d.Claim) != nil:
-		d.origin.doubt = "none of the roster's people has signed these rules"
+		d.origin.doubt = "nobody in the roster has signed these rules"
 	case standing == consent.Outdated:
 		d.origin.doubt = "this computer has signed a later version of these rules"
 	}
@@ -84,12 +84,13 @@ func (a *app) takeOverRules(ctx context.Context, d *groupRules, yes bool) error 
 	a.showServedRules(d)
 	d.origin = nil
 	if doubt != "" {
-		a.Note("dominion rule: %s, so a compromised overlord could have chosen them", doubt)
+		a.Note("dominion rule: %s, so a compromised overlord could have supplied them", doubt)
 	}
 	if yes || !a.InTerm && doubt == "" {
 		return nil
 	}
-	return a.AskYes(ctx, "Sign these rules?", "if they are right, run: dominion rule sign --yes "+shellword.Quote(d.Group))
+	return a.AskYes(ctx, "Sign these rules?", "if they are correct, run: dominion rule sign --yes "+
+		shellword.Quote(d.Group))
 }
 
 // checkKeptRules refuses a change that would sign doubtful rules along with it. It shows the rules of served unless
@@ -98,7 +99,7 @@ func (a *app) checkKeptRules(served, next *groupRules) error {
 	switch origin := next.origin; {
 	case origin == nil || len(next.Rules) == 0:
 	case origin.doubt != "":
-		return fmt.Errorf("%s, so a compromised overlord could have chosen them; review and sign them first: "+
+		return fmt.Errorf("%s, so a compromised overlord could have supplied them; review and sign them first: "+
 			"dominion rule sign %s",
 			origin.doubt, shellword.Quote(next.Group))
 	case !origin.isLast:
@@ -121,8 +122,9 @@ func (a *app) noteTakeover(conn *client.Conn, served, next *groupRules) {
 
 	signer := served.Signer.Identity.Name
 	if signer != cmp.Or(conn.Login().Operator, "root") {
-		a.Note("dominion rule: you take over %s from %s, since all rules of a group have one signer; they stop if "+
-			"you are removed. To become their signer again, %[2]s runs: dominion rule sign %s",
+		a.Note("dominion rule: this change makes you the signer of %s instead of %s, because all rules of a group "+
+			"have one signer; the rules will stop if you are removed. To become their signer again, %[2]s runs: "+
+			"dominion rule sign %s",
 			strings.Join(kept, ", "), signer, shellword.Quote(next.Group))
 	}
 }
@@ -147,6 +149,6 @@ func (a *app) rememberRules(v *client.Roster, doc rules.Document, body []byte) {
 		err = remembered.Remember(doc.Serial, body)
 	}
 	if err != nil {
-		a.Note("dominion rule: this computer could not remember the new version: %v", err)
+		a.Note("dominion rule: cannot record the new version of the rules on this computer: %v", err)
 	}
 }

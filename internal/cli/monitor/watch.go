@@ -88,11 +88,11 @@ or interfaces. To list the fields, run: dominion modules metric.read`,
 func (a *app) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*watchView, error) {
 	switch {
 	case a.Output == cli.OutJSON && !a.CSV:
-		return nil, cli.Usagef("watch never ends, so it cannot print one document; use -o jsonl or -o csv")
+		return nil, cli.Usagef("watch does not support -o json; use -o jsonl or -o csv")
 	case f.interval < 200*time.Millisecond || f.interval > time.Hour:
-		return nil, cli.Usagef("--interval %s: give 200ms to 1h", f.interval)
+		return nil, cli.Usagef("--interval %s: expected a duration from 200ms to 1h", f.interval)
 	case f.count < 0 || f.count == 0 && cmd.Flags().Changed("count"):
-		return nil, cli.Usagef("--count %d: give a number of samples", f.count)
+		return nil, cli.Usagef("--count %d: the number of samples must be at least 1", f.count)
 	}
 	figures := words[1:]
 	if len(figures) == 0 {
@@ -231,7 +231,7 @@ func (v *watchView) withdraw(ctx context.Context, cancel func(context.Context) (
 	last, done := context.WithTimeout(context.WithoutCancel(ctx), cancelLimit)
 	defer done()
 	if _, err := cancel(last); err != nil && call.CodeOf(err) != call.NotFound {
-		v.a.Note("%s: the machines keep sampling for up to %s: %v", v.name, watchLife, err)
+		v.a.Note("%s: cannot stop the sampling, so the machines may continue for up to %s: %v", v.name, watchLife, err)
 	}
 	return cli.ErrInterrupted
 }

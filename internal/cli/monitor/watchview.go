@@ -149,7 +149,7 @@ func (v *watchView) draw(last bool) error {
 			silent[r.failed] = append(silent[r.failed], r.machine)
 		case r.sample == nil:
 		case late && !last:
-			silent["silent"] = append(silent["silent"], r.machine)
+			silent["not responding"] = append(silent["not responding"], r.machine)
 		default:
 			live = append(live, r)
 		}

@@ -61,13 +61,13 @@ forwards the console to your own computer.`,
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		switch {
 		case f.Confirm != "terminal" && f.Confirm != "page":
-			return cli.Usagef("--confirm %q: give terminal or page", f.Confirm)
+			return cli.Usagef("--confirm %q: expected terminal or page", f.Confirm)
 		case f.port < 0 || f.port > 65535:
-			return cli.Usagef("--port %d: give 1 to 65535", f.port)
+			return cli.Usagef("--port %d: expected a number from 1 to 65535", f.port)
 		case f.idle != 0 && f.idle < time.Second:
-			return cli.Usagef("--idle %s: give at least 1s, or 0", f.idle)
+			return cli.Usagef("--idle %s: the minimum is 1s; use 0 for no limit", f.idle)
 		case f.Confirm == "terminal" && !f.readOnly && (!a.InTerm || !a.ErrTerm):
-			return cli.Usagef("there is no terminal in which to confirm actions; give --read-only, or --confirm page")
+			return cli.Usagef("there is no terminal in which to confirm actions; use --read-only or --confirm page")
 		}
 		ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
@@ -82,9 +82,9 @@ forwards the console to your own computer.`,
 	fl.BoolVar(&f.readOnly, "read-only", false, "only show information; refuse orders and actions")
 	fl.StringVar(&f.Confirm, "confirm", "terminal", "confirm actions in this `PLACE`: terminal or page")
 	fl.BoolVar(&f.noBrowser, "no-browser", false, "only print the link")
-	fl.IntVar(&f.port, "port", 0, "listen on this `PORT` of loopback (default: a free one)")
+	fl.IntVar(&f.port, "port", 0, "listen on this `PORT` on localhost (default: any free port)")
 	fl.DurationVar(&f.idle, "idle", time.Hour,
-		"exit when no page of the console has been visible in a browser for `DURATION`; 0: never")
+		"exit when no page of the console has been visible in a browser for `DURATION`; 0 means never")
 	places := cobra.FixedCompletions([]string{"terminal", "page"}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("confirm", places); err != nil {
 		panic(err) // The flag was added above.
@@ -95,7 +95,7 @@ forwards the console to your own computer.`,
 // Serve runs a console until ctx ends, or until it is idle.
 func Serve(ctx context.Context, a *cli.App, conn *client.Conn, f Flags) error {
 	if cli.IsLimited(conn) {
-		return call.Errorf(call.Denied, "an operator who may only call one method cannot use the console")
+		return call.Errorf(call.Denied, "an operator who is restricted to one method cannot use the console")
 	}
 	if _, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true})); err != nil {
 		if call.CodeOf(err) != call.Unavailable || !f.readOnly { // A screen on the wall may start first.
@@ -109,7 +109,7 @@ func Serve(ctx context.Context, a *cli.App, conn *client.Conn, f Flags) error {
 	}
 	c, err := console.Listen(opt)
 	if err != nil {
-		return fmt.Errorf("%w; choose another with --port", err)
+		return fmt.Errorf("%w; choose another port with --port", err)
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.Run(ctx) })
@@ -143,7 +143,7 @@ func printLink(a *cli.App, c *console.Console, remote bool) (err error) {
 	}
 	text := "The console runs until you press Ctrl-C. This link works once"
 	if a.InTerm {
-		text += "; Enter prints another"
+		text += "; press Enter for a new one"
 	}
 	if text += ":\n\n  " + c.NewLink() + "\n\n"; remote {
 		host, _ := os.Hostname() // The operator knows the name in any case.

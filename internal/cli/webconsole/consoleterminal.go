@@ -108,14 +108,15 @@ func (t *consoleTerminal) readKey() (byte, error) {
 // cannot push it off the screen.
 func (t *consoleTerminal) ask(q consoleQuestion) error {
 	if t.inBackground() {
-		return errors.New("the console runs in the background of its terminal; bring it back with fg")
+		return errors.New("the console is running in the background and cannot ask for confirmation; bring it to " +
+			"the foreground with fg")
 	}
 	fd, out := int(t.a.Stdin.Fd()), t.a.Stderr
-	fmt.Fprintf(out, "\nThe page asks for:\n\n  %s\n\n", ui.EscapeLine(q.Command))
+	fmt.Fprintf(out, "\nThe browser requests this action:\n\n  %s\n\n", ui.EscapeLine(q.Command))
 	if n := len(q.Command); n > 1000 {
 		fmt.Fprintf(out, "That command is %s long, and may not fit on the screen.\n", phrase.Count(n, "byte"))
 	}
-	fmt.Fprintf(out, "That is: %s\n", ui.Shorten(ui.EscapeLine(q.Summary), 500))
+	fmt.Fprintf(out, "Summary: %s\n", ui.Shorten(ui.EscapeLine(q.Summary), 500))
 	modes, err := term.MakeRaw(fd)
 	if err != nil {
 		return fmt.Errorf("read the terminal: %w", err)
@@ -147,7 +148,7 @@ func (t *consoleTerminal) awaitAnswer(q consoleQuestion) string {
 		case !prompted && key != 0:
 			quiet = time.Now()
 		case !prompted && time.Since(quiet) >= keyDelay:
-			fmt.Fprint(t.a.Stderr, "Press y to do it, or any other key to refuse: ")
+			fmt.Fprint(t.a.Stderr, "Press y to confirm, or any other key to refuse: ")
 			prompted = true
 		case key == 'y' || key == 'Y':
 			return "yes"

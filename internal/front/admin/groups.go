@@ -86,12 +86,12 @@ func noteGroupOutcome(ctx context.Context, conn *client.Conn, r *apipb.SetGroupR
 	}
 	if adds && !r.Live && strings.ContainsAny(r.Members, "*?") {
 		count := phrase.Plural(int(done.GetGroup().GetCount()), "machine")
-		mistake.Note(ctx, count+", fixed; to include machines that enrol later, use group set --dynamic")
+		mistake.Note(ctx, count+" in a static group; to include machines that enrol later, use group set --dynamic")
 	}
 
 	mistake.Note(ctx, done.GetHints()...)
 	if r.Where != "" && !done.GetByLabels() {
-		mistake.Note(ctx, "a line of the policy that names @"+done.GetGroup().GetName()+" allows nothing, because "+
+		mistake.Note(ctx, "a policy line that uses @"+done.GetGroup().GetName()+" allows nothing, because "+
 			"this group depends on facts, which machines report themselves and could fake")
 	}
 }
@@ -125,7 +125,8 @@ func checkGroupMembers(ctx context.Context, conn *client.Conn, members string, i
 		return len(found.Names) > 0
 	}
 	if isFile && !slices.ContainsFunc(lookups, findsMachines) {
-		mistake.Report(ctx, fmt.Sprintf("%q is a file here and no machine, so the shell may have expanded a pattern; "+
+		mistake.Report(ctx, fmt.Sprintf("%q is a local file and not a machine, so the shell may have expanded a "+
+			"pattern; "+
 			"put the pattern in quotes", members))
 	}
 	return mistake.Refuse(ctx, conn.Fleet)

@@ -100,15 +100,18 @@ func findRosterDigest(ctx context.Context, conn *client.Conn, made http.Header) 
 	_, served := conn.ServedRoster()
 	digest := made.Get(install.RosterHeader)
 	if (served == roster.Hidden || digest != "") && pki.CheckPin(digest) != nil {
-		return "", errors.New("the fleet has a roster that you may not read, and the overlord has not named its digest, " +
-			"so new machines would be unprotected; upgrade the overlord, or ask one of the roster's people for the line")
+		return "", errors.New("the fleet has a roster that you may not read, and the overlord did not report its " +
+			"digest, " +
+			"so new machines would be unprotected; upgrade the overlord, or ask a person in the roster for the " +
+			"install line")
 	}
 	return digest, nil
 }
 
 // DescribeInstallLine returns two lines about the limits of an install line.
 func DescribeInstallLine(t *apipb.Token, where *apipb.Install) string {
-	return fmt.Sprintf("Keep it secret: it adds %s named '%s' until %s.\nThey have to reach %s by TCP.",
+	return fmt.Sprintf("Keep it secret: it can add %s named '%s' until %s.\nThe machines must be able to reach %s "+
+		"over TCP.",
 		phrase.Plural(int(t.GetUses()-t.GetUsed()), "machine"), ui.Shorten(t.GetName(), 40),
 		phrase.Stamp(t.GetExpiresMs()), strings.Join(where.GetHosts(), " and "))
 }

@@ -56,7 +56,7 @@ func (a Actor) CancelJob(ctx context.Context, word string, follows bool) (Cancel
 	}
 	if c.StaysOpen {
 		out.Warnings = append(out.Warnings,
-			"the job closes when the overlord is able to run jobs again; see: dominion status")
+			"the job will finish when the overlord is able to run jobs again; see: dominion status")
 	}
 	if c.StaysOpen || !info.Open() || !follows {
 		return out, nil
@@ -88,7 +88,7 @@ func (a Actor) cancelLostJob(ctx context.Context, word string, notFound error) (
 	}
 
 	out := a.describeCancellation(c)
-	out.Warnings = []string{"the restore has lost this job, so only connected machines were asked to cancel it; " +
+	out.Warnings = []string{"this job was lost in a restore, so only online machines were asked to cancel it; " +
 		"repeat the command when the others reconnect. If the repeated command finds no further machine with the " +
 		"job, it also stops the cleanup steps (always)"}
 	return out, nil
@@ -116,10 +116,11 @@ func DescribeUnreached(u *apipb.Unreached) string {
 		return "any schedule on " + u.GetMachines() + ": " + u.GetReason()
 	}
 	if u.GetJob() == "" {
-		return "any schedule on " + u.GetMachines() + ", until the hold ends: the agent or its sub-overlord is too old"
+		return "any schedule on " + u.GetMachines() + " until the hold is released, because the agent or its " +
+			"sub-overlord is too old"
 	}
 
-	line := fmt.Sprintf("job %s (%s) on %s, not reached", u.GetJob(), u.GetMethod(), u.GetMachines())
+	line := fmt.Sprintf("job %s (%s) on %s (could not be notified)", u.GetJob(), u.GetMethod(), u.GetMachines())
 	if starts := time.UnixMilli(u.GetStartsMs()); time.Now().Before(starts) {
 		line += "; it starts at " + phrase.LocalStamp(starts)
 	}

@@ -35,7 +35,7 @@ func (a Actor) SignCert(
 		return Outcome{}, a.addRequestsAtSites(ctx, command, err)
 	}
 	if held := slices.Compact(slices.Sorted(slices.Values(resp.Msg.GetHeld()))); len(held) > 0 {
-		mistake.Note(ctx, "left alone: "+strings.Join(held, ", ")+" (not signed, because the name is in use by "+
+		mistake.Note(ctx, "not signed: "+strings.Join(held, ", ")+" (the name is in use by "+
 			"another key, or was requested by several keys, rejected before, or refused by a hook); sign each by "+
 			"name, see: dominion cert pending")
 	}
@@ -54,7 +54,7 @@ func (a Actor) RejectCert(ctx context.Context, r *apipb.RejectCertRequest, comma
 // describeDecided lists the names that were signed or rejected. An empty list is an error.
 func (a Actor) describeDecided(ctx context.Context, done, asked, command string, names []string) (Outcome, error) {
 	if len(names) == 0 {
-		err := call.Errorf(call.NotFound, "there is no request of %q; see: dominion cert pending", asked)
+		err := call.Errorf(call.NotFound, "no certificate request matches %q; see: dominion cert pending", asked)
 		return Outcome{}, a.addRequestsAtSites(ctx, command, err)
 	}
 
@@ -78,7 +78,7 @@ func (a Actor) addRequestsAtSites(ctx context.Context, command string, err error
 	if len(sentences) == 0 {
 		return err
 	}
-	return owners.Refuse(slices.Insert(sentences, 0, "no such request waits at this overlord")...)
+	return owners.Refuse(slices.Insert(sentences, 0, "no such request is pending at this overlord")...)
 }
 
 // compareRequestedKeys says which of the requests for a name or glob have the key that this computer knows, and reports
@@ -106,8 +106,9 @@ func (a Actor) compareRequestedKeys(ctx context.Context, name, fingerprint strin
 		case !isMeant || known.KeyFor(r) == "":
 		case known.Differs(r):
 			differs = true
-			mistake.Note(ctx, fmt.Sprintf("%s: %s has %s, and the machine had %s. Unless the machine was reinstalled, "+
-				"somebody is posing as it", known.Describe(r), which, r.GetFingerprint(), known.KeyFor(r)))
+			mistake.Note(ctx, fmt.Sprintf("%s: %s has the key %s, but the machine had %s. Unless the machine was "+
+				"reinstalled, somebody is impersonating it",
+				known.Describe(r), which, r.GetFingerprint(), known.KeyFor(r)))
 		default:
 			mistake.Note(ctx, fmt.Sprintf("%s has %s, %s", which, known.Describe(r), r.GetFingerprint()))
 		}

@@ -41,7 +41,7 @@ type MaintenanceChange struct {
 }
 
 var errCannotPlan = call.Errorf(call.Unavailable,
-	"the overlord's program is too old for a planned maintenance; upgrade it first")
+	"the overlord is too old for planned maintenance; upgrade it first")
 
 // NewMaintainer reads the present periods. The overlord must pass [client.Conn.CanMaintain].
 func NewMaintainer(ctx context.Context, conn *client.Conn) (*Maintainer, error) {
@@ -165,7 +165,8 @@ func (m *Maintainer) Begin(
 	out.Periods, out.Jobs, out.Unreached = out.Periods.With(begun), resp.Msg.GetJobs(), resp.Msg.GetUnreached()
 	out.Steps = explainMaintained(ctx, m.conn, running)
 	if m.isOld && len(out.Jobs) > 0 {
-		out.Notes = append(out.Notes, "if a stopped job has steps, those with always do not run: the overlord is too old")
+		out.Notes = append(out.Notes, "the cleanup steps (always) of stopped jobs will not run, because the "+
+			"overlord is too old")
 	}
 	return out, err
 }
@@ -239,7 +240,7 @@ func findStrayEnds(e maintenance.Ending, meant, kept maintenance.Table) (texts [
 		default:
 			continue
 		}
-		texts = append(texts, fmt.Sprintf("this ends %s maintenance of %s %s; name only the machines that you mean",
+		texts = append(texts, fmt.Sprintf("this ends %s maintenance of %s %s; specify only the machines that you mean",
 			whose, phrase.ReadableNames(p.Machines), p.Period))
 	}
 	return texts

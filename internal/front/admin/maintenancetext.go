@@ -20,7 +20,7 @@ func (c MaintenanceChange) DescribeBegun() Outcome {
 	for _, job := range c.Jobs {
 		text := "waiting calls of job " + job
 		if !slices.ContainsFunc(c.Steps, func(s document.StoppedSteps) bool { return s.Job == job }) {
-			text += "; a running one goes on"
+			text += "; a call that is already running continues"
 		}
 		out.Rows = append(out.Rows, []string{"ended", text})
 	}
@@ -36,7 +36,7 @@ func (c MaintenanceChange) DescribeEnded(fold func([]string) string) Outcome {
 	if len(c.Periods) == 0 {
 		out.Lines = []string{"there was no maintenance to end"}
 		if len(c.Notes) > 0 {
-			out.Lines[0] += "; for a planned one, give --cancel"
+			out.Lines[0] += "; to cancel a planned one, use --cancel"
 		}
 		return out
 	}
@@ -52,7 +52,7 @@ func (c MaintenanceChange) DescribeEnded(fold func([]string) string) Outcome {
 
 // DescribeCancelled reports the cancellation of a planned maintenance. fold is as in Actor.
 func (c MaintenanceChange) DescribeCancelled(fold func([]string) string) Outcome {
-	line := "there was no such planned maintenance; for one that has begun, write remove"
+	line := "there was no such planned maintenance; for one that has already started, use \"maintenance remove\""
 	if len(c.Periods) > 0 {
 		line = "cancelled the planned maintenance of " + fold(c.Periods.ListMachines())
 	}

@@ -16,8 +16,8 @@ func WithoutMapAdvice(warning string) string {
 	return strings.TrimSuffix(warning, errtext.MapAdvice)
 }
 
-// DescribeBuiltMap reports a new map, and warns of all that it cannot route.
-func DescribeBuiltMap(m client.FleetMap) Outcome {
+// DescribeBuiltMap reports a new map, and warns of all that it cannot route. silent is as for SummariseMap.
+func DescribeBuiltMap(m client.FleetMap, silent string) Outcome {
 	var warnings []string
 	for path, n := range m.All() {
 		if n.Overlord && n.Problem != "" {
@@ -26,13 +26,13 @@ func DescribeBuiltMap(m client.FleetMap) Outcome {
 	}
 	for _, c := range m.Conflicts {
 		warnings = append(warnings,
-			c.Name+" is not routed, machines with different keys share the name: "+strings.Join(c.Places, ", "))
+			c.Name+" is not routed, because machines with different keys share the name: "+strings.Join(c.Places, ", "))
 	}
 	warnings = append(warnings, ListMapCuts(m)...)
 	if m.Count().Machines == 0 {
 		warnings = append(warnings, "no machine or sub-overlord has enrolled with this overlord yet")
 	}
-	return Outcome{Lines: []string{SummariseMap(m)}, Warnings: warnings}
+	return Outcome{Lines: []string{SummariseMap(m, silent)}, Warnings: warnings}
 }
 
 // ListMapCuts returns the overlord's notes on what it left out, and those about a file read on this machine.
@@ -46,15 +46,16 @@ func ListMapCuts(m client.FleetMap) []string {
 	return notes
 }
 
-// SummariseMap sums a map up: "40 machines, 13 overlords among them, 3 levels".
-func SummariseMap(m client.FleetMap) string {
+// SummariseMap sums a map up: "40 machines, 13 overlords among them, 3 levels". silent is the word for the machines
+// that did not answer.
+func SummariseMap(m client.FleetMap, silent string) string {
 	n := m.Count()
 	s := phrase.Plural(n.Machines, "machine")
 	if n.Overlords > 0 {
 		s += fmt.Sprintf(", %s among them, %s", phrase.Plural(n.Overlords, "overlord"), phrase.Plural(n.Depth, "level"))
 	}
 	if n.Silent > 0 {
-		s += fmt.Sprintf("; %d silent", n.Silent)
+		s += fmt.Sprintf("; %d %s", n.Silent, silent)
 	}
 	return s
 }

@@ -56,8 +56,8 @@ func (r Remover) Plan(ctx context.Context, names []string) (*Removal, error) {
 		return nil, err
 	}
 	if status.Msg.GetLevel() < removalLevel {
-		return nil, call.Errorf(call.Unavailable, "the overlord's program is too old to remove a target; "+
-			"upgrade it first, or give one name at a time; nothing was removed")
+		return nil, call.Errorf(call.Unavailable, "the overlord is too old to remove machines by target; upgrade it "+
+			"first, or specify one name at a time; nothing was removed")
 	}
 
 	plan := &Removal{Effects: new(apipb.RevokeCertResponse)}
@@ -87,7 +87,7 @@ func (r Remover) Remove(ctx context.Context, plan *Removal) (done *Removal, err 
 // removeBatch removes the first of the remaining machines. It outlasts an interruption briefly, to learn the outcome.
 func (r Remover) removeBatch(interrupted context.Context, done *Removal) error {
 	ctx, stop := context.WithTimeoutCause(context.WithoutCancel(interrupted), batchTime,
-		errors.New("the overlord has not answered within 30m"))
+		errors.New("the overlord did not respond within 30m"))
 	defer stop()
 	defer context.AfterFunc(interrupted, func() {
 		_ = await.Sleep(ctx, finishTime) // It returns early when the batch is over.
@@ -122,7 +122,8 @@ func (r Remover) ask(ctx context.Context, names []string, dryRun bool, sum *Remo
 	removed, _ := target.Unfold(resp.Msg.GetRemoved()) // The connection has validated them.
 	removed = nameset.Sort(removed)
 	if others := nameset.Subtract(removed, names); len(others) > 0 {
-		return fmt.Errorf("the overlord's answer names %.200s, which the target does not", target.Fold(others))
+		return fmt.Errorf("the overlord's response lists machines that are not in the target: %.200s",
+			target.Fold(others))
 	}
 
 	sum.Removed = append(sum.Removed, removed...)
@@ -173,7 +174,7 @@ func (r Remover) ExplainBelow(ctx context.Context, names []string) (lines []stri
 	}
 	if len(plan.Removed) > 0 {
 		lines = append(lines, phrase.ReadableNames(plan.Removed)+
-			": not enrolled again at a rebuilt site; to stop waiting for them, give their names")
+			": not yet re-enrolled at their rebuilt site; to stop waiting for them, remove them by name")
 	}
 	if rest := nameset.Subtract(nameset.Subtract(names, plan.Removed), ListKept(plan.LeftOut)); len(rest) > 0 {
 		lines = append(lines, phrase.ReadableNames(rest)+": below a sub-overlord; remove it there")
@@ -204,7 +205,7 @@ func (r Remover) deleteNodes(ctx context.Context, removed []string, done *Remova
 	folded := target.Fold(nodes)
 	_, err = r.Conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: folded}))
 	if err != nil {
-		reason := "locked out, but its node is not deleted yet: " + call.DetailOf(err)
+		reason := "the machine is locked out, but its network-boot node could not be deleted: " + call.DetailOf(err)
 		done.Removed = nameset.Subtract(done.Removed, nameset.Sort(nodes))
 		done.Failed = append(done.Failed, document.Kept{Machines: folded, Reason: reason})
 	}

@@ -64,7 +64,7 @@ func (a Actor) noteManualRuns(ctx context.Context, schedule string) {
 func describeWithdrawal(done string, s client.Schedule) Outcome {
 	lines := []string{done + " " + s.Name}
 	if s.MayRun != "" {
-		lines = append(lines, "MAY RUN on "+s.MayRun+", not reached, until "+phrase.LocalStamp(s.LeaseEnd))
+		lines = append(lines, "MAY RUN on "+s.MayRun+" (could not be notified) until "+phrase.LocalStamp(s.LeaseEnd))
 	}
 	return Outcome{Lines: lines, Document: document.ScheduleOf(s)}
 }
@@ -119,7 +119,7 @@ func describeOutdated(s client.Schedule) string {
 		return "keeps its machines, but its target is no longer valid; see: dominion schedule show " + s.Name
 	}
 	if text := schedules.DescribeDifference(s.Gains, s.Loses); text != "" {
-		return fmt.Sprintf("%s; to sign it for today's machines: dominion schedule sign %s", text, s.Name)
+		return fmt.Sprintf("%s; to sign it for the machines that match now: dominion schedule sign %s", text, s.Name)
 	}
 	return ""
 }

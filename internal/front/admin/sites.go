@@ -63,7 +63,7 @@ func DescribeRequestsAtSites(ctx context.Context, conn *client.Conn, command str
 	}
 	summary, err := conn.Tree.Summary(ctx, connect.NewRequest(new(apipb.TreeSummaryRequest)))
 	if err != nil {
-		return []string{"it is unknown whether requests wait at sub-overlords: " + call.DetailOf(err)}
+		return []string{"cannot determine whether requests are pending at sub-overlords: " + call.DetailOf(err)}
 	}
 
 	pending := document.PendingAtSitesOf(summary.Msg)
@@ -75,7 +75,8 @@ func DescribeRequestsAtSites(ctx context.Context, conn *client.Conn, command str
 		sentences = append(sentences, owners.Table{site: nil}.Describe(subject, owners.SpellWith(command))...)
 	}
 	if len(pending.Unknown) > 0 {
-		sentences = append(sentences, "it is unknown whether requests wait at "+phrase.ReadableNames(pending.Unknown)+
+		sentences = append(sentences, "cannot determine whether requests are pending at "+
+			phrase.ReadableNames(pending.Unknown)+
 			"; run there: dominion "+command)
 	}
 	return sentences

@@ -82,14 +82,16 @@ func DescribeStoppedSteps(stopped []document.StoppedSteps) (rows [][]string) {
 
 		switch s.Cleanup {
 		case document.CleanupNone:
-			rows = append(rows, []string{"stopped", what + ": a running step finishes, and none follows"})
+			rows = append(rows, []string{"stopped", what + ": the current step finishes, and no further steps run"})
 		case document.CleanupRuns:
-			rows = append(rows, []string{"stopped", what + ": a running step finishes, and only those with always follow"})
+			rows = append(rows, []string{"stopped", what + ": the current step finishes, and then only the cleanup " +
+				"steps (always) run"})
 		case document.CleanupTooOld:
-			what += ": the agent or its sub-overlord is too old to run the steps with always now"
+			what += ": the agent or its sub-overlord is too old to run the cleanup steps (always) now"
 			rows = append(rows, []string{"NO CLEANUP", what})
 		default:
-			rows = append(rows, []string{"NO CLEANUP", what + ": not even the steps with always follow"})
+			rows = append(rows, []string{"NO CLEANUP", what + ": no further steps run, not even the cleanup steps " +
+				"(always)"})
 		}
 	}
 	return rows

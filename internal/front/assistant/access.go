@@ -48,7 +48,7 @@ type Access struct {
 }
 
 const noFacts = "the policy hides all facts, labels, events and inventories from this login; to show them, add " +
-	"read: facts to its line of methods"
+	"\"read: facts\" to the policy line that lists its methods"
 
 // UnsafeError says why a login must not be given to an assistant, and how to limit it.
 type UnsafeError string
@@ -62,15 +62,15 @@ func refuseLogin(format string, args ...any) error {
 // CheckAccess returns an UnsafeError if a login could change anything without a person's approval.
 func CheckAccess(ctx context.Context, conn *client.Conn) (*Access, error) {
 	if conn.Local() {
-		return nil, refuseLogin("root's socket has every right, so no assistant gets it; give --context with the " +
-			"assistant's own login, which this command prepares: dominion mcp setup assistant")
+		return nil, refuseLogin("an assistant may not use root's local socket, which has all rights; use --context " +
+			"with the assistant's own login; to set one up, run: dominion mcp setup assistant")
 	}
 	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
 	if err != nil {
 		return nil, err
 	}
 	if status.Msg.GetLevel() < client.TreeLevel {
-		return nil, refuseLogin("the overlord's program is too old for an assistant; upgrade it first")
+		return nil, refuseLogin("the overlord is too old for an assistant; upgrade it first")
 	}
 
 	shown, err := conn.Access.ShowPolicy(ctx, connect.NewRequest(new(apipb.ShowPolicyRequest)))
@@ -125,10 +125,11 @@ func (a *Access) evaluate(rights document.Rights, r *roster.Roster) error {
 	}
 	if rights.ReadsAll || slices.ContainsFunc(rights.Lines, showsJobs) {
 		a.warn("%s can read other people's jobs, whose arguments and output may contain secrets; give it only "+
-			"read: facts, as in the lines of: dominion mcp setup %[1]s", a.Operator)
+			"\"read: facts\", as in the policy lines printed by: dominion mcp setup %[1]s", a.Operator)
 	}
 	if r != nil && !a.hasRoster {
-		a.warn("%s is not in the roster, so machines that have the roster refuse its calls; to add it, a keeper runs: "+
+		a.warn("%s is not in the roster, so machines that have the roster refuse its calls; to add it, ask a keeper "+
+			"to run: "+
 			"dominion roster edit", a.Operator)
 	}
 	return nil
@@ -141,7 +142,7 @@ func showsJobs(l policy.Written) bool {
 
 // checkPolicy refuses administrative rights, which no roster guards.
 func (a *Access) checkPolicy(rights document.Rights) ([]policy.Coverage, error) {
-	const setup = "this command prints the lines to use: dominion mcp setup"
+	const setup = "to print the policy lines to use, run: dominion mcp setup"
 	if _, isLimited := policy.Limit(a.Operator); isLimited {
 		return nil, refuseLogin("%s may call only one method, and cannot list machines; give the assistant a login "+
 			"without --only, and limit it in the policy", a.Operator)
@@ -158,7 +159,7 @@ func (a *Access) checkPolicy(rights document.Rights) ([]policy.Coverage, error) 
 	for _, line := range lines {
 		if line.Actions != nil {
 			return nil, refuseLogin("policy line %d gives %s administrative rights, which need no approval (%s); an "+
-				"assistant needs a login of its own, whose lines name their methods; %s",
+				"assistant needs a login of its own, whose policy lines list methods explicitly; %s",
 				line.Line, a.Operator, listFirst(line.Actions), setup)
 		}
 	}
@@ -174,12 +175,13 @@ func (a *Access) checkPolicy(rights document.Rights) ([]policy.Coverage, error) 
 
 func (a *Access) checkNoApprover(r *roster.Roster) error {
 	if slices.Contains(r.Keepers, a.Operator) {
-		return refuseLogin("%s is a keeper of the roster; take an assistant out of keepers, and never give it a "+
-			"person's login; this command prepares one of its own: dominion mcp setup", a.Operator)
+		return refuseLogin("%s is a keeper of the roster; remove the assistant from the keepers, and never give it "+
+			"a person's login; to set up its own login, run: dominion mcp setup", a.Operator)
 	}
 	if lines := r.Policy.ListLinesApprovedBy(a.Operator); lines != nil {
-		return refuseLogin("roster line %d counts the approval of %s; to give that line approvers without it, "+
-			"a keeper runs: dominion roster edit", lines[0], a.Operator)
+		return refuseLogin("roster line %d accepts approvals from %s; to exclude this login from that line's "+
+			"approvers, "+
+			"ask a keeper to run: dominion roster edit", lines[0], a.Operator)
 	}
 	return nil
 }
@@ -188,8 +190,8 @@ func (a *Access) checkNoApprover(r *roster.Roster) error {
 func (a *Access) checkSafeWithoutRoster(byPolicy []policy.Coverage) error {
 	for _, line := range byPolicy {
 		if changing, reading, _ := listRisks(line); !line.NeedsApproval && (changing != nil || reading != nil) {
-			return refuseLogin("policy line %d would let %s call %s alone if the roster changed; give that line "+
-				"roster: approvals, and first upgrade an overlord that does not know the key",
+			return refuseLogin("policy line %d would let %s call %s without approval if the roster changed; add "+
+				"\"roster: approvals\" to that line, after upgrading any overlord that does not support this key",
 				line.Line, a.Operator, listFirst(slices.Concat(changing, reading)))
 		}
 	}
@@ -219,16 +221,16 @@ func (a *Access) checkLine(source string, line policy.Coverage) error {
 	}
 
 	changing, reading, sending := listRisks(line)
-	fix := "to name only people in that line, or to give it approvals, a keeper runs: dominion roster edit"
+	fix := "to restrict that line to people, or to make it require approvals, ask a keeper to run: dominion roster edit"
 	if source == "policy" {
-		fix = "move these methods to a line with roster: approvals"
+		fix = "move these methods to a line with \"roster: approvals\""
 	}
 	switch {
 	case changing != nil:
-		return refuseLogin("%s line %d lets %s change machines alone (%s); %s",
+		return refuseLogin("%s line %d lets %s change machines without approval (%s); %s",
 			source, line.Line, a.Operator, listFirst(changing), fix)
 	case reading != nil:
-		return refuseLogin("%s line %d lets %s read any file alone, keys included (%s); %s",
+		return refuseLogin("%s line %d lets %s read any file without approval, including keys (%s); %s",
 			source, line.Line, a.Operator, listFirst(reading), fix)
 	case sending != nil:
 		a.warn("%s line %d lets %s send data to any host (%s); no tool does that, but an assistant with a shell could",

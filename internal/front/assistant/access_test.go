@@ -42,19 +42,22 @@ func TestLoginThatCouldChangeSomethingAloneIsRefused(t *testing.T) {
 		"an administrator":         {policy: line("methods: '@admin'"), roster: asks, want: "administrative rights"},
 		"an action":                {policy: read + line("methods: 'cert.*'"), want: "cert.reject, cert.revoke, cert.sign"},
 		"an action on one machine": {policy: "- {operators: bot, methods: overlord.maintenance, targets: a}", want: "overlord.maintenance"},
-		"changes without a roster": {policy: unbound, want: "change machines alone"},
-		"changes for a leaver":     {policy: unbound, roster: asks, want: "give that line roster: approvals"},
+		"changes without a roster": {policy: unbound, want: "change machines without approval"},
+		"changes for a leaver":     {policy: unbound, roster: asks, want: `add "roster: approvals" to that line`},
 		"changes outside a roster": {operator: "other", policy: "- {operators: '*', methods: 'file.*', targets: a}", roster: asks, want: "policy line 1"},
 		"a site's change":          {policy: read + line("methods: 'site.*'"), want: "site.deploy"},
 		"a plugin":                 {policy: line("methods: check.run"), want: "check.run"},
 		"any file":                 {policy: line("methods: log.tail"), want: "read any file"},
-		"a line for everybody":     {policy: propose, roster: asks + "- {operators: '*', methods: '*', targets: 'dev*'}", want: "change machines alone"},
-		"a condition":              {policy: propose, roster: line("methods: service.restart, when: 'args.name == \"a\"'"), want: "service.restart"},
-		"an emergency":             {policy: propose, roster: asks + line("methods: '*', emergency: true"), want: "change machines alone"},
-		"no approvers":             {policy: propose, roster: asks + "- {teams: ops, methods: '*', targets: '*', approvals: 1}", want: "counts the approval"},
-		"a named approver":         {policy: propose, roster: "- {teams: ops, methods: '*', targets: '*', approvals: 1, approvers: bot}", want: "counts the approval"},
-		"a keeper":                 {operator: "safe", policy: read, roster: asks, want: "keeper"},
-		"one method":               {operator: "bot.only.test.ping", policy: read, want: "without --only"},
+		"a line for everybody": {policy: propose, roster: asks + "- {operators: '*', methods: '*', targets: " +
+			"'dev*'}", want: "change machines without approval"},
+		"a condition":  {policy: propose, roster: line("methods: service.restart, when: 'args.name == \"a\"'"), want: "service.restart"},
+		"an emergency": {policy: propose, roster: asks + line("methods: '*', emergency: true"), want: "change machines without approval"},
+		"no approvers": {policy: propose, roster: asks + "- {teams: ops, methods: '*', targets: '*', " +
+			"approvals: 1}", want: "accepts approvals from"},
+		"a named approver": {policy: propose, roster: "- {teams: ops, methods: '*', targets: '*', " +
+			"approvals: 1, approvers: bot}", want: "accepts approvals from"},
+		"a keeper":   {operator: "safe", policy: read, roster: asks, want: "keeper"},
+		"one method": {operator: "bot.only.test.ping", policy: read, want: "without --only"},
 	} {
 		a := &Access{Operator: "bot"}
 		if tt.operator != "" {

@@ -87,7 +87,8 @@ type oversizedRow struct {
 func (p *page) fill(answer any, offset, total int, buildRow func(index int) any) error {
 	const reserve = 200 // for NextOffset and More
 	if offset < 0 || offset > total {
-		return call.Errorf(call.Invalid, "offset %d: there are %d rows; give 0, or the next_offset of an answer",
+		return call.Errorf(call.Invalid, "offset %d is out of range: there are %d rows; use 0, or the next_offset "+
+			"of the previous page",
 			offset, total)
 	}
 
@@ -97,12 +98,12 @@ func (p *page) fill(answer any, offset, total int, buildRow func(index int) any)
 		row := buildRow(i)
 		if size := measure(row); size > maxRow {
 			text, _ := document.Marshal(row) // All answers encode.
-			why := fmt.Sprintf("this row has %d bytes; ask for less of it", size)
+			why := fmt.Sprintf("this row is too large (%d bytes); request less data", size)
 			row = oversizedRow{why, takePrefix(string(text), maxRow/4)}
 		}
 		if room -= measure(row) + len(","); room < 0 && i > offset {
 			p.NextOffset = i
-			p.More = fmt.Sprintf("%d more rows; narrow the question, or repeat it with offset %d", total-i, i)
+			p.More = fmt.Sprintf("%d more rows; narrow the query, or repeat it with offset %d", total-i, i)
 			break
 		}
 		p.Rows = append(p.Rows, row)
@@ -130,8 +131,8 @@ type notedError struct {
 func (e *notedError) Unwrap() error { return e.error }
 
 const (
-	listTargets = `Call the tool machines with the target "*" to see which machines, groups and labels exist.`
-	tellPerson  = "Tell the person; you cannot change this yourself."
+	listTargets = `Call the "machines" tool with the target "*" to see which machines, groups and labels exist.`
+	tellPerson  = "Tell the user; you cannot change this yourself."
 )
 
 func chooseNextStep(err error) string {
@@ -139,7 +140,7 @@ func chooseNextStep(err error) string {
 		return e.next
 	}
 	if _, ok := errors.AsType[*client.MaintenanceError](err); ok {
-		return "Wait until the maintenance is over, or tell the person."
+		return "Wait until the maintenance is over, or tell the user."
 	}
 	if _, ok := errors.AsType[order.NoMachineError](err); ok {
 		return listTargets
@@ -151,12 +152,12 @@ func chooseNextStep(err error) string {
 	case call.NoMatch:
 		return listTargets
 	case call.Denied:
-		return "Only a person can give you more rights. The tool methods shows what you may read or propose."
+		return "Only a person can give you more rights. The \"methods\" tool shows what you may read or propose."
 	case call.TooMany:
-		return "Ask for less: narrow the target, the pattern or the time."
+		return "Request less data: narrow the target, the pattern or the time."
 	case call.Unavailable, call.NoSession, call.Busy:
 		return "Try again in a minute; repeating a proposal is safe. If it fails again, or the error names a command, " +
-			"tell the person."
+			"tell the user."
 	}
 	return tellPerson
 }
@@ -164,7 +165,8 @@ func chooseNextStep(err error) string {
 // encodeResult turns an answer or an error into a tool's result: one text, which is a JSON object.
 func encodeResult(answer any, err error) *mcp.CallToolResult {
 	if size := measure(answer); err == nil && size > maxAnswer {
-		err = advise(fmt.Errorf("the answer has %d bytes, and at most %d are sent", size, maxAnswer), "Ask for less.")
+		err = advise(fmt.Errorf("the response is too large: %d bytes (the limit is %d)",
+			size, maxAnswer), "Request less data.")
 	}
 	if err != nil {
 		failure := struct {

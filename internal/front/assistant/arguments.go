@@ -59,7 +59,7 @@ func decodeArguments(raw json.RawMessage, schema *jsonschema.Schema, to any) err
 	err := decoder.Decode(to)
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		name := e.Field[strings.LastIndexByte(e.Field, '.')+1:]
-		return call.Errorf(call.Invalid, "the argument %s has the wrong type: it got %.40s, and wants %s",
+		return call.Errorf(call.Invalid, "the argument %s has the wrong type: got %.40s, expected %s",
 			name, e.Value, describeType(e.Type))
 	}
 	return err
@@ -97,7 +97,7 @@ func checkNames(value any, schema *jsonschema.Schema) error {
 		property := schema.Properties[name]
 		if property == nil {
 			known := slices.Sorted(maps.Keys(schema.Properties))
-			return call.Errorf(call.Invalid, "there is no argument %.60q; the arguments are %s", name,
+			return call.Errorf(call.Invalid, "unknown argument %.60q; the valid arguments are %s", name,
 				strings.Join(known, ", "))
 		}
 		if err := checkNames(given[name], property); err != nil {
@@ -119,7 +119,7 @@ func parseDuration(name, text string) (time.Duration, error) {
 	}
 	d, err := input.Duration(text)
 	if err != nil || d <= 0 {
-		return 0, call.Errorf(call.Invalid, "%s: got %.40q; give a duration such as 30s, 10m or 7d", name, text)
+		return 0, call.Errorf(call.Invalid, "%s: got %.40q, expected a duration such as 30s, 10m or 7d", name, text)
 	}
 	return d, nil
 }
@@ -138,5 +138,6 @@ func parsePastTime(name, text string) (int64, error) {
 		}
 	}
 	return 0, call.Errorf(call.Invalid,
-		"%s: got %.40q; give an age such as 2h or 7d, a day in UTC such as 2027-01-05, or an RFC 3339 time", name, text)
+		"%s: got %.40q, expected an age such as 2h or 7d, a day in UTC such as 2027-01-05, or an RFC 3339 time",
+		name, text)
 }

@@ -44,7 +44,7 @@ func (f *messageFilter) readLine() error {
 		for errors.Is(err, bufio.ErrBufferFull) {
 			_, err = f.in.ReadSlice('\n')
 		}
-		return cmp.Or(f.refuse(nil, jsonrpc.CodeInvalidRequest, "a message may have at most 2 MiB"), err)
+		return cmp.Or(f.refuse(nil, jsonrpc.CodeInvalidRequest, "the message is too large: the limit is 2 MiB"), err)
 	}
 
 	line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff")))
@@ -52,10 +52,10 @@ func (f *messageFilter) readLine() error {
 		return err
 	}
 	if !json.Valid(line) {
-		return cmp.Or(f.refuse(nil, jsonrpc.CodeParseError, "the line is not JSON"), err)
+		return cmp.Or(f.refuse(nil, jsonrpc.CodeParseError, "the line is not valid JSON"), err)
 	}
 	if _, invalid := jsonrpc.DecodeMessage(line); invalid != nil || line[0] != '{' {
-		return cmp.Or(f.refuse(line, jsonrpc.CodeInvalidRequest, "the line is not one message of JSON-RPC 2.0"), err)
+		return cmp.Or(f.refuse(line, jsonrpc.CodeInvalidRequest, "the line is not a single JSON-RPC 2.0 message"), err)
 	}
 	f.pending = append(bytes.Clone(line), '\n')
 	return err

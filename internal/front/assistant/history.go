@@ -17,7 +17,7 @@ import (
 
 const historyHelp = `Shows the inventory that agents report every 10 minutes, now or at a past time: each value with the
 machines that have it. With changes, it lists what has changed, the newest first, and during which job. It also covers
-offline machines. The machines under unknown have reported nothing, which does not mean that they have nothing.`
+offline machines. Machines listed under "unknown" have not reported, so their inventory is not known.`
 
 type historyArguments struct {
 	Selection
@@ -67,7 +67,8 @@ func readHistory(ctx context.Context, c *session, in historyArguments) (any, err
 func buildInventoryRequest(in historyArguments) (*apipb.InventoryRequest, error) {
 	ask := &apipb.InventoryRequest{Pattern: in.Pattern, Limit: maxListed}
 	if in.Since != "" && !in.Changes {
-		return nil, call.Errorf(call.Invalid, "since needs changes: true; for a past inventory, give until")
+		return nil, call.Errorf(call.Invalid, "\"since\" requires \"changes\": true; for a past inventory, use "+
+			"\"until\"")
 	}
 	if in.Section != "" || !in.Changes {
 		ask.Sections = []string{cmp.Or(in.Section, inventory.Packages)}
@@ -110,7 +111,7 @@ func (c *session) fillChanges(
 
 	doc := document.ChangesOf(resp.Msg)
 	if doc.More {
-		c.Tell("only the newest %d changes are counted; for older ones, give until", maxListed)
+		c.Tell("only the newest %d changes are counted; for older ones, use \"until\"", maxListed)
 	}
 	c.addGaps(answer, doc.InventoryGaps)
 	slices.Reverse(doc.Changes)

@@ -14,9 +14,9 @@ import (
 	"dominion/internal/trust/roster"
 )
 
-const jobHelp = `Shows the state of a proposal or a job, and its results: equal ones once, failures first, in pages. counts
-and failures always cover all machines. Without id, it lists your proposals of the last two days, the newest first;
-for the outcome of one that has started, give its id.`
+const jobHelp = `Shows the state of a proposal or a job, and its results in pages. Identical results are
+shown once, failures first. "counts" and "failures" always cover all machines. Without "id", it lists your proposals of
+the last two days, newest first; for the outcome of one that has started, pass its id.`
 
 const maxWait = 40 // seconds
 
@@ -53,14 +53,15 @@ func adviseOnRequest(r client.Request) string {
 	switch r.State {
 	case roster.Waiting:
 		return "Ask an approver to run: dominion approve " + r.ID + " (or to use the console). " +
-			"Then call the tool job with this id."
+			"Then call the \"job\" tool with this id."
 	case roster.Rejected:
-		return "This request will not run. Ask the person before you propose it again."
+		return "This request will not run. Ask the user before you propose it again."
 	case roster.Ended:
 		return "This request can no longer run. If the overlord was restored from a backup, it may have run before that, " +
-			"so check the machines. Ask the person before you propose it again."
+			"so check the machines. Ask the user before you propose it again."
 	}
-	return "The order is approved, and the overlord starts it shortly. Call the tool job with this id and wait."
+	return "The order is approved, and the overlord will start it shortly. Call the \"job\" tool with this id and " +
+		"\"wait\"."
 }
 
 type jobAnswer struct {
@@ -80,7 +81,7 @@ type jobAnswer struct {
 
 func showJob(ctx context.Context, c *session, in jobArguments) (any, error) {
 	if in.Wait < 0 {
-		return nil, call.Errorf(call.Invalid, "wait: give 0 to %d seconds", maxWait)
+		return nil, call.Errorf(call.Invalid, "\"wait\" must be from 0 to %d seconds", maxWait)
 	}
 	if in.ID == "" {
 		return c.listRequests(ctx, in)
@@ -94,8 +95,9 @@ func showJob(ctx context.Context, c *session, in jobArguments) (any, error) {
 		}{buildRequestRow(waiting.Request), adviseOnRequest(waiting.Request)}, nil
 	}
 	if code := call.CodeOf(err); code == call.NotFound || code == call.Invalid {
-		return nil, advise(err, "Call the tool job without an id to list your proposals. If you had this id from an "+
-			"answer, the overlord may have been restored from a backup, and the order may have run: check the machines.")
+		return nil, advise(err, "Call the \"job\" tool without an id to list your proposals. If this id came from "+
+			"an earlier response, the overlord may have been restored from a backup, and the order may have run: "+
+			"check the machines.")
 	}
 	if err != nil {
 		return nil, err
@@ -109,7 +111,7 @@ func showJob(ctx context.Context, c *session, in jobArguments) (any, error) {
 
 func (c *session) listRequests(ctx context.Context, in jobArguments) (any, error) {
 	if in.Machine != "" {
-		return nil, call.Errorf(call.Invalid, "machine needs the id of a job")
+		return nil, call.Errorf(call.Invalid, "the argument \"machine\" requires a job id")
 	}
 	all, err := c.conn.Requests(ctx)
 	if err != nil {

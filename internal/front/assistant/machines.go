@@ -62,8 +62,8 @@ func refuseUnknown(found client.Resolved) error {
 }
 
 const machinesHelp = `Lists machines with their state, facts and labels, or their open events (alerts). It uses what the
-overlord has stored, so it also covers offline machines, and asks no machine. The answer counts all matching machines
-by state, and has their rows in pages.`
+overlord has stored, so it also covers offline machines, and contacts no machine. The response counts all matching
+machines by state, and lists them in pages.`
 
 type machinesArguments struct {
 	Selection
@@ -143,7 +143,7 @@ func (c *session) describeMachines(
 
 	for _, sub := range resp.Msg.GetSummary().GetOverlords() {
 		if sub.GetProblem() != "" {
-			c.Tell("no answer from the sub-overlord %s: machines may be missing", sub.GetPath())
+			c.Tell("no response from the sub-overlord %s: machines may be missing", sub.GetPath())
 		}
 	}
 	return machinelist.OfTree(resp.Msg), nil

@@ -10,8 +10,8 @@ import (
 	"dominion/module"
 )
 
-const methodsHelp = `Searches the methods that machines offer, or gives the arguments and the output of one. The field tool
-says how you may call a method: with read, with propose, or not at all (none).`
+const methodsHelp = `Searches the methods that machines offer, or shows the arguments and the output of one. The field
+"tool" says how you may call a method: with "read", with "propose", or not at all ("none").`
 
 type methodsArguments struct {
 	Search string `json:"search,omitempty" jsonschema:"words from a method's name or description; default: all methods that you may call"`
@@ -46,7 +46,8 @@ func listMethods(_ context.Context, c *session, in methodsArguments) (any, error
 	found := c.searchMethods(strings.Fields(strings.ToLower(in.Search)))
 	if len(found) == 0 {
 		return nil, advise(call.Errorf(call.NotFound, "no method matches %.80q", in.Search),
-			"Leave out search to list all that you may call. facts.all and metric.read have many values, such as the uptime.")
+			"Omit \"search\" to list all methods that you may call. facts.all and metric.read return many values, "+
+				"such as the uptime.")
 	}
 	answer := new(page)
 	return answer, answer.fill(answer, in.Offset, len(found), func(i int) any { return c.buildMethodRow(found[i]) })
@@ -105,9 +106,9 @@ func (c *session) findMethod(name string) (module.Schema, error) {
 		return c.access.methods[at], nil
 	}
 
-	err := call.Errorf(call.NotFound, "there is no method %.80q", name)
+	err := call.Errorf(call.NotFound, "unknown method %.80q", name)
 	if near := input.Nearest(name, names); len(near) > 0 {
-		err = call.Errorf(call.NotFound, "there is no method %.80q; did you mean %s?", name, near[0])
+		err = call.Errorf(call.NotFound, "unknown method %.80q; did you mean %s?", name, near[0])
 	}
-	return module.Schema{}, advise(err, "Search for it with the tool methods.")
+	return module.Schema{}, advise(err, "Search for it with the \"methods\" tool.")
 }

@@ -36,7 +36,7 @@ func (c *session) prepareCall(
 		args, _ = document.Marshal(values) // They have come from JSON. Sorted keys make equal arguments equal bytes.
 	}
 	if args, err = module.PlainArgs(versions, args); err != nil {
-		return nil, advise(err, fmt.Sprintf("Call the tool methods with the name %s to see its arguments.", method))
+		return nil, advise(err, fmt.Sprintf("Call the \"methods\" tool with the name %s to see its arguments.", method))
 	}
 	return c.prepareOrder(ctx, s, method, args, options)
 }
@@ -52,7 +52,7 @@ func (c *session) prepareOrder(
 	undecided := order.ListUndecided(listed)
 	if len(listed.Names) == 0 && len(undecided) > 0 {
 		return nil, advise(call.Errorf(call.Conflict, "%s", order.DescribeUndecided(undecided, listed.Silent)),
-			"Try again later, or tell the person.")
+			"Try again later, or tell the user.")
 	}
 
 	options.Where = s.Where
@@ -113,5 +113,5 @@ func checkAllReached(listed, found client.Resolved) error {
 		return refuseUnknown(found)
 	}
 	return advise(call.Errorf(call.Conflict, "the map of sub-overlords has no route to %s; a person can update it: "+
-		"dominion map build", phrase.FoldedNames(missed)), "Leave these machines out of the target, or tell the person.")
+		"dominion map build", phrase.FoldedNames(missed)), "Exclude these machines from the target, or tell the user.")
 }

@@ -27,9 +27,9 @@ import (
 )
 
 const proposeHelp = `Asks people to approve an order: one method, or a list of steps that each machine runs in turn. Nothing
-runs until a person has approved exactly these machines and arguments; then the order starts by itself. The answer comes
-at once. Give the person its approve command, and get the outcome with the tool job. Use stages for more than a few
-machines. Repeating a proposal returns the request that already waits. You cannot withdraw one; a person can reject it.`
+runs until a person has approved exactly these machines and arguments; then the order starts by itself. This tool
+returns at once. Give the user its approve command, and get the outcome with the "job" tool. Use stages for more than a
+few machines. Repeating a proposal returns the pending request. You cannot withdraw one; a person can reject it.`
 
 type proposeArguments struct {
 	Selection
@@ -74,7 +74,8 @@ type proposeAnswer struct {
 
 func (s *Server) propose(ctx context.Context, c *session, in proposeArguments) (any, error) {
 	if !c.access.hasRoster {
-		return nil, advise(call.Errorf(call.Denied, "%s is in no roster, so nobody could approve its orders, and it can "+
+		return nil, advise(call.Errorf(call.Denied, "%s is not in a roster, so nobody could approve its orders, and "+
+			"it can "+
 			"only read; see: dominion mcp setup %[1]s", c.access.Operator), tellPerson)
 	}
 
@@ -106,7 +107,7 @@ func (s *Server) propose(ctx context.Context, c *session, in proposeArguments) (
 	}
 
 	if isWaiting {
-		c.Tell("an equal request is open already, and keeps its own reason")
+		c.Tell("an identical request is already pending; its original reason is kept")
 	}
 	answer := &proposeAnswer{
 		requestRow: buildRequestRow(request), IsNew: !isWaiting, Machines: foldNames(o.names), Notes: c.listNotes(),
@@ -127,7 +128,7 @@ func (c *session) noteOffline(ctx context.Context, expr string, names []string) 
 
 	if offline != nil {
 		c.Tell("offline now: %s; a machine that is offline when the order starts counts as a failure, which stops "+
-			"stages; tell the person, or propose it again without these", phrase.FoldedNames(offline))
+			"stages; tell the user, or propose it again without these machines", phrase.FoldedNames(offline))
 	}
 	return err
 }
@@ -141,9 +142,10 @@ func (c *session) prepareProposal(ctx context.Context, in proposeArguments) (*pr
 	case badStages != nil || badTimeout != nil:
 		return nil, cmp.Or(badStages, badTimeout)
 	case len(in.Reason) > call.MaxComment:
-		return nil, call.Errorf(call.Invalid, "reason has %d bytes; give at most %d", len(in.Reason), call.MaxComment)
+		return nil, call.Errorf(call.Invalid, "\"reason\" is too long: %d bytes (the limit is %d)",
+			len(in.Reason), call.MaxComment)
 	case (in.Method == "") == (len(in.Steps) == 0) || in.Method == "" && len(in.Args) > 0:
-		return nil, call.Errorf(call.Invalid, "give either method with its args, or steps")
+		return nil, call.Errorf(call.Invalid, "specify either \"method\" with its \"args\", or \"steps\"")
 	case in.Method != "":
 		schema, err := c.findProposable(in.Method)
 		if err != nil {
@@ -209,7 +211,7 @@ func (c *session) encodeSteps(ctx context.Context, list []step) ([]byte, time.Du
 	}
 	parsed, err := steps.ReadFile("step", &file, versions)
 	if err != nil {
-		return nil, 0, advise(err, "Correct that step; the tool methods shows a method's arguments.")
+		return nil, 0, advise(err, "Correct that step; the \"methods\" tool shows a method's arguments.")
 	}
 	mistake.Report(ctx, parsed.Mistakes...)
 	return parsed.Encode(), parsed.Timeout, nil
@@ -237,10 +239,11 @@ func (c *session) fileRequest(ctx context.Context, o *preparedOrder) (client.Req
 		return waiting.Request, nil
 	}
 	if call.CodeOf(err) == call.Denied && c.access.findUse(o.request.Method) == "read" {
-		err = advise(err, "Use the tool read for this method. If that refuses the call too, tell the person.")
+		err = advise(err, "Use the \"read\" tool for this method. If that refuses the call too, tell the user.")
 	}
 	if call.CodeOf(err) == call.TooMany {
-		err = advise(err, "If too many requests wait, ask the person to approve or reject some; the tool job lists them.")
+		err = advise(err, "If too many requests are pending, ask the user to approve or reject some; the \"job\" "+
+			"tool lists them.")
 	}
 	if err != nil {
 		return client.Request{}, err

@@ -15,8 +15,8 @@ import (
 )
 
 const readHelp = `Calls a read-only method on machines now, such as disk.usage, service.status or log.journal. It needs no
-approval. Equal results are shown once, failures first. If machines take long, the answer has the results so far, and
-the tool job has the rest.`
+approval. Identical results are shown once, failures first. If machines are slow, the response has the results so far;
+get the rest with the "job" tool.`
 
 type readArguments struct {
 	Selection
@@ -58,12 +58,12 @@ func callReadOnly(ctx context.Context, c *session, in readArguments) (any, error
 }
 
 func (c *session) refuseRead(m module.Schema) error {
-	why := "is not among the rights of " + c.access.Operator
+	why := "is not permitted for " + c.access.Operator
 	switch {
 	case m.Effect != module.Read:
 		why = "can change a machine"
 	case slices.Contains(outbound, m.Name):
-		why = "can carry data out of the fleet"
+		why = "can send data out of the fleet"
 	case !isReadable(m):
 		why = "is not offered to assistants"
 	case c.access.findUse(m.Name) == "propose":
@@ -72,7 +72,7 @@ func (c *session) refuseRead(m module.Schema) error {
 
 	err := call.Errorf(call.Denied, "%s %s", m.Name, why)
 	if c.access.findUse(m.Name) == "propose" {
-		return advise(err, "Use the tool propose, so that a person can approve it.")
+		return advise(err, "Use the \"propose\" tool, so that a person can approve it.")
 	}
 	return err
 }
@@ -91,7 +91,7 @@ func (c *session) checkNoApproval(ctx context.Context, o *preparedOrder) error {
 	for _, v := range check.Verdicts {
 		if v.Answer == roster.AnswerApproval {
 			return advise(call.Errorf(call.Denied, "%.300s: %s", v.Machines, v.Reason),
-				"Leave out the machines or arguments that need an approval, or use the tool propose.")
+				"Omit the machines or arguments that need an approval, or use the \"propose\" tool.")
 		}
 	}
 	return nil

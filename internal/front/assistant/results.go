@@ -111,8 +111,8 @@ func (r *foldedResult) buildRow(room int) resultRow {
 
 	isTextCut := row.Reason != r.reason || row.Warning != r.warning
 	if row.Start != "" || row.Unlisted > 0 || isTextCut {
-		row.Cut = fmt.Sprintf("for all machines of this row and all %d bytes of its result, call the tool job with "+
-			"machine %s", r.size, r.names[0])
+		row.Cut = fmt.Sprintf("to get all machines of this row and all %d bytes of its result, call the \"job\" "+
+			"tool with machine %s", r.size, r.names[0])
 	}
 	return row
 }
@@ -167,9 +167,10 @@ func (c *session) showResults(ctx context.Context, info *client.JobInfo, offset 
 	}
 	if info.Open() {
 		answer.Awaited = new(foldNames(job.Awaited()))
-		answer.Next = "The job is still running, so rows may move between pages. Call the tool job with its id and wait."
+		answer.Next = "The job is still running, so rows may move between pages. Call the \"job\" tool with its id " +
+			"and \"wait\"."
 		if r := info.Rollout; r != nil && (r.Now.Step == rollout.Ask || r.Now.Step == rollout.Paused) {
-			answer.Next = "The next stage waits for a person, who runs: dominion job resume " + answer.Job
+			answer.Next = "The next stage will not start until a person runs: dominion job resume " + answer.Job
 		}
 	}
 
@@ -216,8 +217,8 @@ func (c *session) showWholeResult(ctx context.Context, info *client.JobInfo, mac
 		return nil, err
 	}
 	if own == nil {
-		return nil, advise(call.Errorf(call.NotFound, "the job has no result of a machine named %.80q", machine),
-			"Call the tool job without machine to see its machines.")
+		return nil, advise(call.Errorf(call.NotFound, "the job has no result for a machine named %.80q", machine),
+			"Call the \"job\" tool without \"machine\" to see its machines.")
 	}
 
 	var names []string
@@ -241,7 +242,8 @@ func (c *session) showWholeResult(ctx context.Context, info *client.JobInfo, mac
 func cutPiece(whole string, offset int) (*pieceAnswer, error) {
 	const reserve = 200 // for the other fields
 	if offset < 0 || offset >= len(whole) || !utf8.RuneStart(whole[offset]) {
-		return nil, call.Errorf(call.Invalid, "offset %d: give 0, or the next_offset of the previous piece", offset)
+		return nil, call.Errorf(call.Invalid, "offset %d is not valid; use 0, or the next_offset of the previous "+
+			"piece", offset)
 	}
 
 	answer := &pieceAnswer{Bytes: len(whole), Text: takePrefix(whole[offset:], maxAnswer-reserve)}

@@ -36,7 +36,7 @@ func TestServerOutlastsABadLineAndAnswersBeforeItsInputEnds(t *testing.T) {
 		`{"id":7,"method":"ping"}`: `"id":7,"error":{"code":-32600`,
 		`{"jsonrpc":"2.0","id":{},"method":"ping"}`: `"id":null,"error":{"code":-32600`,
 		"[]":                                  `"id":null,"error":{"code":-32600`,
-		strings.Repeat(" ", 5<<20) + lastCall: "at most 2 MiB",
+		strings.Repeat(" ", 5<<20) + lastCall: "the limit is 2 MiB",
 		" ":                                   "",
 	} {
 		out := serveInput(t, "\ufeff"+hello+line+"\n"+lastCall)

@@ -103,5 +103,5 @@ func (c *Console) buildMap(ctx context.Context, _ *request) (outcome, error) {
 	if err != nil {
 		return outcome{}, err
 	}
-	return q.report(admin.DescribeBuiltMap(m), nil)
+	return q.report(admin.DescribeBuiltMap(m, "not responding"), nil)
 }

@@ -104,7 +104,7 @@ func listMachineSituations() []situation {
 		command: "maintenance set m01 --for 1h --reason disk",
 		page:    "/machines/m01", route: "/maintenance", button: "Start maintenance",
 		fields: map[string]string{"for": "1h", "reason": "disk"}, asks: true,
-		says: "only those with always follow", state: "maintenance list", want: "m01 .* root +disk",
+		says: "only the cleanup steps .always. run", state: "maintenance list", want: "m01 .* root +disk",
 	}, {
 		name: "shorten a maintenance despite strict_orders", meanwhile: runLines(first),
 		configure: func(_ *testing.T, cfg *settings.Config) { cfg.StrictOrders = true },
@@ -161,7 +161,7 @@ func listJoiningSituations() []situation {
 		},
 		command: "cert sign m01 --fingerprint {key} --replace",
 		page:    "/joining", route: "/joining/sign", button: "Replace", asks: true,
-		says: "somebody is posing as it", state: "cert list m01", want: "revoked",
+		says: "somebody is impersonating it", state: "cert list m01", want: "revoked",
 	}, {
 		name: "reject a request", prepare: func(tr *trial) { tr.askToJoin("web1") },
 		command: "cert reject web1 --fingerprint {key}", page: "/joining", route: "/joining/reject", button: "Reject",
@@ -182,7 +182,7 @@ func listJoiningSituations() []situation {
 	}, {
 		name: "make an install line", command: "token create --install",
 		page: "/joining", route: "/joining/line", button: "Create install command",
-		shows: "Keep it secret: it adds 100 machines named '*'", says: "curl", state: "token list", want: "100",
+		shows: "Keep it secret: it can add 100 machines named '*'", says: "curl", state: "token list", want: "100",
 	}}
 }
 
@@ -217,7 +217,7 @@ func listOtherSituations() []situation {
 			tr.Await(1)
 		},
 		command: "map build --append", page: "/map", route: "/map/build", button: "Add new machines to the map",
-		says: "1 silent\n.*dc1", state: "map show", want: "dc1",
+		shows: "1 not responding", says: "1 silent\n.*dc1", state: "map show", want: "dc1",
 	}, {
 		name: "verify the log", command: "audit verify",
 		page: "/audit", route: "/audit/verify", button: "Verify the log",

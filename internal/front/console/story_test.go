@@ -42,7 +42,7 @@ func (s story) run(args ...string) string { return runProgram(s.t, s.tree.Top.St
 func (s story) answer(key string) string {
 	s.t.Helper()
 	*s.asked++
-	question := s.console.awaitText(`(?s)The page asks for:(.*?)Press y`, *s.asked)
+	question := s.console.awaitText(`(?s)The browser requests this action:(.*?)Press y`, *s.asked)
 	s.await("#notice", "Confirm it in the terminal")
 	s.console.Type(key)
 	return question

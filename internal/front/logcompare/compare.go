@@ -59,20 +59,21 @@ func (d *Report) String() string {
 	}
 	fmt.Fprintf(&b, "%d records of %s compared", d.Records, phrase.Plural(d.Minions, "machine"))
 	if d.Older > 0 {
-		fmt.Fprintf(&b, "; %d are older than what the overlord's log keeps", d.Older)
+		fmt.Fprintf(&b, "; %d are older than the overlord's oldest retained record", d.Older)
 	}
 	if d.Explained > 0 {
 		fmt.Fprintf(&b, "; %d explained by a restore", d.Explained)
 	}
 	if d.Earlier > 0 {
-		fmt.Fprintf(&b, "; %s of an earlier machine named %s", phrase.Plural(d.Earlier, "answer"), ui.EscapeLine(d.Replaced))
+		fmt.Fprintf(&b, "; %s from an earlier machine named %s",
+			phrase.Plural(d.Earlier, "result"), ui.EscapeLine(d.Replaced))
 	}
 	if d.Silent != "" {
-		b.WriteString("; not connected, so not compared: " + ui.EscapeLine(d.Silent))
+		b.WriteString("; offline, so not compared: " + ui.EscapeLine(d.Silent))
 	}
 	b.WriteByte('\n')
 	if d.Subs != "" {
-		fmt.Fprintf(&b, "the machines below %s are left out; for each of these sub-overlords run: "+
+		fmt.Fprintf(&b, "the machines below %s were not compared; for each of these sub-overlords run: "+
 			"dominion audit verify --fleet --overlord ADDRESS\n", ui.EscapeLine(d.Subs))
 	}
 	return b.String()
@@ -236,16 +237,19 @@ func readLog(
 	}
 	if tree.Size() != head.Size || tree.Root() != head.Root {
 		return fmt.Errorf(
-			"the overlord's log does not verify: its %d records are not the %d that its checkpoint signs", tree.Size(), head.Size)
+			"the overlord's log does not verify: its %d records do not match the %d records of its signed checkpoint",
+			tree.Size(), head.Size)
 	}
 	if emptied := empty.lastUnexplained() + 1; emptied > below {
 		// Content removed during the read is logged after head, in a record that is not verified yet.
 		if d, err := FindRemoval(ctx, conn, uint64(emptied-1)); err != nil {
 			return err
 		} else if d != nil && d.Index >= uint64(head.Size) {
-			return call.Errorf(call.Busy, "the content of old records was removed meanwhile; verify again")
+			return call.Errorf(call.Busy, "the content of old records was removed during the verification; run it "+
+				"again")
 		}
-		return fmt.Errorf("record %d does not verify: its content was removed, and no record says so", emptied-1)
+		return fmt.Errorf("record %d does not verify: its content was removed, but the removal was not recorded",
+			emptied-1)
 	}
 	return nil
 }

@@ -120,11 +120,12 @@ func TestComparison(t *testing.T) {
 			id := call.NewJobID(c.order.IssuedAt.Add(-20 * 24 * time.Hour))
 			c.emptied, c.told.Job, c.order, c.results = c.order.IssuedAt.Add(-10*24*time.Hour), id[:], nil, nil
 		}, "web1 ran test.ping by operator alice in job"},
-		{"another method", func(c *fleetCase) { c.told.Method = "command.run" }, "has another order there"},
-		{"other arguments", func(c *fleetCase) { c.told.ArgsDigest = []byte("x") }, "has another order there"},
+		{"another method", func(c *fleetCase) { c.told.Method = "command.run" }, "has a different order for that job"},
+		{"other arguments", func(c *fleetCase) { c.told.ArgsDigest = []byte("x") }, "has a different order for " +
+			"that job"},
 		{"another output", func(c *fleetCase) { c.results.OutputSha256 = []byte("other") }, "a different result"},
-		{"another code", func(c *fleetCase) { c.told.Code = uint32(call.Failed) }, `ended job`},
-		{"an invented answer", func(c *fleetCase) { c.told = nil }, "its own log does not have that job"},
+		{"another code", func(c *fleetCase) { c.told.Code = uint32(call.Failed) }, `but the overlord recorded`},
+		{"an invented answer", func(c *fleetCase) { c.told = nil }, "own log does not have that job"},
 		{"an answer older than the log", func(c *fleetCase) {
 			c.told, c.log.first = nil, 7
 			c.records = []*audit.MinionRecord{{TimeMs: c.order.IssuedAt.Add(time.Minute).UnixMilli(), Overlord: testOverlord}}
@@ -140,7 +141,8 @@ func TestComparison(t *testing.T) {
 			c.told.Code = uint32(call.Unknown)
 			c.records = append(c.records, c.told)
 		}, ""},
-		{"a loss of another method", func(c *fleetCase) { c.told.Code, c.told.Method = uint32(call.Unknown), "command.run" }, "has another order there"},
+		{"a loss of another method",
+			func(c *fleetCase) { c.told.Code, c.told.Method = uint32(call.Unknown), "command.run" }, "has a different order for that job"},
 		{"a loss without an order", func(c *fleetCase) {
 			c.order, c.results, c.told.Code, c.told.Operator = nil, nil, uint32(call.Unknown), ""
 		}, "web1 ran test.ping by operator unknown in job"},
@@ -180,8 +182,10 @@ func TestComparisonOfTheFuncFace(t *testing.T) {
 		want     string
 	}{
 		{"equal", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 6, MinionLog: "a"}, 1, ""},
-		{"another call", &audit.Record{Actor: "minion/web1", MinionLeaf: append(leaf[:len(leaf):len(leaf)], 0x60, 2), MinionIndex: 6, MinionLog: "a"}, 1, "web1: record 17 has a call"},
-		{"another place", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 5, MinionLog: "a"}, 1, "something else in that place (5)"},
+		{"another call", &audit.Record{Actor: "minion/web1",
+			MinionLeaf: append(leaf[:len(leaf):len(leaf)], 0x60, 2), MinionIndex: 6, MinionLog: "a"}, 1, "web1: record 17 shows a call"},
+		{"another place", &audit.Record{Actor: "minion/web1",
+			MinionLeaf: leaf, MinionIndex: 5, MinionLog: "a"}, 1, "a different record at index 5"},
 		{"an older log", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 6, MinionLog: "b"}, 0, ""},
 		{"dropped there", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 4, MinionLog: "a"}, 0, ""},
 		{"not there yet", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 7, MinionLog: "a"}, 0, ""},
@@ -302,9 +306,11 @@ func TestMinionLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			o.Records[1] = base64.StdEncoding.EncodeToString(b)
-		}, "another root"},
+		}, "differs from the signed hash"},
 		{"a record that is none", func(_ *minionLog, o *minion.LogOut, _ *call.Result) { o.Records[0] = "/w==" }, "record 0"},
-		{"records left out", func(_ *minionLog, o *minion.LogOut, _ *call.Result) { o.Records = nil }, "under a signed head"},
+		{"records left out",
+			func(_ *minionLog, o *minion.LogOut, _ *call.Result) { o.Records = nil }, "but its signed checkpoint " +
+				"covers"},
 		{"a gap", func(l *minionLog, _ *minion.LogOut, _ *call.Result) { l.started, l.next = true, 2 }, "lost records"},
 		{"an error", func(_ *minionLog, _ *minion.LogOut, r *call.Result) { r.Code = call.Timeout }, "time-out"},
 		{"cut", func(_ *minionLog, _ *minion.LogOut, r *call.Result) { r.Cut = 1 }, "cannot be read"},
@@ -374,7 +380,8 @@ func TestReadLogWhilePruned(t *testing.T) {
 		return readLog(t.Context(), &client.Conn{Audit: apipbconnect.NewAuditServiceClient(s.Client(), s.URL)}, head,
 			func(int64, *audit.Record) {}, func(*audit.Tree) {})
 	}
-	if err := read(); err == nil || !strings.Contains(err.Error(), "its content was removed, and no record says so") {
+	if err := read(); err == nil || !strings.Contains(err.Error(), "its content was removed, but the removal was "+
+		"not recorded") {
 		t.Errorf("without a word about it: %v", err)
 	}
 	add(&l, &audit.Record{TimeMs: 3, Action: audit.ActionPrunedRecords, Pruned: &auditpb.Pruned{Records: 1}})

@@ -205,7 +205,7 @@ func (c *comparison) record(index int64, r *audit.Record) {
 	case r.GetOrder() != nil:
 		o, err := call.ParseOrder(r.GetOrder().GetOrder())
 		if err != nil {
-			c.differ(at, "record %d holds an order that cannot be read: %v", index, err)
+			c.differ(at, "record %d contains an order that cannot be read: %v", index, err)
 			return
 		}
 		job, part = o.Job, &audit.Record{Order: &auditpb.Order{Order: r.GetOrder().GetOrder()}}
@@ -216,7 +216,7 @@ func (c *comparison) record(index int64, r *audit.Record) {
 		return
 	default:
 		if _, err := target.Expand(p.GetNames()); err != nil {
-			c.differ(at, "record %d holds results of machines that cannot be read: %v", index, err)
+			c.differ(at, "record %d contains results whose machine names cannot be read: %v", index, err)
 			return
 		}
 		job, part = call.JobID(p.GetJob()), &audit.Record{Results: &auditpb.Results{Names: p.GetNames(), Code: p.GetCode(), OutputSha256: p.GetOutputSha256()}}
@@ -243,7 +243,8 @@ func (c *comparison) compareRecord(s spooled) error {
 		for name, t := range c.ran[o.Job] {
 			t.matched = true
 			if t.rec.GetMethod() != o.Method || !outcomeUnknown(t.rec) && string(t.rec.GetArgsDigest()) != string(o.ArgsDigest[:]) {
-				c.differ(at, "%s ran %s in job %s, and the overlord's log has another order there: %s", name, t.rec.GetMethod(), o.Job, o.Method)
+				c.differ(at, "%s ran %s in job %s, but the overlord's log has a different order for that job: %s",
+					name, t.rec.GetMethod(), o.Job, o.Method)
 			}
 		}
 		return nil
@@ -271,8 +272,8 @@ func (c *comparison) compareFuncCall(index int64, r *audit.Record) {
 	own, err := c.hashOf(l, r.GetMinionIndex())
 	c.err = errors.Join(c.err, err)
 	if own != audit.LeafHash(r.GetMinionLeaf()) {
-		const text = "%s: record %d has a call on its Func interface, " +
-			"and its own log has something else in that place (%d)"
+		const text = "%s: record %d shows a call to the machine's Func interface, but the machine's own log has a " +
+			"different record at index %d"
 		f := forgotten{index, r.GetTimeMs(), fmt.Sprintf(text, name, index, r.GetMinionIndex())}
 		if len(l.funcCalls) < maxLog {
 			l.funcCalls = append(l.funcCalls, f)
@@ -328,7 +329,8 @@ func (c *comparison) result(at logPlace, timeMs int64, job call.JobID, name stri
 		case c.excuses.beforeNewHost(l, index, time.UnixMilli(o.at)):
 			c.earlier[name]++
 		default:
-			const text = "%s: the overlord records its answer to job %s (%s), and its own log does not have that job"
+			const text = "%s: the overlord recorded a result for job %s (%s), but the machine's own log does not " +
+				"have that job"
 			c.addForgotten(l, forgotten{at.index, timeMs, fmt.Sprintf(text, name, job, o.method)})
 		}
 		return
@@ -339,9 +341,9 @@ func (c *comparison) result(at logPlace, timeMs int64, job call.JobID, name stri
 	switch said := call.Code(t.rec.GetCode()); {
 	case outcomeUnknown(t.rec): // it may have answered before
 	case said != code:
-		text = fmt.Sprintf("%s ended job %s with %q, and the overlord records %q", name, job, said, code)
+		text = fmt.Sprintf("%s finished job %s with %q, but the overlord recorded %q", name, job, said, code)
 	case digestOf(t.rec.GetOutputSha256()) != output:
-		text = fmt.Sprintf("%s answered job %s with a different result than the overlord records", name, job)
+		text = fmt.Sprintf("%s finished job %s with a different result than the overlord recorded", name, job)
 	}
 
 	switch {
@@ -441,7 +443,8 @@ func (c *comparison) unordered() {
 				c.older++
 				c.compared--
 			default:
-				c.differ(logPlace{atTheEnd, t.rec.GetTimeMs()}, "%s ran %s by operator %s in job %s, and the overlord's log has no such order",
+				c.differ(logPlace{atTheEnd, t.rec.GetTimeMs()}, "%s ran %s by operator %s in job %s, but the "+
+					"overlord's log has no such order",
 					name, t.rec.GetMethod(), cmp.Or(t.rec.GetOperator(), "unknown"), job)
 			}
 		}

@@ -114,7 +114,7 @@ func minionKey(trust *pki.Trust, m *apipb.Minion) (*ecdsa.PublicKey, error) {
 		want.Role = pki.Overlord
 	}
 	if v.Identity != want || !ok {
-		return nil, fmt.Errorf("the certificate shown for it belongs to %s", v.Identity)
+		return nil, fmt.Errorf("the certificate that the overlord presented for it belongs to %s", v.Identity)
 	}
 	return key, nil
 }
@@ -162,7 +162,7 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 		}
 		l := byName[r.Machine]
 		if l == nil {
-			return call.Errorf(call.Internal, "%q answered although it was not asked", r.Machine)
+			return call.Errorf(call.Internal, "unexpected response from %q, which was not queried", r.Machine)
 		}
 		delete(byName, r.Machine)
 		if err := l.take(r); err != nil {
@@ -175,11 +175,11 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 // take verifies one page and adds it to the log.
 func (l *minionLog) take(r call.Result) error {
 	if r.Code != call.OK {
-		return fmt.Errorf("its log was not read: %s", ui.EscapeLine(phrase.Reason(r.Code, r.Detail)))
+		return fmt.Errorf("its log could not be retrieved: %s", ui.EscapeLine(phrase.Reason(r.Code, r.Detail)))
 	}
 	var out minion.LogOut
 	if err := json.Unmarshal(r.Output, &out); err != nil || r.Cut > 0 {
-		return fmt.Errorf("its log cannot be read (%d bytes were not kept): %v", r.Cut, err)
+		return fmt.Errorf("its log cannot be read (%d bytes were truncated): %v", r.Cut, err)
 	}
 	signed, err := out.SignedHead()
 	if err != nil {
@@ -209,9 +209,11 @@ func (l *minionLog) take(r call.Result) error {
 	l.next = l.tree.Size()
 	switch {
 	case l.next == head.Size && l.tree.Root() != head.Root:
-		return fmt.Errorf("its log does not verify: the %d records have another root than the signed one", head.Size)
+		return fmt.Errorf("its log does not verify: the root hash of its %d records differs from the signed hash",
+			head.Size)
 	case l.next > head.Size, l.next < head.Size && len(page.Leaves) == 0:
-		return fmt.Errorf("its log does not verify: %d records under a signed head of %d", l.next, head.Size)
+		return fmt.Errorf("its log does not verify: it has %d records, but its signed checkpoint covers %d",
+			l.next, head.Size)
 	}
 	l.done = l.next == head.Size
 	if !l.done && l.records >= maxLog {

@@ -59,7 +59,7 @@ func newSpool() (*spool, error) {
 		f, err = os.CreateTemp("", "dominion-verify-")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make a file for the comparison: %w", err)
+		return nil, fmt.Errorf("create a temporary file for the comparison: %w", err)
 	}
 	if err := os.Remove(f.Name()); err != nil { // leaves no file behind, even after a crash
 		return nil, errors.Join(err, f.Close())
@@ -72,7 +72,7 @@ func (s *spool) close() error { return s.file.Close() }
 // write appends b to the file and returns its offset.
 func (s *spool) write(b []byte) (at int64, err error) {
 	if _, err := s.file.WriteAt(b, s.end); err != nil {
-		return 0, fmt.Errorf("write the file for the comparison: %w", err)
+		return 0, fmt.Errorf("write the temporary file for the comparison: %w", err)
 	}
 	at = s.end
 	s.end += int64(len(b))
@@ -107,7 +107,7 @@ func (s *spool) each(p *spoolPart, take func(spooled) error) error {
 	for _, b := range p.blocks {
 		buf := make([]byte, b.size)
 		if _, err := io.ReadFull(io.NewSectionReader(s.file, b.at, int64(b.size)), buf); err != nil {
-			return fmt.Errorf("read the file for the comparison: %w", err)
+			return fmt.Errorf("read the temporary file for the comparison: %w", err)
 		}
 		if err := eachSpooled(buf, take); err != nil {
 			return err

@@ -44,8 +44,8 @@ type Revert struct {
 
 // String describes the explanation in one line, which is not escaped.
 func (r *Revert) String() string {
-	text := fmt.Sprintf("explained: %s was reverted and lacks %s from %s to %s, says operator %s in job %s",
-		r.Machine, phrase.Plural(r.Answers, "answer"), phrase.StampOf(&r.From), phrase.StampOf(&r.Until),
+	text := fmt.Sprintf("explained: %s was reverted and lost %s from %s to %s, according to operator %s in job %s",
+		r.Machine, phrase.Plural(r.Answers, "result"), phrase.StampOf(&r.From), phrase.StampOf(&r.Until),
 		r.Operator, r.Job)
 	return strings.TrimSuffix(text+": "+r.Comment, ": ")
 }
@@ -167,7 +167,7 @@ func FindGap(
 	case err != nil:
 		return Gap{}, err
 	case len(silent) > 0:
-		return Gap{}, fmt.Errorf("%s is offline; repeat this when it is connected", machine)
+		return Gap{}, fmt.Errorf("%s is offline; try again when it is online", machine)
 	case len(c.logs) != 1:
 		return Gap{}, call.Errorf(call.NoMatch,
 			"this overlord has no machine %q; for one below a sub-overlord, add --overlord with that address", machine)

@@ -47,7 +47,7 @@ func filterConfig(content []byte, isAgent bool) []byte {
 
 	var out bytes.Buffer
 	if e, ok := errors.AsType[*config.Error](err); ok { // Its text quotes the file.
-		fmt.Fprintf(&out, "# Line %d has a mistake; dominion config check says which.\n", e.Line)
+		fmt.Fprintf(&out, "# Line %d has an error; for details, run dominion config check.\n", e.Line)
 	}
 	if len(content) > config.MaxSize {
 		return out.Bytes()

@@ -43,7 +43,7 @@ func readJournal(ctx context.Context, unit string) ([]byte, error) {
 
 	out := filterJournal(listed)
 	if len(out) == 0 {
-		return nil, errors.New("the journal has no entries of " + unit + " that this user may read")
+		return nil, errors.New("the journal has no entries for " + unit + " that this user may read")
 	}
 	return out, nil
 }

@@ -83,8 +83,8 @@ func listIncluded(paths []string) (sources []source) {
 	return sources
 }
 
-const preface = `This is a support bundle of Dominion. It has only fields that cannot hold a secret.
-Of free text, such as an error, it has only known phrases, with "..." for the rest.
+const preface = `This is a support bundle of Dominion. It contains only fields that cannot hold a secret.
+In free text, such as errors, only known phrases are kept; the rest is replaced by "...".
 `
 
 // WriteArchive writes the collected files as a tar.gz archive, with a README.txt that names the missing ones.

@@ -68,13 +68,13 @@ provision: {kernel_args: password=hunter2}
 `
 	got := filterConfig([]byte(overlord), false)
 	wantKept(t, "overlord.yaml", got, "name: dc1\n", "store: ... # PostgreSQL", "names: dc1.example.org", "pin: ...",
-		"sso.client_secret: ...", "hooks.timeout: 5s", "Line 9 has an unknown key", "has a mistake")
+		"sso.client_secret: ...", "hooks.timeout: 5s", "Line 9 has an unknown key", "has an error")
 
 	agent := "overlords: [dc1:51235]\nproxy: hunter2\ntoken_file: hunter2\n" +
 		"events: [{name: db, check: [check_pgsql, -p, hunter2], text: hunter2}]\nchecks: {commands: [[x, hunter2]]}\n"
 	wantKept(t, "minion.yaml", filterConfig([]byte(agent), true), "overlords: dc1:51235", "events.name: db")
 	wantKept(t, "agent.yaml", filterConfig([]byte("overlords: [dc1:51235]\n"), false), "overlords: dc1:51235")
-	wantKept(t, "a broken file", filterConfig([]byte("name: x\nstore: 'hunter2\n"), false), "has a mistake")
+	wantKept(t, "a broken file", filterConfig([]byte("name: x\nstore: 'hunter2\n"), false), "has an error")
 }
 
 // writeLog logs a secret in each way in which a daemon could.

@@ -48,7 +48,7 @@ func TestFreezeUndrainsAndRevocationAlerts(t *testing.T) {
 		revoked.awaitPatching(6)
 		s.root.do("events").lacks("cleanup")
 		s.root.do("maintenance web1 --for 1h").
-			prints("the run of schedule revoked on web1", "only those with always follow")
+			prints("the run of schedule revoked on web1", "only the cleanup steps (always) run")
 		s.root.do("cert revoke operator/bob").prints("NO CLEANUP", "the run of schedule revoked on web[1-6]")
 		s.awaitStepsStopped(true, agents...)
 		revoked.patch.Release()

@@ -33,7 +33,7 @@ func TestRemovalAtTheTopTakesNoSilentSiteForOneWithoutEntries(t *testing.T) {
 				top.root.ends(status, line).tells("no answer from dc1")
 			}
 			top.root.do("label remove m01 env").neverTells("dc1")
-			top.root.do("cert pending").tells("it is unknown whether requests wait at dc1")
+			top.root.do("cert pending").tells("cannot determine whether requests are pending at dc1")
 			top.root.try("status").prints("0 requests for certificates; unknown at dc1")
 		})
 	}

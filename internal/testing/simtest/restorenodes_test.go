@@ -245,7 +245,7 @@ func checkRelease(s *site, servers *installations, confirm string) {
 	db2.wantAnswer("is held")
 	unknown.wantAnswer("waiting for approval")
 	diskless.wantAnswer("is provisioned")
-	s.root.do("recover").prints("db[1,2] held", "provision.approve suspended").lacks("to do it")
+	s.root.do("recover").prints("db[1,2] held", "provision.approve suspended").lacks("to proceed")
 	s.root.do("status").prints("db[1,2] held", "provision.approve suspended")
 
 	s.root.typeAdvice(confirmed, `recover --confirm --keep \S+`).prints("provision.approve kept", "recovered")
@@ -310,7 +310,7 @@ func TestLostChangesOfPeopleOutlastEnrolmentsAndACutIsNamed(t *testing.T) {
 		s.bubble.Pass(time.Minute)
 		s.root.do("recover").
 			prints("labels.set m01, by local/root", "labels.set new20, by token/", "g29").
-			prints("is cut", "these kinds: by-token, groups.set\n")
+			prints("is truncated", "these kinds may be missing: by-token, groups.set\n")
 	})
 }
 

@@ -46,7 +46,8 @@ func TestRenameNamesItsSchedules(t *testing.T) {
 		}
 
 		s.root.try("minions rename m02 pg2").exits(3).tells("the schedule listed names m02")
-		s.root.do("minions rename m01 shop1").tells("gains the schedule gained", "loses the schedule pattern",
+		s.root.do("minions rename m01 shop1").tells("the schedule gained will apply", "the schedule pattern will no "+
+			"longer apply",
 			"dominion schedule sign grouped")
 		s.root.sees("status", "grouped lacks shop1")
 		s.root.sees("status", "pattern has lost shop1").prints("schedule sign pattern")
@@ -76,7 +77,7 @@ func TestSchedulesFollowChangesAtASubOverlord(t *testing.T) {
 		s.root.do("schedule pause listed")
 		alice.try(rename).exits(3).tells("the schedule listed names low-1")
 		s.root.do("schedule stop listed")
-		alice.do(rename).tells("loses the schedule pattern")
+		alice.do(rename).tells("the schedule pattern will no longer apply")
 		s.root.sees("status", "pattern has lost low-11")
 		s.root.sees("status", "all lacks low-11")
 		s.root.do("schedule sign all").tells("all gains low-11")

@@ -169,7 +169,7 @@ func TestMaintenanceNamesTheRunOfAMachineThatItsSiteCannotReach(t *testing.T) {
 		f.wantSchedule("web1 web2 web3 web4")
 		f.agents["web3"].stop()
 		f.bubble.Pass(15 * time.Second) // The others have reported the next slot, so its run is open.
-		top.root.do("maintenance set web2,web3 --for 1h").prints("on web3, not reached")
+		top.root.do("maintenance set web2,web3 --for 1h").prints("on web3 (could not be notified)")
 	})
 }
 
@@ -235,7 +235,7 @@ func TestRemovingASiteStopsItsWholeBranch(t *testing.T) {
 	for _, tt := range []struct{ line, prints, left string }{
 		{line: "machines remove east", prints: "overlords below it: deep", left: "web1 web4"},
 		{line: "cert revoke overlord/east", prints: "overlords below it: deep", left: "web1 web4"},
-		{line: "machines remove deep", prints: "the way through it to web3", left: "web1 web2 web4"},
+		{line: "machines remove deep", prints: "the route through this sub-overlord to web3", left: "web1 web2 web4"},
 	} {
 		t.Run(tt.line, func(t *testing.T) {
 			simulate(t, func(_ *testing.T, top *site) {
@@ -257,7 +257,7 @@ func TestRemovingASiteNamesWhatItCannotReach(t *testing.T) {
 		top.login("alice").do("run web3 --at +10m --context alice --overlord "+f.deep.Address+" --shell --", local.Line)
 		f.bubble.Pass(newsTime)
 		f.east.silence(f.deep)
-		top.root.do("machines remove east").prints("MAY RUN", "on deep,web3, not reached")
+		top.root.do("machines remove east").prints("MAY RUN", "on deep,web3 (could not be notified)")
 		if got := f.listRunning(); got != "web1 web3 web4" {
 			t.Errorf("the schedule runs on %q; want it only on the machine that was named, and outside the branch", got)
 		}
@@ -292,8 +292,8 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 
 		f.east.root.do("cert sign web2")
 		f.east.root.do("label set web2 env=prod")
-		top.root.do("machines remove web5").prints("MAY RUN", "on web5, not reached")
-		top.root.do("machines remove web6,web7 --yes").prints("MAY RUN", "on web[6,7], not reached")
+		top.root.do("machines remove web5").prints("MAY RUN", "on web5 (could not be notified)")
+		top.root.do("machines remove web6,web7 --yes").prints("MAY RUN", "on web[6,7] (could not be notified)")
 		top.restart()
 		f.bubble.Pass(time.Minute)
 		f.wantSchedule("web1 web2 web3 web4")

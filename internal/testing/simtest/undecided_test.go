@@ -115,7 +115,8 @@ func TestListsCoverTheTreeOrNameTheSites(t *testing.T) {
 			top.root.do(list).prints("SITE", "web1", "east").neverTells("left out")
 			top.root.do(list+" -o json").prints(`"site`, "east")
 			top.root.do(list+" -o csv").prints("site", "east")
-			top.root.do(list+" --delegate=false").lacks("SITE", "web1").tells("left out what was set at east,west")
+			top.root.do(list+" --delegate=false").lacks("SITE", "web1").tells("left out the entries that were set " +
+				"at east,west")
 			top.root.do(list + " --delegate=false -o csv").lacks("site")
 			east.root.do(list).prints("web1").lacks("SITE").neverTells("left out")
 		}

@@ -179,7 +179,8 @@ func TestFleetHookAddWithoutANewOverlord(t *testing.T) {
 	s.install(program.Today(t))
 	s.login("alice").ends(1, "hook add slack https://chat.onion/").tells("too old", "upgrade it")
 	s.root.do("hook add slack " + web.URL + " --config " + config).prints("added slack")
-	s.root.do("hook test slack --config "+config).prints("sent a test").tells("sends the test itself", "too old")
+	s.root.do("hook test slack --config "+config).prints("sent a test").tells("sending the test from this command",
+		"too old")
 
 	for _, path := range []string{settings.DefaultConfig, settings.DefaultState} {
 		if _, err := os.Stat(path); err == nil {

@@ -131,7 +131,7 @@ func TestFleetLiveGroups(t *testing.T) {
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "policy: "+rights+"\n"))
 	s.minion("m01")
 	s.await(1)
-	s.root.do("group set fixed m*").tells("1 machine, fixed", "--dynamic")
+	s.root.do("group set fixed m*").tells("1 machine in a static group", "--dynamic")
 	s.root.do("group set live m*!m03 --live")
 	s.root.do("group set facts m* --live --where facts.cpu.count>0")
 	s.root.do("group add other nosuch").tells("not enrolled: nosuch")

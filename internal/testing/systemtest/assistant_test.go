@@ -45,14 +45,14 @@ func TestFleetAssistantGetsErrorsWithANextStepAndItsServerKeepsRunning(t *testin
 	for _, tt := range [][3]string{
 		{"read", `{"method": "test.ping"}`, "target is required"},
 		{"read", `{"target": ["web1"], "method": "test.ping"}`, "target has the wrong type"},
-		{"read", `{"target": "*", "exclude": "web1", "method": "test.ping"}`, "there is no argument"},
+		{"read", `{"target": "*", "exclude": "web1", "method": "test.ping"}`, "unknown argument"},
 		{"read", `{"target": "web1,web9", "method": "test.ping"}`, "no machine is named web9"},
 		{"read", `{"target": "db*", "method": "test.ping"}`, "matches"},
 		{"read", `{"target": "*", "method": "disk.usag"}`, "did you mean disk.usage"},
 		{"read", `{"target": "*", "method": "file.stat", "args": {"pat": "/"}}`, "to see its arguments"},
 		{"read", `{"target": "*", "method": "command.run", "args": {"argv": ["true"]}}`, "can change a machine"},
-		{"read", `{"target": "*", "method": "network.resolve", "args": {"name": "localhost"}}`, "carry data out"},
-		{"read", `{"target": "*", "method": "log.tail", "args": {"path": "/etc/passwd"}}`, "not among the rights"},
+		{"read", `{"target": "*", "method": "network.resolve", "args": {"name": "localhost"}}`, "send data out"},
+		{"read", `{"target": "*", "method": "log.tail", "args": {"path": "/etc/passwd"}}`, "is not permitted for"},
 		{"read", `{"target": "*", "method": "package.pending", "args": {"refresh": true}}`, "args.refresh"},
 		{"propose", `{"target": "*", "method": "reboot.now", "reason": "x"}`, "can only read"},
 		{"machines", `{"target": "*", "where": "facts.os ="}`, "Correct the arguments"},
@@ -85,7 +85,7 @@ func TestFleetAssistantGetsErrorsWithANextStepAndItsServerKeepsRunning(t *testin
 	s.setPolicy("- {operators: '*', methods: '*', targets: '*'}")
 	c.fails("read", ping, "administrative rights")
 	s.bot.run("mcp").exits(1).tells("policy line 1", "dominion mcp setup").silent()
-	s.root.run("mcp").exits(1).tells("root's socket").silent()
+	s.root.run("mcp").exits(1).tells("root's local socket").silent()
 }
 
 func TestFleetAssistantReadsNoJobOfAPersonAndProposesNoLikelyMistake(t *testing.T) {
@@ -106,7 +106,7 @@ func TestFleetAssistantReadsNoJobOfAPersonAndProposesNoLikelyMistake(t *testing.
 
 	// Nobody approves this, since it would change the lists of the test's host.
 	const refresh = `"target": "*", "method": "package.pending", "args": {"refresh": true}`
-	c.fails("read", "{"+refresh+"}", "use the tool propose")
+	c.fails("read", "{"+refresh+"}", "arguments that need an approval")
 	c.call("propose", `{"reason": "why", `+refresh+"}", `"state":"waiting"`)
 }
 
@@ -178,7 +178,7 @@ func TestFleetAssistantChangesNothingWithoutAnApproval(t *testing.T) {
 
 	callToolsAtRandom(s, c, ran)
 	c.fails("propose", `{"target": "*", "reason": "x", "method": "test.ping"}`, "would run without an approval")
-	c.fails("propose", `{"target": "*", "reason": "x", "steps": [{"call": "test.ping", "script": "/etc/passwd"}]}`, "no argument")
+	c.fails("propose", `{"target": "*", "reason": "x", "steps": [{"call": "test.ping", "script": "/etc/passwd"}]}`, "unknown argument")
 	useLoginOnCommandLine(s, sub, ran)
 	ran.once(0)
 
@@ -195,7 +195,7 @@ func TestFleetAssistantChangesNothingWithoutAnApproval(t *testing.T) {
 
 	wide := s.version.Succeed(roster.SetKey(s.version.Text, "policy", "[{operators: '*', methods: '*', targets: 'web*'}]"))
 	s.publish(rt.Seal(wide, "alice", "bob"))
-	c.fails("propose", `{"target": "web1", "reason": "x", `+shell+"}", "change machines alone")
+	c.fails("propose", `{"target": "web1", "reason": "x", `+shell+"}", "change machines without approval")
 	ran.once(3)
 }
 
@@ -225,7 +225,7 @@ func TestFleetCheckOfAnAssistantNamesSubOverlordsAndTheOutdatedOnes(t *testing.T
 func TestFleetKeepersAreWarnedThatALeaverNeedsNoApprovalWithoutTheRoster(t *testing.T) {
 	t.Parallel()
 	s := newProposingSite(t)
-	s.bot.do("mcp check").prints("only the overlord counts approvals on web1")
+	s.bot.do("mcp check").prints("the roster is not installed on web1")
 	draft := s.write("draft.yaml", strings.Replace(string(s.version.Text), s.setup.RosterPerson, "", 1))
 	s.bob.do("roster edit --dry-run --file", draft).tells("NO APPROVAL", "(web1)", "operator remove assistant")
 

@@ -41,7 +41,7 @@ func TestFleetAuditAddressAndUntil(t *testing.T) {
 			t.Errorf("%q prints the %s order:\n%s", tt[2:], tt[1], out)
 		}
 	}
-	s.root.run("audit", "list", "--follow", until).exits(2).tells("exclude each other")
+	s.root.run("audit", "list", "--follow", until).exits(2).tells("cannot be used together")
 	for _, commit := range program.Releases(t) {
 		old := *s.root
 		old.binary = program.Release(t, commit)

@@ -153,7 +153,7 @@ func TestFleetRestoredStandbyHostLeavesTheDatabase(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, program.Today(t), 0)
 	first, second := p.hosts[0], p.hosts[1]
-	first.root.run("backup", "backup.tar.gz").exits(0).prints("the root key and all others")
+	first.root.run("backup", "backup.tar.gz").exits(0).prints("the root key and all other keys")
 	second.root.run("backup", "backup.tar.gz").exits(0).prints("the standby host overlord", "without the root key")
 	first.root.run("group", "set", "later", "m01").exits(0)
 

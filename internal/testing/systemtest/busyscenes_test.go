@@ -179,7 +179,7 @@ func (b *busyTree) changeIdentities() {
 	b.awaitRepetitions()
 	gone.stop()
 	low.until("low-3 is offline", func() bool { return !low.machine("low-3").GetConnected() })
-	low.root.do("machines remove low-3").lacks("whether it has moved")
+	low.root.do("machines remove low-3").lacks("whether the machine has moved")
 
 	b.awaitRepetitions()
 	dialled.stop()

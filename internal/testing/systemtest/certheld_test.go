@@ -18,5 +18,5 @@ func TestFleetNameWithTwoRequestsIsLeftAloneOnce(t *testing.T) {
 	s.minion("web2")
 	other.minion("web2")
 	s.until("both ask", func() bool { return strings.Count(s.root.do("cert pending").out.String(), "sha256:") >= 2 })
-	s.root.try("cert sign *").tells("left alone: web2 (")
+	s.root.try("cert sign *").tells("not signed: web2 (")
 }

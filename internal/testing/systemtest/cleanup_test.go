@@ -83,7 +83,8 @@ func TestFleetMaintenanceUndrainsOrNamesOldPrograms(t *testing.T) {
 	job := s.root.do("steps --async " + p.path + all).tells("steps marked with always would be skipped on " +
 		old).word()
 	p.awaitPatching(4)
-	s.root.do("maintenance --for 1h"+all).prints("on low-1,m01: a running step", "NO CLEANUP", "on "+old+": the agent")
+	s.root.do("maintenance --for 1h"+all).prints("on low-1,m01: the current step", "NO CLEANUP", "on "+
+		old+": the agent")
 
 	// Neither the restarts nor the repeated stop make it final.
 	s.overlord.kill()
@@ -119,7 +120,7 @@ func TestFleetMaintenanceUndrainsDespiteRestarts(t *testing.T) {
 	p := s.writePatchFile("patch")
 	job := s.root.do("steps --async " + p.path + all).word()
 	p.awaitPatching(2)
-	s.root.do("maintenance --for 1h" + all).prints("on low-1,m01: a running step").lacks("NO CLEANUP")
+	s.root.do("maintenance --for 1h" + all).prints("on low-1,m01: the current step").lacks("NO CLEANUP")
 
 	// Neither the restarts nor the repeated stop make it final.
 	s.overlord.kill()

@@ -175,7 +175,7 @@ func testDelegateDefault(t *testing.T, binary string) {
 	top.overlord.stop()
 	top.up("--autosign", "top-*", "--name", "top", "--config", top.write("delegate.yaml", "delegate: true\n"))
 	top.await(2)
-	top.root.run("status").exits(0).prints("by the map")
+	top.root.run("status").exits(0).prints("using the map")
 	top.root.run("call", "*-1", "test.ping", "--dry-run").exits(0).prints("on 3 machines: low-1,mid-1,top-1")
 	top.root.run("call", "--delegate=false", "*-1", "test.ping", "--dry-run").exits(0).prints("on 1 machine: top-1")
 	top.root.run("call", "*-1", "test.ping").exits(0).prints("low-1,mid-1,top-1 (3): ok: true")

@@ -208,7 +208,7 @@ func TestFleetRestoreLeavesEphemeralMachinesEphemeral(t *testing.T) {
 	s.root.do("call e* test.ping -o json").account("e1", "e2")
 
 	s.root.sees("status", "the ephemeral token "+later.id+" and the labels")
-	s.root.ends(2, "token create --cloud-init --succeeds "+later.id).tells("give --name")
+	s.root.ends(2, "token create --cloud-init --succeeds "+later.id).tells("specify --name")
 	s.root.do("token create --succeeds " + later.id + " --name e*")
 
 	c.Pass(42 * time.Hour)

@@ -318,7 +318,8 @@ func TestFleetDemo(t *testing.T) {
 		}
 	}
 	u.run("demo", "--once").exits(0).within(15*time.Second).
-		prints("12 minions", "web[01-09] (26): Linux", "(exit status 3: incomplete)", "records verified").
+		prints("12 machines and three sites", "web[01-09] (26): Linux", "(exit status 3: incomplete)",
+			"records verified").
 		tells("web01: disk is full", "nosuch: unknown name")
 	nothing("after demo --once")
 

@@ -71,7 +71,7 @@ func TestFleetAgentWithoutInventoryKeepsItsOtherRules(t *testing.T) {
 	s := startSite(t, program.Today(t), 1)
 	s.releasedMinion("m02", program.Release(t, program.Release020))
 	s.await(2)
-	s.root.do("rule set * by-hand --outside files --every 1s").tells("m02 cannot notice")
+	s.root.do("rule set * by-hand --outside files --every 1s").tells("m02 cannot detect")
 	s.root.do("rule set * always --when true --every 1s")
 	s.root.sees("events m02 --open", "always")
 }

@@ -122,7 +122,8 @@ func TestFleetMap(t *testing.T) {
 	dc1.await(1)
 	top.root.run("map", "build", "-a").exits(0).tells("dc1/rack1: connection lost").prints("1 silent")
 	top.wantMap("appended", wholeMap)
-	top.root.run("map", "show").exits(0).prints("rack1: silent, connection lost", "; 2 machines, from the previous map", "rack1-[1,2] (2): not asked, from the previous map")
+	top.root.run("map", "show").exits(0).prints("rack1: silent, connection lost", "; 2 machines, from the "+
+		"previous map", "rack1-[1,2] (2): not checked, copied from the previous map")
 	top.root.run("map", "build").exits(0)
 	top.wantMap("a fresh one", strings.Replace(wholeMap, "rack1:\n        rack1-1: {}\n        rack1-2: {}\n", "rack1: {}\n", 1))
 	top.root.run("map", "build", "-o").exits(0)
@@ -210,10 +211,12 @@ func TestFleetMapConflict(t *testing.T) {
 	dc2.named("web2")
 	dc1.await(1)
 	dc2.await(2)
-	top.root.run("map", "build").exits(0).tells("web1 is not routed, machines with different keys share the name: dc1/web1 sha256:")
+	top.root.run("map", "build").exits(0).tells("web1 is not routed, because machines with different keys share the " +
+		"name: dc1/web1 sha256:")
 	top.wantMap("a conflict", "---\ndc1: {}\ndc2:\n    web2: {}\n")
 	top.root.run("map", "show").exits(0).prints("Not routed, because machines with different keys share the name:\n  web1: dc1/web1 sha256:")
-	top.root.run("map", "route", "web1").exits(0).prints("web1: not routed, machines with different keys share the name: by dc1, by dc2")
+	top.root.run("map", "route", "web1").exits(0).prints("web1: not routed, because machines with different keys " +
+		"share the name: by dc1, by dc2")
 
 	// As Func's command, from the host of the overlord.
 	fm := *top.root

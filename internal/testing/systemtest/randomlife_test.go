@@ -183,7 +183,7 @@ func (l *life) live(steps int, scenes []func(*life) bool) {
 
 // unknownRun matches the difference for a scheduled run of which the overlord lacks the schedule.
 var unknownRun = regexp.MustCompile(
-	`(?m)^(\S+) ran agent.steps by operator (\S+) in job \w+-\w+-8\S+, and the overlord's log has no such order`)
+	`(?m)^(\S+) ran agent.steps by operator (\S+) in job \w+-\w+-8\S+, but the overlord's log has no such order`)
 
 // verifyLogs accepts one kind of difference: a machine that has missed a restore ran the lost schedule of a revoked
 // operator. It drops that schedule when it returns, so the overlord never sees it.

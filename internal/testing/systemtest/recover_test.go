@@ -171,14 +171,14 @@ func TestFleetHeldTimedOrderIsWithdrawn(t *testing.T) {
 		left, _ := filepath.Glob(filepath.Join(dir, "timed", "*"))
 		return len(left) > 0
 	}
-	s.root.sees("recover", "waited at low")
+	s.root.sees("recover", "was pending on low")
 	s.until("it is withdrawn below", func() bool { return !waits(filepath.Join(low.dir, "low-1")) })
 	s.await(2)
 	if !waits(filepath.Join(s.dir, "m01")) {
 		t.Error("m01 lost the order, which root may still keep")
 	}
 	c.Pass(time.Until(at) - 10*time.Second)
-	s.root.sees("recover", "waited at low,m01")
+	s.root.sees("recover", "was pending on low,m01")
 	s.until("it is withdrawn", func() bool { return !waits(filepath.Join(s.dir, "m01")) })
 	never.once(0)
 }
@@ -283,7 +283,7 @@ func TestFleetMissingStoreIsNotReplaced(t *testing.T) {
 	s.awaitHold()
 	bob.run("token", "list").exits(1)
 	s.await(1)
-	s.root.do("recover --confirm").prints("operator/bob", "began empty").lacks("of the backup")
+	s.root.do("recover --confirm").prints("operator/bob", "started with an empty store").lacks("of the backup")
 	bob.run("token", "list").exits(1).tells("revoked")
 	s.root.do("run m01 -- true")
 	s.shell("test ! -e overlord/store.lost")

@@ -26,8 +26,8 @@ func TestFleetRestoreRefusesWhomItDoesNotKnow(t *testing.T) {
 	}
 	s.shell(putBackByHand + "; cd ..; rm -r m02; mv m03 first-m03")
 	s.up()
-	s.root.do("operator remove fred").prints("any that appears is revoked")
-	s.root.do("cert revoke m04").prints("any that appears is revoked")
+	s.root.do("operator remove fred").prints("any such certificate will be revoked")
+	s.root.do("cert revoke m04").prints("any such certificate will be revoked")
 	s.root.sees("recover", "minion/m02")
 	s.root.do("recover --confirm")
 

@@ -81,7 +81,7 @@ func TestFleetRedactionLeavesNoCopy(t *testing.T) {
 		}
 		s.root.do("audit redact "+failed).prints("removed the line", "1 error", "not reached: backups")
 		s.root.do("audit redact " + printed).prints("of output")
-		s.root.do("audit redact " + open).prints("the job is open")
+		s.root.do("audit redact " + open).prints("the job is still running")
 		s.root.do("audit redact " + timed)
 		if got := copies(); len(got) > 0 {
 			t.Errorf("the secret is in %q", got)

@@ -51,16 +51,16 @@ func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 	agent, alice := startReleased(), s.login("alice")
 	s.await(1)
 	alice.ends(1, "audit verify --fleet").prints("does not have that job").tells("audit explain m01")
-	alice.ends(2, "audit explain m01").tells("(command.run)", "give --answers 1")
+	alice.ends(2, "audit explain m01").tells("(command.run)", "add --answers 1")
 	alice.ends(3, "audit explain m01 --answers 1").tells("too old")
 
 	agent.stop()
 	s.await(0)
 	agent = s.minion("m01")
 	s.await(1)
-	alice.ends(1, "audit explain m01 --since "+time.Now().Format(time.RFC3339Nano)).tells("lacks no answer")
+	alice.ends(1, "audit explain m01 --since "+time.Now().Format(time.RFC3339Nano)).tells("has no missing results")
 	alice.do("audit explain m01 --answers 1 --comment T-17")
-	alice.do("audit verify --fleet").prints("m01 was reverted and lacks 1 answer", "operator alice", "T-17").
+	alice.do("audit verify --fleet").prints("m01 was reverted and lost 1 result", "operator alice", "T-17").
 		tellsNothing()
 	alice.do("audit list --method agent.explain").prints("alice")
 
@@ -69,7 +69,7 @@ func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 	s.forgetOneJob(func() *daemon { return s.minion("m01") })
 	s.minion("m01")
 	s.await(1)
-	alice.ends(1, "audit verify --fleet").prints("lacks 1 answer").tells("1 difference")
+	alice.ends(1, "audit verify --fleet").prints("lost 1 result").tells("1 difference")
 }
 
 func TestFleetStatusShowsTheHoldOfASubOverlord(t *testing.T) {

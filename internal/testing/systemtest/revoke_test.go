@@ -58,7 +58,8 @@ func TestFleetRevokedOperatorsTokens(t *testing.T) {
 	if list := s.root.run("token", "list").exits(0).out.String(); strings.Contains(list, "web*") {
 		t.Errorf("bob's join token is still there:\n%s", list)
 	}
-	revoked.prints("for operator bob, made by local/root", "for operator eve, made by operator/bob", "for minion web*, made by operator/bob")
+	revoked.prints("for operator bob, created by local/root", "for operator eve, created by operator/bob",
+		"for minion web*, created by operator/bob")
 	s.invite(s.root, "bob", "anew")().exits(0)
 
 	never := s.invite(s.root, "dave", "never")
@@ -112,7 +113,8 @@ func TestFleetRevokeBelow(t *testing.T) {
 	low.root.run("token", "list").prints("web*")
 	top.root.run("cert", "revoke", "--role", "operator", "bob").exits(0)
 	low.until("bob's token is gone below", func() bool { return !strings.Contains(low.root.run("token", "list").exits(0).out.String(), "web*") })
-	top.root.run("cert", "revoke", "--role", "overlord", "low", "--dry-run").exits(0).prints("the way through it to low-[1,2]")
+	top.root.run("cert", "revoke", "--role", "overlord", "low", "--dry-run").exits(0).prints("the route through " +
+		"this sub-overlord to low-[1,2]")
 
 	top.overlord.stop()
 	low.root.run("cert", "revoke", "low-1").exits(0).tells("only this overlord refuses low-1")

@@ -116,7 +116,8 @@ func TestFleetRosterInFiveCommandsWithOneTouch(t *testing.T) {
 	const begin = "roster init --keeper alice=a.pub --keeper bob=b.pub --quorum 2"
 	alice.run(strings.Fields(begin)...).exits(2).tells("spare")
 
-	alice.do(begin + " --keeper safe=s.pub").prints("needs 1 more of: bob, safe").tells("no longer obey: root")
+	alice.do(begin + " --keeper safe=s.pub").prints("needs 1 more of: bob, safe").tells("no longer accept orders " +
+		"from: root")
 	bob.onTerminal("roster", "sign").shows("signed by alice").shows("[y/N]").types("y\n").exits(0)
 	alice.do("roster adopt * --canary 1,100%")
 	alice.do("roster status").prints("m[01-20] (20): version 1\n", "become root on", "without approval")
@@ -143,7 +144,7 @@ func TestFleetRosterInFiveCommandsWithOneTouch(t *testing.T) {
 	s.until("the editor is open", func() bool { return fleettest.Exists(s.dir + "/opened") })
 	bob.do("roster sign --signature draft.sig").prints("version 2 is in force")
 	s.shell("rm opened")
-	overtaken.exits(1).tells("version 2 came into force meanwhile; your text is kept in")
+	overtaken.exits(1).tells("version 2 took effect while you were editing; your edits are saved in")
 	s.awaitProtection(map[string]string{"protected": "m[01-20]"})
 	alice.do("roster show --save proof")
 	s.shell(`cd proof; for k in bob safe; do
@@ -190,9 +191,10 @@ func TestFleetRemovedPersonIsNeitherHalfGoneNorMisled(t *testing.T) {
 	carol := s.loginPerson("carol")
 	carol.do("roster status").prints("protected")
 	next := s.write("next", strings.Replace(string(s.version.Text), "  carol:", "  # carol:", 1))
-	edit := s.bob.do("roster edit -o json --file " + next).tells("a key of carol STAYS VALID, and signs for safe")
+	edit := s.bob.do("roster edit -o json --file " + next).tells("a key of carol STAYS VALID, because it is also " +
+		"listed for safe")
 	s.alice.do("roster sign --yes", edit.readKey("digest")).tells("STAYS VALID")
-	carol.run("roster", "status").exits(1).tells("only its people")
+	carol.run("roster", "status").exits(1).tells("only the people listed in it")
 	carol.run("run", "db1", "--", "true").exits(1).tells("roster")
 }
 

@@ -51,7 +51,7 @@ func TestFleetLimitedLoginApprovesOnlyByTheKeepersChoice(t *testing.T) {
 func TestFleetRosterStatusNamesWhatNoRosterGuards(t *testing.T) {
 	t.Parallel()
 	s := newRosterSite(t, openLine+", {operators: ci, methods: 'file.*', targets: '*', when: args.dry_run}", "ci")
-	s.alice.do("roster status").prints("network boot and power", "also at sub-overlords", "cluster facts").
+	s.alice.do("roster status").prints("network boot and power", "even at sub-overlords", "cluster facts").
 		prints("args.dry_run can be bypassed")
 }
 
@@ -198,9 +198,9 @@ func TestFleetEditNamesTheRequestThatItStarts(t *testing.T) {
 	t.Parallel()
 	s := newRosterSite(t, guardedLines)
 	request := s.alice.do("run db1 --async -o json -- true").readKey("request")
-	s.bob.do("roster edit --dry-run --file " + s.writeDraft("exempt", "other")).neverTells("waiting request")
+	s.bob.do("roster edit --dry-run --file " + s.writeDraft("exempt", "other")).neverTells("pending request")
 	s.bob.do("roster edit --dry-run --file "+s.writeDraft("policy", "["+openLine+"]")).
-		tells("starts the waiting request of alice", "command.run on db1", "dominion reject "+request)
+		tells("starts the pending request of alice", "command.run on db1", "dominion reject "+request)
 	s.bob.do("reject " + request)
 }
 
@@ -295,7 +295,7 @@ func TestFleetEditSaysThatAReleasedOverlordCannotListTheWork(t *testing.T) {
 	t.Parallel()
 	s := startWithRoster(newSite(t, program.Release(t, program.Release030)), openLine)
 	s.alice.binary = program.Today(t)
-	s.alice.do("roster edit --file " + s.writeDraft("exempt", "old1")).tells("its program is too old").
+	s.alice.do("roster edit --file " + s.writeDraft("exempt", "old1")).tells("the overlord is too old").
 		prints("needs 1 more")
 	s.alice.do("policy check alice db1 command.run").prints("the roster allows it").lacks("may still deny")
 }

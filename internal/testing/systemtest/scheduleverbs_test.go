@@ -21,7 +21,7 @@ func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
 	s.install(program.Today(t))
 	s.root.do("schedule set typed @g --every 300d test.ping").tells("too old to report that").lacks("unable")
 	s.root.ends(1, "schedule pause old").tells("too old")
-	s.root.try("minions rename m01 m02 --dry-run").tells("does not say which schedules")
+	s.root.try("minions rename m01 m02 --dry-run").tells("cannot determine which schedules")
 	s.overlord.stop()
 	s.up()
 	s.await(1)

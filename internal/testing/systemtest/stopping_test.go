@@ -150,7 +150,7 @@ func TestFleetStoppingWithDamagedLog(t *testing.T) {
 	s.root.run("run", "m01", "--", "true").exits(1).tells("audit log")
 	s.root.do("job pause " + staged)
 	s.root.do("job show " + staged).prints("paused")
-	s.root.do("job cancel " + timed).tells("the job closes when")
+	s.root.do("job cancel " + timed).tells("the job will finish when")
 	s.root.do("operator remove bob").tells("cancelled job " + bobs)
 	s.root.do("cert revoke m02")
 	s.awaitDrop("m01", timed)
@@ -175,7 +175,7 @@ func TestFleetUnreachedMachineIsToldLater(t *testing.T) {
 	s.await(0)
 	change(bobMay("other"))
 	s.root.do("job cancel --no-wait " + cancelled).
-		prints("MAY RUN job " + cancelled + " (command.run) on m01, not reached; it starts at")
+		prints("MAY RUN job " + cancelled + " (command.run) on m01 (could not be notified); it starts at")
 	change(bobMay("*"))
 	s.overlord.kill()
 	s.up()

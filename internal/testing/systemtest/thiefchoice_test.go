@@ -141,7 +141,7 @@ func TestFleetOverlordCannotHaveOldWorkSignedAgain(t *testing.T) {
 	s.alice.try("schedule sign thief" + s.hideRosterUntil(s.alice, "Modules")).exits(1).tells("nothing was signed")
 
 	s.root.ends(1, "rule set * thief --when true").tells("nowhere")
-	s.alice.try("rule sign *").exits(2).tells(`"thief": when "true"`, "none of the roster's people", "sign --yes '*'")
+	s.alice.try("rule sign *").exits(2).tells(`"thief": when "true"`, "nobody in the roster", "sign --yes '*'")
 	s.alice.onTerminal("rule", "sign", "*").shows("thief").shows("[y/N]").types("y\n").exits(0)
 	s.bob.do("rule set * second --when false").tells(`by alice`, `"thief"`)
 	replay = s.repeatAnswer(s.bob, "Rules")
@@ -157,7 +157,7 @@ func TestFleetInstallLineHasAHiddenRoster(t *testing.T) {
 - {operators: alice, methods: '*', read: '*', targets: '*'}
 - {operators: prov, methods: token.create, targets: '*'}`)
 	prov := s.login("prov")
-	prov.try("roster status").exits(1).tells("only its people")
+	prov.try("roster status").exits(1).tells("only the people listed in it")
 	prov.do("token create --install").prints("--roster " + s.version.Digest)
 	prov.do("token create --cloud-init").prints("--roster " + s.version.Digest)
 
@@ -214,7 +214,7 @@ func TestFleetKnownKeysOutlastAMove(t *testing.T) {
 	s.alice.do("cert reject db1")
 	s.alice.do("cert sign db1").tells("was REJECTED has the key that this computer knows")
 	s.alice.onTerminal("cert", "sign", "web*").shows("WARNING").shows("[y/N]").types("n\n").exits(1)
-	s.alice.do("cert sign web1").tells("WARNING", "posing")
+	s.alice.do("cert sign web1").tells("WARNING", "impersonating")
 	next.await(2)
 	if told := s.alice.do("run -t db1 -- true").err.String(); strings.Contains(told, "first connection") {
 		t.Errorf("the key of db1 was forgotten: %s", told)

@@ -68,7 +68,8 @@ func TestFleetThiefCannotMisleadThoseWhoSign(t *testing.T) {
 	s.bob.do("approve --show " + id).lacks("approved by")
 
 	draft := s.publish(rt.Seal(rt.Next(s.version, "quorum", "1").Text, "alice"))
-	s.bob.run("roster", "sign", "--yes", roster.DigestOf(nil)).exits(1).tells("the draft is not")
+	s.bob.run("roster", "sign", "--yes", roster.DigestOf(nil)).exits(1).tells("the current draft does not have the " +
+		"digest")
 	try(s.bob, "roster sign --yes "+draft.Digest, "quorum: 1", "quorum: 2").exits(1).tells("may be compromised")
 
 	// He enrols a machine of his own under a name that the keeper knows.

@@ -178,7 +178,7 @@ func TestFleetOperatorFromAnotherHome(t *testing.T) {
 	address := []string{"--overlord", s.address}
 
 	wrongPin := append([]string{"login", "--pin", "sha256:" + strings.Repeat("ab", 32), "--token-file", file, "alice"}, address...)
-	alice.run(wrongPin...).exits(1).tells("is not an overlord of this fleet", "is the pin right")
+	alice.run(wrongPin...).exits(1).tells("is not an overlord of this fleet", "check that the pin is correct")
 	login := append([]string{"login", "--pin", s.pin, "--token-file", file}, address...)
 	mallory.run(append(login, "mallory")...).exits(1).tells("mallory")
 	alice.run(append(login, "alice")...).exits(0)

@@ -119,7 +119,7 @@ func showTreeByDefault(top *site) {
 	ci.do("login ci.only.test.ping --overlord "+top.address+" --pin "+top.pin+" --token-file", token)
 	ci.do("status").prints("3 connected of 3").lacks("dc2-2", "rack1").tellsNothing()
 	for _, words := range [][]string{{"status"}, {"minions"}, {"ping", "*"}} {
-		ci.run(append(words, "--delegate")...).exits(1).silent().tells("may only call")
+		ci.run(append(words, "--delegate")...).exits(1).silent().tells("restricted to one method")
 	}
 	top.root.do("map build")
 	top.root.do("status --strict").lacks("missing")
@@ -199,7 +199,7 @@ func TestFleetTreeWithReleasedOverlords(t *testing.T) {
 	gone.stop()
 	low.await(0)
 	top.wantTree("low connected old, low-1 lost old/low, old connected, old-1 connected old").
-		tells("only names and states came from low,old")
+		tells("only machine names and states were received from low,old")
 	top.root.run("ping", "--delegate", "*").exits(3).
 		prints("old: alive, ", "low,old-1 (2): connected via old, but not pinged").
 		tells("low-1: ", "agent stopped, at low")

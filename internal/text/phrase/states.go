@@ -21,7 +21,8 @@ const (
 var stateWords = map[string]string{
 	"connected": "online", "alive": "online", "lost": "offline", "away": "offline",
 	"AWAY": "OFFLINE", "UNREACHABLE": "UNKNOWN",
-	"open": "running", "awaited": "pending", "incomplete": "failed", "answered": "ok",
+	"silent": "not responding",
+	"open":   "running", "awaited": "pending", "incomplete": "failed", "answered": "ok",
 	"unreachable": "no response", // A count of results does not tell which of their machines were offline.
 }
 
