@@ -215,7 +215,7 @@ func (r *Role) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	if n < int(RoleMaster) || n > int(RoleRegular) {
-		return errors.New("no role has the number " + string(b))
+		return errors.New("unknown node role number " + string(b))
 	}
 	*r = Role(n)
 	return nil

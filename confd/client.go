@@ -186,7 +186,8 @@ func (c *Client) UpdatePeerList(list []string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if peers[0].Is4() != c.peers[0].Is4() {
-		return fmt.Errorf("%w: this client's socket is of the other one", ErrMixedFamilies)
+		return fmt.Errorf("%w: the client's socket uses a different address family than the new peers",
+			ErrMixedFamilies)
 	}
 	c.peers = peers
 	return nil
@@ -275,7 +276,7 @@ func (c *Client) enqueue(o *outstanding, targets []netip.Addr) error {
 func (c *Client) pack(o *outstanding, targets []netip.Addr, now time.Time) error {
 	payload := c.signer.sealRequest(nil, o.request.message(nil), now)
 	if len(payload) > MaxRequest {
-		return fmt.Errorf("%w: %d bytes; a datagram holds %d", ErrTooBig, len(payload), MaxRequest)
+		return fmt.Errorf("%w: %d bytes (the limit for a datagram is %d)", ErrTooBig, len(payload), MaxRequest)
 	}
 	for _, t := range targets {
 		o.sent[t] = true

@@ -151,7 +151,7 @@ func (p *poll) ask(n int) error {
 // flush sends the queue. A peer that cannot be sent to simply counts as silent.
 func (p *poll) flush() {
 	if err := p.c.FlushSendQueue(); err != nil {
-		p.c.log.Debug("query not sent to all peers", "error", err)
+		p.c.log.Debug("cannot send the query to all peers", "error", err)
 	}
 }
 
@@ -227,7 +227,7 @@ func (p *poll) retrySilent() {
 		more = len(p.waiting)
 	}
 	if err := p.ask(more); err != nil {
-		p.c.log.Debug("further candidates not asked", "error", err)
+		p.c.log.Debug("cannot query additional candidates", "error", err)
 	}
 }
 

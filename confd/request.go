@@ -98,7 +98,8 @@ func (r *Request) Append(dst, key []byte, now time.Time) ([]byte, error) {
 	from := len(dst)
 	dst = newSigner(key).sealRequest(dst, r.message(nil), now)
 	if len(dst)-from > MaxRequest {
-		return dst[:from], fmt.Errorf("a request of %d bytes is too big; a datagram holds %d", len(dst)-from, MaxRequest)
+		return dst[:from], fmt.Errorf("request is too big: %d bytes (the limit for a datagram is %d)",
+			len(dst)-from, MaxRequest)
 	}
 	return dst, nil
 }

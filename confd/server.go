@@ -114,7 +114,7 @@ func (s *Server) Serve(ctx context.Context, conn *net.UDPConn) error {
 			continue
 		}
 		if err := sock.write(out, from); err != nil && ctx.Err() == nil {
-			s.log.Debug("reply not sent", "to", from, "bytes", len(out), "error", err)
+			s.log.Debug("cannot send the reply", "to", from, "bytes", len(out), "error", err)
 		}
 	}
 }

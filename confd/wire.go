@@ -39,13 +39,16 @@ var ErrMalformed = errors.New("malformed confd message")
 
 // These errors are preallocated, because anyone who sends junk can trigger them at a high rate.
 var (
-	errMagic     = fmt.Errorf("%w: it does not begin with %s and an object", ErrMalformed, Magic)
-	errEnvelope  = fmt.Errorf("%w: the outer object is not msg, salt and hmac", ErrMalformed)
+	errMagic     = fmt.Errorf("%w: expected the prefix %s followed by a JSON object", ErrMalformed, Magic)
+	errEnvelope  = fmt.Errorf("%w: expected an outer object with the keys msg, salt and hmac", ErrMalformed)
 	errSignature = fmt.Errorf("%w: the signature is wrong", ErrMalformed)
-	errRequest   = fmt.Errorf("%w: the inner object is not protocol, type, query and rsalt", ErrMalformed)
-	errReply     = fmt.Errorf("%w: the inner object is not protocol, status, answer and serial", ErrMalformed)
-	errSalt      = fmt.Errorf("%w: the salt is not a time", ErrMalformed)
-	errSkew      = fmt.Errorf("%w: the salt is more than %s off", ErrMalformed, MaxSkew)
+	errRequest   = fmt.Errorf("%w: expected an inner object with the keys protocol, type, query and rsalt",
+		ErrMalformed)
+	errReply = fmt.Errorf("%w: expected an inner object with the keys protocol, status, answer and serial",
+		ErrMalformed)
+	errSalt = fmt.Errorf("%w: the salt is not a valid timestamp", ErrMalformed)
+	errSkew = fmt.Errorf("%w: the timestamp in the salt differs from the local clock by more than %s",
+		ErrMalformed, MaxSkew)
 )
 
 // The members of the inner messages.

@@ -83,7 +83,7 @@ func (s *Service) explainScriptsAbove(ctx context.Context, capsule string) (stri
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return fmt.Sprintf("the capsule's node scripts are only on an overlord above; run there: "+
+	return fmt.Sprintf("the capsule's node scripts exist only on a parent overlord; run there: "+
 		"dominion vnfs export %s - | ssh SITE dominion vnfs import - %[1]s", capsule), err
 }
 
@@ -115,7 +115,7 @@ func (s *Service) open(ctx context.Context, node string, a fileAsk) (FileInfo, B
 	}
 	body, err := r.Open(ctx)
 	if err != nil {
-		return FileInfo{}, nil, fmt.Errorf("get %s from the overlord above: %w", a.name, err)
+		return FileInfo{}, nil, fmt.Errorf("fetch %s from the parent overlord: %w", a.name, err)
 	}
 	return r.FileInfo, body, nil
 }
@@ -144,7 +144,7 @@ func (s *Service) above(ctx context.Context, reason error, node, name string, ho
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, noFile(node, name)
 	case err != nil:
-		return nil, fmt.Errorf("look for %s at the overlord above: %w", name, err)
+		return nil, fmt.Errorf("look up %s on the parent overlord: %w", name, err)
 	}
 	return r, nil
 }
@@ -160,7 +160,8 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, body Body) {
 	defer context.AfterFunc(r.Context(), func() { body.Close() })()
 	http.ServeContent(w, r, "", time.Time{}, body)
 	if b, ok := body.(interface{ Err() error }); ok && b.Err() != nil {
-		s.cfg.Log.Warn("a file from above did not arrive whole", "path", truncate.Bytes(r.URL.Path, 300), "from", r.RemoteAddr, "error", b.Err())
+		s.cfg.Log.Warn("a download from the parent overlord was incomplete", "path",
+			truncate.Bytes(r.URL.Path, 300), "from", r.RemoteAddr, "error", b.Err())
 		panic(http.ErrAbortHandler)
 	}
 }

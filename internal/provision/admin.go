@@ -154,7 +154,7 @@ func (s *Service) changeNodes(ctx context.Context, actor, action, detail string,
 }
 
 func errNoNode(name string) error {
-	return call.Errorf(call.NotFound, "no node %q; dominion node list shows them", name)
+	return call.Errorf(call.NotFound, "no node %q; list the nodes with: dominion node list", name)
 }
 
 // Set changes nodes. A new boot mode, or the loss of a MAC address, ends a node's boot. Codes: Invalid, NotFound,

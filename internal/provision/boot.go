@@ -33,10 +33,10 @@ type BootScript struct {
 // The reasons that a held machine displays. Its MAC address follows the commands, since a stranger must not
 // learn the name of a node.
 const (
-	holdNoRoom   = "the overlord takes no more new nodes now"
+	holdNoRoom   = "the overlord is not accepting new nodes at the moment"
 	holdApproval = "waiting for approval. Run: dominion node approve "
 	holdClaimed  = "this node is booting from another IP address, or did before. If this is the right machine, run: dominion node approve "
-	holdTooSoon  = "it began another boot a moment ago, and continues by itself"
+	holdTooSoon  = "this node started another boot a moment ago, and will continue automatically"
 	holdOrLocal  = " (or boot=local, if it is installed)"
 )
 

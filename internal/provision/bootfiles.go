@@ -73,12 +73,15 @@ func (s *Service) bootFile(w http.ResponseWriter, r *http.Request, what string) 
 		return nil
 	}
 	if sum != "" {
-		return &Refusal{Refusal: refusalOf(http.StatusNotFound, "the "+what+" has been replaced; ask for /boot/ipxe again"), quiet: true}
+		return &Refusal{Refusal: refusalOf(http.StatusNotFound, "the "+what+" has been replaced; request /boot/ipxe "+
+			"again"), quiet: true}
 	}
 	if s.lacks.AllowN(s.cfg.Now(), 1) { // limited, because anybody can ask
-		s.cfg.Log.Warn("a machine that boots asks for a file that is not there", "file", names[0], "otherwise", names[len(names)-1], "from", r.RemoteAddr)
+		s.cfg.Log.Warn("a booting machine requested a file that does not exist", "file", names[0], "otherwise",
+			names[len(names)-1], "from", r.RemoteAddr)
 	}
-	return &Refusal{Refusal: refusalOf(http.StatusNotFound, "there is no "+what+"; build it with: dominion boot build-initramfs"), quiet: true}
+	return &Refusal{Refusal: refusalOf(http.StatusNotFound, "no "+what+" found; build it with: dominion boot "+
+		"build-initramfs"), quiet: true}
 }
 
 // openBoot opens a file here or at the parent. The error wraps fs.ErrNotExist if there is none, or if sum

@@ -33,7 +33,7 @@ func parseCards(list string) (macs []string, ips map[string]string, err error) {
 		}
 		hw := strings.ToUpper(card.String())
 		if had, ok := ips[hw]; ok && had != text {
-			return nil, nil, fmt.Errorf("the card %s has two addresses", hw)
+			return nil, nil, fmt.Errorf("the network card %s has two different IP addresses", hw)
 		}
 		ips[hw] = text
 	}
@@ -44,7 +44,7 @@ func parseCards(list string) (macs []string, ips map[string]string, err error) {
 func parseIP(text string) (string, error) {
 	ip, err := netip.ParseAddr(strings.TrimSpace(text))
 	if err != nil || !ip.Is4() || ip.IsUnspecified() || ip.IsMulticast() {
-		return "", fmt.Errorf("ip %.60q is not the IPv4 address of a machine, such as 10.1.0.7", text)
+		return "", fmt.Errorf("ip %.60q is not a valid IPv4 host address, such as 10.1.0.7", text)
 	}
 	return ip.String(), nil
 }
@@ -110,7 +110,7 @@ func (n *Node) changeCards(c Change) error {
 		case ip == "", infiniBand && ip == NoAddress, !infiniBand && ip == addressText(n.IP):
 			delete(ips, hw)
 		case infiniBand && users[ip] > 1:
-			return fmt.Errorf("%s is on two cards; an InfiniBand port needs an address of its own", ip)
+			return fmt.Errorf("%s is assigned to two network cards; an InfiniBand port needs an address of its own", ip)
 		}
 	}
 	n.CardIPs = joinCardIPs(n.MACs(), ips)

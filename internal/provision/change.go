@@ -64,11 +64,12 @@ func (c *Change) normalise() (err error) {
 	}
 	switch {
 	case c.Debug != nil && (*c.Debug < 0 || *c.Debug > 9):
-		return fmt.Errorf("debug level %d is not 0 to 9", *c.Debug)
+		return fmt.Errorf("debug level %d is out of range; use 0 to 9", *c.Debug)
 	case c.Boot != nil && !c.Boot.Valid():
-		return fmt.Errorf("boot %.40q is not provision, local or hold", string(*c.Boot))
+		return fmt.Errorf("%.40q is not a valid boot mode; use provision, local or hold", string(*c.Boot))
 	case c.Description != nil && len(*c.Description) > maxDescription:
-		return fmt.Errorf("a description of %d bytes is longer than %d", len(*c.Description), maxDescription)
+		return fmt.Errorf("the description is too long: %d bytes (the limit is %d)",
+			len(*c.Description), maxDescription)
 	}
 	return nil
 }
@@ -78,7 +79,8 @@ func (c *Change) checkShared(nodes int) error {
 	switch {
 	case nodes < 2:
 	case c.MACs != nil || c.IP != nil && *c.IP != "":
-		return call.Errorf(call.Invalid, "mac and ip are for one node, and the target has %d", nodes)
+		return call.Errorf(call.Invalid, "mac and ip can be set for only one node at a time, but the target has %d "+
+			"nodes", nodes)
 	case c.BMC.URL != nil && *c.BMC.URL != "" && !strings.Contains(*c.BMC.URL, NamePlaceholder):
 		return call.Errorf(call.Invalid, "%d nodes cannot share a BMC; put %s into its address, as in bmc=ipmi://%[2]s-bmc", nodes, NamePlaceholder)
 	}
@@ -190,7 +192,7 @@ func save(tx Tx, before, n *Node) error {
 		err = forgetFailures(tx, n.Name)
 	}
 	if err == nil && before.Stopped() && !n.Stopped() {
-		err = tx.Alarm(n.Name, false, "an operator lets it boot again")
+		err = tx.Alarm(n.Name, false, "an operator allowed the node to boot again")
 	}
 	if err != nil {
 		return err
@@ -235,7 +237,8 @@ func checkMACsFree(v View, name string, macs []string) error {
 func macInUse(owner *Node, hw string) string {
 	text := fmt.Sprintf("node %q already has the MAC address %s", owner.Name, hw)
 	if owner.held() {
-		text += "; it waits for approval, so you may run: dominion node remove " + owner.Name
+		text += "; that node is still waiting for approval, and you can remove it with: dominion node remove " +
+			owner.Name
 	}
 	return text
 }

@@ -89,7 +89,8 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 		return out, err
 	}
 	if what == stepMeet && !s.meets.AllowN(s.cfg.Now(), 1) {
-		s.cfg.Log.Warn("too many new nodes at once; it is told to ask again", "hwaddr", hwaddr, "from", from.String())
+		s.cfg.Log.Warn("too many new nodes at once; this node was told to retry", "hwaddr", hwaddr, "from",
+			from.String())
 		return out, nil
 	}
 	var n Node
@@ -119,10 +120,11 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 	case err == nil && what == stepBegin:
 		s.progress.begin(n.Name, from, StageFirmware)
 	case err == nil && what == stepSecond:
-		s.cfg.Log.Warn("second claim on a node", "hwaddr", hwaddr, "from", from.String())
+		s.cfg.Log.Warn("a second IP address is trying to boot as the same node", "hwaddr", hwaddr, "from",
+			from.String())
 		s.claimed(ctx, hwaddr, from)
 	case call.CodeOf(err) == call.Busy:
-		s.cfg.Log.Warn("no room for a new node", "hwaddr", hwaddr, "from", from.String(), "error", err)
+		s.cfg.Log.Warn("cannot accept a new node", "hwaddr", hwaddr, "from", from.String(), "error", err)
 		s.record(ctx, s.meter, &auditpb.Record{Actor: "address/" + from.String(), Action: "denied", Subject: hwaddr, Detail: "node.create: " + call.DetailOf(err)})
 		return BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdNoRoom}, nil
 	}
@@ -158,7 +160,7 @@ func (s *Service) claimed(ctx context.Context, hwaddr string, from netip.Addr) {
 		return nil
 	})
 	if err != nil {
-		s.cfg.Log.Error("look up the node that was claimed", "error", err)
+		s.cfg.Log.Error("cannot look up the node that a second IP address claimed", "error", err)
 	}
 	s.record(ctx, s.meter, rec)
 }

@@ -44,7 +44,8 @@ var errDryRun = errors.New("dry run")
 // approved; held ones stay held. If it refuses a row, it changes nothing. Codes: Invalid, Busy.
 func (s *Service) Import(ctx context.Context, actor string, rows []ImportRow, dry bool) (out []Imported, err error) {
 	if len(rows) > MaxNodes {
-		return nil, call.Errorf(call.Invalid, "the import has %d nodes, and an overlord takes at most %d", len(rows), MaxNodes)
+		return nil, call.Errorf(call.Invalid, "the import has %d nodes, but the limit for an overlord is %d",
+			len(rows), MaxNodes)
 	}
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
 		im := &importer{s: s, actor: actor, rows: slices.Clone(rows), problems: make(map[int]string)}
@@ -149,7 +150,7 @@ func (im *importer) identify(i int, owners map[string]*Node) (err error) {
 		}
 	}
 	if first, twice := im.rowOf[row.Name]; twice {
-		return fmt.Errorf("node %q is also in %s", row.Name, im.place(first))
+		return fmt.Errorf("node %q is also defined in %s", row.Name, im.place(first))
 	}
 	if row.MACs == nil && im.known[row.Name] == nil {
 		return errors.New("a new node needs a MAC address")

@@ -67,7 +67,7 @@ func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 func (s *Service) token(ctx context.Context, p proof, name string) (string, error) {
 	token, id, err := s.cfg.Token(ctx, name)
 	if err != nil {
-		return "", errors.Join(fmt.Errorf("make the join token of %s: %w", name, err), s.unclaim(ctx, p))
+		return "", errors.Join(fmt.Errorf("create the join token for %s: %w", name, err), s.unclaim(ctx, p))
 	}
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
 		n, nonce, err := s.bootingNow(tx, p)
@@ -109,7 +109,7 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if req.State == "" {
-		return invalid(fmt.Errorf("%w: it takes a state", ErrRequest))
+		return invalid(fmt.Errorf("%w: the field state is required", ErrRequest))
 	}
 	err = s.updateBoot(r.Context(), func(tx Tx) (n Node, nonce Nonce, err error) {
 		p := proof{hwaddrs: req.HWAddr, nonce: req.Nonce, source: from}

@@ -37,7 +37,7 @@ func (s *Service) addKernel(ctx context.Context, b *BootScript, from netip.Addr)
 		})
 	}
 	if err != nil {
-		s.cfg.Log.Warn("a node waits for the files of its capsule", "node", b.Node, "error", err)
+		s.cfg.Log.Warn("a node is waiting for its capsule's boot files", "node", b.Node, "error", err)
 	}
 }
 

@@ -30,11 +30,11 @@ type LegacyRequest struct {
 // is only white space. The first word must have the form of a state. Every error wraps ErrRequest.
 func ParseLegacy(b []byte) (LegacyRequest, error) {
 	if len(b) > MaxLegacy {
-		return LegacyRequest{}, fmt.Errorf("%w: more than %d bytes", ErrRequest, MaxLegacy)
+		return LegacyRequest{}, fmt.Errorf("%w: the request is larger than %d bytes", ErrRequest, MaxLegacy)
 	}
 	words := strings.FieldsFunc(string(b), func(r rune) bool { return r == 0 || r == ' ' || r >= '\t' && r <= '\r' })
 	if len(words) == 0 {
-		return LegacyRequest{}, fmt.Errorf("%w: it is empty", ErrRequest)
+		return LegacyRequest{}, fmt.Errorf("%w: the request is empty", ErrRequest)
 	}
 	if _, err := nodescript.ParseState(words[0]); err != nil {
 		return LegacyRequest{}, fmt.Errorf("%w: %v", ErrRequest, err)

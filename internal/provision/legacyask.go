@@ -50,7 +50,7 @@ func (s *Service) legacyAsker(v View, req LegacyRequest, from netip.Addr) (a leg
 		return a, nil
 	}
 	if a.hwaddr, err = s.legacyID(v, id, req.State == StateInit); err != nil && req.State == StateInit {
-		return a, &Refusal{Refusal: refusalOf(http.StatusBadRequest, "not the MAC address of a node"), why: err.Error(), notAdded: true}
+		return a, &Refusal{Refusal: refusalOf(http.StatusBadRequest, "the node ID is not a valid MAC address"), why: err.Error(), notAdded: true}
 	}
 	if arp != "" && arp != a.hwaddr {
 		a.note = ", ARP says " + arp
@@ -163,7 +163,7 @@ func (s *Service) legacyAsks(ctx context.Context, req LegacyRequest, from netip.
 
 // busy tells a node to ask again later. The audit log does not record it.
 func busy(node, why string) *Refusal {
-	return &Refusal{Refusal: refusalOf(http.StatusTooManyRequests, "too many requests at once; ask again"), node: node, why: why, quiet: true}
+	return &Refusal{Refusal: refusalOf(http.StatusTooManyRequests, "too many requests at once; try again later"), node: node, why: why, quiet: true}
 }
 
 // legacyHand records a script for a node before it is sent over the old protocol. In init it begins a boot

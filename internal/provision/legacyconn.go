@@ -91,13 +91,14 @@ func (l *legacyServer) message(ctx context.Context, c *legacyConn, req LegacyReq
 		return
 	}
 	if more, ok := s.messages.Take(); ok {
-		s.cfg.Log.Info("a node says", "node", n.Name, "from", c.from.String(), "text", truncate.Bytes(strings.Join(req.Words, " "), 1000), "left_out", more)
+		s.cfg.Log.Info("log message from a node", "node", n.Name, "from", c.from.String(), "text",
+			truncate.Bytes(strings.Join(req.Words, " "), 1000), "left_out", more)
 	}
 	c.finish()
 }
 
 // errCrowded refuses a request at maxLegacyWork or maxLegacyOfNode.
-var errCrowded = errors.New("too many requests over the old protocol at once")
+var errCrowded = errors.New("too many concurrent requests over the legacy Perceus protocol")
 
 // script answers a request for a script.
 func (l *legacyServer) script(ctx context.Context, c *legacyConn, req LegacyRequest) {
@@ -128,12 +129,14 @@ func (l *legacyServer) script(ctx context.Context, c *legacyConn, req LegacyRequ
 	}
 	switch {
 	case errors.Is(err, errCrowded):
-		s.cfg.Log.Warn("a node has to ask again over the old protocol", "reason", err, "node", n.Name, "from", c.from.String())
+		s.cfg.Log.Warn("a node must retry its request over the legacy Perceus protocol", "reason", err, "node",
+			n.Name, "from", c.from.String())
 		c.linger()
 	case err != nil:
 		l.refuse(ctx, c, err)
 	case lost != nil:
-		s.cfg.Log.Warn("a script did not arrive over the old protocol", "node", n.Name, "from", c.from.String(), "error", lost)
+		s.cfg.Log.Warn("cannot deliver a script over the legacy Perceus protocol", "node", n.Name, "from",
+			c.from.String(), "error", lost)
 	default:
 		c.finish()
 	}
@@ -142,7 +145,8 @@ func (l *legacyServer) script(ctx context.Context, c *legacyConn, req LegacyRequ
 // withHeartbeat runs work and sends the client heartbeats meanwhile. New nodes may have to queue, and scripts
 // can be slow.
 func (c *legacyConn) withHeartbeat(ctx context.Context, work func(ctx context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, c.times.assembly, errors.New("the time for a script is over"))
+	ctx, cancel := context.WithTimeoutCause(ctx, c.times.assembly, errors.New("timed out while assembling the node "+
+		"script"))
 	defer cancel()
 	ready := make(chan error, 1)
 	go func() { ready <- work(ctx) }()
@@ -156,7 +160,7 @@ func (c *legacyConn) withHeartbeat(ctx context.Context, work func(ctx context.Co
 			if c.send([]byte(legacyWait), c.times.write) != nil {
 				cancel()
 				<-ready //nolint:errcheck // it was told to end
-				return busy(c.from.String(), "it went away")
+				return busy(c.from.String(), "the client disconnected")
 			}
 		}
 	}

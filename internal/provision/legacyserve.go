@@ -101,7 +101,7 @@ func (l *legacyServer) accept(ctx context.Context, ln net.Listener, serve func(*
 		case errors.Is(err, net.ErrClosed):
 			return err
 		case err != nil: // this connection failed, or file descriptors ran out
-			l.s.cfg.Log.Warn("no connection of the old protocol taken", "error", err)
+			l.s.cfg.Log.Warn("cannot accept a connection for the legacy Perceus protocol", "error", err)
 			t := time.NewTimer(legacyRetry)
 			select {
 			case <-t.C:
@@ -112,7 +112,8 @@ func (l *legacyServer) accept(ctx context.Context, ln net.Listener, serve func(*
 		}
 		c := &legacyConn{Conn: conn, times: l.s.times, from: addrOf(conn.RemoteAddr()), reached: addrOf(conn.LocalAddr()), came: time.Now()}
 		if !l.enter(c) {
-			l.s.cfg.Log.Debug("connection of the old protocol refused: too many", "from", conn.RemoteAddr().String())
+			l.s.cfg.Log.Debug("refused a connection for the legacy Perceus protocol: too many connections", "from",
+				conn.RemoteAddr().String())
 			conn.Close()
 			continue
 		}

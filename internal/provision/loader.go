@@ -24,7 +24,8 @@ func (s *Service) bootLoader(w http.ResponseWriter, r *http.Request) error {
 		if s.lacks.AllowN(s.cfg.Now(), 1) { // limited, because anybody can ask
 			s.cfg.Log.Warn("HTTP boot needs a copy of iPXE in provision.statedir", "file", name, "from", r.RemoteAddr, "error", err)
 		}
-		return &Refusal{Refusal: refusalOf(http.StatusNotFound, "there is no "+name+"; copy iPXE there, below provision.statedir"), quiet: true}
+		return &Refusal{Refusal: refusalOf(http.StatusNotFound, name+" not found; copy iPXE to that path under "+
+			"provision.statedir"), quiet: true}
 	}
 	w.Header().Set("Content-Type", "application/efi")
 	s.serve(w, r, f)

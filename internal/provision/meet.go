@@ -128,5 +128,6 @@ func (s *Service) ensureRoom(tx Tx, n Node) error {
 }
 
 func errTooManyNodes() error {
-	return call.Errorf(call.Busy, "an overlord takes at most %d nodes; remove some, or give them to a sub-overlord", MaxNodes)
+	return call.Errorf(call.Busy, "an overlord supports at most %d nodes; remove some, or move them to a "+
+		"sub-overlord", MaxNodes)
 }

@@ -18,11 +18,12 @@ type Pattern struct {
 func (p Pattern) Check() error {
 	before, width, after := p.parts()
 	if width == 0 || strings.Contains(after, "#") || p.First < 0 {
-		return fmt.Errorf("%q is not a pattern of names: it needs one run of #, such as n####, and a first number that is not negative", p.Text)
+		return fmt.Errorf("%q is not a valid name pattern: it must contain exactly one sequence of #, as in n####, "+
+			"and the first number must not be negative", p.Text)
 	}
 	const longest = "00000000000000000000"
 	if _, err := call.ParseName(before + longest + after); err != nil || width > len(longest) {
-		return fmt.Errorf("%q is not a pattern of machines' names", p.Text)
+		return fmt.Errorf("the pattern %q does not produce valid machine names", p.Text)
 	}
 	return nil
 }
@@ -77,6 +78,6 @@ func (p Pattern) free(tx RoomTx, names []string) func() (string, error) {
 				return name, nil
 			}
 		}
-		return "", call.Errorf(call.Busy, "no name of the pattern %s is free", p.Text)
+		return "", call.Errorf(call.Busy, "all names of the pattern %s are in use", p.Text)
 	}
 }

@@ -22,12 +22,12 @@ func (s *Service) FindBootProblem(ctx context.Context, status Status) string {
 	defer cancel()
 	capsule := status.Node.VNFS
 	if s.isCapsuleMissing(ctx, capsule) {
-		return fmt.Sprintf("its capsule %q does not exist; see: dominion vnfs list", capsule)
+		return fmt.Sprintf("the node's capsule %q does not exist; see: dominion vnfs list", capsule)
 	}
 	for _, what := range []string{"kernel", "initramfs"} {
 		file, err := s.findBootFile(ctx, capsule, what)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && file.Size == 0 {
-			return fmt.Sprintf("the %s for its capsule %q is missing or empty; "+
+			return fmt.Sprintf("the %s for the node's capsule %q is missing or empty; "+
 				"see: dominion boot build-initramfs --help", what, capsule)
 		}
 	}

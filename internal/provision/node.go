@@ -121,7 +121,7 @@ func ParseMACs(list string) (macs []string, err error) {
 				continue
 			}
 			if macs = append(macs, hw); len(macs) > MaxAddrs {
-				return nil, fmt.Errorf("a node has at most %d MAC addresses", MaxAddrs)
+				return nil, fmt.Errorf("a node can have at most %d MAC addresses", MaxAddrs)
 			}
 		}
 	}
@@ -145,14 +145,15 @@ const maxVNFS = 128
 // "_" and ".", but not begin with "." or "-". Empty means no capsule.
 func ParseVNFS(s string) (string, error) {
 	if len(s) > maxVNFS || strings.HasPrefix(s, ".") || strings.HasPrefix(s, "-") {
-		return "", fmt.Errorf("%.140q is not a VNFS: at most %d bytes, the first a letter or a digit", s, maxVNFS)
+		return "", fmt.Errorf("%.140q is not a valid VNFS name: it must be at most %d bytes long, and must not "+
+			"begin with a dot or a hyphen", s, maxVNFS)
 	}
 	for i := range len(s) {
 		c := s[i]
 		if c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.' {
 			continue
 		}
-		return "", fmt.Errorf("%.140q is not a VNFS: it holds %q", s, s[i:i+1])
+		return "", fmt.Errorf("%.140q is not a valid VNFS name: it contains %q", s, s[i:i+1])
 	}
 	return s, nil
 }

@@ -39,7 +39,7 @@ func (s *Service) report(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if !wire.IsOutcome(req.Outcome) {
-		return invalid(fmt.Errorf("%w: the outcome is not finished, installed or failed", ErrRequest))
+		return invalid(fmt.Errorf("%w: the outcome must be finished, installed or failed", ErrRequest))
 	}
 	err = s.updateBoot(r.Context(), func(tx Tx) (Node, Nonce, error) {
 		n, nonce, err := s.reporting(tx, proof{hwaddrs: req.HWAddr, nonce: req.Nonce, source: from})
@@ -104,7 +104,7 @@ func (s *Service) settle(tx Tx, n *Node, nonce *Nonce, outcome, reason string) e
 	case n.Stopped():
 		err = tx.Alarm(n.Name, true, fmt.Sprintf("stopped after %d failed boots: %s; to try again, run: dominion node retry %s", n.Failures, n.FailureReason, n.Name))
 	case wasStopped:
-		err = tx.Alarm(n.Name, false, "its boot has succeeded after all")
+		err = tx.Alarm(n.Name, false, "the node has now booted successfully")
 	}
 	if err == nil && rec.Action != "" {
 		err = tx.Audit(rec)

@@ -121,13 +121,13 @@ func (s *Service) controller(n *Node) (c bmc.Controller, err error) {
 	login := fmt.Sprintf("dominion node set %s bmc_user=USER bmc_password=@FILE", n.Name)
 	switch {
 	case n.BMC.URL == "":
-		return c, fmt.Errorf("it has no BMC; run: %s bmc=ipmi://HOST", login)
+		return c, fmt.Errorf("the node has no BMC address; run: %s bmc=ipmi://HOST", login)
 	case n.BMC.User == "" || len(n.BMC.Password) == 0:
-		return c, fmt.Errorf("its BMC has no user or no password; run: %s", login)
+		return c, fmt.Errorf("the node's BMC user or password is not set; run: %s", login)
 	}
 	password, _, err := s.openPassword(&n.BMC)
 	if err != nil {
-		return c, fmt.Errorf("this overlord cannot decrypt the password of its BMC; run: %s", login)
+		return c, fmt.Errorf("this overlord cannot decrypt the node's BMC password; run: %s", login)
 	}
 	addr, err := bmc.ParseAddress(n.BMC.URL)
 	return bmc.Controller{Address: addr, User: n.BMC.User, Password: string(password), Pin: n.BMC.Pin}, err
@@ -238,7 +238,7 @@ func (s *Service) powerOne(ctx, life context.Context, n *Node, action bmc.Action
 	case action == bmc.Status:
 		r.State, r.Err = c.Do(ctx, action)
 	case !s.switching.Take(n.BMC.URL, maxBMCs, 1):
-		r.Err = errors.New("another power action is running on its BMC")
+		r.Err = errors.New("another power action is running on the node's BMC")
 	default:
 		defer s.switching.Free(n.BMC.URL)
 		if r.Begun = action == bmc.Cycle; r.Begun {

@@ -32,7 +32,7 @@ func (f *Refusal) Error() string { return f.Detail }
 
 // denied refuses a node without telling it the reason. The audit log gets why.
 func denied(node, why string) *Refusal {
-	return &Refusal{Refusal: refusalOf(http.StatusForbidden, "this node may not have that now"), node: node, why: why}
+	return &Refusal{Refusal: refusalOf(http.StatusForbidden, "the overlord denied this node's request"), node: node, why: why}
 }
 
 // denyMachine refuses a machine that has shown its certificate, and so may learn the reason and the fix.
@@ -74,14 +74,15 @@ func (s *Service) refuseTo(ctx context.Context, from, action string, err error) 
 // serverFault returns the refusal for an error that is not the node's fault.
 func (s *Service) serverFault(ctx context.Context, from, action string, err error) *Refusal {
 	if ctx.Err() != nil {
-		return &Refusal{Refusal: refusalOf(http.StatusServiceUnavailable, "the request was given up")}
+		return &Refusal{Refusal: refusalOf(http.StatusServiceUnavailable, "the request was cancelled")}
 	}
 	if code := call.CodeOf(err); code == call.Unavailable || code == call.AuditRefused || code == call.Busy {
-		s.cfg.Log.Error("request of a node not answered", "from", from, "action", action, "error", err)
-		return &Refusal{Refusal: refusalOf(http.StatusServiceUnavailable, "the overlord takes no requests now; ask again")}
+		s.cfg.Log.Error("cannot serve a node's request", "from", from, "action", action, "error", err)
+		return &Refusal{Refusal: refusalOf(http.StatusServiceUnavailable, "the overlord is temporarily unavailable; "+
+			"try again later")}
 	}
-	s.cfg.Log.Error("request of a node failed", "from", from, "action", action, "error", err)
-	return &Refusal{Refusal: refusalOf(http.StatusInternalServerError, "the overlord's log says more")}
+	s.cfg.Log.Error("a node's request failed", "from", from, "action", action, "error", err)
+	return &Refusal{Refusal: refusalOf(http.StatusInternalServerError, "internal error; see the overlord's log")}
 }
 
 // record writes an audit record that a stranger can cause, at most 60 a minute. The next record says how
@@ -99,7 +100,7 @@ func (s *Service) record(ctx context.Context, meter *audit.Meter, rec *auditpb.R
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTime)
 	defer cancel()
 	if err := s.cfg.Store.Update(last, func(tx Tx) error { return tx.Audit(rec) }); err != nil {
-		s.cfg.Log.Error("refusal not on the audit log", "error", err)
+		s.cfg.Log.Error("cannot record a refusal in the audit log", "error", err)
 	}
 }
 
@@ -131,7 +132,7 @@ func (s *Service) mayRecord(node string) error {
 	if _, ok := s.records.Take(s.cfg.Now(), node, recordsPerMinute); ok {
 		return nil
 	}
-	return busy(node, "it asks too often")
+	return busy(node, "the node sends requests too often")
 }
 
 // refusalOf returns the body of a refusal. Its code follows from the status.

@@ -45,7 +45,7 @@ func (s Status) explainHold() string {
 	case !s.wasProvisioned() || !n.Installed.IsZero():
 		return ""
 	case n.Boot == BootHold:
-		return "it is on hold; run: dominion node set " + n.Name + " boot=provision" + holdOrLocal
+		return "the node is on hold; run: dominion node set " + n.Name + " boot=provision" + holdOrLocal
 	case n.Stopped():
 		return "it is " + n.whyStopped()
 	}
@@ -81,15 +81,17 @@ func (s Status) JudgeRestart(d Departure) (isBack bool, err error) {
 
 	switch {
 	case hasBooted && hasFailed:
-		return false, call.Errorf(call.Failed, "its boot has failed: %s",
-			cmp.Or(s.Node.FailureReason, "it is not enabled"))
+		return false, call.Errorf(call.Failed, "the node's boot failed: %s",
+			cmp.Or(s.Node.FailureReason, "the node is not enabled"))
 	case hasBooted && set != d.VNFS: // A canary that was rescued proves nothing.
-		return false, call.Errorf(call.Failed, "its capsule was changed from %q to %q during the restart", d.VNFS, set)
+		return false, call.Errorf(call.Failed, "the node's capsule was changed from %q to %q during the restart",
+			d.VNFS, set)
 	case isBack && (s.Booted.Kernel != set || s.Booted.Image != set):
 		return false, call.Errorf(call.Failed,
-			"it is back, but the capsule %q was set only after its boot had begun", set)
+			"the node is back online, but the capsule %q was set only after its boot had started", set)
 	case !hasEnrolled && s.AgentBirth.After(d.At):
-		return false, call.Errorf(call.Unknown, "it is back without its journal, but not from a network boot")
+		return false, call.Errorf(call.Unknown, "the node is back online without its job journal, but did not boot "+
+			"from the network")
 	}
 	return isBack, nil
 }
@@ -98,11 +100,11 @@ func (s Status) JudgeRestart(d Departure) (isBack bool, err error) {
 func (s Status) ExplainSilence(d Departure) string {
 	switch {
 	case !s.HasBootedSince(d):
-		return "it has not begun a network boot"
+		return "the node has not started a network boot"
 	case s.Nonce.Claimed.IsZero():
-		return "its boot has begun, but its kernel has not asked for the node script"
+		return "the node has started to boot, but has not requested its node script"
 	case s.Nonce.Outcome == "":
-		return "its node script has not finished"
+		return "the node script has not finished"
 	}
-	return "its node script has finished, but no agent has connected"
+	return "the node script has finished, but no agent has connected"
 }

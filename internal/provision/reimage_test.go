@@ -23,10 +23,10 @@ func TestOnlyANewBootWithItsOwnAgentIsAReimage(t *testing.T) {
 		"boot withdrawn":        {func(s *Status) { s.Nonce, s.AgentBirth = Nonce{}, time.Time{} }, waits},
 		"enrolled, but offline": {func(s *Status) { s.AgentBirth = time.Time{} }, waits},
 		"old session lingers":   {func(s *Status) { s.AgentBirth = at(2) }, waits},
-		"another token":         {func(s *Status) { s.Nonce.Used = time.Time{} }, "not from a network boot"},
-		"no boot":               {func(s *Status) { s.Nonce = oldBoot }, "not from a network boot"},
-		"another kernel":        {func(s *Status) { s.Booted.Kernel = "v1" }, "after its boot had begun"},
-		"another image":         {func(s *Status) { s.Booted.Image = "v1" }, "after its boot had begun"},
+		"another token":         {func(s *Status) { s.Nonce.Used = time.Time{} }, "did not boot from the network"},
+		"no boot":               {func(s *Status) { s.Nonce = oldBoot }, "did not boot from the network"},
+		"another kernel":        {func(s *Status) { s.Booted.Kernel = "v1" }, "after its boot had started"},
+		"another image":         {func(s *Status) { s.Booted.Image = "v1" }, "after its boot had started"},
 		"rescued with the old image": {func(s *Status) {
 			s.Node.VNFS, s.Booted = "v1", Booted{Kernel: "v1", Image: "v1"}
 		}, "was changed"},

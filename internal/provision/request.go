@@ -36,7 +36,7 @@ const nonceLen = 64
 func ParseRequest(body []byte) (wire.Request, error) {
 	var r wire.Request
 	if len(body) > MaxBody {
-		return wire.Request{}, fmt.Errorf("%w: more than %d bytes", ErrRequest, MaxBody)
+		return wire.Request{}, fmt.Errorf("%w: the body is larger than %d bytes", ErrRequest, MaxBody)
 	}
 	if !utf8.Valid(body) {
 		return wire.Request{}, fmt.Errorf("%w: not UTF-8", ErrRequest)
@@ -46,14 +46,14 @@ func ParseRequest(body []byte) (wire.Request, error) {
 		return wire.Request{}, fmt.Errorf("%w: %v", ErrRequest, err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return wire.Request{}, fmt.Errorf("%w: something follows it", ErrRequest)
+		return wire.Request{}, fmt.Errorf("%w: unexpected data after the JSON object", ErrRequest)
 	}
 	return r, checkRequest(&r)
 }
 
 func checkRequest(r *wire.Request) error {
 	if len(r.HWAddr) > MaxAddrs || len(r.Args) > MaxArgs {
-		return fmt.Errorf("%w: more than %d MAC addresses, or %d words", ErrRequest, MaxAddrs, MaxArgs)
+		return fmt.Errorf("%w: more than %d MAC addresses, or more than %d arguments", ErrRequest, MaxAddrs, MaxArgs)
 	}
 	for i, a := range r.HWAddr {
 		hw, err := ParseHWAddr(a)
@@ -64,7 +64,7 @@ func checkRequest(r *wire.Request) error {
 	}
 	for _, a := range r.Args {
 		if len(a) > MaxArg {
-			return fmt.Errorf("%w: a word of more than %d bytes", ErrRequest, MaxArg)
+			return fmt.Errorf("%w: an argument is longer than %d bytes", ErrRequest, MaxArg)
 		}
 	}
 	if r.State != "" {
@@ -76,7 +76,7 @@ func checkRequest(r *wire.Request) error {
 		return fmt.Errorf("%w: the nonce is not %d lower-case hex digits", ErrRequest, nonceLen)
 	}
 	if r.Exit < 0 || r.Exit > 255 || r.TookMS < 0 || len(r.Digest) > maxDigest || len(r.Detail) > MaxDetail {
-		return fmt.Errorf("%w: the result is out of bounds", ErrRequest)
+		return fmt.Errorf("%w: the result's exit status, duration, digest or detail is out of range", ErrRequest)
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ type credential struct{ hwaddr, nonce string }
 func parseAuthorization(s string) (credential, error) {
 	b64, ok := strings.CutPrefix(s, wire.NonceScheme)
 	if !ok || len(b64) > 256 {
-		return credential{}, fmt.Errorf("%w: not the authorization of a node", ErrRequest)
+		return credential{}, fmt.Errorf("%w: the Authorization header is not valid for a node", ErrRequest)
 	}
 	b, err := base64.StdEncoding.Strict().DecodeString(b64)
 	if err != nil {
@@ -101,7 +101,8 @@ func parseAuthorization(s string) (credential, error) {
 	}
 	hwaddr, nonce, ok := strings.Cut(string(b), "\x00")
 	if !ok || !isNonce(nonce) {
-		return credential{}, fmt.Errorf("%w: not a MAC address and a nonce", ErrRequest)
+		return credential{}, fmt.Errorf("%w: expected a MAC address and a nonce in the Authorization header",
+			ErrRequest)
 	}
 	hw, err := ParseHWAddr(hwaddr)
 	if err != nil {

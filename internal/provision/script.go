@@ -70,7 +70,7 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if req.State == "" || len(req.HWAddr) == 0 {
-		return invalid(fmt.Errorf("%w: it takes hwaddr and state", ErrRequest))
+		return invalid(fmt.Errorf("%w: the fields hwaddr and state are required", ErrRequest))
 	}
 	from, err := source(r)
 	if err != nil {

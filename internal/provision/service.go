@@ -185,7 +185,7 @@ func checkRules(rules []Rule, log *slog.Logger) error {
 			return fmt.Errorf("approve: mac %q: %w", r.MAC, err)
 		}
 		if _, err := mac.Parse(r.MAC); err != nil && r.MAC != "" && !strings.ContainsAny(r.MAC, "*?[") {
-			log.Warn("an approval rule matches no node; end the beginning of an address with *", "error", err)
+			log.Warn("an approval rule matches no node; to match a MAC address prefix, end it with *", "error", err)
 		}
 	}
 	return nil
@@ -226,7 +226,7 @@ func (s *Service) Handler() http.Handler {
 		case isFile, what == "script", what == "join", what == "result", what == "report":
 			(&Refusal{Refusal: refusalOf(http.StatusMethodNotAllowed, "this HTTP method is not allowed here")}).write(w)
 		default:
-			(&Refusal{Refusal: refusalOf(http.StatusNotFound, "provision/1 has no such path")}).write(w)
+			(&Refusal{Refusal: refusalOf(http.StatusNotFound, "unknown path in the provision/1 API")}).write(w)
 		}
 	})
 }
@@ -281,7 +281,8 @@ func (s *Service) enter(node string) (leave func(), err error) {
 		most = maxAtOnce
 	}
 	if !s.requests.Take(node, maxAtOnce, most) {
-		return nil, &Refusal{Refusal: refusalOf(http.StatusTooManyRequests, "too many requests at once; ask again"), node: node, quiet: true}
+		return nil, &Refusal{Refusal: refusalOf(http.StatusTooManyRequests, "too many requests at once; try again "+
+			"later"), node: node, quiet: true}
 	}
 	return func() { s.requests.Free(node) }, nil
 }

@@ -82,7 +82,7 @@ if there is none.`,
 }
 
 func (a *app) clusterCandidateCmd() *cobra.Command {
-	return cli.ParentCommand("candidate", "Choose the nodes that serve the data",
+	return cli.ParentCommand("candidate", "Choose the nodes that serve the cluster data",
 		`Master candidates hold the cluster data and answer queries. With three or more,
 a quorum survives the loss of one. Adding the first candidate creates the key
 that signs the answers.`,
@@ -90,18 +90,20 @@ that signs the answers.`,
   dominion cluster candidate add web1 web2 web3
   # Remove one
   dominion cluster candidate remove web3`,
-		a.clusterCandidatesCmd("add NODE…", "Make nodes candidates", "dominion cluster candidate add web1 web2 web3", false),
-		a.clusterCandidatesCmd("remove NODE…", "Make candidates regular nodes", "dominion cluster candidate remove web3", true))
+		a.clusterCandidatesCmd("add NODE…", "Promote nodes to master candidates", "dominion cluster candidate add "+
+			"web1 web2 web3", false),
+		a.clusterCandidatesCmd("remove NODE…", "Demote master candidates to regular nodes", "dominion cluster "+
+			"candidate remove web3", true))
 }
 
 func (a *app) clusterCandidatesCmd(use, short, example string, remove bool) *cobra.Command {
-	long := short + ". They get the data at once, or when they connect."
+	long := short + ". They receive the data immediately, or when they next connect."
 	if remove {
 		long = short + ".\nThey delete the data and the key. A copy of the key stays valid until you run\ndominion cluster key rotate."
 	}
 	return &cobra.Command{
 		Use: use, Short: short, Long: long, Example: "  # " + short + "\n  " + example,
-		Args: cli.Args(1, 512, "from 1 to 512 nodes"), ValidArgsFunction: a.completeNodes(512, func(n *apipb.ClusterNode) bool { return n.GetCandidate() == remove }),
+		Args: cli.Args(1, 512, "1 to 512 node names"), ValidArgsFunction: a.completeNodes(512, func(n *apipb.ClusterNode) bool { return n.GetCandidate() == remove }),
 		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
 			return conn.Cluster.SetCandidates(ctx, connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: words, Remove: remove}))
 		}),
@@ -149,7 +151,7 @@ being one.`,
 			}
 		}
 		if req.Primary == nil && req.Secondary == nil && req.Role == nil {
-			return nil, cli.Usagef("give --primary, --secondary or --role")
+			return nil, cli.Usagef("specify --primary, --secondary or --role")
 		}
 		return conn.Cluster.SetNode(ctx, connect.NewRequest(req))
 	})

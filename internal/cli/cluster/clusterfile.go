@@ -75,7 +75,7 @@ func (a *app) readConfig(path string) ([]byte, error) {
 		return nil, fmt.Errorf("read the configuration: %w", err)
 	}
 	if len(b) > cluster.MaxDocument {
-		return nil, fmt.Errorf("read the configuration: %s has more than %d bytes", path, cluster.MaxDocument)
+		return nil, fmt.Errorf("read the configuration: %s is larger than %d bytes", path, cluster.MaxDocument)
 	}
 	return b, nil
 }
@@ -89,7 +89,7 @@ func readClusterKey(path string) ([]byte, error) {
 	case len(key) == 0:
 		return nil, fmt.Errorf("read the key: %s is empty", path)
 	case len(key) > cluster.MaxKey:
-		return nil, fmt.Errorf("read the key: %s has more than %d bytes", path, cluster.MaxKey)
+		return nil, fmt.Errorf("read the key: %s is larger than %d bytes", path, cluster.MaxKey)
 	}
 	return key, nil
 }

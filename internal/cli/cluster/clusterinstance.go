@@ -151,7 +151,7 @@ func (n *nicFlag) Set(s string) error {
 	if !n.link {
 		ip, err := cluster.ParseAddress(s)
 		if err != nil {
-			return fmt.Errorf("%q is not the address of a machine", s)
+			return fmt.Errorf("%q is not a valid IP address for a machine", s)
 		}
 		n.f.nics = append(n.f.nics, &apipb.ClusterNIC{Ip: ip, Link: n.f.link})
 		n.f.link = ""
@@ -162,7 +162,7 @@ func (n *nicFlag) Set(s string) error {
 		return nil
 	}
 	if n.f.link != "" {
-		return fmt.Errorf("give it with the --ip that is on that link")
+		return fmt.Errorf("each --link needs its own --ip")
 	}
 	n.f.link = s
 	return nil
@@ -198,7 +198,7 @@ local.`
 	fl.StringVar(&f.secondary, "secondary", "", "`NODE` that mirrors its disks")
 	fl.StringVar(&f.state, "admin-state", "", "`STATE` of the instance: up, down or offline (default for a new one: up)")
 	fl.Var(&nicFlag{f: &f}, "ip", "`IP` of an interface; may be repeated")
-	fl.Var(&nicFlag{f: &f, link: true}, "link", "`LINK` of the --ip next to it (default: the cluster's)")
+	fl.Var(&nicFlag{f: &f, link: true}, "link", "network `LINK` for the adjacent --ip (default: the cluster's link)")
 	fl.StringArrayVar(&f.disks, "disk", nil, "`SIZE` of a disk, such as 512M, 20G or 1T; may be repeated")
 	if !add {
 		fl.BoolVar(&f.noNICs, "no-ip", false, "remove all interfaces")
@@ -217,7 +217,7 @@ local.`
 		case err != nil:
 			return nil, err
 		case add && req.Primary == nil:
-			return nil, cli.Usagef("give --primary NODE")
+			return nil, cli.Usagef("--primary NODE is required")
 		case add:
 			return conn.Cluster.AddInstance(ctx, connect.NewRequest(req))
 		}
@@ -247,7 +247,7 @@ func (f *instanceFlags) request(name string, given func(flag string) bool) (*api
 		return nil, cli.Usagef("--no-ip cannot be combined with --ip, nor --no-disk with --disk")
 	}
 	if f.link != "" {
-		return nil, cli.Usagef("--link %q: give it with the --ip that is on that link", f.link)
+		return nil, cli.Usagef("--link %q: each --link needs its own --ip", f.link)
 	}
 	for _, x := range []struct {
 		name  string
@@ -261,7 +261,7 @@ func (f *instanceFlags) request(name string, given func(flag string) bool) (*api
 	for _, s := range f.disks {
 		size, err := cluster.ParseSize(s)
 		if err != nil {
-			return nil, cli.Usagef("--disk %q: give a number of MiB, or a size such as 20G or 1T", s)
+			return nil, cli.Usagef("--disk %q: expected a size in MiB, or a size with a unit such as 20G or 1T", s)
 		}
 		r.Disks = append(r.Disks, size)
 	}

@@ -133,7 +133,8 @@ func (a *app) showCluster(d clusterDoc) error {
 		if d.Problem != "" {
 			return nil // the caller returns the problem as an error
 		}
-		return a.Text("no cluster yet; make one with: dominion cluster set-master NODE, or dominion cluster import FILE\n")
+		return a.Text("no cluster yet; create one with: dominion cluster set-master NODE, or dominion cluster " +
+			"import FILE\n")
 	}
 	master := d.Master
 	if master == "" {

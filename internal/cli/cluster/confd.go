@@ -58,7 +58,7 @@ final newline.`,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if f.data == "" || f.key == "" {
-			return cli.Usagef("give --config-data FILE and --key FILE")
+			return cli.Usagef("--config-data FILE and --key FILE are required")
 		}
 		var level slog.LevelVar
 		if err := level.UnmarshalText([]byte(f.level)); err != nil {
@@ -78,10 +78,9 @@ final newline.`,
 	fl.StringVar(&f.data, "config-data", "", "`FILE` with the cluster data")
 	fl.StringVar(&f.key, "key", "", "`FILE` with the HMAC key")
 	fl.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", confd.DefaultPort), "listen on the UDP address `ADDR`")
-	fl.IntVar(&f.limit, "rate", 0, "send each source address at most `BYTES` per second more than it sends to this "+
-		"server; -1: no limit (default 4 MiB; no limit for loopback)")
+	fl.IntVar(&f.limit, "rate", 0, "limit the replies to each source address to `BYTES` per second more than it sends; -1: no limit (default 4 MiB; no limit for loopback)")
 	cli.OldFlagName(cmd, "limit", "rate")
-	fl.StringVar(&f.level, "log-level", "info", "log from this `LEVEL` up: debug, info, warn or error")
+	fl.StringVar(&f.level, "log-level", "info", "minimum log `LEVEL`: debug, info, warn or error")
 	return cmd
 }
 
@@ -124,9 +123,10 @@ func readKey(path string) ([]byte, error) {
 		return nil, fmt.Errorf("read the key: %w", err)
 	}
 	if len(b) > maxKey {
-		return nil, fmt.Errorf("read the key: %s has more than %d bytes", path, maxKey)
+		return nil, fmt.Errorf("read the key: %s is larger than %d bytes", path, maxKey)
 	}
 	return b, nil
 }
 
-var errNoAnswer = errors.New("no peer answered; are --peers, --port and --key right, and the clocks within 5 minutes?")
+var errNoAnswer = errors.New("no peer answered; check --peers, --port and --key, and that the clocks differ by less " +
+	"than 5 minutes")

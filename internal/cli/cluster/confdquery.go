@@ -85,7 +85,7 @@ quorum. It is 1 if no candidate answered, or if the answer is an error.`,
 	)
 	fl := cmd.PersistentFlags()
 	fl.StringSliceVar(&f.peers, "peers", nil, "`ADDRESSES` of the candidates, separated by commas")
-	fl.IntVar(&f.port, "port", 0, "UDP `PORT` of the candidates (default: that of ganeti-confd in /etc/services, or 1814)")
+	fl.IntVar(&f.port, "port", 0, "UDP `PORT` of the candidates (default: the port of ganeti-confd in /etc/services, or 1814)")
 	fl.StringVar(&f.key, "key", "", "`FILE` with the HMAC key")
 	fl.IntVar(&f.coverage, "coverage", 0, "ask `N` candidates; -1: all (default: at most 6)")
 	fl.DurationVarP(&f.timeout, "timeout", "t", confd.ExpireTimeout, "wait `DURATION` for a quorum, at most 10s")
@@ -154,13 +154,14 @@ func (f *queryFlags) pipByInstanceIP(words []string) query {
 func (f *queryFlags) client(ctx context.Context) (*confd.Client, error) {
 	switch {
 	case len(f.peers) == 0:
-		return nil, cli.Usagef("give --peers ADDRESSES of candidates")
+		return nil, cli.Usagef("--peers is required: specify the addresses of the master candidates")
 	case f.key == "":
-		return nil, cli.Usagef("give --key FILE")
+		return nil, cli.Usagef("--key FILE is required")
 	case f.timeout <= 0 || f.timeout > confd.ExpireTimeout:
-		return nil, cli.Usagef("--timeout %s: give a duration of at most %s", f.timeout, confd.ExpireTimeout)
+		return nil, cli.Usagef("--timeout %s: expected a positive duration of at most %s",
+			f.timeout, confd.ExpireTimeout)
 	case f.port < 0 || f.port > 65535:
-		return nil, cli.Usagef("--port %d: give a port from 1 to 65535", f.port)
+		return nil, cli.Usagef("--port %d: expected a port from 1 to 65535", f.port)
 	}
 	key, err := readKey(f.key)
 	if err != nil {
@@ -186,7 +187,8 @@ func addresses(ctx context.Context, peers []string) (out []string, err error) {
 			continue
 		}
 		if host, port, err := net.SplitHostPort(p); err == nil && host != "" && port != "" && strings.Trim(port, "0123456789") == "" {
-			return nil, cli.Usagef("--peers %s: all peers share one port; write --peers %s --port %s", p, host, port)
+			return nil, cli.Usagef("--peers %s: all peers must use the same port; use --peers %s --port %s",
+				p, host, port)
 		}
 		found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", p)
 		if dns, ok := errors.AsType[*net.DNSError](err); ok {

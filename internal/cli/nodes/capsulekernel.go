@@ -25,7 +25,7 @@ func (a *app) buildForCapsule(ctx context.Context, f initramfsFlags, statedir, c
 
 	pair, built, err := a.buildPair(ctx, &f, true)
 	if err == nil {
-		a.Note("its nodes boot its own kernel, %s", pair.Version)
+		a.Note("nodes with this capsule will boot the capsule's own kernel, %s", pair.Version)
 		for _, text := range built.Warnings {
 			a.Note("warning: %s", hideCopy(text))
 		}
@@ -38,10 +38,11 @@ func (a *app) buildForCapsule(ctx context.Context, f initramfsFlags, statedir, c
 
 	reason := hideCopy(err.Error())
 	if !mayDoWithoutKernel(ctx, boot.Root(f.root), f.version, filepath.Join(statedir, "boot", "kernel")) {
-		return fmt.Errorf("nodes could not boot the image's kernel %s, and no shared kernel has that version: %s; "+
+		return fmt.Errorf("nodes would not be able to boot the image's kernel %s, and there is no shared kernel of "+
+			"that version: %s; "+
 			"fix that, or choose another kernel with --kernel-version or --shared-kernel", f.version, reason)
 	}
-	a.Note("warning: the capsule gets no kernel of its own, because dominion boot build-initramfs fails for it: %s",
+	a.Note("warning: the capsule will not have its own kernel, because dominion boot build-initramfs failed for it: %s",
 		reason)
 	return nil
 }

@@ -77,7 +77,7 @@ func (f *dhcpFlags) on(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringVar(&f.server, "server", boot.Dnsmasq, "the DHCP `SERVER`: dnsmasq, isc, kea, or kea3 for Kea 3")
 	fl.StringVar(&f.server, "for", boot.Dnsmasq, "the same as --server")
-	fl.StringArrayVar(&f.networks, "network", nil, "a `NET`work, such as 192.0.2.0/24; may be repeated")
+	fl.StringArrayVar(&f.networks, "network", nil, "the network `NET`, such as 192.0.2.0/24; may be repeated")
 	fl.StringArrayVar(&f.ranges, "range", nil, "addresses to hand out, `FIRST-LAST`; may be repeated")
 	fl.StringArrayVar(&f.files, "files", nil, "`HOST:PORT` of the overlord's boot files (default: provision.listen, if that has an address)")
 	fl.StringArrayVar(&f.interfaces, "interface", nil, "`NAME` of a network interface to listen on; may be repeated")
@@ -112,7 +112,7 @@ func (a *app) printDHCP(ctx context.Context, cmd *cobra.Command, f *dhcpFlags) e
 	server, chosen := input.Lower(f.server), cmd.Flags().Changed("serve-dns")
 	d.ServeDNS = f.serveDNS || !chosen && server == boot.Dnsmasq && (d.NeedsDNS() || boot.DnsmasqServesDNS())
 	if f.serveDNS && server != boot.Dnsmasq {
-		return cli.Usagef("--serve-dns is for dnsmasq; name the DNS servers with --dns")
+		return cli.Usagef("--serve-dns works only with dnsmasq; specify the DNS servers with --dns")
 	}
 	text, warnings, err := d.Config(server)
 	if errors.Is(err, boot.ErrText) {
@@ -125,7 +125,7 @@ func (a *app) printDHCP(ctx context.Context, cmd *cobra.Command, f *dhcpFlags) e
 		a.Note("warning: %s", w)
 	}
 	if server == boot.Dnsmasq && !d.ServeDNS && !chosen {
-		a.Note("with this configuration dnsmasq answers no DNS; --serve-dns turns that on")
+		a.Note("this configuration disables dnsmasq's DNS server; use --serve-dns to enable it")
 	}
 	if a.Output != cli.OutText {
 		return a.Document(map[string]string{"for": server, "config": string(text)})
@@ -147,7 +147,7 @@ func (f *dhcpFlags) read() (boot.DHCP, error) {
 		return all
 	}
 	if len(list(f.networks)) == 0 {
-		return d, cli.Usagef("give the network, such as --network 192.0.2.0/24")
+		return d, cli.Usagef("a network is required, such as --network 192.0.2.0/24")
 	}
 	for _, text := range list(f.networks) {
 		network, err := boot.ParseNetwork(text)
@@ -157,12 +157,12 @@ func (f *dhcpFlags) read() (boot.DHCP, error) {
 		d.Networks = append(d.Networks, network)
 	}
 	if len(f.ranges) == 0 {
-		return d, cli.Usagef("give the addresses to hand out, such as --range 192.0.2.100-192.0.2.199")
+		return d, cli.Usagef("an address range is required, such as --range 192.0.2.100-192.0.2.199")
 	}
 	for _, text := range f.ranges {
 		ends := input.List(strings.ReplaceAll(text, "-", " "))
 		if len(ends) == 0 || len(ends)%2 != 0 {
-			return d, cli.Usagef("--range %+q: write the first and the last address, such as 192.0.2.100-192.0.2.199", text)
+			return d, cli.Usagef("--range %+q: expected FIRST-LAST, such as 192.0.2.100-192.0.2.199", text)
 		}
 		for pair := range slices.Chunk(addrs("range", ends), 2) {
 			d.Ranges = append(d.Ranges, boot.Range{First: pair[0], Last: pair[1]})
@@ -181,7 +181,7 @@ func (a *app) hostsOfOverlord(ctx context.Context, d *boot.DHCP) error {
 	defer conn.Close()
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 	if err != nil {
-		a.Note("without an overlord, list the machines in a file and give it with --hosts FILE")
+		a.Note("to run without an overlord, list the machines in a file and use --hosts FILE")
 		return err
 	}
 	if err := a.addNodeHosts(d, resp.Msg.GetNodes()); err != nil {
@@ -193,7 +193,8 @@ func (a *app) hostsOfOverlord(ctx context.Context, d *boot.DHCP) error {
 	listen := resp.Msg.GetProvision().GetBootAddress()
 	host, _, _ := net.SplitHostPort(listen) // on an error host is empty, which fails below
 	if ip, err := netip.ParseAddr(host); err != nil || ip.IsUnspecified() {
-		return cli.Usagef("give --files HOST:PORT: the overlord listens on %q, and machines need an address", listen)
+		return cli.Usagef("--files HOST:PORT is required: the overlord listens on %q, which is not a specific IP "+
+			"address that machines can use", listen)
 	}
 	d.Files = []string{listen}
 	return nil
@@ -232,10 +233,12 @@ func (a *app) addNodeHosts(d *boot.DHCP, nodes []*apipb.Node) error {
 		}
 	}
 	if len(elsewhere) > 0 {
-		a.Note("warning: the fixed address of %s is in none of the networks, and is left out", phrase.FoldedNames(elsewhere))
+		a.Note("warning: skipping the fixed address of %s, because it is not in any of the networks",
+			phrase.FoldedNames(elsewhere))
 	}
 	if len(cardElsewhere) > 0 {
-		a.Note("warning: a second address of %s is in none of the networks, and is left out", phrase.FoldedNames(cardElsewhere))
+		a.Note("warning: skipping a second address of %s, because it is not in any of the networks",
+			phrase.FoldedNames(cardElsewhere))
 	}
 	return nil
 }
@@ -243,7 +246,7 @@ func (a *app) addNodeHosts(d *boot.DHCP, nodes []*apipb.Node) error {
 // hostsOfFiles fills d with the machines of --hosts.
 func (a *app) hostsOfFiles(files []string, d *boot.DHCP) error {
 	if len(d.Files) == 0 {
-		return cli.Usagef("with --hosts, give the overlord's address too, such as --files 192.0.2.1:51237")
+		return cli.Usagef("--hosts also requires the overlord's address, such as --files 192.0.2.1:51237")
 	}
 	list, err := a.readNodeFiles(files, "")
 	if err != nil {
@@ -255,7 +258,8 @@ func (a *app) hostsOfFiles(files []string, d *boot.DHCP) error {
 		}
 		for _, c := range n.Cards {
 			if c.Addr.IsValid() && !d.Serves(c.Addr) && c.Addr != n.Addr { // such as a storage network
-				a.Note("warning: %s: the second address of %s, %s, is in none of the networks, and is left out", n.Origin, cmp.Or(n.Name, c.MAC.String()), c.Addr)
+				a.Note("warning: %s: skipping the second address of %s (%s), because it is not in any of the "+
+					"networks", n.Origin, cmp.Or(n.Name, c.MAC.String()), c.Addr)
 				c.Addr = netip.Addr{}
 			}
 			if n.Name != "" || c.Addr.IsValid() {

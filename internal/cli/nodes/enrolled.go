@@ -44,7 +44,7 @@ func confirmEnrolled(ctx context.Context, a *cli.App, conn *client.Conn, mayAsk 
 		return nil
 	}
 
-	a.Note("warning: enrolled already, and provisioned at the next network boot: %s; "+
+	a.Note("warning: these machines are already enrolled, and will be provisioned at their next network boot: %s; "+
 		"to prevent that, run: dominion node set '%[1]s' boot=local", strings.Join(hit, ","))
 	if mayAsk && a.InTerm {
 		return a.AskYes(ctx, "Provision at the next network boot?", "")

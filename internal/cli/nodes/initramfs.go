@@ -72,7 +72,7 @@ load the modules for file systems with modprobe.`,
 	fl.StringVar(&f.busybox, "busybox", defaultBusybox, "`FILE` with a static busybox (Debian: busybox-static)")
 	fl.StringVar(&f.provisiond, "provisiond", "", "`FILE` with provisiond (default: the one beside this program, or this program)")
 	fl.StringArrayVar(&f.modules, "module", nil, "also pack the module `NAME`; may be a list, or repeated")
-	fl.StringArrayVar(&f.omit, "omit-module", nil, "leave out the module `NAME` and its firmware; may be a list, or repeated")
+	fl.StringArrayVar(&f.omit, "omit-module", nil, "omit the module `NAME` and its firmware; may be a list, or repeated")
 	fl.StringVar(&f.pin, "pin", "",
 		"store the fleet's `PIN` (sha256:…) in the initramfs; it overrides the pin on the kernel command line")
 	fl.StringVar(&f.kernelCopy, "copy-kernel", "", "copy the kernel to `FILE`")
@@ -107,7 +107,7 @@ func (a *app) buildForAll(ctx context.Context, f *initramfsFlags) error {
 		return err
 	}
 	if own, _ := fs.Glob(os.DirFS(dir), "vnfs/*/initramfs"); len(own) > 0 { // The pattern is valid.
-		a.Note("this does not change the capsules that have their own: %s", strings.Join(own, ", "))
+		a.Note("capsules that have their own initramfs are not changed: %s", strings.Join(own, ", "))
 	}
 	return a.showBuilt(filepath.Join(dir, "boot", "initramfs"), pair, built, notes)
 }
@@ -187,7 +187,8 @@ func (f *initramfsFlags) parts() (boot.Initramfs, error) {
 		return i, err
 	}
 	if i.Busybox, err = os.ReadFile(f.busybox); err != nil {
-		return i, fmt.Errorf("read busybox: %w; install busybox-static, or name a static busybox with --busybox", err)
+		return i, fmt.Errorf("read busybox: %w; install busybox-static, or specify a static busybox with --busybox",
+			err)
 	}
 	i.Provisiond, err = f.program()
 	return i, err
@@ -202,11 +203,13 @@ func chooseKernel(root boot.Root, wanted string) (string, error) {
 	case root.HasVersion(wanted):
 		return wanted, nil
 	case len(versions) == 0:
-		return "", cli.Usagef("there is no kernel in %s; unpack a kernel package there, or name another --root", root)
+		return "", cli.Usagef("no kernel found in %s; unpack a kernel package there, or specify a different --root",
+			root)
 	case wanted != "":
-		return "", cli.Usagef("there is no kernel %q in %s; it has %s", wanted, root, strings.Join(versions, ", "))
+		return "", cli.Usagef("kernel %q not found in %s (available: %s)", wanted, root, strings.Join(versions, ", "))
 	case len(versions) > 1:
-		return "", cli.Usagef("there are several kernels in %s; name one: --kernel-version %s", root, strings.Join(versions, "|"))
+		return "", cli.Usagef("found several kernels in %s; choose one with --kernel-version %s",
+			root, strings.Join(versions, "|"))
 	}
 	return versions[0], nil
 }

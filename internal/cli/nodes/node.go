@@ -48,7 +48,7 @@ func (a *app) unknownNodes(unknown string) error {
 // missingVNFS warns that nodes were set to a capsule that does not exist.
 func (a *app) missingVNFS(name string) {
 	if name != "" {
-		a.Note("dominion: there is no capsule %s yet; see: dominion vnfs list", name)
+		a.Note("dominion: capsule %s does not exist yet; see: dominion vnfs list", name)
 	}
 }
 
@@ -104,10 +104,10 @@ therefore asks on a terminal, and warns in a script, unless --boot is given.`,
 		return a.Text("added %s\n", resp.Msg.GetNode().GetName())
 	})
 	fl := cmd.Flags()
-	fl.StringVar(&group, "group", "", "the node's primary `GROUP`, which it joins")
+	fl.StringVar(&group, "group", "", "the node's primary `GROUP`; the node is added to it")
 	fl.StringVar(&vnfs, "vnfs", "", "the node's capsule (`VNFS` image)")
 	addBootFlag(cmd, &mode, "the node's boot `MODE`: provision (the default), local or hold")
-	fl.BoolVar(&enabled, "enabled", true, "with false, the standard node scripts refuse to provision the node")
+	fl.BoolVar(&enabled, "enabled", true, "if false, the standard node scripts refuse to provision the node")
 	fl.Uint32Var(&debug, "debug", 0, "the debug `LEVEL` of the node's scripts, 0 to 9")
 	a.CompleteFlag(cmd, "group", func(ctx context.Context, conn *client.Conn) ([]string, error) { return cli.GroupNames(ctx, conn, "") })
 	a.CompleteFlag(cmd, "vnfs", func(ctx context.Context, conn *client.Conn) ([]string, error) { return remoteCapsules(ctx, conn, "") })
@@ -196,7 +196,7 @@ changing only a network card, use "dominion node set NODE mac=..." instead.`,
   dominion node replace n0003 n0017
   # By the MAC addresses of the new machine
   dominion node replace n0003 52:54:00:12:34:56,52:54:00:12:34:57`,
-		Args: cli.Args(2, 2, "a node, and another node or MAC addresses"), ValidArgsFunction: a.completeNode,
+		Args: cli.Args(2, 2, "the node to replace, and the new node or its MAC addresses"), ValidArgsFunction: a.completeNode,
 		RunE: a.withOwnNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.ReplaceNode(ctx, connect.NewRequest(&apipb.ReplaceNodeRequest{Name: words[0], By: words[1]}))
 			if err != nil {
@@ -260,7 +260,8 @@ func findNodes(ctx context.Context, conn *client.Conn, expr, exclude string) (*a
 }
 
 func noNodeMatches(expr string) error {
-	return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no node matches %q; dominion node list shows them", expr))
+	return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no node matches %q; list the nodes with: dominion node list",
+		expr))
 }
 
 func (a *app) completeNode(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {

@@ -53,7 +53,7 @@ does not import.
 A node without a name gets the next free name. If a node of that name exists,
 the MAC addresses in the file replace its current ones. New nodes are
 provisioned at their next network boot, unless the file or --boot says
-otherwise. If that would hit an enrolled machine, import asks on a terminal, and
+otherwise. If that affects an enrolled machine, import asks on a terminal, and
 warns in a script.`,
 		Example: `  # See what would happen
   dominion node import nodes.csv --dry-run
@@ -61,7 +61,7 @@ warns in a script.`,
   dominion node import /etc/dhcp/dhcpd.conf --boot local
   # Change many nodes in a spreadsheet
   dominion node list -o csv >nodes.csv; $EDITOR nodes.csv; dominion node import nodes.csv`,
-		Args: cli.Args(1, -1, "the files with the nodes"),
+		Args: cli.Args(1, -1, "one or more files to import"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, files []string) error {
 		return a.importNodes(ctx, cmd, files, &f)
@@ -70,8 +70,8 @@ warns in a script.`,
 	fl := cmd.Flags()
 	fl.BoolVar(&f.dry, "dry-run", false, "show a table of the nodes, and change nothing")
 	fl.StringVar(&f.format, "format", "", "the `FORMAT` of the files (default: detected)")
-	fl.StringVar(&f.group, "group", "", "put all nodes into this `GROUP`, whatever the files say")
-	fl.StringVar(&f.vnfs, "vnfs", "", "give all nodes this `VNFS` capsule, whatever the files say")
+	fl.StringVar(&f.group, "group", "", "put all nodes into this `GROUP`, overriding the files")
+	fl.StringVar(&f.vnfs, "vnfs", "", "assign this `VNFS` capsule to all nodes, overriding the files")
 	addBootFlag(cmd, &f.boot, "set the boot `MODE` of all nodes: provision, local or hold")
 	a.CompleteFlag(cmd, "group", func(ctx context.Context, conn *client.Conn) ([]string, error) { return cli.GroupNames(ctx, conn, "") })
 	a.CompleteFlag(cmd, "vnfs", func(ctx context.Context, conn *client.Conn) ([]string, error) { return remoteCapsules(ctx, conn, "") })
@@ -138,7 +138,8 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 		a.Note("left out, because a node cannot boot by InfiniBand: %s", phrase.FoldedNames(unbootable))
 	}
 	if len(req.GetNodes()) == 0 {
-		return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("there are no nodes in %s, read as %s; --format names another format", strings.Join(files, ", "), list.Formats[0]))
+		return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no nodes found in %s (read as %s); use --format to "+
+			"specify a different format", strings.Join(files, ", "), list.Formats[0]))
 	}
 	conn, err := a.Dial(ctx)
 	if err != nil {
@@ -169,7 +170,8 @@ func (a *app) noteLostCardIPs(rows []*apipb.NodeImport, results []*apipb.Importe
 		}
 	}
 	if len(names) > 0 {
-		a.Note("the overlord's program keeps only one address for %s; upgrade it, and import again", phrase.FoldedNames(names))
+		a.Note("the overlord is too old to store more than one address for %s; upgrade it, and import again",
+			phrase.FoldedNames(names))
 	}
 }
 
@@ -248,7 +250,7 @@ func (a *app) showImported(nodes []*apipb.ImportedNode, dry bool) error {
 		}
 	}
 	if len(held) > 0 {
-		a.Note("waiting for dominion node approve: %s", phrase.FoldedNames(held))
+		a.Note("these nodes still need approval with dominion node approve: %s", phrase.FoldedNames(held))
 	}
 	if dry || a.Output != cli.OutText {
 		head := []string{"NAME", "MAC", "IP", "GROUP", "VNFS", "BOOT", "ACTION", "BMC", "CARD IPS"}

@@ -77,7 +77,7 @@ func (a *app) powerActionCmd(action, short, long string) *cobra.Command {
 	if action != "status" {
 		cmd.Flags().IntVar(&p.yesCount, "yes-count", 0,
 			"do not ask for confirmation if the target has exactly `N` nodes")
-		cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show the nodes")
+		cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "show the matching nodes, and switch nothing")
 		cli.ForceFlag(cmd)
 	}
 	return cmd
@@ -137,7 +137,8 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 	}
 	text := fmt.Sprintf("%d of %s failed", len(failed), phrase.Plural(len(names), "node"))
 	if len(leftOff) > 0 {
-		text += fmt.Sprintf("; %d may be left off: dominion node power on '%s'", len(leftOff), target.Fold(leftOff))
+		text += fmt.Sprintf("; %d may still be powered off; to switch them on, run: dominion node power on '%s'",
+			len(leftOff), target.Fold(leftOff))
 	}
 	if unknown != nil {
 		text += "; " + unknown.Error()

@@ -174,7 +174,7 @@ It also lists the files that do not run, with the reason. It runs nothing.`,
 			rows = append(rows, candidateDocOf(c, state))
 		}
 		if len(rows) == 0 && a.Output == cli.OutText {
-			return a.Text("no script is there for %s in state %s\n", n.Name, state)
+			return a.Text("no script found for %s in state %s\n", n.Name, state)
 		}
 		return cli.List(a.App, "scripts", rows, []string{"ORDER", "SCRIPT", "WHAT"}, func(d candidateDoc) []string {
 			order := "-"
@@ -223,10 +223,10 @@ the node would get, and exits with status 1.`,
 			return cli.Usagef("--on-failure %q: use stop or ignore", f.onFailure)
 		}
 		if f.wire && rules != nodescript.Perceus193 {
-			return cli.Usagef("--wire is for --rules perceus-1.9.3")
+			return cli.Usagef("--wire requires --rules perceus-1.9.3")
 		}
 		if f.time <= 0 {
-			return cli.Usagef("--timeout %v: give a duration", f.time)
+			return cli.Usagef("--timeout %v: expected a positive duration", f.time)
 		}
 		dir, err := f.Find(ctx, a.App)
 		if err != nil {
@@ -299,7 +299,7 @@ func (a *app) showScript(s *nodescript.Script, node, state string, rules nodescr
 			a.Note("%s: %s", r.Path, strings.TrimSuffix(line, "\n"))
 		}
 		if r.Cut > 0 {
-			a.Note("%s: … and %d bytes more", r.Path, r.Cut)
+			a.Note("%s: … and %d more bytes", r.Path, r.Cut)
 		}
 		if r.Warning != "" {
 			a.Note("%s: warning: %s", r.Path, r.Warning)

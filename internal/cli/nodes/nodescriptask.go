@@ -54,7 +54,7 @@ func (f *nodeFlags) fetchNode(ctx context.Context, a *app, cmd *cobra.Command, c
 		f.rules = f.overlord.GetRules()
 	}
 	if len(resp.Msg.GetNodes()) != 1 {
-		a.Note("%s: the overlord knows no node %s; its settings come only from the flags", cmd.CommandPath(), name)
+		a.Note("%s: node %s not found on the overlord; using only the settings from the flags", cmd.CommandPath(), name)
 		return nil
 	}
 	f.fill(cmd, resp.Msg.GetNodes()[0])

@@ -39,7 +39,7 @@ status is 1 if lint finds anything.`,
   dominion nodescript lint
   # Check the scripts of state init, with one JSON object for each finding
   dominion nodescript lint init -o jsonl`,
-		Args: cli.Args(0, 1, "a state at most"),
+		Args: cli.Args(0, 1, "at most one state"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		rules, err := nodescript.ParseRules(rulesWord)
@@ -136,12 +136,12 @@ with status 1, unless you give --replace.`,
 			return err
 		}
 		if kept > 0 {
-			const text = "%s of that name and another content; to overwrite them, repeat this with --replace"
+			const text = "kept %s with different content; to overwrite, run the command again with --replace"
 			return fmt.Errorf(text, phrase.Plural(kept, "file"))
 		}
 		return nil
 	})
 	f.on(cmd)
-	cmd.Flags().BoolVar(&replace, "replace", false, "overwrite scripts that have other content")
+	cmd.Flags().BoolVar(&replace, "replace", false, "overwrite existing scripts whose content differs")
 	return cmd
 }

@@ -160,7 +160,7 @@ func setNodeKey(req *apipb.SetNodesRequest, key, value string) error {
 		}
 		req.Debug = new(uint32(n))
 	default:
-		return cli.Usagef("there is no key %q; the keys are %s", key, nodeKeys)
+		return cli.Usagef("unknown key %q (valid keys: %s)", key, nodeKeys)
 	}
 	return nil
 }
@@ -177,10 +177,10 @@ func (a *app) readPassword(ctx context.Context, file string) (password string, e
 		err = e.Err
 	}
 	if err != nil {
-		return "", cli.Usagef("read the file of bmc_password: %v", err)
+		return "", cli.Usagef("read the bmc_password file: %v", err)
 	}
 	if password = strings.TrimRight(string(b), "\n"); password == "" {
-		return "", cli.Usagef("the password is empty; to remove it, write bmc_password=")
+		return "", cli.Usagef("the password is empty; to remove it, use bmc_password=")
 	}
 	return password, nil
 }

@@ -102,7 +102,7 @@ type bootWatch struct {
 
 func (w *bootWatch) run(ctx context.Context, conn *client.Conn, words []string) error {
 	if w.interval < 100*time.Millisecond {
-		return cli.Usagef("--interval %s: give at least 100ms", w.interval)
+		return cli.Usagef("--interval %s: must be at least 100ms", w.interval)
 	}
 	if err := conn.Needs(ctx, "node watch"); err != nil {
 		return err
@@ -146,7 +146,7 @@ func (w *bootWatch) aim(ctx context.Context, conn *client.Conn, expr string) err
 	}
 	switch {
 	case unknown != "":
-		w.Note("dominion node watch: no node has the name %s yet", unknown)
+		w.Note("dominion node watch: node %s does not exist yet", unknown)
 	case len(nodes) == 0:
 		w.Note("dominion node watch: no node matches %q yet", expr)
 	}

@@ -15,7 +15,7 @@ type app struct{ *cli.App }
 // Part returns what this package adds to the program.
 func Part() cli.Part {
 	statedir := []cli.EmptyFlag{
-		{Name: "statedir", Effect: "this uses the files of this host's overlord; name a directory"},
+		{Name: "statedir", Effect: "the command uses the files of this host's overlord; specify a directory"},
 	}
 	return cli.Part{
 		Commands: buildCommands,

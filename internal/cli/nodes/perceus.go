@@ -88,7 +88,7 @@ of dominion. After you run dominion links, you can also call it as perceus.`,
 		p.replaced("module", "Replaced by node scripts", moduleReplaced),
 		p.replaced("configure", "Replaced by overlord.yaml and dominion boot", configureReplaced, "config"),
 		p.replaced("init", "Replaced by dominion nodescript install", initReplaced),
-		p.replaced("contact", "Dropped", "there is nobody to register with"),
+		p.replaced("contact", "Dropped", "this command has been removed, because Dominion needs no registration"),
 	)
 	return cmd
 }
@@ -136,14 +136,14 @@ func (p *perceus) command(use, short, example, title, options string, verbs []pe
 
 // Messages for the commands that have been replaced.
 const (
-	moduleReplaced = `modules are node scripts now: put a script into
+	moduleReplaced = `node scripts replace modules: put a script into
 STATEDIR/nodescripts/STATE/{all,group/NAME,vnfs/NAME,node/NAME}/, make it executable,
-and look at what a node gets with: dominion nodescript explain NODE STATE`
-	configureReplaced = `there are no services of its own to configure: how nodes are provisioned is in
-overlord.yaml (provision:), and what DHCP, TFTP and PXE need is printed by:
+and check which scripts a node gets with: dominion nodescript explain NODE STATE`
+	configureReplaced = `this command is not needed: configure provisioning in the provision: section of
+overlord.yaml, and print the settings for DHCP, TFTP and PXE with:
 dominion boot dhcp-config`
-	initReplaced = `nothing has to be initialised: set provision: {enabled: true} in overlord.yaml,
-start the overlord, and write our node scripts with: dominion nodescript install`
+	initReplaced = `no initialisation is needed: set provision: {enabled: true} in overlord.yaml,
+start the overlord, and install the standard node scripts with: dominion nodescript install`
 )
 
 // replaced builds a command that only names its replacement.
@@ -300,7 +300,7 @@ func (p *perceus) confirm(ctx context.Context, question string, rows []string) (
 		case answer == "no" || answer == "n":
 			return false, nil
 		case errors.Is(err, io.EOF):
-			return false, cli.Usagef("there is no answer; -y says yes, -n no; nothing was changed")
+			return false, cli.Usagef("no answer on standard input; use -y for yes or -n for no; nothing was changed")
 		case err != nil:
 			return false, err
 		}

@@ -102,7 +102,7 @@ scripts that fail. Note that some modules of Perceus change files when they run.
 
 func (s *siteImport) do(ctx context.Context, dir, file string) error {
 	if s.dry && s.run {
-		return cli.Usagef("--run needs the imported scripts; leave out --dry-run")
+		return cli.Usagef("--run cannot be combined with --dry-run, because it runs the imported scripts")
 	}
 	text, err := cli.ReadText(s.a.Stdin, file, nodefile.MaxSize)
 	if err != nil {
@@ -164,7 +164,7 @@ func (s *siteImport) findTarget(ctx context.Context, dialed error) error {
 	case err != nil:
 		return err
 	case !s.conn.Local():
-		return cli.Usagef("import on the overlord's own host, without --overlord and --context")
+		return cli.Usagef("run the import on the overlord's own host, without --overlord and --context")
 	}
 	s.target = perceussite.Target{Dir: s.how.GetStatedir(), Replace: s.replace, DryRun: s.dry}
 	return nil
@@ -194,7 +194,8 @@ func (s *siteImport) copy(ctx context.Context, plan perceussite.Plan) error {
 	}
 	for _, c := range plan.Capsules {
 		if s.conn != nil && s.target.HasCapsule(c.Name) {
-			s.report("capsule", c.Name, didKeep, "it exists; to copy it again, first run dominion vnfs delete --force %s", c.Name)
+			s.report("capsule", c.Name, didKeep, "the capsule already exists; to copy it again, first run dominion "+
+				"vnfs delete --force %s", c.Name)
 			continue
 		}
 		if !s.dry {
@@ -221,7 +222,8 @@ func (s *siteImport) reportFiles(plan perceussite.Plan, outcomes []perceussite.O
 	for i, f := range plan.Files {
 		top, _, _ := strings.Cut(f.Name, "/")
 		if outcomes[i] == perceussite.Kept {
-			s.report("files", f.Name, didKeep, "it differs from that of Perceus; --replace overwrites it")
+			s.report("files", f.Name, didKeep, "the existing file differs from the Perceus version; use --replace "+
+				"to overwrite it")
 		}
 		if n, ok := counts[top]; !f.Mode.IsDir() {
 			if n[outcomes[i]]++; !ok {
@@ -239,13 +241,16 @@ func (s *siteImport) reportFiles(plan perceussite.Plan, outcomes []perceussite.O
 		}
 	}
 	for _, name := range plan.Outside {
-		s.report("files", name, didImport, "the link leads out of the state directory, so it becomes a copy")
+		s.report("files", name, didImport, "the symbolic link points outside the state directory, so its target is "+
+			"copied instead")
 	}
 	for _, name := range plan.Broken {
-		s.report("files", name, didTodo, "the link leads to nothing on this host; if the old master has its target, copy that")
+		s.report("files", name, didTodo, "the symbolic link is broken on this host; if its target exists on the old "+
+			"master, copy it from there")
 	}
 	for _, name := range plan.LeftOut {
-		s.report("files", name, didLeave, "it is a special file, a link out of the state directory, or has a name that cannot be used")
+		s.report("files", name, didLeave, "the file is a special file, links outside the state directory, or has an "+
+			"invalid name")
 	}
 }
 
@@ -277,7 +282,8 @@ func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]stri
 	}
 	if !dry {
 		for _, name := range resp.Msg.GetMissingVnfs() {
-			s.report("capsule", name, didTodo, "nodes are set to it, but the site does not have it")
+			s.report("capsule", name, didTodo, "this capsule is assigned to nodes, but was not found in the "+
+				"Perceus site")
 		}
 	}
 	return byOutcome, nil
@@ -292,7 +298,8 @@ func (s *siteImport) importNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, o := range [][3]string{{"added", didImport, ""}, {"changed", didImport, "; they existed with other settings"}, {"unchanged", didSame, ""}} {
+	for _, o := range [][3]string{{"added", didImport, ""}, {"changed", didImport, "; these nodes already existed " +
+		"with different settings"}, {"unchanged", didSame, ""}} {
 		if names := byOutcome[o[0]]; len(names) > 0 {
 			s.report("nodes", folded(names), o[1], "%s%s", phrase.Plural(len(names), "node"), o[2])
 		}
@@ -309,10 +316,11 @@ func (s *siteImport) importNodes(ctx context.Context) error {
 		}
 	}
 	if len(local) > 0 {
-		s.report("nodes", folded(local), didSame, "they boot from their disks")
+		s.report("nodes", folded(local), didSame, "these nodes boot from their local disks")
 	}
 	for _, field := range slices.Sorted(maps.Keys(unknown)) {
-		s.report("field", field, didLeave, "a node has no such field; it was set for %s", folded(unknown[field]))
+		s.report("field", field, didLeave, "this node field is not supported; it was set for %s",
+			folded(unknown[field]))
 	}
 	did := didImport
 	if len(byOutcome["unchanged"]) == len(s.site.Nodes) {
@@ -340,7 +348,8 @@ func (s *siteImport) compare(ctx context.Context) error {
 		s.report("scripts", folded(d.Nodes), didDiffer, "%s", d.Reason)
 	}
 	if s.differs = len(report.Import) > 0; !s.differs && !s.dry {
-		s.report("scripts", "all nodes", didSame, "under perceus-1.9.3 they get the scripts of the old master")
+		s.report("scripts", "all nodes", didSame, "with the rule set perceus-1.9.3, the nodes get the same scripts "+
+			"as from the old master")
 	}
 	if s.run {
 		ran, err := s.runScripts(ctx)
@@ -359,11 +368,13 @@ func (s *siteImport) compare(ctx context.Context) error {
 	if s.run {
 		s.report("rules", rest, didSame, "both rule sets give the same output")
 	} else {
-		s.report("rules", rest, didSame, "unless a script fails, which only perceus-1.9.3 ignores; --run finds those")
+		s.report("rules", rest, didSame, "both rule sets agree unless a script fails (only perceus-1.9.3 ignores "+
+			"failures); use --run to find failing scripts")
 	}
 	s.reportSettings(report.UseStatedir)
 	if len(report.UseMaster) > 0 {
-		s.report("files", "/etc/perceus", didTodo, "this host needs that folder, or the Perl modules of Perceus, for %s",
+		s.report("files", "/etc/perceus", didTodo, "this directory or Perceus's Perl modules must be on this host, "+
+			"because they are used by %s",
 			cli.ShortTarget(strings.Join(report.UseMaster, ", ")))
 	}
 	return nil
@@ -389,15 +400,17 @@ func (s *siteImport) reportSettings(useStatedir []string) {
 			s.report("setting", "provision."+key, didTodo, "set it to %s: %s", want, why)
 		}
 	}
-	need("rules", s.how.GetRules(), nodescript.Perceus193.String(), "only then do nodes get the same scripts")
+	need("rules", s.how.GetRules(), nodescript.Perceus193.String(), "otherwise nodes may get different scripts than "+
+		"under Perceus")
 	if sh, _ := filepath.EvalSymlinks("/bin/sh"); filepath.Base(sh) != "bash" { // on an error it is not bash
-		need("shell", s.how.GetShell(), cmp.Or(s.how.GetShell(), "/bin/bash"), "the modules of Perceus expect that sh is bash")
+		need("shell", s.how.GetShell(), cmp.Or(s.how.GetShell(), "/bin/bash"), "Perceus modules expect sh to be bash")
 	}
 	for _, v := range [][2]string{{"method", s.how.GetMethod()}, {"master", s.how.GetMaster()}, {"prefix", s.how.GetPrefix()}} {
-		need("vnfs."+v[0], v[1], s.site.Setting("vnfs transfer "+v[0]), "perceus.conf has this value")
+		need("vnfs."+v[0], v[1], s.site.Setting("vnfs transfer "+v[0]), "this is the value in perceus.conf")
 	}
 	if len(useStatedir) > 0 && !s.inPlace() && !strings.HasSuffix(filepath.Clean(s.target.Dir), "/var/lib/perceus") {
-		s.report("setting", "provision.statedir", didTodo, "check %s: $STATEDIR has another value than on the old master",
+		s.report("setting", "provision.statedir", didTodo, "check %s: $STATEDIR has a different value than on the "+
+			"old master",
 			cli.ShortTarget(strings.Join(useStatedir, ", ")))
 	}
 }

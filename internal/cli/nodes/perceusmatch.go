@@ -51,7 +51,7 @@ func perceusMatch(names, words []string) (found, missing []string, err error) {
 			pattern := strings.NewReplacer(`\*`, ".*", `\?`, ".").Replace(regexp.QuoteMeta(word))
 			like, err := regexp.Compile("^(?:" + pattern + ")$")
 			if err != nil {
-				return nil, nil, cli.Usagef("%q is no pattern", word)
+				return nil, nil, cli.Usagef("%q is not a valid pattern", word)
 			}
 			for _, name := range names {
 				if like.MatchString(name) {
@@ -81,14 +81,15 @@ func bracketNames(before, list, after string) (names []string, err error) {
 		to, err2 := strconv.ParseUint(last, 10, 32)
 		if err1 != nil || err2 != nil {
 			if mistypedRange().MatchString(item) {
-				return nil, cli.Usagef("%s[%s]%s: %+q is not a range; write [1-3] or [01-20]", before, list, after, item)
+				return nil, cli.Usagef("%s[%s]%s: %+q is not a range; use a form such as [1-3] or [01-20]",
+					before, list, after, item)
 			}
 			continue
 		}
 		digits := max(len(first), len(last))
 		for ; from <= to; from++ {
 			if len(names) == maxPerceusNames {
-				return nil, cli.Usagef("%s[%s]%s names more than %d nodes", before, list, after, maxPerceusNames)
+				return nil, cli.Usagef("%s[%s]%s expands to more than %d nodes", before, list, after, maxPerceusNames)
 			}
 			names = append(names, fmt.Sprintf("%s%0*d%s", before, digits, from, after))
 		}

@@ -211,7 +211,8 @@ func (p *perceus) showStatus(nodes []*apipb.Node) error {
 	}
 	for _, n := range nodes {
 		if n.GetApprovedMs() == 0 {
-			p.warn("node '%s' is held and gets nothing; let it in with: dominion node approve %[1]s", n.GetName())
+			p.warn("node '%s' is waiting for approval and cannot boot; approve it with: dominion node approve %[1]s",
+				n.GetName())
 		}
 	}
 	return err
@@ -335,7 +336,7 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 // remove deletes the nodes that words name.
 func (p *perceus) remove(ctx context.Context, words []string, pick picker) error {
 	if slices.Contains(words, "") { // probably an unset variable; it would match every node without a group
-		return cli.Usagef("an empty word names nothing to delete")
+		return cli.Usagef("an argument is empty; specify what to delete")
 	}
 	all, err := p.nodes(ctx)
 	if err != nil {

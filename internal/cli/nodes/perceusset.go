@@ -77,13 +77,13 @@ func perceusChange(key, value string) (req *apipb.SetNodesRequest, why string) {
 	case "enabled":
 		yes, err := parseEnabled(value)
 		if err != nil && value != "" {
-			return nil, fmt.Sprintf("enabled is 1 or 0, not '%s'", value)
+			return nil, fmt.Sprintf("enabled must be 1 or 0, not '%s'", value)
 		}
 		req.Enabled = &yes
 	case "debug":
 		level, err := strconv.ParseUint("0"+value, 10, 8)
 		if err != nil {
-			return nil, fmt.Sprintf("debug is 0 to 9, not '%s'", value)
+			return nil, fmt.Sprintf("debug must be 0 to 9, not '%s'", value)
 		}
 		req.Debug = new(uint32(level))
 	case "boot":
@@ -93,11 +93,12 @@ func perceusChange(key, value string) (req *apipb.SetNodesRequest, why string) {
 		}
 		req.Boot = &boot
 	case "hostname":
-		return nil, "a node keeps its name; delete it and add it again, or: perceus node replace"
+		return nil, "a node cannot be renamed; delete it and add it again, or use: perceus node replace"
 	case "status", "ipaddr", "lastcontact", "hwaddr":
-		return nil, key + " is kept by the overlord, and is not set"
+		return nil, key + " is maintained by the overlord, and cannot be set"
 	default:
-		return nil, fmt.Sprintf("there is no field '%s'; those that can be set are group, vnfs, enabled, debug, boot, desc", key)
+		return nil, fmt.Sprintf("unknown field '%s'; the fields that can be set are group, vnfs, enabled, debug, "+
+			"boot, desc", key)
 	}
 	return req, ""
 }

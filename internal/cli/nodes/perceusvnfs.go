@@ -25,9 +25,10 @@ func (p *perceus) vnfsVerbs() []perceusVerb {
 		return perceusVerb{name, doc, func(ctx context.Context, words []string) error { return p.capsules(ctx, words, run) }, false}
 	}
 	gone := func(name string) perceusVerb {
-		return perceusVerb{name, "Not here: see dominion vnfs --help", func(context.Context, []string) error {
-			p.fail("perceus vnfs %s: programs of a capsule are not run here; change its root file system where that was made,\n"+
-				"import it under a new name with dominion vnfs import, and set nodes to that", name)
+		return perceusVerb{name, "Not supported: see dominion vnfs --help", func(context.Context, []string) error {
+			p.fail("perceus vnfs %s: not supported, because Dominion does not run a capsule's programs;\nchange the "+
+				"original root file system,\n"+
+				"import it under a new name with dominion vnfs import, and assign it to the nodes", name)
 			return cli.QuietExit(cli.ExitUsage)
 		}, false}
 	}
@@ -82,7 +83,7 @@ func (p *perceus) vnfsList(_ context.Context, s *vnfs.Store, words []string) err
 		for _, pattern := range words {
 			like, err := path.Match(pattern, name)
 			if err != nil {
-				return cli.Usagef("%q is no pattern", pattern)
+				return cli.Usagef("%q is not a valid pattern", pattern)
 			}
 			shown = shown || like
 		}
@@ -125,7 +126,7 @@ func (p *perceus) vnfsDelete(ctx context.Context, s *vnfs.Store, words []string)
 		return err
 	}
 	if err := checkUnused(ctx, p.a.App, s, words); err != nil {
-		return fmt.Errorf("%w; dominion vnfs remove --force %s removes it all the same", err, name)
+		return fmt.Errorf("%w; to remove it anyway, run: dominion vnfs remove --force %s", err, name)
 	}
 	yes, err := p.confirm(ctx, "Are you sure you wish to delete VNFS '"+name+"'?", words)
 	if err != nil || !yes {
@@ -163,7 +164,8 @@ func (p *perceus) vnfsImport(ctx context.Context, s *vnfs.Store, words []string)
 		return errors.Join(err, p.info("There was an error importing the VNFS '%s'!", name))
 	}
 	if c.Image == "" {
-		p.warn("VNFS '%s' has no image of a root file system; its own programs, which make one, are not run here", name)
+		p.warn("VNFS '%s' has no root file system image, and Dominion does not run the capsule's programs that "+
+			"would build one", name)
 	}
 	return p.info("VNFS '%s' has been successfully imported.", name)
 }
@@ -203,7 +205,8 @@ func (p *perceus) vnfsExport(ctx context.Context, s *vnfs.Store, words []string)
 func bzip2To(ctx context.Context, file string, write func(io.Writer) error) error {
 	program, err := exec.LookPath("bzip2")
 	if err != nil {
-		return fmt.Errorf("compress: %w; Debian has it in package bzip2; dominion vnfs export needs none", err)
+		return fmt.Errorf("compress: %w; install the package bzip2, or use dominion vnfs export, which does not "+
+			"need it", err)
 	}
 	return fileop.File{Name: file, Mode: 0o600}.Stream(func(out *os.File) error {
 		cmd := exec.CommandContext(ctx, program, "-c")

@@ -62,12 +62,12 @@ func (p *powerRun) send(ctx context.Context, conn *client.Conn, names []string) 
 func (r *powerResults) explainMissing(i int) string {
 	switch {
 	case i >= r.sent:
-		return "skipped: the command ended before its turn"
+		return "skipped: the command stopped before it reached this node"
 	case r.action == "status":
 		return "no result"
 	}
-	return "no result, so the power may be on or off; the overlord finishes what it has begun; " +
-		"run: dominion audit list --action node.power.result"
+	return "no result, so the power may be on or off; the overlord finishes any action that it has started; to see " +
+		"the result, run: dominion audit list --action node.power.result"
 }
 
 // mayHaveBegun reports whether the overlord may act on a request that ended with this error.
@@ -94,7 +94,7 @@ func (r *powerResults) stream(ctx context.Context, conn *client.Conn) error {
 		r.sent = len(r.names)
 	}
 	if err == nil && len(r.byName) < len(r.names) {
-		return errors.New("the overlord's answer lacks some nodes")
+		return errors.New("some nodes are missing from the overlord's response")
 	}
 	return err
 }

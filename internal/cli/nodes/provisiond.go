@@ -20,7 +20,7 @@ When it is run as dominion provisiond, it always reports failures, as if -v were
 given.
 
 In the state init, the node identifies itself by the value of dominion.nonce= on
-the kernel command line. In other states it uses the certificate of its minion.
+the kernel command line. In other states it uses the certificate of its agent.
 
 The exit status is that of the script. It is 255 if no server sent a script, and
 1 for wrong usage.

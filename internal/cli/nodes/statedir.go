@@ -21,7 +21,7 @@ type statedirFlag struct{ dir string }
 
 func (f *statedirFlag) on(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.dir, "statedir", "",
-		"`DIR` that holds nodescripts/ and vnfs/ (default: the directory that the overlord on this host uses)")
+		"`DIR` that contains nodescripts/ and vnfs/ (default: the directory that the overlord on this host uses)")
 }
 
 // Find returns the directory from the flag, else from the running overlord on this host, else from its
@@ -49,7 +49,7 @@ func (f *statedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 // overlord that the flags name.
 func (f *statedirFlag) findForChange(ctx context.Context, a *cli.App) (string, error) {
 	if f.dir == "" && (a.Overlord != "" || a.Context != "") {
-		return "", cli.Usagef("this changes files of this host; run it on the overlord's own host, " +
+		return "", cli.Usagef("this command changes local files; run it on the overlord's own host, " +
 			"without --overlord and --context")
 	}
 	return f.Find(ctx, a)

@@ -37,7 +37,7 @@ commands on the overlord's host; the overlord need not be running.`,
 func (a *app) vnfsDo(f *statedirFlag, do func(ctx context.Context, s *vnfs.Store, words []string) error) func(*cobra.Command, []string) error {
 	return a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if a.Overlord != "" || a.Context != "" {
-			return cli.Usagef("capsules are changed on the overlord's own host, without --overlord and --context")
+			return cli.Usagef("run capsule commands on the overlord's own host, without --overlord and --context")
 		}
 		dir, err := f.Find(ctx, a.App)
 		if err != nil {
@@ -59,7 +59,8 @@ func (a *app) vnfsDo(f *statedirFlag, do func(ctx context.Context, s *vnfs.Store
 func openCapsules(dir string) (*vnfs.Store, error) {
 	s, err := vnfs.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w; an overlord with provision: {enabled: true} makes it when it starts, and dominion nodescript install does; --statedir names another", err)
+		err = fmt.Errorf("%w; to create the directory, start an overlord with provision: {enabled: true} or run "+
+			"dominion nodescript install; to use a different one, specify --statedir", err)
 	}
 	return s, err
 }
@@ -112,8 +113,8 @@ func (a *app) capsuleMade(c vnfs.Capsule, statedir string) error {
 		a.Note("the capsule's nodes have no kernel to boot yet: build the shared kernel and initramfs with dominion " +
 			"boot build-initramfs, or give the capsule its own with --kernel and --initramfs")
 	case c.Kernel == "" && c.Initramfs == "":
-		a.Note("its nodes boot the shared kernel and initramfs in STATEDIR/boot/; " +
-			"--kernel and --initramfs give the capsule its own")
+		a.Note("the capsule's nodes will boot the shared kernel and initramfs in STATEDIR/boot/; use --kernel and " +
+			"--initramfs to give the capsule its own")
 	case c.Initramfs == "":
 		a.Note("capsule %s has a kernel and no initramfs: the shared initramfs, STATEDIR/boot/initramfs, "+
 			"must contain the modules of this kernel", c.Name)
@@ -122,7 +123,7 @@ func (a *app) capsuleMade(c vnfs.Capsule, statedir string) error {
 			"kernel, STATEDIR/boot/kernel", c.Name)
 	}
 	if c.Image == "" {
-		a.Note("capsule %s has no image of a root file system", c.Name)
+		a.Note("capsule %s has no root file system image", c.Name)
 	}
 	if a.Output != cli.OutText {
 		return a.Document(capsuleDocOf(c))
@@ -136,12 +137,12 @@ func (a *app) vnfsImportCmd() *cobra.Command {
 	var isShared bool
 	var own initramfsFlags
 	cmd := &cobra.Command{
-		Use: "import SOURCE [NAME]", Short: "Make a capsule from a directory, a tar or a container image",
-		Long: `Import makes a capsule from SOURCE: a directory, a tar, or "-" for a tar on
+		Use: "import SOURCE [NAME]", Short: "Create a capsule from a directory, a tar or a container image",
+		Long: `Import creates a capsule from SOURCE: a directory, a tar, or "-" for a tar on
 standard input. A tar may be compressed. NAME defaults to the name of SOURCE
 without its extension.
 
-SOURCE holds one of these, at its top or in its only folder:
+SOURCE contains one of these, at its top level or in its only subdirectory:
 
   a root file system   etc/, and usr/ or bin/. Import keeps owners, hard links, devices,
                        sparse files, capabilities, ACLs and extended attributes. It skips
@@ -156,7 +157,7 @@ initramfs also gets the pin and the modules of the shared one. Nodes of other ca
 boot the shared kernel and initramfs in STATEDIR/boot. Nodes get the kernel argument
 panic=30, unless --kernel-args or provision.kernel_args has panic=.
 
-Import leaves out sockets, /.dockerenv and /run/.containerenv, and never runs the
+Import skips sockets, /.dockerenv and /run/.containerenv, and never runs the
 programs of a .vnfs file. For xz, lz4, lzip or lzop, that program must be installed.`,
 		Example: `  # A chroot from debootstrap or mkosi
   dominion vnfs import /srv/chroots/debian13
@@ -164,7 +165,7 @@ programs of a .vnfs file. For xz, lz4, lzip or lzop, that program must be instal
   podman save rocky9 | dominion vnfs import - rocky9
   # With its own boot files, from dominion boot build-initramfs
   dominion vnfs import debian13.tar.zst test --kernel kernel --initramfs initramfs`,
-		Args: cli.Args(1, 2, "a source and a name"),
+		Args: cli.Args(1, 2, "a source and an optional capsule name"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
 		in.Source = words[0]
@@ -191,14 +192,15 @@ programs of a .vnfs file. For xz, lz4, lzip or lzop, that program must be instal
 		return a.capsuleMade(c, s.Dir())
 	})
 	f.on(cmd)
-	cmd.Flags().StringVar(&in.Image, "image", "", "tag, platform or ID (`NAME`) of the container image, if SOURCE holds several")
-	cmd.Flags().StringVar(&in.Kernel, "kernel", "", "`FILE` with the kernel that provisions its nodes")
+	cmd.Flags().StringVar(&in.Image, "image", "", "tag, platform or ID (`NAME`) of the container image, if SOURCE contains several")
+	cmd.Flags().StringVar(&in.Kernel, "kernel", "", "`FILE` with the kernel that the capsule's nodes boot")
 	cmd.Flags().StringVar(&in.Initramfs, "initramfs", "", "`FILE` with the initramfs for that kernel")
-	cmd.Flags().StringVar(&in.KernelArgs, "kernel-args", "", "further kernel arguments (`TEXT`) for its nodes")
+	cmd.Flags().StringVar(&in.KernelArgs, "kernel-args", "", "additional kernel arguments (`TEXT`) for the capsule's nodes")
 	cmd.Flags().StringVar(&own.version, "kernel-version", "", "`VERSION` of the image's kernel (default: the newest)")
 	cmd.Flags().StringArrayVar(&own.modules, "module", nil,
-		"also pack the module `NAME` into its initramfs; may be a list")
-	cmd.Flags().BoolVar(&isShared, "shared-kernel", false, "let its nodes boot the shared kernel, not the image's")
+		"also pack the module `NAME` into the capsule's initramfs; may be a list")
+	cmd.Flags().BoolVar(&isShared, "shared-kernel", false, "boot the capsule's nodes with the shared kernel instead "+
+		"of the image's kernel")
 	return cmd
 }
 
@@ -239,7 +241,7 @@ is standard output. The extension of FILE sets the compression: none for .tar,
 gzip for .tar.gz and .tgz, and zstd for anything else. Export never overwrites
 an existing file.`,
 		Example: "  # Write debian13.tar.zst\n  dominion vnfs export debian13\n  # Copy it to another overlord\n  dominion vnfs export debian13 - | ssh other dominion vnfs import - debian13",
-		Args:    cli.Args(1, 2, "a capsule and a file"),
+		Args:    cli.Args(1, 2, "a capsule and an optional output file"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
 		file := words[0] + ".tar.zst"
@@ -301,7 +303,7 @@ func (a *app) vnfsListCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [NAME]", Aliases: []string{"show"}, Short: "List the capsules",
 		Example: "  # List the images\n  dominion vnfs list\n  # For a script\n  dominion vnfs list -o json",
-		Args:    cli.Args(0, 1, "at most a capsule's name"),
+		Args:    cli.Args(0, 1, "at most one capsule name"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(_ context.Context, s *vnfs.Store, words []string) error {
 		all, err := s.List()
@@ -316,7 +318,7 @@ func (a *app) vnfsListCmd() *cobra.Command {
 			return err
 		}
 		if len(docs) == 0 && a.Output == cli.OutText {
-			return a.Text("no capsules; make one with: dominion vnfs import SOURCE\n")
+			return a.Text("no capsules; create one with: dominion vnfs import SOURCE\n")
 		}
 		return cli.List(a.App, "capsules", docs, []string{"NAME", "SIZE", "KERNEL", "INITRAMFS", "IMAGE", "SCRIPTS", "MADE"}, func(d capsuleDoc) []string {
 			row := []string{d.Name, phrase.BytesText(d.Size)}

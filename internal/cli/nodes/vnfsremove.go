@@ -39,7 +39,7 @@ capsule.`,
 		}
 		if !force {
 			if err := checkUnused(ctx, a.App, s, words); err != nil {
-				return fmt.Errorf("%w; nothing was removed; --force removes it all the same", err)
+				return fmt.Errorf("%w; nothing was removed; use --force to remove it anyway", err)
 			}
 		}
 		for _, name := range words {

@@ -249,8 +249,8 @@ func TestLegacyRequests(t *testing.T) {
 	wg.Wait()
 	for _, why := range []string{
 		`n1 node.script over the old protocol: there is no state "halt" here`, "52:54:00:00:00:99 node.script over the old protocol: no node has this MAC address",
-		"it names no nodeid, and ARP does not know 127.0.0.1", `malformed request: not a request for a node script: "../x" is not a state`,
-		"malformed request: it is empty", "malformed request: more than 4096 bytes", `not a MAC address: "n1"`, "is the MAC address of a known node with 01: before it",
+		"it names no nodeid, and ARP does not know 127.0.0.1", `malformed request: not a valid node script request: "../x" is not a valid state name`,
+		"malformed request: the request is empty", "malformed request: the request is larger than 4096 bytes", `not a MAC address: "n1"`, "is the MAC address of a known node with 01: before it",
 		"n0000 node.script over the old protocol: the node is not approved",
 	} {
 		s.WantAudited("denied", why)

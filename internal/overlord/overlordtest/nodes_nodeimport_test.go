@@ -63,7 +63,7 @@ func TestImportNodes(t *testing.T) {
 		{Macs: []string{"x"}},
 	}})
 	for _, text := range []string{
-		`f.csv:2: node "b" already has the MAC`, "entry 3: a new node needs a MAC", `entry 4: node "good" is also in entry 1`, `entry 5: node "good" already has`,
+		`f.csv:2: node "b" already has the MAC`, "entry 3: a new node needs a MAC", `entry 4: node "good" is also defined in entry 1`, `entry 5: node "good" already has`,
 		`entry 6: node "b" already has the address`, "entry 7: not a MAC address",
 	} {
 		if call.CodeOf(err) != call.Invalid || !strings.Contains(err.Error(), text) {

@@ -47,7 +47,8 @@ func TestBMCPassword(t *testing.T) {
 		t.Errorf("with a path and an option, the result is %v", r)
 	}
 	overlordtest.Do(t, s.Conn.Nodes.SetNodes, &apipb.SetNodesRequest{Target: "n1", Bmc: &apipb.BMCChange{Url: &other.URL, Pin: &other.Pin}})
-	if r := overlordtest.Do(t, s.Conn.NodeControl.Power, off).Nodes[0]; !strings.Contains(r.Error, "no password") || other.Changes() != "" {
+	if r := overlordtest.Do(t, s.Conn.NodeControl.Power, off).Nodes[0]; !strings.Contains(r.Error, "password is "+
+		"not set") || other.Changes() != "" {
 		t.Errorf("at a new address, the result is %v", r)
 	}
 	s.Down() // closing a file of SQLite would release the overlord's locks

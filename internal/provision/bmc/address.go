@@ -38,7 +38,7 @@ type Address struct {
 const cipherRSA = "rsa"
 
 // ErrAddress is wrapped by every error of ParseAddress.
-var ErrAddress = errors.New("not the address of a BMC")
+var ErrAddress = errors.New("not a valid BMC address")
 
 const maxAddress = 500 // bytes
 
@@ -53,23 +53,23 @@ func ParseAddress(s string) (Address, error) {
 
 func parseAddress(s string) (a Address, err error) {
 	if strings.Contains(s, "@") {
-		return a, errors.New("give user and password as bmc_user= and bmc_password=@FILE")
+		return a, errors.New("the address must not contain a user or password; use bmc_user= and bmc_password=@FILE")
 	}
 	u, err := url.Parse(s)
 	if err != nil || len(s) > maxAddress || u.Fragment != "" || !slices.Contains([]string{IPMI, Redfish, "https"}, u.Scheme) {
-		return a, errors.New("write ipmi://HOST[:PORT] or redfish://HOST[:PORT]")
+		return a, errors.New("expected ipmi://HOST[:PORT] or redfish://HOST[:PORT]")
 	}
 	a = Address{Protocol: u.Scheme, Host: strings.ToLower(u.Hostname()), Port: u.Port()}
 	if ip, err := netip.ParseAddr(a.Host); err != nil && !isHostName(a.Host) || ip.Zone() != "" {
 		return a, errors.New("the host is neither a host name nor an IP address")
 	}
 	if n, err := strconv.ParseUint(a.Port, 10, 16); a.Port != "" && (err != nil || n == 0) {
-		return a, errors.New("a port is a number from 1 to 65535")
+		return a, errors.New("the port must be a number from 1 to 65535")
 	}
 	system := strings.TrimSuffix(u.Path, "/")
 	if a.Protocol == IPMI {
 		if system != "" {
-			return a, errors.New("an IPMI address has no path")
+			return a, errors.New("an IPMI address must not have a path")
 		}
 		return a, a.readOptions(u.RawQuery)
 	}
@@ -79,7 +79,7 @@ func parseAddress(s string) (a Address, err error) {
 	if strings.EqualFold(u.RawQuery, "cipher="+cipherRSA) {
 		a.Cipher = cipherRSA
 	} else if u.RawQuery != "" {
-		return a, errors.New("the only option of Redfish is cipher=" + cipherRSA)
+		return a, errors.New("the only supported Redfish option is cipher=" + cipherRSA)
 	}
 	if system != "" && !isResource(system) {
 		return a, errors.New("only the path of a system may follow the host, such as " + systemsPath + "/1")
@@ -99,7 +99,8 @@ func (a *Address) readOptions(query string) error {
 		case key == "privilege" && (value == "operator" || value == "administrator"):
 			a.Privilege = value
 		default:
-			return errors.New("the options of IPMI are cipher=3, 8, 12 or 17, and privilege=operator or administrator")
+			return errors.New("the supported IPMI options are cipher=3, 8, 12 or 17, and privilege=operator or " +
+				"administrator")
 		}
 	}
 	return nil

@@ -65,15 +65,16 @@ func (c Controller) Check() error {
 	ipmi := c.Address.Protocol == IPMI
 	switch {
 	case strings.ContainsFunc(c.User+c.Password, unicode.IsControl):
-		return errors.New("the user and the password of a BMC cannot hold line ends or other control characters")
+		return errors.New("the BMC user and password must not contain line breaks or other control characters")
 	case ipmi && (len(c.User) > maxIPMIUser || len(c.Password) > maxIPMIPassword):
-		return fmt.Errorf("IPMI allows %d bytes for the user and %d for the password", maxIPMIUser, maxIPMIPassword)
+		return fmt.Errorf("IPMI allows at most %d bytes for the user and %d for the password",
+			maxIPMIUser, maxIPMIPassword)
 	case ipmi && c.Pin != "":
-		return errors.New("IPMI has no certificate, so it takes no bmc_pin")
+		return errors.New("bmc_pin cannot be used with IPMI, which has no certificate")
 	case len(c.User) > maxCredential || len(c.Password) > maxCredential:
-		return fmt.Errorf("the user and the password of a BMC have at most %d bytes each", maxCredential)
+		return fmt.Errorf("the BMC user or password is too long (the limit is %d bytes each)", maxCredential)
 	case !ipmi && strings.Contains(c.User, ":"):
-		return errors.New("the user of a Redfish BMC cannot hold a colon")
+		return errors.New("a Redfish user name must not contain a colon")
 	}
 	return nil
 }

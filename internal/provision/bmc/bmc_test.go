@@ -48,7 +48,7 @@ func checkActions(t *testing.T, b *bmctest.BMC) {
 		}
 	}
 	c.Password = "wrong-one"
-	if _, err := c.Do(t.Context(), TurnOff); err == nil || !strings.Contains(err.Error(), "refuses the user") || strings.HasSuffix(b.Changes(), "off") {
+	if _, err := c.Do(t.Context(), TurnOff); err == nil || !strings.Contains(err.Error(), "rejected the user") || strings.HasSuffix(b.Changes(), "off") {
 		t.Errorf("with a wrong password: %v, after the changes %q", err, b.Changes())
 	}
 }
@@ -92,11 +92,11 @@ func TestOddRedfishAnswers(t *testing.T) {
 		status     int
 		body, want string
 	}{
-		"two systems":  {200, `{"Members": [{"@odata.id": "/redfish/v1/Systems/1"}, {"@odata.id": "/redfish/v1/Systems/2"}]}`, "has 2 systems; find the node's own"},
-		"no system":    {200, `{}`, "lists no system"},
-		"a web page":   {200, `<html>`, "not Redfish"},
-		"too much":     {200, `{}` + strings.Repeat(" ", maxAnswer), "more than"},
-		"a link away":  {200, fmt.Sprintf(`{"Members": [{"@odata.id": %q}]}`, elsewhere), "leads out of"},
+		"two systems":  {200, `{"Members": [{"@odata.id": "/redfish/v1/Systems/1"}, {"@odata.id": "/redfish/v1/Systems/2"}]}`, "has 2 systems; find the node's system"},
+		"no system":    {200, `{}`, "does not list any systems"},
+		"a web page":   {200, `<html>`, "not valid Redfish"},
+		"too much":     {200, `{}` + strings.Repeat(" ", maxAnswer), "larger than"},
+		"a link away":  {200, fmt.Sprintf(`{"Members": [{"@odata.id": %q}]}`, elsewhere), "points outside"},
 		"a redirect":   {307, "", "HTTP status 307"},
 		"the password": {500, fmt.Sprintf(`{"error": {"@Message.ExtendedInfo": [{"Message": "no\n%s"}]}}`, bmctest.Password), "status 500: no ***"},
 	} {

@@ -99,12 +99,12 @@ func (r *redfish) request(ctx context.Context, method, path string, body []byte)
 	e := refusal{status: a.status, text: "the BMC answers " + r.explainStatus(a, method+" "+path)}
 	switch {
 	case e.isLogin():
-		e.text = "the BMC refuses the user or the password (" + r.explainStatus(a, "") + ")"
+		e.text = "the BMC rejected the user name or password (" + r.explainStatus(a, "") + ")"
 	case a.status == http.StatusForbidden:
-		e.text = "the BMC forbids it (" + r.explainStatus(a, "check the user's role and password") + ")"
+		e.text = "the BMC denied the request (" + r.explainStatus(a, "check the user's role and password") + ")"
 	case !a.retryAt.IsZero():
 		e.retryAt = a.retryAt
-		e.text += fmt.Sprintf(" (it asks to wait %s)", max(time.Until(a.retryAt), 0).Round(time.Second))
+		e.text += fmt.Sprintf(" (retry after %s)", max(time.Until(a.retryAt), 0).Round(time.Second))
 		r.busy = e
 	}
 	return a, &e

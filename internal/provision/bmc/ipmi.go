@@ -23,7 +23,7 @@ func (t ipmitool) state(ctx context.Context) (State, error) {
 	case strings.Contains(out, "Chassis Power is off"):
 		return Off, nil
 	}
-	return "", fmt.Errorf("ipmitool names no power state: %s", t.quote(out))
+	return "", fmt.Errorf("ipmitool did not report a power state: %s", t.quote(out))
 }
 
 func (t ipmitool) turn(ctx context.Context, to State) error {

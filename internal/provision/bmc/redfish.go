@@ -55,7 +55,7 @@ func (r *redfish) state(ctx context.Context) (_ State, err error) {
 	}
 	state := powerStates[system.PowerState]
 	if state == "" {
-		return "", fmt.Errorf("the BMC reports the power state %q", r.quote(system.PowerState))
+		return "", fmt.Errorf("the BMC reports the unknown power state %q", r.quote(system.PowerState))
 	}
 	return state, nil
 }
@@ -97,7 +97,7 @@ func (r *redfish) planCycle(ctx context.Context) (func(context.Context) error, e
 	if switchesOn {
 		return nil, nil // The BMC gives its reason if it does refuse ForceOff.
 	}
-	return nil, fmt.Errorf("the BMC could not switch the power on again: it allows only %s",
+	return nil, fmt.Errorf("the BMC would not be able to switch the power on again: it allows only the reset types %s",
 		r.quote(strings.Join(types, ", ")))
 }
 

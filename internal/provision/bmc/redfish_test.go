@@ -200,17 +200,17 @@ func TestLinksTakeTheLoginNowhereElse(t *testing.T) {
 }
 
 func TestBMCsOwnReasonIsShown(t *testing.T) {
-	const forbids = "the BMC forbids it (HTTP status 403: "
+	const forbids = "the BMC denied the request (HTTP status 403: "
 	for want, a := range map[string]reply{
 		forbids + "This request needs a licence.)":  errorOf(403, "V.1.0.Licence", "This request needs a licence."),
 		forbids + "Base.1.5.PasswordChangeRequired": errorOf(403, "Base.1.5.PasswordChangeRequired", ""),
 		forbids + "check the user's role":           {status: 403, body: "<html>"},
-		"the password (HTTP status 401: Locked.)":   errorOf(401, "", "Locked."),
+		"or password (HTTP status 401: Locked.)":    errorOf(401, "", "Locked."),
 		"500: [2J a b c":                            {status: 500, body: "\x1b[2J\ra\u202eb\u009bc"},
 		"500: *** *** xxx": {
 			status: 500, body: bmctest.Password + " s3cret%24of%27BMC " + strings.Repeat("x", 5000),
 		},
-		"(it asks to wait ": {status: 503, header: "Retry-After: 86400"},
+		"(retry after ": {status: 503, header: "Retry-After: 86400"},
 	} {
 		b := oddBMC(t, func(*bmctest.BMC, string) reply { return a })
 		_, err := controllerOf(t, b).Do(t.Context(), Status)
@@ -235,7 +235,7 @@ func pageOf(count int, next string, ids ...string) reply {
 func TestSystemIsChosenOnlyIfThereIsNoDoubt(t *testing.T) {
 	const own, next = "System.Embedded.1", systemsPath + "?$skip=1"
 	textCount := strings.Replace(pageOf(1, "", own).body, ":1", `:"1"`, 1)
-	const both = "has 2 systems; find the node's own, and add its path to the address, as in " +
+	const both = "has 2 systems; find the node's system, and add its path to the address, as in " +
 		"bmc=redfish://HOST/PATH: " + bmctest.System + ", /redfish/v1/Systems/Node2 (serial number S2)"
 	for name, x := range map[string]struct {
 		first, second reply
@@ -273,7 +273,7 @@ func TestRSAKeyExchangeNeedsItsOption(t *testing.T) {
 		MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_RSA_WITH_AES_256_GCM_SHA384},
 	}, nil)
 	wantOutcome(t, controllerOf(t, b), b, Cycle, "", "the TLS handshake with the BMC failed: remote error: "+
-		"tls: handshake failure; if it has only RSA key exchange, add ?cipher=rsa")
+		"tls: handshake failure; if the BMC supports only RSA key exchange, add ?cipher=rsa")
 	b.URL += "?cipher=rsa"
 	wantOutcome(t, controllerOf(t, b), b, Cycle, "off on", "")
 	c := controllerOf(t, b)
@@ -283,7 +283,7 @@ func TestRSAKeyExchangeNeedsItsOption(t *testing.T) {
 
 func TestTLSErrorIsNotCalledSilence(t *testing.T) {
 	b := bmctest.RedfishTLS(t, &tls.Config{MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}, nil)
-	wantOutcome(t, controllerOf(t, b), b, Status, "", "it lacks TLS 1.2")
+	wantOutcome(t, controllerOf(t, b), b, Status, "", "does not support TLS 1.2")
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	b.URL = "redfish://" + plain.Listener.Addr().String()

@@ -60,14 +60,14 @@ type message struct {
 }
 
 // errAnswer is wrapped by every error of parseResource.
-var errAnswer = errors.New("the BMC's answer is not Redfish")
+var errAnswer = errors.New("the BMC's response is not valid Redfish")
 
 // parseResource decodes an answer. The paths of the members and of the reset action are below the root of Redfish.
 // Other links are unchecked. A property of a wrong type is left empty, as firmware has many of those.
 func parseResource(b []byte) (resource, error) {
 	var r resource
 	if len(b) > maxAnswer {
-		return resource{}, fmt.Errorf("%w: it has more than %d bytes", errAnswer, maxAnswer)
+		return resource{}, fmt.Errorf("%w: the response is larger than %d bytes", errAnswer, maxAnswer)
 	}
 	if err := json.Unmarshal(b, &r); err != nil {
 		if _, ok := errors.AsType[*json.UnmarshalTypeError](err); !ok {
@@ -79,7 +79,7 @@ func parseResource(b []byte) (resource, error) {
 		ok = ok && isResource(m.ID)
 	}
 	if !ok {
-		return resource{}, fmt.Errorf("%w: a link leads out of %s", errAnswer, serviceRoot)
+		return resource{}, fmt.Errorf("%w: a link points outside %s", errAnswer, serviceRoot)
 	}
 	return r, nil
 }

@@ -20,13 +20,13 @@ func (r *redfish) findSystem(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	case len(paths) == 0:
-		return "", errors.New("the BMC lists no system")
+		return "", errors.New("the BMC does not list any systems")
 	case len(paths) == 1 && whole:
 		return paths[0], nil
 	}
 	count := fmt.Sprintf("%d systems", len(paths))
 	if !whole {
-		count = fmt.Sprintf("more systems than the %d that can be listed", len(paths))
+		count = fmt.Sprintf("more systems than the %d that could be listed", len(paths))
 	}
 	systems := make([]resource, len(paths))
 	var switchable []string
@@ -46,7 +46,7 @@ func (r *redfish) findSystem(ctx context.Context) (string, error) {
 		return switchable[0], nil
 	}
 	// The form has no real path, because it would get pasted for a node that is another system.
-	return "", fmt.Errorf("the BMC has %s; find the node's own, and add its path to the address, as in "+
+	return "", fmt.Errorf("the BMC has %s; find the node's system, and add its path to the address, as in "+
 		"bmc=redfish://HOST/PATH: %s", count, r.describeSystems(paths, systems))
 }
 

@@ -23,7 +23,7 @@ type UntrustedError struct {
 
 func (e *UntrustedError) Error() string {
 	if e.Changed {
-		return "the BMC's certificate is not the pinned one"
+		return "the BMC's certificate does not match the pinned fingerprint"
 	}
 	return "the BMC's certificate cannot be verified"
 }
@@ -93,7 +93,7 @@ func (c Controller) explainHandshake(err error) error {
 	text := c.quote(err.Error())
 	closed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	if closed {
-		text = "it closed the connection"
+		text = "the BMC closed the connection"
 	}
 	// Only their texts tell the alerts of crypto/tls apart.
 	noCipher := closed || strings.Contains(text, "handshake failure") || strings.Contains(text, "insufficient security")
@@ -101,9 +101,9 @@ func (c Controller) explainHandshake(err error) error {
 	case plain:
 		text = "this port does not speak TLS"
 	case strings.Contains(text, "protocol version"):
-		text += "; it lacks TLS 1.2, so update its firmware or use IPMI"
+		text += "; the BMC does not support TLS 1.2, so update its firmware or use IPMI"
 	case noCipher && c.Address.Cipher == "":
-		text += "; if it has only RSA key exchange, add ?cipher=rsa to its address"
+		text += "; if the BMC supports only RSA key exchange, add ?cipher=rsa to its address"
 	}
 	return &handshakeError{text}
 }

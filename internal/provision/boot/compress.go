@@ -19,7 +19,7 @@ import (
 // are large.
 const maxFile = 256 << 20
 
-var errTooLarge = errors.New("it is larger than 256 MiB")
+var errTooLarge = errors.New("the file is larger than 256 MiB")
 
 func readAll(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxFile+1))

@@ -80,7 +80,7 @@ func (a *archive) entry(name string, mode, major, minor uint32, content []byte) 
 		return
 	}
 	if int64(len(content)) > maxEntry || name == "" || strings.HasPrefix(name, "/") || strings.ContainsRune(name, 0) {
-		a.err = errors.New("cpio: a name or a size that the format does not have")
+		a.err = errors.New("cpio: the format does not support this file name or size")
 		return
 	}
 	a.inode++

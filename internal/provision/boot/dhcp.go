@@ -169,7 +169,7 @@ func (d DHCP) Config(server string) (text []byte, warnings []string, err error) 
 		text, err = d.kea(server)
 		warnings = d.keaWarnings()
 	default:
-		err = unusable("there is no configuration for %.40q; the servers are dnsmasq, isc, kea and kea3", server)
+		err = unusable("unknown DHCP server %.40q; use dnsmasq, isc, kea or kea3", server)
 	}
 	return text, append(d.warnings(), warnings...), err
 }

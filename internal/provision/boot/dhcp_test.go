@@ -48,11 +48,11 @@ func TestConfigRefuses(t *testing.T) {
 	network := func(n string) func(*DHCP) { return func(d *DHCP) { d.Networks[1] = netip.MustParsePrefix(n) } }
 	second := func(first, last string) func(*DHCP) { return func(d *DHCP) { d.Ranges[0] = addrRange(first, last) } }
 	for want, change := range map[string]func(*DHCP){
-		"there is no network":                                     func(d *DHCP) { d.Networks = nil },
-		"there is no range":                                       func(d *DHCP) { d.Ranges = nil },
-		"the address of the files is missing":                     func(d *DHCP) { d.Files = nil },
+		"no network was specified":                                func(d *DHCP) { d.Networks = nil },
+		"no address range was specified":                          func(d *DHCP) { d.Ranges = nil },
+		"the address of the boot file server is missing":          func(d *DHCP) { d.Files = nil },
 		`"2001:db8::/64" is IPv6`:                                 network("2001:db8::/64"),
-		"write 198.51.100.0/24":                                   network("198.51.100.1/24"),
+		"use 198.51.100.0/24":                                     network("198.51.100.1/24"),
 		"networks 192.0.2.0/24 and 192.0.2.128/25 overlap":        network("192.0.2.128/25"),
 		"10.0.0.1 is not in 192.0.2.0/24 or 198.51.100.0/25":      second("10.0.0.1", "10.0.0.9"),
 		"ends before it begins":                                   second("192.0.2.9", "192.0.2.5"),
@@ -67,13 +67,13 @@ func TestConfigRefuses(t *testing.T) {
 		"the router 10.0.0.1 is not in":                           func(d *DHCP) { d.Routers = addrs("10.0.0.1") },
 		"has two routers":                                         func(d *DHCP) { d.Routers = addrs("192.0.2.7", "192.0.2.8") },
 		"the server ::1 is IPv6":                                  func(d *DHCP) { d.DNS = addrs("::1") },
-		"[2001:db8::1]:80, is IPv6":                               func(d *DHCP) { d.Files[0] = "[2001:db8::1]:80" },
-		"no machine can reach the files":                          func(d *DHCP) { d.Files[0] = "0.0.0.0:80" },
+		"[2001:db8::1]:80 is IPv6":                                func(d *DHCP) { d.Files[0] = "[2001:db8::1]:80" },
+		"no machine can reach the boot files":                     func(d *DHCP) { d.Files[0] = "0.0.0.0:80" },
 		"use an IP address":                                       func(d *DHCP) { d.Files[0] = strings.Repeat("a.", 50) + "org:80" },
-		"not the name of an interface":                            func(d *DHCP) { d.Interfaces[0] = "eth0\nuser=x" },
-		"not a domain":                                            func(d *DHCP) { d.Domain = "a\nb" },
-		"the TFTP folder":                                         func(d *DHCP) { d.TFTPRoot = "/a b" },
-		"not the name of a machine":                               func(d *DHCP) { d.Hosts[0].Name = "a b" },
+		"not a valid interface name":                              func(d *DHCP) { d.Interfaces[0] = "eth0\nuser=x" },
+		"not a valid domain name":                                 func(d *DHCP) { d.Domain = "a\nb" },
+		"the TFTP directory":                                      func(d *DHCP) { d.TFTPRoot = "/a b" },
+		"not a valid machine name":                                func(d *DHCP) { d.Hosts[0].Name = "a b" },
 		"not a MAC address":                                       func(d *DHCP) { d.Hosts[0].MAC = net.HardwareAddr{2} },
 		"n0001 and n0002 have the same MAC address":               func(d *DHCP) { d.Hosts[1].MAC = d.Hosts[0].MAC },
 		"n0001 and n0002 have the same address":                   func(d *DHCP) { d.Hosts[1].Addr = d.Hosts[0].Addr },
@@ -94,8 +94,8 @@ func TestConfigRefuses(t *testing.T) {
 
 func TestKeaWarnsOfAddressesThatItMayWithhold(t *testing.T) {
 	for want, second := range map[string]Host{
-		"the cards of n0001 share an address":      card("52:54:00:aa:00:03", "n0001", "192.0.2.11"),
-		"192.0.2.0/24 has Ethernet and InfiniBand": card("0x0002c903000c7811", "n0001", "192.0.2.12"),
+		"the network cards of n0001 share an address": card("52:54:00:aa:00:03", "n0001", "192.0.2.11"),
+		"192.0.2.0/24 has Ethernet and InfiniBand":    card("0x0002c903000c7811", "n0001", "192.0.2.12"),
 		"": card("0x0002c903000c7811", "n0001", "198.51.100.5"),
 	} {
 		d := site()

@@ -34,7 +34,7 @@ func ParseNetwork(s string) (netip.Prefix, error) {
 	case err != nil:
 		return p, fmt.Errorf("%.80q is not an IPv4 network such as 192.0.2.0/24 or 192.0.2.0/255.255.255.0", s)
 	case p != p.Masked():
-		return p, fmt.Errorf("%.80q is the address of a machine; write %s", s, p.Masked())
+		return p, fmt.Errorf("%.80q is a host address, not a network; use %s", s, p.Masked())
 	}
 	return p, nil
 }
@@ -45,7 +45,7 @@ func (d DHCP) check() error {
 
 func (d DHCP) checkNetworks() error {
 	if len(d.Networks) == 0 {
-		return unusable("there is no network")
+		return unusable("no network was specified")
 	}
 	for i, n := range d.Networks {
 		if _, err := ParseNetwork(n.String()); err != nil {
@@ -80,16 +80,16 @@ func (d DHCP) checkMember(what string, a netip.Addr) error {
 	case !n.IsValid():
 		return unusable("%s is not in %s", what, joined(d.Networks, " or "))
 	case a == n.Addr():
-		return unusable("%s is the network address of %s, which no machine can have", what, n)
+		return unusable("%s is the network address of %s, and cannot be assigned to a machine", what, n)
 	case binary.BigEndian.Uint32(a.AsSlice())|^(^uint32(0)>>n.Bits()) == ^uint32(0):
-		return unusable("%s is the broadcast address of %s, which no machine can have", what, n)
+		return unusable("%s is the broadcast address of %s, and cannot be assigned to a machine", what, n)
 	}
 	return nil
 }
 
 func (d DHCP) checkRanges() error {
 	if len(d.Ranges) == 0 {
-		return unusable("there is no range of addresses")
+		return unusable("no address range was specified")
 	}
 	for i, r := range d.Ranges {
 		for _, end := range []netip.Addr{r.First, r.Last} {
@@ -101,7 +101,7 @@ func (d DHCP) checkRanges() error {
 		case r.Last.Less(r.First):
 			return unusable("the range %s ends before it begins", r)
 		case d.networkOf(r.First) != d.networkOf(r.Last):
-			return unusable("the range %s spans two networks; give a range for each", r)
+			return unusable("the range %s spans two networks; specify a separate range for each", r)
 		case j >= 0:
 			return unusable("the ranges %s and %s overlap", d.Ranges[j], r)
 		}
@@ -114,18 +114,18 @@ const maxFiles = 127 - len("http:///boot/ipxe?mac=${netX/mac}")
 
 func (d DHCP) checkServers() error {
 	if len(d.Files) == 0 {
-		return unusable("the address of the files is missing")
+		return unusable("the address of the boot file server is missing")
 	}
 	for _, f := range d.Files {
-		switch err := checkAddress("address of the files", f); {
+		switch err := checkAddress("boot file server address", f); {
 		case err != nil:
 			return err
 		case hostAddr(f).Is6():
-			return unusable("the address of the files, %s, %s", f, noIPv6)
+			return unusable("the boot file server address %s %s", f, noIPv6)
 		case hostAddr(f).IsUnspecified():
-			return unusable("no machine can reach the files at %s; give an address of the overlord's host", f)
+			return unusable("no machine can reach the boot files at %s; specify an address of the overlord's host", f)
 		case len(f) > maxFiles:
-			return unusable("the address of the files has more than %d bytes; use an IP address", maxFiles)
+			return unusable("the boot file server address is longer than %d bytes; use an IP address", maxFiles)
 		}
 	}
 	for _, a := range slices.Concat(d.TFTP, d.DNS) {
@@ -148,14 +148,14 @@ func (d DHCP) checkServers() error {
 func (d DHCP) checkWords() error {
 	for _, name := range d.Interfaces {
 		if !word(name, ".-_") {
-			return unusable("%.80q is not the name of an interface", name)
+			return unusable("%.80q is not a valid interface name", name)
 		}
 	}
 	if d.Domain != "" && !word(d.Domain, ".-") {
-		return unusable("%.80q is not a domain", d.Domain)
+		return unusable("%.80q is not a valid domain name", d.Domain)
 	}
 	if d.TFTPRoot != "" && !word(d.TFTPRoot, "/.-_") {
-		return unusable("the TFTP folder %.200q may have only letters, digits and / . - _", d.TFTPRoot)
+		return unusable("the TFTP directory %.200q may contain only letters, digits and / . - _", d.TFTPRoot)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (d DHCP) checkHosts() error {
 			return unusable("machine %.80q: %v", h.Name, err)
 		}
 		if h.Name != "" && !word(h.Name, ".-") {
-			return unusable("%.80q is not the name of a machine", h.Name)
+			return unusable("%.80q is not a valid machine name", h.Name)
 		}
 		if other, ok := cards[string(h.MAC)]; ok {
 			return unusable("%s and %s have the same MAC address, %s", other.label(), h.label(), h.MAC)
@@ -183,7 +183,8 @@ func (d DHCP) checkHosts() error {
 		case shared && other.Name != h.Name:
 			return unusable("%s and %s have the same address, %s", other.label(), h.label(), h.Addr)
 		case shared && other.clientID()+h.clientID() != "":
-			return unusable("%s has %s on two cards; an InfiniBand port needs an address of its own", h.label(), h.Addr)
+			return unusable("%s has the address %s on two network cards; an InfiniBand port needs an address of "+
+				"its own", h.label(), h.Addr)
 		}
 		owners[h.Addr] = h
 	}

@@ -97,7 +97,7 @@ func (d DHCP) keaSubnet(s subnet) (keaObject, error) {
 		s.tftp = hostAddr(s.files)
 	}
 	if !s.tftp.IsValid() {
-		return nil, unusable("Kea needs the IP address of the TFTP server; give --tftp ADDR")
+		return nil, unusable("Kea needs the IP address of the TFTP server; specify --tftp ADDR")
 	}
 	o["next-server"] = s.tftp.String()
 	return o, nil
@@ -163,8 +163,9 @@ func (d DHCP) keaWarnings() (all []string) {
 		}
 	}
 	if names := d.sharingAddresses(); len(names) > 0 {
-		all = append(all, fmt.Sprintf("the cards of %.200s share an address, and Kea gives it to a second card only when "+
-			"the first one's lease has ended; boot and run from one card, or use dnsmasq or isc", target.Fold(names)))
+		all = append(all, fmt.Sprintf("the network cards of %.200s share an address, and Kea assigns it to a second "+
+			"card only after the first card's lease has expired; use the same card for booting and running, or use "+
+			"dnsmasq or isc", target.Fold(names)))
 	}
 	return all
 }

@@ -68,7 +68,7 @@ func (c *catalog) takeNetwork(ctx context.Context) error {
 		if !wanted && !strings.HasPrefix(files[0].name, "kernel/") && !slices.Contains(c.omit, name) {
 			m, err := c.read(ctx, name)
 			if err != nil {
-				c.warn("%s is left out: %v", name, err)
+				c.warn("skipping the module %s: %v", name, err)
 			} else if wanted = m.drivesEthernet(); !wanted {
 				others = append(others, name)
 			}
@@ -82,17 +82,19 @@ func (c *catalog) takeNetwork(ctx context.Context) error {
 		}
 		if missing, ok := errors.AsType[missingModule](err); ok {
 			if !missing.omitted {
-				c.warn("%s is left out: it needs the module %s, which the kernel lacks", name, missing.name)
+				c.warn("skipping the module %s: it needs the module %s, which is missing from the kernel",
+					name, missing.name)
 			}
 		} else if err != nil {
 			return fmt.Errorf("%w; to build without this driver, add --omit-module %s", err, name)
 		}
 	}
 	if others = slices.DeleteFunc(others, func(name string) bool { return c.taken[name] != nil }); len(others) > 0 {
-		c.warn("these added modules are left out, since they drive no Ethernet card: %s; --module NAME packs one", strings.Join(others, ", "))
+		c.warn("skipping these add-on modules, because they are not Ethernet drivers: %s; to include one, use "+
+			"--module NAME", strings.Join(others, ", "))
 	}
 	if len(c.order) == 0 {
-		c.warn("kernel %s has no network driver as a module; unpack all of its packages into %s", c.version, c.root)
+		c.warn("kernel %s has no network driver modules; unpack all of its packages into %s", c.version, c.root)
 	}
 	return nil
 }

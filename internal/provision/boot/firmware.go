@@ -169,8 +169,9 @@ func (p firmwarePacker) warnOfMissing(drivers []*module) {
 	for _, debian := range slices.Sorted(maps.Keys(byPackage)) {
 		fmt.Fprintf(&lines, "\n  %s: %s", debian, strings.Join(byPackage[debian], ", "))
 	}
-	p.warn("%s lacks firmware for these drivers, so their cards may not start. If your nodes have such cards, add the package "+
-		"(as Debian names it; elsewhere linux-firmware) and build again:%s", p.root, lines.String())
+	p.warn("%s is missing firmware for these drivers, so their network cards may not work. If your nodes have such "+
+		"cards, add the package "+
+		"(these are Debian's names; other systems use linux-firmware) and build again:%s", p.root, lines.String())
 }
 
 func debianFirmwarePackage(driver string) string {

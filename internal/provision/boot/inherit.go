@@ -25,7 +25,7 @@ func (i *Initramfs) Inherit(shared string) error {
 		}
 	}
 	if !slices.Contains(i.inherited, dhcpFile) {
-		return errors.New("the shared initramfs was not built by Dominion, and may have programs that nodes need")
+		return errors.New("the shared initramfs was not built by Dominion, and may contain programs that nodes need")
 	}
 	return nil
 }
@@ -35,7 +35,7 @@ func (c *catalog) takeInherited(ctx context.Context, files []string) {
 	for _, file := range files {
 		if name, _ := moduleName(file); c.files[name] != nil {
 			if err := c.take(ctx, name); err != nil {
-				c.warn("%s is left out: %v", name, err)
+				c.warn("skipping the module %s: %v", name, err)
 			}
 		}
 	}
@@ -45,7 +45,7 @@ func (i Initramfs) checkInheritedFirmware(built Built) error {
 	for _, files := range built.MissingFirmware {
 		for _, file := range files {
 			if slices.Contains(i.inherited, "lib/firmware/"+file) {
-				return fmt.Errorf("the image lacks the firmware %s, which the shared initramfs has", file)
+				return fmt.Errorf("the image is missing the firmware %s, which the shared initramfs contains", file)
 			}
 		}
 	}

@@ -101,10 +101,11 @@ func (i Initramfs) check() (elf.Machine, error) {
 		return 0, fmt.Errorf("provisiond: %w", err)
 	}
 	if busybox != provisiond && (busybox != elf.EM_386 || provisiond != elf.EM_X86_64) {
-		return 0, fmt.Errorf("busybox is for %s and provisiond for %s; name others with --busybox or --provisiond", processor(busybox), processor(provisiond))
+		return 0, fmt.Errorf("busybox is built for %s, but provisiond for %s; specify matching programs with "+
+			"--busybox or --provisiond", processor(busybox), processor(provisiond))
 	}
 	if i.Root != "" && !isVersion(i.Version) {
-		return 0, fmt.Errorf("%.80q is not a kernel version", i.Version)
+		return 0, fmt.Errorf("%.80q is not a valid kernel version", i.Version)
 	}
 	if i.Pin != "" {
 		err = pki.CheckPin(i.Pin)
@@ -117,11 +118,12 @@ func (i Initramfs) check() (elf.Machine, error) {
 func checkStatic(b []byte) (elf.Machine, error) {
 	f, err := elf.NewFile(bytes.NewReader(b))
 	if err != nil {
-		return 0, fmt.Errorf("it is no program for Linux: %w", err)
+		return 0, fmt.Errorf("not a Linux executable: %w", err)
 	}
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP {
-			return 0, errors.New("it is linked dynamically; use a static one (Debian: busybox-static; Go: CGO_ENABLED=0)")
+			return 0, errors.New("the program is linked dynamically; use a static build (Debian: busybox-static; " +
+				"Go: CGO_ENABLED=0)")
 		}
 	}
 	return f.Machine, nil
@@ -151,7 +153,8 @@ func (i Initramfs) drivers(ctx context.Context, a *archive, machine elf.Machine)
 			return built, err
 		}
 		if m.machine != machine {
-			return built, fmt.Errorf("the module %s is for %s and provisiond for %s; name programs for %[2]s with --busybox and --provisiond",
+			return built, fmt.Errorf("the module %s is built for %s, but provisiond for %s; specify programs for "+
+				"%[2]s with --busybox and --provisiond",
 				m.name, processor(m.machine), processor(machine))
 		}
 		a.file(c.path(m.file)[1:], 0o644, m.content)

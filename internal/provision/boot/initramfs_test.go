@@ -127,14 +127,17 @@ func TestWriteRefuses(t *testing.T) {
 		change func(*Initramfs)
 		want   string
 	}{
-		"no busybox":            {nil, func(i *Initramfs) { i.Busybox = nil }, "busybox: it is no program"},
-		"a dynamic provisiond":  {nil, func(i *Initramfs) { i.Provisiond = self }, "provisiond: it is linked dynamically"},
-		"a foreign busybox":     {nil, func(i *Initramfs) { i.Busybox = arm }, "busybox is for aarch64 and provisiond for x86_64"},
-		"no version":            {nil, func(i *Initramfs) { i.Version = "../x" }, "not a kernel version"},
-		"a bad pin":             {nil, func(i *Initramfs) { i.Pin = "x" }, "pin"},
-		"a misspelt module":     {nil, func(i *Initramfs) { i.Extra = []string{"raidthing"} }, "the kernel has none; did you mean raid_thing?"},
-		"no modules":            {nil, func(i *Initramfs) { i.Version = "7" }, "there are none"},
-		"a foreign kernel":      {tree{driver: string(arm)}, nil, "virtio_net is for aarch64"},
+		"no busybox": {nil, func(i *Initramfs) { i.Busybox = nil }, "busybox: not a Linux executable"},
+		"a dynamic provisiond": {nil, func(i *Initramfs) { i.Provisiond = self }, "provisiond: the program is " +
+			"linked dynamically"},
+		"a foreign busybox": {nil, func(i *Initramfs) { i.Busybox = arm }, "busybox is built for aarch64, but " +
+			"provisiond for x86_64"},
+		"no version": {nil, func(i *Initramfs) { i.Version = "../x" }, "not a valid kernel version"},
+		"a bad pin":  {nil, func(i *Initramfs) { i.Pin = "x" }, "pin"},
+		"a misspelt module": {nil, func(i *Initramfs) { i.Extra = []string{"raidthing"} }, "missing from the " +
+			"kernel; did you mean raid_thing?"},
+		"no modules":            {nil, func(i *Initramfs) { i.Version = "7" }, "none found"},
+		"a foreign kernel":      {tree{driver: string(arm)}, nil, "virtio_net is built for aarch64"},
 		"a broken module":       {tree{driver: "x"}, nil, "--omit-module virtio_net"},
 		"broken gzip":           {tree{"M/kernel/net/core/failover.ko.gz": "x"}, nil, "failover.ko.gz"},
 		"broken zstd":           {tree{driver: "", driver + ".zst": "x"}, nil, "virtio_net.ko.zst"},

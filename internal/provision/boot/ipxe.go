@@ -41,7 +41,7 @@ type IPXE struct {
 }
 
 // ErrText is wrapped by every error about a value that is not allowed in its place.
-var ErrText = errors.New("not usable for a boot")
+var ErrText = errors.New("invalid boot setting")
 
 // HoldTime is how many seconds a held machine waits before it asks again.
 const HoldTime = 15
@@ -104,7 +104,7 @@ func (b IPXE) again(line func(string, ...any)) {
 }
 
 func (b IPXE) check() error {
-	if err := checkAddress("address of the files", b.Files); err != nil {
+	if err := checkAddress("boot file server address", b.Files); err != nil {
 		return err
 	}
 	if hw, err := mac.Parse(b.HWAddr); err != nil || !strings.EqualFold(hw.String(), b.HWAddr) {
@@ -118,16 +118,16 @@ func (b IPXE) check() error {
 		return nil
 	case Provision:
 	default:
-		return fmt.Errorf("%w: a node does not boot %.40q", ErrText, b.Kind)
+		return fmt.Errorf("%w: unknown boot mode %.40q", ErrText, b.Kind)
 	}
 	if b.VNFS != "" && (!word(b.VNFS, ".-_") || b.VNFS[0] == '.') {
 		return fmt.Errorf("%w: VNFS %.80q", ErrText, b.VNFS)
 	}
-	if err := checkAddress("address of the server", b.Server); err != nil {
+	if err := checkAddress("server address", b.Server); err != nil {
 		return err
 	}
 	if !word(b.Pin, ":") || !word(b.Nonce, "-_=") {
-		return fmt.Errorf("%w: the pin %.80q, or the nonce", ErrText, b.Pin)
+		return fmt.Errorf("%w: the pin %.80q or the nonce is malformed", ErrText, b.Pin)
 	}
 	if sums := b.KernelSum + b.InitramfsSum; sums != "" && !word(sums, "") {
 		return fmt.Errorf("%w: digests %.140q", ErrText, sums)
@@ -145,7 +145,7 @@ func checkAddress(what, s string) error {
 		return fmt.Errorf("%w: %s %.80q", ErrText, what, s)
 	}
 	if strings.Contains(host, "%") {
-		return fmt.Errorf("%w: %s %.80q has a zone", ErrText, what, s)
+		return fmt.Errorf("%w: %s %.80q must not contain an IPv6 zone", ErrText, what, s)
 	}
 	return nil
 }

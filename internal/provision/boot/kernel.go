@@ -39,7 +39,8 @@ func (r Root) Kernel(ctx context.Context, version string) ([]byte, error) {
 		}
 		refused = append(refused, "; "+err.Error())
 	}
-	return nil, fmt.Errorf("find the kernel: %s has the modules of %s, but not its image in boot/ or beside them%s; name the image with --kernel FILE",
+	return nil, fmt.Errorf("find the kernel: %s contains the modules of %s, but no kernel image in boot/ or next to "+
+		"the modules%s; specify the image with --kernel FILE",
 		r, version, strings.Join(refused, ""))
 }
 
@@ -98,7 +99,7 @@ func kernelVersion(ctx context.Context, image []byte) (string, error) {
 			return version, nil
 		}
 	}
-	return "", fmt.Errorf("%w: it names no version", ErrKernel)
+	return "", fmt.Errorf("%w: the file contains no kernel version", ErrKernel)
 }
 
 // Offsets in the header of a bzImage (kernel documentation, arch/x86/boot).
@@ -114,13 +115,13 @@ const (
 func bzImageVersion(image []byte) (string, error) {
 	size := (int64(image[bzSetupSectors])+1)*bzSector + (int64(binary.LittleEndian.Uint32(image[bzSystemSize:]))-1)*16
 	if int64(len(image)) < size {
-		return "", fmt.Errorf("%w: it is cut off after %d of %d bytes", ErrKernel, len(image), size)
+		return "", fmt.Errorf("%w: the file is truncated after %d of %d bytes", ErrKernel, len(image), size)
 	}
 	at := int(binary.LittleEndian.Uint16(image[bzVersion:])) + bzSector
 	if version := leadingVersion(image[min(at, len(image)):]); version != "" {
 		return version, nil
 	}
-	return "", fmt.Errorf("%w: it names no version", ErrKernel)
+	return "", fmt.Errorf("%w: the file contains no kernel version", ErrKernel)
 }
 
 // zbootPayload returns the compressed kernel in an EFI zboot image, and the suffix of its compression.

@@ -33,11 +33,11 @@ func zboot(compression, payload string) string {
 
 func TestKernelRefused(t *testing.T) {
 	for image, want := range map[string]string{
-		"":                          "name the image with --kernel FILE",
+		"":                          "specify the image with --kernel FILE",
 		"<html>not found</html>":    "not a Linux kernel",
 		bzImage("5.10"):             "is kernel 5.10, not " + testVersion,
 		bzImage(testVersion + "1"):  "is kernel " + testVersion + "1, not",
-		bzImage(testVersion)[:3000]: "cut off",
+		bzImage(testVersion)[:3000]: "truncated",
 	} {
 		root := stockKernel(t).with(tree{"boot/vmlinuz-" + testVersion: image}).write(t, "lib")
 		if _, err := root.Kernel(t.Context(), testVersion); err == nil || !strings.Contains(err.Error(), want) {

@@ -49,11 +49,11 @@ func CheckArgs(args string) error {
 func argProblem(arg string) string {
 	switch pasted := input.Pasted(arg); {
 	case pasted != "":
-		return "it has " + pasted + "; type it again"
+		return "the argument contains " + pasted + "; type it again"
 	case !plainLine(arg):
 		return "use printable ASCII only"
 	case strings.Contains(arg, "${"):
-		return "iPXE would replace ${...} by one of its settings; write the value itself"
+		return "iPXE would replace ${...} with one of its settings; use the literal value"
 	case arg == "||", arg == "&&", arg == ";":
 		return "iPXE would start a new command here; remove it"
 	case arg[0] == '#':

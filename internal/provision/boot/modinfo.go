@@ -50,7 +50,7 @@ func parseModule(b []byte) (*module, error) {
 	}
 	s := f.Section(".modinfo")
 	if s == nil || s.Type == elf.SHT_NOBITS || s.Size > 16<<20 {
-		return nil, fmt.Errorf("%w: it has no section .modinfo", ErrModule)
+		return nil, fmt.Errorf("%w: the file has no .modinfo section", ErrModule)
 	}
 	info, err := s.Data()
 	if err != nil {

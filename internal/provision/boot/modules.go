@@ -59,7 +59,8 @@ func readCatalog(root Root, version string) (*catalog, error) {
 		return nil, fmt.Errorf("find the kernel's modules: %w", err)
 	}
 	if len(c.files) == 0 {
-		return nil, fmt.Errorf("find the kernel's modules: there are none in %s; unpack the package with the modules there too", root.join(c.path(".")))
+		return nil, fmt.Errorf("find the kernel's modules: none found in %s; also unpack the package that contains "+
+			"the modules", root.join(c.path(".")))
 	}
 	for name, files := range c.files {
 		slices.SortStableFunc(files, func(a, b moduleFile) int { return c.search.rank(name, a.name) - c.search.rank(name, b.name) })
@@ -84,7 +85,7 @@ func (c *catalog) walk(dir string, parents []string) error {
 	}
 	for _, e := range entries {
 		if c.entries++; c.entries > maxModuleFiles {
-			return fmt.Errorf("more than %d files", maxModuleFiles)
+			return fmt.Errorf("too many files (the limit is %d)", maxModuleFiles)
 		}
 		file := path.Join(dir, e.Name())
 		name, isModule := moduleName(file)
@@ -94,7 +95,7 @@ func (c *catalog) walk(dir string, parents []string) error {
 		host, info, err := c.root.resolve(c.path(file))
 		switch {
 		case isMissing(err) && isModule && e.Type()&fs.ModeSymlink != 0:
-			c.warn("%s is left out: it links to a file that is not in %s", file, c.root)
+			c.warn("skipping %s: it links to a file that is not in %s", file, c.root)
 		case isMissing(err):
 		case err != nil:
 			return err
@@ -117,9 +118,9 @@ type missingModule struct {
 
 func (e missingModule) Error() string {
 	if e.omitted {
-		return "the module " + e.name + " is needed, and --omit-module names it"
+		return "the module " + e.name + " is required, but --omit-module excludes it"
 	}
-	return "the module " + e.name + " is needed, and the kernel has none"
+	return "the module " + e.name + " is required, but is missing from the kernel"
 }
 
 // take adds a module and its dependencies.

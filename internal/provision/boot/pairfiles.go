@@ -31,7 +31,7 @@ func (p Pair) WriteFiles(ctx context.Context, initramfs, kernel string) (notes [
 	}
 	defer first.Discard()
 	if first.name == second.name {
-		return nil, fmt.Errorf("the kernel and the initramfs cannot both be %s", kernel)
+		return nil, fmt.Errorf("the kernel and the initramfs cannot both be written to %s", kernel)
 	}
 	undo, done, err := saveFile(kernel)
 	if err != nil {

@@ -43,7 +43,7 @@ func (l *lab) rollForwardAndBack(check, wantOfV2 string) {
 	l.run("rm", filepath.Join(l.dir, "v2/sbin/init"))
 	l.dominion("vnfs", "import", filepath.Join(l.dir, "v2"), "v3")
 	l.says(0, "node set c* vnfs=v3")
-	l.says(3, rollThree, "c001", "its boot has failed: the script put no system into /newroot", "c[002-003]")
+	l.says(3, rollThree, "c001", "the node's boot failed: the script put no system into /newroot", "c[002-003]")
 	l.goBack("v2")
 	l.awaitRunning("v2", "v2", "v2")
 	wantV2("c001")
@@ -62,7 +62,7 @@ func TestBootRollsImagesOverVirtualMachines(t *testing.T) {
 	l := newNodeLab(t)
 	for name, root := range map[string]string{"v1": kernelRoot(t), "v2": second} {
 		image := l.makeImage(name, strings.TrimSpace(l.run("realpath", root)), l.binary)
-		l.says(0, "vnfs import "+image+" --kernel-args capsule="+name, "its own kernel")
+		l.says(0, "vnfs import "+image+" --kernel-args capsule="+name, "the capsule's own kernel")
 	}
 	l.dnsmasq()
 	l.bootNodes(3, func(n int) { l.machine(fmt.Sprint("tap", n), macOf(n), "") })
@@ -86,7 +86,7 @@ func TestBootOutlivesTwoKernelsAWrongClockAndAPanic(t *testing.T) {
 	newest := l.run("ls", image+"/lib/modules")
 	older := l.makeImage("older", strings.TrimSpace(l.run("realpath", kernelRoot(t))), l.binary)
 	l.run("cp", "-a", older+"/boot", older+"/usr", image)
-	l.says(0, "vnfs import "+image, "its own kernel, "+newest)
+	l.says(0, "vnfs import "+image, "the capsule's own kernel, "+newest)
 	l.write(older+"/sbin/init", "#!/bin/busybox sh\nexit 1\n", 0o755)
 	l.run("rm", older+"/usr/bin/dominion")
 	l.says(0, "vnfs import "+older+" panics")
@@ -101,7 +101,7 @@ func TestBootOutlivesTwoKernelsAWrongClockAndAPanic(t *testing.T) {
 	l.says(0, "run c001 -- uname -r", newest) // An agent with a wrong clock would refuse the order.
 
 	l.says(0, "node set c001 vnfs=panics")
-	l.says(3, rebootOne, "its boot has failed", "restarted before its agent enrolled")
+	l.says(3, rebootOne, "the node's boot failed", "restarted before its agent enrolled")
 	l.prints(m, "Kernel panic")
 	l.prints(m, "Rebooting in 30 seconds")
 	l.awaitStopped("c001")
@@ -132,7 +132,7 @@ func TestBootRefusesARestartThatCannotWork(t *testing.T) {
 	l.says(0, "node set c001 boot=provision")
 	l.says(0, rebootOne+" --dry-run")
 	l.run("rm", l.files+"/vnfs/v2/kernel")
-	wantRefusal("kernel for its capsule")
+	wantRefusal("kernel for the node's capsule")
 	l.says(0, "call c001 reboot.now wait=true force=true --dry-run")
 	l.wantStarts(1, 1)
 }
@@ -186,9 +186,9 @@ func TestBootRollsImagesOverNamespaces(t *testing.T) {
 
 	l.write(filepath.Join(l.files, "vnfs/silent/kernel_args"), "a || b", 0o644)
 	l.says(3, "call c002 reboot.now wait=true --yes-count 1", "not restarted", `kernel argument "||"`)
-	l.says(3, "call c002 reboot.now wait=true force=true --yes-count 1", "its boot has failed", `kernel argument "||"`)
+	l.says(3, "call c002 reboot.now wait=true force=true --yes-count 1", "the node's boot failed", `kernel argument "||"`)
 
-	l.says(0, "boot build-initramfs --root "+l.dir+"/v1", "does not change", "vnfs/v2/initramfs")
+	l.says(0, "boot build-initramfs --root "+l.dir+"/v1", "are not changed", "vnfs/v2/initramfs")
 	l.says(0, "vnfs import --shared-kernel "+l.dir+"/v2 unfit")
 	l.says(0, "node set c003 vnfs=unfit")
 	l.says(3, "call c003 reboot.now wait=true --yes-count 1",

@@ -194,7 +194,7 @@ func TestBootFilesOfACapsuleKeepTheSharedOptions(t *testing.T) {
 	l.provisioning(image, "--module", "dummy", "--pin", pin)
 
 	l.run("tar", "-cf", image+".tar", "-C", image, ".")
-	l.says(0, "vnfs import "+image+".tar --module virtio_blk"+here, "its own kernel")
+	l.says(0, "vnfs import "+image+".tar --module virtio_blk"+here, "the capsule's own kernel")
 	const unpack = "zcat $0/initramfs | busybox cpio -idv; cat etc/dominion/pin; ls -A $0; " +
 		"cmp $0/kernel $1/boot/vmlinuz-*"
 	got := l.run("env", "-C", t.TempDir(), "sh", "-c", unpack, l.files+"/vnfs/v1", image)

@@ -152,7 +152,8 @@ func (r Root) Versions() ([]string, error) {
 		return complete, nil
 	}
 	if len(all) == 0 && !r.isDir(modulesDir) {
-		return nil, fmt.Errorf("find the kernel: %s has neither lib/modules nor usr/lib/modules; unpack a kernel package there, or name another --root", r)
+		return nil, fmt.Errorf("find the kernel: %s has neither lib/modules nor usr/lib/modules; unpack a kernel "+
+			"package there, or specify a different --root", r)
 	}
 	return all, nil
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // ErrInfiniBand is wrapped by the error of Parse for an address that ParseCard accepts.
-var ErrInfiniBand = errors.New("a node boots by Ethernet only")
+var ErrInfiniBand = errors.New("nodes can boot only over Ethernet")
 
 // guidSize is the length of an InfiniBand port's GUID, in bytes.
 const guidSize = 8

@@ -38,9 +38,10 @@ func Parse(s string) (net.HardwareAddr, error) {
 	case len(hw) != 6 && guid(s) != nil:
 		return nil, fmt.Errorf("%w: %.64q is an InfiniBand address, and %w", ErrAddress, s, ErrInfiniBand)
 	case len(hw) != 6:
-		return nil, fmt.Errorf("%w: %+.40q; write six octets, such as 52:54:00:12:34:56 or 5254.0012.3456", ErrAddress, s)
+		return nil, fmt.Errorf("%w: %+.40q; expected six octets, such as 52:54:00:12:34:56 or 5254.0012.3456",
+			ErrAddress, s)
 	case hw[0]&1 != 0:
-		return nil, fmt.Errorf("%w: %.40q is a multicast address, which no machine has", ErrAddress, s)
+		return nil, fmt.Errorf("%w: %.40q is a multicast address", ErrAddress, s)
 	case [6]byte(hw) == [6]byte{}:
 		return nil, fmt.Errorf("%w: %.40q is all zeros", ErrAddress, s)
 	}

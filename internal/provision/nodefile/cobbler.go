@@ -67,10 +67,10 @@ func (r *reader) cobblerJSON(text string) (items []cobblerItem) {
 		_, hasCards := object["interfaces"].(map[string]any)
 		switch {
 		case !ok, !hasCards && object["interfaces"] != nil:
-			r.fail(0, "it is JSON, but not a system of Cobbler")
+			r.fail(0, "the file is JSON, but does not describe a Cobbler system")
 			return nil
 		case object["system_uid"] != nil:
-			r.fail(0, "it is an interface without its system; give the output of cobbler system report")
+			r.fail(0, "the file describes an interface without its system; import the output of cobbler system report")
 			return nil
 		}
 		item := cobblerItem{file: r.file, isSystem: hasCards || object["netboot_enabled"] != nil, s: make(settings)}

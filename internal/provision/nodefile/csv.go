@@ -135,7 +135,7 @@ func isHeader(cells []string) bool {
 func (r *reader) csv(text string) {
 	first, comma, rest := findHeader(text)
 	if first == 0 {
-		r.fail(0, "it has no header; the first line must name the columns, such as name,mac,group")
+		r.fail(0, "the file has no header; the first line must name the columns, such as name,mac,group")
 		return
 	}
 	var header []string
@@ -163,7 +163,7 @@ func (r *reader) rows(text string, comma rune, first int, take func(line int, ce
 			return
 		}
 		if bad, ok := errors.AsType[*csv.ParseError](err); ok {
-			r.fail(first+bad.StartLine-1, `a double quote is missing or stray; inside a quoted cell write ""`)
+			r.fail(first+bad.StartLine-1, `a double quote is missing or stray; inside a quoted cell, use "" for a double quote`)
 			return
 		}
 		for i := range cells {
@@ -187,7 +187,7 @@ func (r *reader) columns(line int, header []string, pairs map[int]int) []Field {
 	for i, h := range header {
 		c := columnOf(h)
 		if j := slices.Index(columns, c); c != "" && c != macColumn && j >= 0 {
-			r.fail(line, "the columns %.40q and %.40q both hold the %s; remove or rename one", header[j], h, c)
+			r.fail(line, "the columns %.40q and %.40q both set the field %s; remove or rename one", header[j], h, c)
 			return nil
 		}
 		if columns[i] = c; c != "" || h == "" || paired[i] {
@@ -254,7 +254,7 @@ func (r *reader) addRow(line int, columns []Field, pairs map[int]int, cells []st
 // placeCardAddrs gives cards their own addresses, from words like MAC=ADDRESS and MAC=none.
 func (e *entry) placeCardAddrs(words []string) error {
 	if len(words) > maxCards {
-		return fmt.Errorf("card_ips has more than %d cards", maxCards)
+		return fmt.Errorf("card_ips lists more than %d network cards", maxCards)
 	}
 	for _, word := range words {
 		card, addr, found := strings.Cut(word, "=")
@@ -265,7 +265,8 @@ func (e *entry) placeCardAddrs(words []string) error {
 		})
 		switch {
 		case err != nil || !found || i < 0:
-			return fmt.Errorf("card_ips has %.60q; write MAC=ADDRESS with one of the row's MAC addresses", word)
+			return fmt.Errorf("card_ips has the invalid entry %.60q; use MAC=ADDRESS with one of the row's MAC "+
+				"addresses", word)
 		case strings.EqualFold(addr, "none"):
 			e.cards[i].apart = true
 		default:

@@ -79,7 +79,7 @@ func (r *reader) parseDnsmasq(c *dnsmasqConfig, f *source, implied string) {
 			}
 			switch key, value = strings.TrimSpace(key), strings.TrimSpace(value); {
 			case input.Pasted(l) != "" && strings.Contains(key, "host"):
-				r.fail(line, "the line has %s", input.Pasted(l))
+				r.fail(line, "the line contains %s", input.Pasted(l))
 			case strings.TrimSpace(l) != "":
 				r.dnsmasqOption(c, line, key, value)
 			}
@@ -209,7 +209,7 @@ func (r *reader) addDnsmasqHost(c *dnsmasqConfig, h dnsmasqLine) {
 				return
 			}
 			if may, certain := c.applies(o, tags); may && certain && o.key == "dhcp-ignore" {
-				r.note(h.line, "dnsmasq ignores this machine by dhcp-ignore, so it is left out")
+				r.note(h.line, "skipping this machine, because dhcp-ignore makes dnsmasq ignore it")
 				return
 			} else if may {
 				e.unread = append(e.unread, o.key)
@@ -230,7 +230,7 @@ func (r *reader) readDnsmasqHost(e *entry, words []string, tags *[]string) bool 
 		id, isID := strings.CutPrefix(word, "id:")
 		switch {
 		case word == "ignore":
-			r.note(e.line, "dnsmasq ignores this machine, so it is left out")
+			r.note(e.line, "skipping this machine, because dnsmasq ignores it")
 			return false
 		case isID && isMAC(id):
 			e.cards = append(e.cards, rawCard{mac: id})
@@ -242,7 +242,7 @@ func (r *reader) readDnsmasqHost(e *entry, words []string, tags *[]string) bool 
 		case strings.HasPrefix(word, "set:"):
 			*tags = append(*tags, word[len("set:"):])
 		case strings.Contains(word, "*"):
-			r.note(e.line, "the MAC address has a wildcard, so it is left out")
+			r.note(e.line, "skipping a MAC address that contains a wildcard")
 			return false
 		case strings.Contains(word, ":"):
 			e.cards = append(e.cards, rawCard{mac: strings.TrimPrefix(word, "01-")}) // the hardware type

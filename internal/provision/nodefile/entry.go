@@ -39,9 +39,10 @@ type rawCard struct {
 
 // The remarks of several readers.
 const (
-	noHostsFile = "the address comes from a host name; give a file like /etc/hosts that has it"
-	noLogin     = "the files lack the user or the password of the BMC"
-	moreAddrs   = "a card keeps only its first address, and an address without a card is left out"
+	noHostsFile = "the IP address depends on a host name lookup; also specify a file such as /etc/hosts that lists " +
+		"the name"
+	noLogin   = "the BMC user or password is missing from the files"
+	moreAddrs = "only the first IP address of each network card is imported, and addresses without a card are skipped"
 )
 
 // lookUp returns the address of a host from the files like /etc/hosts. If they lack it, the entry gets a remark.
@@ -98,7 +99,7 @@ func (r *reader) setImage(e *entry, image string) {
 		return '-'
 	}, image), ".-")
 	if name != image {
-		r.note(0, "the image %.80q becomes the capsule %s", image, name)
+		r.note(0, "the image name %.80q was converted to the capsule name %s", image, name)
 	}
 	e.set(VNFS, name)
 }
@@ -118,7 +119,7 @@ const maxCards = 64
 func (r *reader) add(e entry) {
 	if e.optional && len(e.cards) == 0 {
 		if _, err := input.Name(e.name); err != nil {
-			r.note(e.line, "%.80q has no MAC address, and is left out", cmp.Or(e.name, e.addr))
+			r.note(e.line, "skipping %.80q, because it has no MAC address", cmp.Or(e.name, e.addr))
 			return
 		}
 	}

@@ -98,7 +98,8 @@ func hostsEntry(words []string) (e entry, err error) {
 		names, addrs = names[:1], names[1:] // mistyped; the check says so
 	}
 	if len(names) > 1 || len(addrs) > 1 {
-		return e, errors.New("write MAC addresses, one name and perhaps one IP address; for more columns use CSV with a header")
+		return e, errors.New("expected MAC addresses, one name and optionally one IP address; for more columns use " +
+			"CSV with a header")
 	}
 	for _, m := range macs {
 		e.cards = append(e.cards, rawCard{mac: m})

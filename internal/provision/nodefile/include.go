@@ -11,7 +11,7 @@ import (
 func (r *reader) included(line int, path string) *source {
 	f := r.sourceAt(path)
 	if f == nil {
-		r.note(line, "%.200s is not read unless you name it as well", path)
+		r.note(line, "the included file %.200s is not read unless you also specify it on the command line", path)
 	}
 	return f
 }
@@ -69,7 +69,7 @@ func (r *reader) eachRoot(files []*source, include *regexp.Regexp, read func(*so
 // enter makes f the current file while read runs. It refuses a file that includes itself.
 func (r *reader) enter(f *source, read func()) {
 	if slices.Contains(r.open, f) {
-		r.fail(0, "it includes %s, which includes it", f.name)
+		r.fail(0, "include loop: this file and %s include each other", f.name)
 		return
 	}
 	if !r.within(len(r.open), maxDepth) || f.done && !r.spend(len(f.text)) {

@@ -30,7 +30,8 @@ var inherited = []struct{ name, files, want, notes string }{
 			"nodes:\n  n1:\n    ipmi: {ipaddr: 10.9.0.1}\n" + wwCard,
 		n1 + " bmc=ipmi://10.9.0.1" + login + " vnfs=img", "",
 	},
-	{"Warewulf 4.6 does not", "nodeprofiles:\n  default: {image name: img}\nnodes:\n  n1:\n" + wwCard, n1, "profile default: n1"},
+	{"Warewulf 4.6 does not", "nodeprofiles:\n  default: {image name: img}\nnodes:\n  n1:\n" +
+		wwCard, n1, "default profile: n1"},
 	{
 		"Warewulf's older keys",
 		"nodes:\n  n1:\n    ipmi ipaddr: 10.9.0.1\n    ipmi username: root\n    ipmi password: hunter2\n    network devices:\n" +
@@ -58,14 +59,16 @@ var inherited = []struct{ name, files, want, notes string }{
 		n1Addr + " bmc=ipmi://n1-bmc" + login + " group=rack vnfs=img", "",
 	},
 	{"a pattern that needs Perl", xcatRows + "#node,ip,disable\ncompute,\"|n(\\d+)|(ipadd(10,0,0,1,$1))|\",", n1 + " group=rack", "n1: ip (a pattern"},
-	{"no nodelist", "#node,mac,disable\nn1," + a + ",\n#node,ip,disable\ncompute,10.0.0.1,", n1, "give the table nodelist too"},
+	{"no nodelist", "#node,mac,disable\nn1," + a + ",\n#node,ip,disable\ncompute,10.0.0.1,", n1, "also import the " +
+		"nodelist table"},
 	{"another table's password", xcatRows + "#node,port,username,password,disable\nn1,,root,hunter2,\f10.0.0.1 n1", n1Addr + " group=rack", "n1: password, username"},
 	{"a group's stanza", "g:\n objtype=group\n members=n1\n ip=|10.0.0.($1)|\n" + xcatNode + " mac=" + a, n1Addr + " group=g", ""},
 	{"a dynamic group", "g:\n objtype=group\n wherevals=os==x\n" + xcatNode + " mac=" + a, n1, `dynamic group "g"`},
 	{"a service processor", xcatNode + " nodetype=ppc\n hwtype=fsp\n mac=" + a, "", "or the like: n1"},
 	{"a blade", xcatNode + " nodetype=mp,osi\n ip=10.0.0.1\n mac=" + a, n1Addr, ""},
 	{"a card's host name", xcatNode + " ip=10.0.0.1\n mac=" + a + "|" + b + "!n1-s\f10.2.0.1 n1-s", n1Addr + " 0a:00:02=10.2.0.1", ""},
-	{"an unknown host name", xcatNode + " ip=10.0.0.1\n mac=" + a + "|" + b + "!n1-s", n1Addr + " 0a:00:02", "/etc/hosts that has it: n1"},
+	{"an unknown host name", xcatNode + " ip=10.0.0.1\n mac=" + a + "|" + b + "!n1-s", n1Addr + " 0a:00:02",
+		"/etc/hosts that lists the name: n1"},
 	{
 		"xcat-inventory",
 		"node:\n  g:\n    obj_type: group\n    engines: {hardware_mgt_engine: {engine_type: ipmi, engine_info: {bmc: 10.9.0.1, " +
@@ -99,7 +102,7 @@ var inherited = []struct{ name, files, want, notes string }{
 
 	{"dhcpd's main file", "authoritative;\ndefault-lease-time 600;\ninclude \"/etc/dhcp/b\";\f" + iscHost, n1Addr, ""},
 	{"an include in a group", iscHost + "\fgroup { deny booting; include \"a\"; }", n1Addr + " boot=hold", ""},
-	{"a missing include", "include \"/etc/x\";", "", "a:1: /etc/x is not read"},
+	{"a missing include", "include \"/etc/x\";", "", "a:1: the included file /etc/x is not read"},
 	{"the subnet of the address", iscHost + "shared-network s { deny booting; subnet 10.0.0.0 netmask 255.0.0.0 {} }", n1Addr + " boot=hold", ""},
 	{"another subnet", iscHost + "subnet 10.1.0.0 netmask 255.255.0.0 { deny booting; filename \"x\"; }", n1Addr, ""},
 	{"the nearer block wins", "deny booting; group { allow booting; " + iscHost + "}", n1Addr, ""},
@@ -107,20 +110,22 @@ var inherited = []struct{ name, files, want, notes string }{
 	{"a condition", iscHost + "switch (option x) { case \"a\": filename \"x\"; break; }", n1Addr, "n1: filename (under a condition)\n"},
 	{"records and keys", "option r code 9 = { text, boolean };\nkey k { secret \"hunter2\"; };\n" + iscHost, n1Addr, ""},
 	{"a name as the address", strings.Replace(iscHost, "10.0.0.1", "N1.example.org.", 1) + "\f10.0.0.1 n1.example.org", n1Addr, ""},
-	{"that name is unknown", strings.Replace(iscHost, "10.0.0.1", "n1.example.org", 1), n1, "/etc/hosts that has it: n1"},
-	{"a card in two subnets", iscHost + strings.Replace(iscHost, "10.0.0.1", "10.2.0.1", 1), n1Addr, "only its first address"},
+	{"that name is unknown", strings.Replace(iscHost, "10.0.0.1", "n1.example.org", 1), n1, "/etc/hosts that lists " +
+		"the name: n1"},
+	{"a card in two subnets", iscHost + strings.Replace(iscHost, "10.0.0.1", "10.2.0.1",
+		1), n1Addr, "only the first IP address"},
 
 	{"Kea's numbers and commas", `{"Dhcp4": {"user-context": [.5, 5., 007, +1,, -.5e1,], "reservations": [` + keaHost + `,],},}`, n1Addr, ""},
 	{"Kea's include", keaHost + "\f" + `{"Dhcp4": {"next-server": "x", "subnet4": [{"reservations": [<?include "/etc/a"?>]}]}}`, n1Addr, "n1: next-server\n"},
 	{"Kea's missing includes", `{"Dhcp4": {<?include "x"?>, "loggers": <?include "y"?>, "reservations": [` + keaHost + `]}}`, n1Addr, "y is not read"},
 	{"a part of Kea's configuration", `"reservations": [` + keaHost + `]`, n1Addr, ""},
-	{"Kea's database", `{"Dhcp4": {"hosts-database": {"password": "hunter2"}}}`, "", "hosts-database is not read"},
+	{"Kea's database", `{"Dhcp4": {"hosts-database": {"password": "hunter2"}}}`, "", "hosts-database is not imported"},
 	{"Kea's class", `{"Dhcp4": {"client-classes": [{"name": "c", "boot-file-name": "x"}], "reservations": [` + keaHost + `]}}`, n1Addr, "n1: boot-file-name (in a class)\n"},
 
 	{"dnsmasq's main file", "interface=eth0\nconf-file=/etc/b\ndhcp-hostsfile=/etc/c\fdhcp-boot=x\f" + a + ",n1,10.0.0.1", n1Addr, "for n1: dhcp-boot\n"},
 	{"dnsmasq's tags", "dhcp-host=" + a + ",n1,10.0.0.1,set:t\ndhcp-host=" + b + ",n2,10.0.0.2\ndhcp-boot=tag:t,x\ndhcp-ignore=tag:!known", n1Addr + "\nn2 0a:00:02=10.0.0.2", "for n1: dhcp-boot\n"},
-	{"a tag that is ignored", "dhcp-host=" + a + ",n1,set:old\fdhcp-ignore=tag:old", "", "by dhcp-ignore"},
-	{"dnsmasq's name without an address", "dhcp-host=" + a + ",n1", n1, "/etc/hosts that has it: n1"},
+	{"a tag that is ignored", "dhcp-host=" + a + ",n1,set:old\fdhcp-ignore=tag:old", "", "because dhcp-ignore"},
+	{"dnsmasq's name without an address", "dhcp-host=" + a + ",n1", n1, "/etc/hosts that lists the name: n1"},
 	{"dnsmasq's address by name", "dhcp-host=" + a + ",n1\ndhcp-host=n1,10.0.0.1", n1Addr, ""},
 
 	{"columns of each card", "HOSTNAME,ADMIN_MAC,ADMIN_IP,MAC2,IP Address 2\nn1," + a + ",10.0.0.1," + b + ",10.2.0.1", n1Addr + " 0a:00:02=10.2.0.1", ""},
@@ -204,7 +209,7 @@ func TestReferencesAreBounded(t *testing.T) {
 	for i := range 25 {
 		includes += strings.Repeat(fmt.Sprintf("include \"%c\";", 'b'+i), 4) + "\f"
 	}
-	const tooOften = "refer to each other too often"
+	const tooOften = "too many references to each other"
 	for text, want := range map[string]string{
 		aliases:                                              tooOften,
 		"nodes:\n  n1: &n {tags: *n}":                        tooOften,
@@ -212,8 +217,8 @@ func TestReferencesAreBounded(t *testing.T) {
 		chain + "nodes:\n  n1: {profiles: [p0]}":             tooOften,
 		includes + iscHost:                                   tooOften,
 		strings.Repeat("group {", 100):                       tooOften,
-		"include \"b\";\finclude \"a\";":                     "b: it includes a, which includes it",
-		"[<?include \"b\"?>]\f<?include \"a\"?>":             "b: it includes a, which includes it",
+		"include \"b\";\finclude \"a\";":                     "b: include loop: this file and a include each other",
+		"[<?include \"b\"?>]\f<?include \"a\"?>":             "b: include loop: this file and a include each other",
 		"title\n" + cobblerN1:                                "line 1",
 		`{"name": "eth0", "system_uid": "1"}`:                "an interface without its system",
 		"{\"Dhcp4\": {\n/* x */\n\"a\": True}}":              "line 3",

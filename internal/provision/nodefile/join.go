@@ -37,7 +37,7 @@ func (r *reader) join() {
 			r.failAt(e.Origin, "%v", err)
 		}
 		if had > 0 && len(n.Cards) > had && n.Name != "" {
-			r.remark("several entries with one name became one node with several MAC addresses", n.Name)
+			r.remark("entries with the same name were merged into one node with several MAC addresses", n.Name)
 		}
 	}
 	for _, n := range nodes {
@@ -51,7 +51,7 @@ func (r *reader) join() {
 	}
 	r.writeNotes()
 	if len(r.entries) == 0 && len(r.nameOf) > 0 && r.failures == 0 && len(r.list.Notes) == 0 {
-		r.fail(0, "it has IP addresses and names, but no MAC addresses; give a file like /etc/ethers as well")
+		r.fail(0, "the file has IP addresses and names, but no MAC addresses; also specify a file such as /etc/ethers")
 	}
 }
 
@@ -69,13 +69,13 @@ func (n *checked) merge(e checked, byMAC map[string]*checked) error {
 	n.unread, n.remarks = append(n.unread, e.unread...), append(n.remarks, e.remarks...)
 	for _, f := range slices.Sorted(maps.Keys(e.Fields)) {
 		if had, ok := n.Fields[f]; ok && had != e.Fields[f] {
-			return fmt.Errorf("%s has another %s than in %s", n.Name, f, n.Origin)
+			return fmt.Errorf("%s has a different %s than in %s", n.Name, f, n.Origin)
 		}
 		n.Fields[f] = e.Fields[f]
 	}
 	if len(e.Cards) == 0 && e.Addr.IsValid() && n.Addr.IsValid() && n.Addr != e.Addr {
 		if !e.optional {
-			return fmt.Errorf("%s has another IP address than in %s", n.Name, n.Origin)
+			return fmt.Errorf("%s has a different IP address than in %s", n.Name, n.Origin)
 		}
 		n.remarks = append(n.remarks, moreAddrs)
 	}

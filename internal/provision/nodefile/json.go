@@ -24,7 +24,7 @@ func (r *reader) decodeJSON(text string) (all []any) {
 		}
 		if err != nil { // the earlier values become empty lines, so that the line's number is right
 			rest := strings.Repeat("\n", strings.Count(text[:start], "\n")) + text[start:]
-			r.fail(0, "%v", cmp.Or(input.CheckJSON([]byte(rest)), errors.New("it is not valid JSON")))
+			r.fail(0, "%v", cmp.Or(input.CheckJSON([]byte(rest)), errors.New("the file is not valid JSON")))
 			return nil
 		}
 		if list, ok := value.([]any); ok {

@@ -100,7 +100,7 @@ func (r *reader) walkKea(value any, outer settings, depth int) {
 		}
 		return
 	} else if !ok && value != nil {
-		r.fail(0, "it is JSON, but not Kea's configuration")
+		r.fail(0, "the file is JSON, but not a Kea configuration")
 	}
 	if !ok || !r.within(depth, maxDepth) {
 		return
@@ -128,9 +128,9 @@ func (r *reader) keaSettings(object map[string]any, levels []string) settings {
 		switch {
 		case slices.Contains(levels, key):
 		case key == "Dhcp6":
-			r.note(0, "Dhcp6 is left out, because network boot works over IPv4 only")
+			r.note(0, "skipping Dhcp6, because network boot works over IPv4 only")
 		case key == "hosts-database", key == "hosts-databases", key == "config-control":
-			r.note(0, "what Kea keeps in its %s is not read", key)
+			r.note(0, "the data in Kea's %s is not imported", key)
 		case key == "option-data":
 			for _, item := range items {
 				option := make(settings)

@@ -147,10 +147,10 @@ func (r *reader) decode(f File) {
 	b, err := input.Text(f.Text)
 	switch {
 	case len(f.Text) > MaxSize:
-		r.fail(0, "it has more than %d bytes", MaxSize)
+		r.fail(0, "the file is larger than %d bytes", MaxSize)
 		return
 	case strings.HasPrefix(string(f.Text[:min(4, len(f.Text))]), "PK\x03\x04"):
-		r.fail(0, "it is a workbook or an archive; save it as CSV")
+		r.fail(0, "the file is a spreadsheet or an archive; save it as CSV")
 		return
 	case err != nil:
 		r.fail(0, "%v", err)
@@ -159,14 +159,14 @@ func (r *reader) decode(f File) {
 	text := string(b)
 	if !utf8.Valid(b) {
 		text = latin1(b)
-		r.note(0, "it is not UTF-8, and was read as Latin-1")
+		r.note(0, "the file is not UTF-8, and was read as Latin-1")
 	}
 	if strings.Contains(text, "\x1b") {
 		text = colourCode().ReplaceAllString(text, "")
 	}
 	switch {
 	case f.Format != "" && !slices.Contains(Formats(), f.Format):
-		r.fail(0, "%.40q is not a format; use %s", f.Format, strings.Join(Formats(), ", "))
+		r.fail(0, "%.40q is not a supported format; use %s", f.Format, strings.Join(Formats(), ", "))
 		return
 	case isHostsTable(text): // it completes the files of any format
 		f.Format = "hosts"

@@ -43,10 +43,10 @@ func TestSamples(t *testing.T) {
 			n02 + " description=Zürich group=compute vnfs=debian13\nlogin 0a:00:03", ""},
 		{"warewulf.conf", "warewulf", "n01 0a:00:01=10.1.0.11 0b:00:01 00:02:c9:03:00:0c:78:11=10.3.0.11 bmc=ipmi://10.9.0.11 " +
 			"bmc_password=secret bmc_user=admin description=rack 1 group=compute vnfs=debian13\n" +
-			"n02 10:00:02=10.1.0.12 group=east vnfs=rocky-9", `"rocky:9" becomes the capsule rocky-9`},
+			"n02 10:00:02=10.1.0.12 group=east vnfs=rocky-9", `"rocky:9" was converted to the capsule name rocky-9`},
 		{"xcat.stanza", "xcat", "n01 0a:00:01=10.1.0.11 0b:00:01 bmc=ipmi://n01-bmc bmc_password=a=b bmc_user=admin boot=local description=rack 1: top " +
 			"group=compute vnfs=debian13\nn02 0a:00:02", "or the like: switch1"},
-		{"xcat.tables", "xcat", n01 + " group=compute\nn02 0a:00:02", "that has it: n02"},
+		{"xcat.tables", "xcat", n01 + " group=compute\nn02 0a:00:02", "that lists the name: n02"},
 		{"xcat.yaml", "xcat", n01 + " bmc=redfish://10.9.0.11 group=compute vnfs=debian13", ""},
 		{"cobbler.json", "cobbler", n01 + " bmc=ipmi://10.9.0.11 bmc_password=secret bmc_user=admin boot=local " +
 			"description=rack 1 vnfs=debian13\n" + n02, ""},
@@ -110,7 +110,7 @@ func TestSpellings(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	for text, want := range map[string]string{
-		"dhcp-host=" + a + ",\u00a0n1":                              "a:1: the line has a no-break space",
+		"dhcp-host=" + a + ",\u00a0n1":                              "a:1: the line contains a no-break space",
 		"dhcp-host=52-54-00-0a-00-01,n1":                            "the line has two names",
 		"Name : n1\nNetboot Enabled : Fals\nInterface ===== : eth0": `a:1: netboot of "n1"`,
 		"nodes:\n\tn1: {}":                                          "not tabs",
@@ -123,17 +123,17 @@ func TestRefusals(t *testing.T) {
 		a + " n_1":                                                  `"n_1" holds "_"`,
 		a + " n1\f" + a + " n2":                                     "b:1: the MAC address " + a + " also belongs to n1 in a:1",
 		a + " n1 10.0.0.1\n" + a + " n1 10.0.0.2":                   "has two IP addresses",
-		"10.0.0.1 n1":                                               "give a file like /etc/ethers as well",
+		"10.0.0.1 n1":                                               "also specify a file such as /etc/ethers",
 		"name,mac\nn1,5.254E+11":                                    `a:2: not a MAC address: "5.254E+11"`,
 		"title\nname,mac\n\nn1," + a + "," + b:                      "a:4: the row has 3 cells",
 		"name,mac\nn1,\"" + a + "\nn2," + b:                         "a:2: a double quote is missing",
-		"name,host,mac\n":                                           "both hold the name",
-		"name,group\nn1,x\nn1,y":                                    "a:3: n1 has another group than in a:2",
+		"name,host,mac\n":                                           "both set the field name",
+		"name,group\nn1,x\nn1,y":                                    "a:3: n1 has a different group than in a:2",
 		"name,debug\nn1,10":                                         "use 0 to 9",
 		"name,group\n,x":                                            "neither a name nor a MAC address",
 		"host n1 { hardware ethernet " + a + ";":                    "ends inside a declaration",
 		"host n1 { hardware ethernet " + a + " }":                   "a semicolon",
-		"nodes:\n  n1:\n    profiles: {a: b}":                       `a:2: "n1" has a repeated key, or a value of the wrong kind, in line 3`,
+		"nodes:\n  n1:\n    profiles: {a: b}":                       `a:2: "n1" has a repeated key, or a value of the wrong type, in line 3`,
 		`{"name": "n1", "interfaces": {"eth0": {}},`:                "unexpected end of input",
 		"PK\x03\x04\x00":                                            "save it as CSV",
 		strings.Repeat("x y\n", 25):                                 "and 15 more",

@@ -20,7 +20,7 @@ func (r *reader) note(line int, format string, args ...any) {
 	case n < maxNotes && !slices.Contains(r.list.Notes, text):
 		r.list.Notes = append(r.list.Notes, text)
 	case n == maxNotes:
-		r.list.Notes = append(r.list.Notes, "there are more notes like these")
+		r.list.Notes = append(r.list.Notes, "further notes are not shown")
 	}
 }
 
@@ -58,7 +58,7 @@ func (r *reader) writeNotes() {
 	}
 	for _, set := range sets {
 		keys := truncate.Bytes(strings.Join(keysOf[set], ", "), 4000)
-		r.list.Notes = append(r.list.Notes, fmt.Sprintf("not taken for %s: %s", set, keys))
+		r.list.Notes = append(r.list.Notes, fmt.Sprintf("settings not imported for %s: %s", set, keys))
 	}
 }
 

@@ -59,7 +59,8 @@ const (
 // spend counts steps of work, and reports whether the reader may go on.
 func (r *reader) spend(steps int) bool {
 	if r.steps >= 0 && steps > r.steps {
-		r.fail(0, "its entries nest or refer to each other too often; export the nodes with their final values")
+		r.fail(0, "the file's entries are nested too deeply or have too many references to each other; export the "+
+			"nodes with their final values")
 	}
 	r.steps = max(r.steps-steps, -1)
 	return r.steps >= 0

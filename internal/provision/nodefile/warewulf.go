@@ -57,7 +57,8 @@ func (r *reader) warewulf(files []*source) {
 			if s["profiles"] == "" && f.before46 && profile("default") != nil {
 				s["profiles"] = "default"
 			} else if s["profiles"] == "" && profile("default") != nil {
-				e.remarks = append(e.remarks, "since Warewulf 4.6 a node without profiles does not get the profile default")
+				e.remarks = append(e.remarks, "since Warewulf 4.6 a node without profiles does not get the default "+
+					"profile")
 			}
 			e.set(Description, s["comment"])
 			r.inheritProfiles(&e, s, profile)

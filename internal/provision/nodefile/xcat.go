@@ -70,7 +70,7 @@ func (r *reader) define(site *xcatSite, line int, name string, attr settings) {
 	}
 	for _, key := range strings.Fields("ip mac bmc bmcusername bmcpassword provmethod") {
 		if had := o.attr[key]; had != "" && attr[key] != "" && had != attr[key] {
-			r.fail(line, "%.80q has another %s than in %s:%d", name, key, o.file, o.line)
+			r.fail(line, "%.80q has a different %s than in %s:%d", name, key, o.file, o.line)
 		}
 	}
 	site.grouped = site.grouped || attr["groups"] != ""
@@ -120,7 +120,8 @@ func (r *reader) addXCATNode(site *xcatSite, o *xcatObject, s settings) {
 		return
 	}
 	if s["mac"] == "" && s["objtype"] == "" && !site.grouped {
-		r.remark("if these are groups, give the table nodelist too, or their rows reach no node", o.name)
+		r.remark("if these are groups, also import the nodelist table, or their settings will not apply to any node",
+			o.name)
 	}
 	groups := input.List(s.take("groups"))
 	e.set(Group, cmp.Or(slices.DeleteFunc(groups, func(g string) bool { return g == "all" })...))

@@ -17,11 +17,11 @@ func (r *reader) parseYAML(text string) *yaml.Node {
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
 		hint := ""
 		if what := input.Pasted(text); what != "" {
-			hint = "; the file has " + what
+			hint = "; the file contains " + what
 		} else if strings.Contains(text, "\n\t") {
-			hint = "; YAML must be indented with blanks, not tabs"
+			hint = "; YAML must be indented with spaces, not tabs"
 		}
-		r.fail(0, "it is not valid YAML: %s%s", strings.TrimPrefix(err.Error(), "yaml: "), hint)
+		r.fail(0, "the file is not valid YAML: %s%s", strings.TrimPrefix(err.Error(), "yaml: "), hint)
 		return nil
 	}
 	if len(doc.Content) == 0 {
@@ -36,7 +36,7 @@ func (r *reader) decodeYAML(key, value *yaml.Node, to any) bool {
 	err := value.Decode(to)
 	if bad, ok := errors.AsType[*yaml.TypeError](err); ok && len(bad.Errors) > 0 {
 		line, _, _ := strings.Cut(bad.Errors[0], ":")
-		r.fail(key.Line, "%.80q has a repeated key, or a value of the wrong kind, in %s", key.Value, line)
+		r.fail(key.Line, "%.80q has a repeated key, or a value of the wrong type, in %s", key.Value, line)
 	} else if err != nil {
 		r.fail(key.Line, "the settings of %.80q cannot be read", key.Value)
 	}

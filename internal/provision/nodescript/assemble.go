@@ -53,13 +53,14 @@ type Config struct {
 func (c Config) check() (Config, error) {
 	switch {
 	case c.Statedir == "":
-		return c, errors.New("the state directory of provisioning is not named")
+		return c, errors.New("no provisioning state directory was specified")
 	case c.Rules > Perceus193 || c.OnFailure > Ignore:
-		return c, fmt.Errorf("rules %d, on failure %d: %w", c.Rules, c.OnFailure, ErrWord)
+		return c, fmt.Errorf("invalid rule set %d or failure action %d: %w", c.Rules, c.OnFailure, ErrWord)
 	case c.Shell != "" && !filepath.IsAbs(c.Shell):
-		return c, fmt.Errorf("shell %q: give an absolute path", c.Shell)
+		return c, fmt.Errorf("shell %q: the path must be absolute", c.Shell)
 	case c.Places < 0 || c.Time < 0 || c.Output < 0:
-		return c, fmt.Errorf("places %d, time %v, output %d: none may be negative", c.Places, c.Time, c.Output)
+		return c, fmt.Errorf("the limits for concurrent scripts (%d), time (%v) and output size (%d) must not be "+
+			"negative", c.Places, c.Time, c.Output)
 	}
 	for _, v := range []string{c.Transfer.Method, c.Transfer.Master, c.Transfer.Prefix} {
 		if err := checkValue(v); err != nil {
@@ -126,7 +127,7 @@ func New(cfg Config) (*Assembler, error) {
 // or means that STATEDIR cannot be read.
 func (a *Assembler) Assemble(ctx context.Context, n Node, state string) (*Script, error) {
 	what := func(err error) error {
-		return fmt.Errorf("node script of %.253q for state %.64q: %w", n.Name, state, err)
+		return fmt.Errorf("assemble the node script of %.253q for state %.64q: %w", n.Name, state, err)
 	}
 	if err := checkRequest(n, state); err != nil {
 		return nil, what(err)
@@ -244,15 +245,15 @@ func (w *work) one(ctx context.Context, c Candidate, room int) (Ran, []byte) {
 	ran.Stderr, ran.Cut = o.stderr, o.cut
 	switch {
 	case errors.Is(o.err, errOutput):
-		ran.Problem = fmt.Sprintf("the script of the node would have more than %d bytes; "+
-			"the output of this script is left out", w.Output)
+		ran.Problem = fmt.Sprintf("the node's combined script would be larger than %d bytes; the output of this "+
+			"script is omitted", w.Output)
 		return ran, nil // truncated output could do anything
 	case errors.Is(o.err, errTime), errors.Is(o.err, errHeld):
-		ran.Problem = fmt.Sprintf("after %v %v", w.Time, o.err)
+		ran.Problem = fmt.Sprintf("%v after %v", o.err, w.Time)
 	case o.err != nil:
 		ran.Problem = plainError(o.err)
 	case !w.tree.unchanged(file, id, sum):
-		ran.Problem = "it was changed while it ran"
+		ran.Problem = "the script was modified while it was running"
 	}
 	if ran.Problem == "" {
 		ran.Warning = h.flaw

@@ -111,7 +111,7 @@ func TestWorkedExample(t *testing.T) {
 	wantRan := []string{
 		`ready/all/10-a 6 "" ""`,
 		`ready/node/n1/20-b 7 "" "oops\n"`,
-		`ready/all/30-n 0 "it is not executable, and no line in it begins with #!/bin/sh: nothing to send" ""`,
+		`ready/all/30-n 0 "the file is not executable and has no #!/bin/sh line, so nothing is sent to the node" ""`,
 		`ready/all/9-z 4 "" ""`,
 		`ready/all/90-l 29 "" ""`,
 		`ready/all/X 2 "" ""`,
@@ -129,7 +129,7 @@ func TestWorkedExampleDocumented(t *testing.T) {
 		t.Errorf("%s", cmp.Diff(want, got))
 	}
 	s = assemble(t, nodescript.Config{Statedir: dir})
-	if want := "ready/group/g/20-b: it ended with status 4"; s.Failure != want {
+	if want := "ready/group/g/20-b: the script exited with status 4"; s.Failure != want {
 		t.Errorf("failure %q; want %q", s.Failure, want)
 	}
 }
@@ -190,7 +190,7 @@ var suite = []struct {
 		name:       "a failing one",
 		files:      []file{sh("ready/all/10-a", "echo a"), sh("ready/all/20-b", "echo b; exit 3; echo no"), sh("ready/all/30-c", "echo c")},
 		documented: "a\nb\nc\n",
-		failure:    "ready/all/20-b: it ended with status 3",
+		failure:    "ready/all/20-b: the script exited with status 3",
 		perceus:    "a\nb\nc\n",
 		problems:   1,
 	},
@@ -198,7 +198,7 @@ var suite = []struct {
 		name:       "a killed one",
 		files:      []file{sh("ready/all/10-a", "echo a; kill -9 $$"), sh("ready/all/30-c", "echo c")},
 		documented: "a\nc\n",
-		failure:    "ready/all/10-a: it was killed by signal 9 (killed)",
+		failure:    "ready/all/10-a: the script was killed by signal 9 (killed)",
 		perceus:    "a\nc\n",
 		problems:   1,
 	},
@@ -206,7 +206,7 @@ var suite = []struct {
 		name:       "a missing interpreter",
 		files:      []file{x("ready/all/10-a", "#!/nosuch/interpreter -x\necho a\n"), sh("ready/all/30-c", "echo c")},
 		documented: "c\n",
-		failure:    `ready/all/10-a: its interpreter "/nosuch/interpreter" is missing`,
+		failure:    `ready/all/10-a: the script's interpreter "/nosuch/interpreter" is missing`,
 		perceus:    "c\n",
 		problems:   1,
 	},
@@ -214,7 +214,7 @@ var suite = []struct {
 		name:       "an endless one",
 		files:      []file{sh("ready/all/10-a", "echo a; while :; do sleep 60; done"), sh("ready/all/30-c", "echo c")},
 		documented: "a\nc\n",
-		failure:    "ready/all/10-a: after 1s its time is over",
+		failure:    "ready/all/10-a: the script timed out after 1s",
 		perceus:    "a\nc\n",
 		problems:   1,
 	},
@@ -222,9 +222,10 @@ var suite = []struct {
 		name:       "endless output",
 		files:      []file{sh("ready/all/10-a", "echo a"), sh("ready/all/20-b", "exec cat /dev/zero"), sh("ready/all/30-c", "echo c")},
 		documented: "a\nc\n",
-		failure:    "ready/all/20-b: the script of the node would have more than 12582912 bytes; the output of this script is left out",
-		perceus:    "a\nc\n",
-		problems:   1,
+		failure: "ready/all/20-b: the node's combined script would be larger than 12582912 bytes; the output of " +
+			"this script is omitted",
+		perceus:  "a\nc\n",
+		problems: 1,
 	},
 	{
 		name:       "10 MB",
@@ -274,7 +275,7 @@ var suite = []struct {
 		name:       "no program at all",
 		files:      []file{x("ready/all/10-a", "\x7fELF\x00\x01"), sh("ready/all/20-b", "echo b")},
 		documented: "b\n",
-		failure:    "ready/all/10-a: start it: exec format error",
+		failure:    "ready/all/10-a: start the script: exec format error",
 		perceus:    "b\n",
 		problems:   1,
 	},
@@ -302,7 +303,7 @@ func TestAssembly(t *testing.T) {
 			in := func(s string) string { return strings.ReplaceAll(s, "@DIR@", dir) }
 			cfg := nodescript.Config{Statedir: dir, Output: 12 << 20, Transfer: nodescript.Transfer{Method: "http"}}
 
-			if strings.HasSuffix(test.failure, "its time is over") {
+			if strings.Contains(test.failure, "timed out") {
 				cfg.Time = time.Second
 			}
 

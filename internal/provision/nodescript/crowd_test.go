@@ -36,7 +36,7 @@ func TestManyNodes(t *testing.T) {
 				want = fmt.Sprintf("name=%s\ngroup 1\nvnfs=%s\n", n.Name, n.VNFS)
 			}
 			if i%3 == 2 {
-				if s.Failure != "ready/group/g2/20-b: it ended with status 5" || strings.Contains(string(s.Text), "name=") || !strings.Contains(string(s.Text), "no script for "+n.Name+" in state ready") {
+				if s.Failure != "ready/group/g2/20-b: the script exited with status 5" || strings.Contains(string(s.Text), "name=") || !strings.Contains(string(s.Text), "no script for "+n.Name+" in state ready") {
 					t.Errorf("%v: %q, %q", n, s.Failure, s.Text)
 				}
 			} else if string(s.Text) != want {

@@ -10,10 +10,10 @@ import (
 
 // The formats of editors that break a script.
 const (
-	flawDOS   = `its lines end in CR LF (DOS); convert it with: sed -i 's/\r$//' FILE`
-	flawMac   = `its lines end in CR alone; convert it with: sed -i 's/\r/\n/g' FILE`
-	flawBOM   = `it begins with a byte-order mark, which hides its #! line; remove that with: sed -i '1s/^\xef\xbb\xbf//' FILE`
-	flawUTF16 = `it is saved as UTF-16; convert it with: iconv -f UTF-16 -t UTF-8 -o FILE FILE`
+	flawDOS   = `the script has DOS line endings (CR LF); convert it with: sed -i 's/\r$//' FILE`
+	flawMac   = `the script's lines end in CR alone; convert it with: sed -i 's/\r/\n/g' FILE`
+	flawBOM   = `the script begins with a byte-order mark, which hides its #! line; remove that with: sed -i '1s/^\xef\xbb\xbf//' FILE`
+	flawUTF16 = `the script is saved as UTF-16; convert it with: iconv -f UTF-16 -t UTF-8 -o FILE FILE`
 )
 
 // textFlaw recognises an editor's format by the beginning of a script.
@@ -52,9 +52,9 @@ func lineEnding(output []byte) string {
 func outputWarning(r Rules, output []byte) string {
 	switch {
 	case bytes.Contains(output, []byte("\r\n")):
-		return "its output has DOS line ends, and the node's shell takes the CR for a part of each line"
+		return "the script's output has DOS line endings, and the node's shell treats the CR as part of each line"
 	case r == Perceus193 && lineEnding(output) != "":
-		return "its output does not end with a line feed, so the next script continues its last line"
+		return "the script's output does not end with a newline, so the next script's output continues on the same line"
 	}
 	return ""
 }
@@ -65,11 +65,11 @@ func startProblem(h head, text []byte) string {
 	case h.flaw != "":
 		return h.flaw
 	case h.interpreter == "" && h.binary && !bytes.HasPrefix(text, []byte("\x7fELF")):
-		return "it is neither a script nor a program"
+		return "the file is neither a script nor a program"
 	case h.interpreter == "":
 		return ""
 	case !isProgram(path.Join("/", h.interpreter)): // scripts run in /
-		return fmt.Sprintf("its interpreter %q is missing", h.interpreter)
+		return fmt.Sprintf("the script's interpreter %q is missing", h.interpreter)
 	case path.Base(h.interpreter) != "env" || strings.HasPrefix(h.argument, "-") || strings.Contains(h.argument, "/"):
 		return ""
 	}
@@ -78,7 +78,7 @@ func startProblem(h head, text []byte) string {
 			return ""
 		}
 	}
-	return fmt.Sprintf("its interpreter %q is not in the PATH of node scripts, %s", h.argument, scriptPath)
+	return fmt.Sprintf("the script's interpreter %q is not in the PATH of node scripts, %s", h.argument, scriptPath)
 }
 
 func isProgram(name string) bool {

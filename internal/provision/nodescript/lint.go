@@ -87,11 +87,11 @@ func (t *Tree) Lint(r Rules, state string) ([]Finding, error) {
 // state checks the folder of one state.
 func (l *linter) state(e entry) error {
 	if e.err != nil || !e.mode.IsDir() {
-		l.add(e.name, TrapPlace, "it is not the folder of a state: nothing of it runs")
+		l.add(e.name, TrapPlace, "expected a directory for a state; this file never runs")
 		return nil
 	}
 	if _, err := ParseState(e.name); err != nil {
-		l.add(e.name, TrapPlace, "no state has this name: nothing below it runs")
+		l.add(e.name, TrapPlace, "this is not a valid state name, so the scripts in this directory never run")
 		return nil
 	}
 	folders, err := l.tree.list(scripts + "/" + e.name)
@@ -106,7 +106,7 @@ func (l *linter) state(e entry) error {
 		case "vnfs", "group", "node":
 			err = l.fields(path, f)
 		default:
-			l.add(path, TrapPlace, "it is not all/, vnfs/, group/ or node/: nothing of it runs")
+			l.add(path, TrapPlace, "expected all/, vnfs/, group/ or node/; nothing here runs")
 		}
 		if err != nil {
 			return err
@@ -118,7 +118,7 @@ func (l *linter) state(e entry) error {
 // fields checks vnfs/, group/ or node/ of a state.
 func (l *linter) fields(path string, e entry) error {
 	if e.err != nil || !e.mode.IsDir() {
-		l.add(path, TrapPlace, "it should be a folder: nothing of it runs")
+		l.add(path, TrapPlace, "expected a directory; this file never runs")
 		return nil
 	}
 	entries, err := l.tree.list(scripts + "/" + path)
@@ -134,9 +134,10 @@ func (l *linter) fields(path string, e entry) error {
 				return err
 			}
 		case l.rules == Perceus193:
-			l.add(below, TrapPlace, "it lies beside the folders: only nodes without that field run it")
+			l.add(below, TrapPlace, "the file is not in a subdirectory, so it runs only for nodes where that "+
+				"setting (such as the group) is empty")
 		default:
-			l.add(below, TrapPlace, "it lies beside the folders: no node runs it")
+			l.add(below, TrapPlace, "the file is not in a subdirectory, so no node runs it")
 		}
 	}
 	return nil
@@ -145,7 +146,7 @@ func (l *linter) fields(path string, e entry) error {
 // folder checks the scripts in a folder.
 func (l *linter) folder(path string, e entry) error {
 	if e.err != nil || !e.mode.IsDir() {
-		l.add(path, TrapPlace, "it should be a folder: nothing of it runs")
+		l.add(path, TrapPlace, "expected a directory; this file never runs")
 		return nil
 	}
 	_, kind, _ := strings.Cut(path, "/")
@@ -168,16 +169,16 @@ func (l *linter) script(path, kind string, e entry) error {
 	l.number(path, kind, e.name)
 	switch {
 	case errors.Is(e.err, ErrOutside):
-		l.add(path, TrapLink, "its link leaves the state directory, and is not followed: %s", e.link)
+		l.add(path, TrapLink, "the symbolic link points outside the state directory, and is not followed: %s", e.link)
 		return nil
 	case errors.Is(e.err, fs.ErrNotExist):
-		l.add(path, TrapLink, "its link leads to nothing: %s", e.link)
+		l.add(path, TrapLink, "the symbolic link is broken: %s", e.link)
 		return nil
 	case e.err != nil:
-		l.add(path, TrapLink, "its link cannot be followed: %v", e.err)
+		l.add(path, TrapLink, "the symbolic link cannot be followed: %v", e.err)
 		return nil
 	case !e.mode.IsRegular():
-		l.add(path, TrapMode, "it is no regular file, and cannot run")
+		l.add(path, TrapMode, "this is not a regular file, so it cannot run")
 		return nil
 	}
 	f, info, err := l.tree.open(scripts + "/" + path)
@@ -200,7 +201,7 @@ func (l *linter) script(path, kind string, e entry) error {
 	}
 	if !h.binary && isShell(h) {
 		if len(text) > maxLint {
-			l.add(path, TrapShell, "it has more than %d bytes, and is not read", maxLint)
+			l.add(path, TrapShell, "the script is larger than %d bytes, so it was not checked", maxLint)
 			return nil
 		}
 		l.found = append(l.found, lintShell(path, string(text), h)...)
@@ -214,19 +215,20 @@ func (l *linter) mode(path string, info fs.FileInfo, text []byte) {
 		sent, _ := fromShebang(strings.NewReader(string(text))) // a string cannot fail
 		switch {
 		case l.rules == Documented:
-			l.add(path, TrapMode, "it is not executable, so it does not run")
+			l.add(path, TrapMode, "the script is not executable, so it does not run")
 		case sent == nil:
-			l.add(path, TrapMode, "it is not executable and has no line #!/bin/sh, so it adds nothing to the "+
+			l.add(path, TrapMode, "the script is not executable and has no #!/bin/sh line, so it adds nothing to the "+
 				"node's script")
 		default:
-			l.add(path, TrapMode, "it is not executable, so it is sent to the node as it is")
+			l.add(path, TrapMode, "the script is not executable, so it is sent to the node as it is")
 		}
 	}
 	if info.Mode()&0o022 != 0 {
-		l.add(path, TrapMode, "others than its owner may write to it (%v), and it runs on the overlord", info.Mode().Perm())
+		l.add(path, TrapMode, "the script runs on the overlord, but is writable by users other than its owner (%v)",
+			info.Mode().Perm())
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != 0 && int(st.Uid) != os.Geteuid() {
-		l.add(path, TrapMode, "it belongs to user %d, and it runs on the overlord", st.Uid)
+		l.add(path, TrapMode, "the script runs on the overlord, but is owned by another user (uid %d)", st.Uid)
 	}
 }
 
@@ -234,12 +236,14 @@ func (l *linter) mode(path string, info fs.FileInfo, text []byte) {
 func (l *linter) number(path, kind, name string) {
 	digits := len(name) - len(strings.TrimLeft(name, "0123456789"))
 	if digits != 2 || len(name) < 4 || name[2] != '-' {
-		l.add(path, TrapName, "its name does not begin with two digits and a hyphen; names are compared byte by byte, so 9-x comes after 10-x")
+		l.add(path, TrapName, "the script's name does not begin with two digits and a hyphen; names are compared "+
+			"byte by byte, so 9-x comes after 10-x")
 	} else {
 		l.ranges(path, kind, int(name[0]-'0')*10+int(name[1]-'0'))
 	}
 	if l.rules == Perceus193 && strings.ContainsAny(name, shellBytes+blanks) {
-		l.add(path, TrapName, "Perceus splits or expands its name in a shell, so it adds nothing to the node's script")
+		l.add(path, TrapName, "Perceus splits or expands this file name in a shell, so the file adds nothing to the "+
+			"node's script")
 	}
 }
 
@@ -248,11 +252,14 @@ func (l *linter) number(path, kind, name string) {
 func (l *linter) ranges(path, kind string, n int) {
 	switch vnfs := strings.HasPrefix(kind, "vnfs/"); {
 	case vnfs && n < 10:
-		l.add(path, TrapNumber, "%02d is for initialisation (00-09); a VNFS has 10-79, 80-89 for its clean-up, 90-99 for its last steps", n)
+		l.add(path, TrapNumber, "the prefix %02d is reserved for initialisation (00-09); VNFS scripts use 10-79, "+
+			"then 80-89 for clean-up and 90-99 for the last steps", n)
 	case !vnfs && kind != "all" && n < 5:
-		l.add(path, TrapNumber, "%02d is for initialisation, in all/; other scripts have 05-95", n)
+		l.add(path, TrapNumber, "the prefix %02d is reserved for initialisation scripts in all/; use 05-95 for "+
+			"other scripts", n)
 	case !vnfs && n > 95:
-		l.add(path, TrapNumber, "%02d is for the last steps of a VNFS, kexec or reboot; other scripts have 05-95", n)
+		l.add(path, TrapNumber, "the prefix %02d is reserved for the last steps of a VNFS (kexec or reboot); use "+
+			"05-95 for other scripts", n)
 	}
 }
 

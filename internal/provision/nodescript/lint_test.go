@@ -44,7 +44,8 @@ func TestTraps(t *testing.T) {
 		{"two here-documents", "cat <<A <<B\n$ONE\nA\n$TWO\nB", []string{"3 unset $ONE", "5 unset $TWO"}},
 		{"a here-document elsewhere", "cat <<EOF | tr a b\n`date`\nEOF", nil},
 		{"what every script is given", "echo $STATE $NODENAME $VNFS $ENABLED $DEBUG $GROUPNAME $NODEID $IPADDR $STATEDIR $VNFSMETHOD $VNFSMASTER $VNFSPREFIX $PATH", nil},
-		{"what is not", "cd $HOME\necho ${USER} \"${LANG%.*}\"", []string{"2 unset $HOME is set by nothing here", "3 unset $USER is expanded", "3 unset $LANG"}},
+		{"what is not", "cd $HOME\necho ${USER} \"${LANG%.*}\"", []string{"2 unset $HOME is not set in this script",
+			"3 unset $USER is expanded", "3 unset $LANG"}},
 		{"with a default", "echo ${X:-1} ${Y-2} ${Z:+3} ${Q:?no}\n: ${A:=1}; echo $A", nil},
 		{"set before export", "A=1 export B=2\necho $A$B", nil},
 		{"set in many ways", "export A=1 B; read C D; for e in a $A; do echo $A$B$C$D$e; done\nf() { local g=1; echo $g $1; }; readonly h=2; echo $h", nil},
@@ -58,34 +59,42 @@ func TestTraps(t *testing.T) {
 		{"a pattern of case", "case $STATE in\nreboot|halt) echo a;;\n(kexec) echo b;;\n*) echo c;;\nesac", nil},
 		{"words that are no commands", "for reboot in halt; do :; done\necho reboot; f=poweroff", nil},
 		{"in a subshell", "(cd /; reboot)\nx=1", []string{"2 overlord reboot runs"}},
-		{"the last command: &&", "echo a\n[ -n \"$DEBUG\" ] && echo b", []string{"3 status the last command runs after && only"}},
+		{"the last command: &&", "echo a\n[ -n \"$DEBUG\" ] && echo b", []string{"3 status the last command " +
+			"follows &&"}},
 		{"the last command: && over two lines", "true &&\n\n  echo b", []string{"4 status the last command"}},
 		{"the last command: ||", "[ -z \"$DEBUG\" ] || echo b", nil},
 		{"the last command: && and ||", "[ -z \"$DEBUG\" ] && echo a || echo b", nil},
 		{"the last command: test", "echo a\ntest -n \"$DEBUG\"\n\n# end", []string{"3 status the last command is test"}},
 		{"the last command: grep", "cat /etc/hosts | grep x", []string{"2 status the last command is grep"}},
-		{"the last command: exit", "exit 3", []string{"2 status it ends with exit 3"}},
+		{"the last command: exit", "exit 3", []string{"2 status the script ends with exit 3"}},
 		{"the last command: exit 0", "[ -n \"$DEBUG\" ] && echo b\nexit 0", nil},
 		{"the last command: exit with what it was", "exit $?", nil},
 		{"the last command: in if", "if true; then\n  [ -n \"$DEBUG\" ] && echo b\nfi", []string{"3 status the last command"}},
 		{"the last command: a condition", "if [ -n \"$DEBUG\" ]; then echo a; fi", nil},
 		{"the last command: a function", "f() {\n  [ -n \"$DEBUG\" ]\n}", nil},
 		{"bash", "[ \"$STATE\" == init ]; [ a = b ]\nexit 0", []string{"2 shell [ with == is understood by bash"}},
-		{"echo and backslashes", "echo 'a\\nb'\necho \"\\\\r\" \\$A '\\x'\necho \\\\\\$file\nprintf 'a\\n'", []string{`2 shell echo makes one character of \n in`, `3 shell echo makes one character of \r in`}},
-		{"a quote", "echo 'it", []string{"0 shell not readable as a shell script: line 2: a quote ' is not closed"}},
-		{"another quote", "echo \"it", []string{"0 shell not readable as a shell script: line 2: a quote \" is not closed"}},
-		{"a substitution", "echo $(it", []string{"0 shell not readable as a shell script: line 2: $( is not closed"}},
-		{"a parameter", "\necho ${it", []string{"0 shell not readable as a shell script: line 3: ${ is not closed"}},
-		{"too deep", "echo " + strings.Repeat("\"$(", 100), []string{"0 shell not readable as a shell script: line 2: more than 64"}},
-		{"line ends", "echo a\r\necho b\r\n", []string{"1 shell its lines end in CR LF"}},
-		{"a missing fi", "if true; then\n  echo a", []string{"0 shell not readable as a shell script: line 2: `if`"}},
+		{"echo and backslashes", "echo 'a\\nb'\necho \"\\\\r\" \\$A '\\x'\necho \\\\\\$file\nprintf 'a\\n'", []string{`2 shell echo interprets \n as an escape sequence in`, `3 shell echo interprets \r as an escape sequence in`}},
+		{"a quote", "echo 'it", []string{"0 shell cannot be parsed as a shell script: line 2: a quote ' is not " +
+			"closed"}},
+		{"another quote", "echo \"it", []string{"0 shell cannot be parsed as a shell script: line 2: a quote \" is " +
+			"not closed"}},
+		{"a substitution", "echo $(it", []string{"0 shell cannot be parsed as a shell script: line 2: $( is not " +
+			"closed"}},
+		{"a parameter", "\necho ${it", []string{"0 shell cannot be parsed as a shell script: line 3: ${ is not " +
+			"closed"}},
+		{"too deep", "echo " + strings.Repeat("\"$(", 100), []string{"0 shell cannot be parsed as a shell script: " +
+			"line 2: substitutions or other constructs are nested more than 64"}},
+		{"line ends", "echo a\r\necho b\r\n", []string{"1 shell the script has DOS line endings"}},
+		{"a missing fi", "if true; then\n  echo a", []string{"0 shell cannot be parsed as a shell script: line 2: `if`"}},
 		{"Latin-1", "echo caf\xe9 `date`", []string{"2 overlord `date` runs"}},
 		{"a here-document without an end", "cat <<EOF\n$FOO\n  EOF", []string{"3 unset $FOO"}},
 		{"data after the end", "echo $FOO\nexit 0\n)'\x8b", []string{"2 unset $FOO"}},
-		{"a mistake in the last command", "exit \"0\n\n", []string{"0 shell not readable as a shell script: line 2"}},
+		{"a mistake in the last command", "exit \"0\n\n", []string{"0 shell cannot be parsed as a shell script: " +
+			"line 2"}},
 		{"a subshell in a substitution", "echo $((a $1) | b) `c`", []string{"2 overlord $( (a $1) | b) runs", "2 overlord `c` runs"}},
 		{"two subshells", "((reboot); b)", []string{"2 overlord reboot runs"}},
-		{"after a function", "f() { echo $1; } &&\n  echo $2", []string{"3 unset $2", "3 status the last command runs after"}},
+		{"after a function", "f() { echo $1; } &&\n  echo $2", []string{"3 unset $2", "3 status the last command " +
+			"follows"}},
 		{"the last command: case", "case $STATE in\n*) exit 1;;\nesac", nil},
 		{"meant so, before a here-document", "cat <<E >/etc/x # lint:ok\n$FOO # lint:ok\nE", []string{"3 unset $FOO"}},
 		{"what bash sets", "a[0]=1; b=(1); for ((i = 0; $i < $N; i++)); do echo $a $b ${!a}; done", []string{"2 unset $N"}},
@@ -193,35 +202,46 @@ func TestLint(t *testing.T) {
 		}
 		return b.String()
 	}
-	const digits = "its name does not begin with two digits and a hyphen; names are compared byte by byte, so 9-x comes after 10-x (name)\n"
-	want := "README: it is not the folder of a state: nothing of it runs (place)\n" +
-		"in it: no state has this name: nothing below it runs (place)\n" +
-		"init/al: it is not all/, vnfs/, group/ or node/: nothing of it runs (place)\n" +
+	const digits = "the script's name does not begin with two digits and a hyphen; names are compared byte by byte, " +
+		"so 9-x comes after 10-x (name)\n"
+	want := "README: expected a directory for a state; this file never runs (place)\n" +
+		"in it: this is not a valid state name, so the scripts in this directory never run (place)\n" +
+		"init/al: expected all/, vnfs/, group/ or node/; nothing here runs (place)\n" +
 		"init/all/100-a: " + digits + "init/all/20-: " + digits + "init/all/20a: " + digits +
-		"init/all/40-mode: it is not executable, so it does not run (mode)\n" +
-		"init/all/41-mode: it is not executable, so it does not run (mode)\n" +
-		"init/all/42-mode: others than its owner may write to it (-rwxrwxrwx), and it runs on the overlord (mode)\n" +
-		"init/all/44-big: it has more than 1048576 bytes, and is not read (shell)\n" +
+		"init/all/40-mode: the script is not executable, so it does not run (mode)\n" +
+		"init/all/41-mode: the script is not executable, so it does not run (mode)\n" +
+		"init/all/42-mode: the script runs on the overlord, but is writable by users other than its owner " +
+		"(-rwxrwxrwx) (mode)\n" +
+		"init/all/44-big: the script is larger than 1048576 bytes, so it was not checked (shell)\n" +
 		"init/all/5-a: " + digits +
-		"init/all/60-out: its link leaves the state directory, and is not followed: /bin/true (link)\n" +
-		"init/all/61-none: its link leads to nothing: nosuch (link)\n" +
-		"init/all/62-loop: its link cannot be followed: more than 40 symbolic links (link)\n" +
-		"init/all/97-a: 97 is for the last steps of a VNFS, kexec or reboot; other scripts have 05-95 (number)\n" +
+		"init/all/60-out: the symbolic link points outside the state directory, and is not followed: /bin/true " +
+		"(link)\n" +
+		"init/all/61-none: the symbolic link is broken: nosuch (link)\n" +
+		"init/all/62-loop: the symbolic link cannot be followed: too many levels of symbolic links (the limit is " +
+		"40) (link)\n" +
+		"init/all/97-a: the prefix 97 is reserved for the last steps of a VNFS (kexec or reboot); use 05-95 for " +
+		"other scripts (number)\n" +
 		"init/all/a: " + digits +
-		"init/group/10-lost: it lies beside the folders: no node runs it (place)\n" +
-		"init/group/g/04-a: 04 is for initialisation, in all/; other scripts have 05-95 (number)\n" +
-		"init/node/n/00-a: 00 is for initialisation, in all/; other scripts have 05-95 (number)\n" +
-		"init/vnfs/v/05-a: 05 is for initialisation (00-09); a VNFS has 10-79, 80-89 for its clean-up, 90-99 for its last steps (number)\n" +
-		"ready/all/50-trap:2: `date` runs on the overlord while the script is made; escape it to have it run on the node (overlord)\n"
+		"init/group/10-lost: the file is not in a subdirectory, so no node runs it (place)\n" +
+		"init/group/g/04-a: the prefix 04 is reserved for initialisation scripts in all/; use 05-95 for other " +
+		"scripts (number)\n" +
+		"init/node/n/00-a: the prefix 00 is reserved for initialisation scripts in all/; use 05-95 for other " +
+		"scripts (number)\n" +
+		"init/vnfs/v/05-a: the prefix 05 is reserved for initialisation (00-09); VNFS scripts use 10-79, then 80-89 " +
+		"for clean-up and 90-99 for the last steps (number)\n" +
+		"ready/all/50-trap:2: `date` runs on the overlord while the script is generated; escape it to run it on the node (overlord)\n"
 	if d := cmp.Diff(want, lint(Documented, "")); d != "" {
 		t.Error(d)
 	}
 	got := lint(Perceus193, "init")
 	for _, want := range []string{
-		"init/all/30-a b: Perceus splits or expands its name in a shell, so it adds nothing to the node's script (name)\n",
-		"init/all/40-mode: it is not executable, so it is sent to the node as it is (mode)\n",
-		"init/all/41-mode: it is not executable and has no line #!/bin/sh, so it adds nothing to the node's script (mode)\n",
-		"init/group/10-lost: it lies beside the folders: only nodes without that field run it (place)\n",
+		"init/all/30-a b: Perceus splits or expands this file name in a shell, so the file adds nothing to the " +
+			"node's script (name)\n",
+		"init/all/40-mode: the script is not executable, so it is sent to the node as it is (mode)\n",
+		"init/all/41-mode: the script is not executable and has no #!/bin/sh line, so it adds nothing to the node's " +
+			"script (mode)\n",
+		"init/group/10-lost: the file is not in a subdirectory, so it runs only for nodes where that setting (such " +
+			"as the group) is empty (place)\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s\nis without %s", got, want)

@@ -105,12 +105,14 @@ func (c command) prints() bool {
 // command checks one command.
 func (s *shellLint) command(c command) {
 	if slices.Contains(nodeOnly, c.name()) {
-		s.add(c.line, TrapOverlord, c.name()+" runs on the overlord, not on the node; print it to have it run there")
+		s.add(c.line, TrapOverlord, c.name()+" runs on the overlord, not on the node; to run it on the node, print "+
+			"the command instead")
 	}
 	for _, t := range c.targets {
 		if to := t.plain; strings.HasPrefix(to, "/") && !strings.HasPrefix(to, "/dev/") && !strings.HasPrefix(to, "/tmp/") &&
 			(c.name() == "echo" || c.name() == "printf" || c.name() == "cat") {
-			s.add(t.line, TrapOverlord, "> "+strings.ReplaceAll(to, "\x00", "…")+" writes a file of the overlord, not of the node; quote the > to have it done there")
+			s.add(t.line, TrapOverlord, "> "+strings.ReplaceAll(to, "\x00", "…")+" writes a file on the overlord, "+
+				"not on the node; quote the > to write it on the node")
 		}
 	}
 	for _, t := range slices.Concat(c.assigns, c.words, c.targets, c.here) {
@@ -135,7 +137,8 @@ func (s *shellLint) portable(c command) {
 	case "echo":
 		for _, t := range c.words[1:] {
 			if i := strings.IndexByte(t.plain, '\\'); i >= 0 && i+1 < len(t.plain) && strings.IndexByte("abcfnrtv0\\", t.plain[i+1]) >= 0 {
-				s.add(t.line, TrapShell, "echo makes one character of "+t.plain[i:i+2]+" in dash, and leaves it in bash: use printf or a here-document, or configure the shell that it was written for")
+				s.add(t.line, TrapShell, "echo interprets "+t.plain[i:i+2]+" as an escape sequence in dash, but not "+
+					"in bash; use printf or a here-document, or configure the shell that the script was written for")
 				return
 			}
 		}
@@ -146,11 +149,13 @@ func (s *shellLint) portable(c command) {
 func (s *shellLint) use(c command, e expansion) {
 	switch {
 	case e.command && c.prints():
-		s.add(e.line, TrapOverlord, short(e.name)+" runs on the overlord while the script is made; escape it to have it run on the node")
+		s.add(e.line, TrapOverlord, short(e.name)+" runs on the overlord while the script is generated; escape it "+
+			"to run it on the node")
 	case e.command, e.given, e.name == "":
 	case nameLen(e.name) == 0: // $1, $? and the like
 		if c.prints() && !c.inFunc {
-			s.add(e.line, TrapUnset, "$"+e.name+" is expanded on the overlord; write \\$"+e.name+" to have it expanded on the node")
+			s.add(e.line, TrapUnset, "$"+e.name+" is expanded on the overlord; use \\$"+e.name+" to have it "+
+				"expanded on the node")
 		}
 	case s.set[e.name] || slices.Contains(given, e.name) || strings.HasPrefix(e.name, labelPrefix):
 	case s.printed[e.name]:
@@ -158,9 +163,11 @@ func (s *shellLint) use(c command, e expansion) {
 			"here, on the overlord, it is empty")
 	case s.sources:
 	case c.prints():
-		s.add(e.line, TrapUnset, "$"+e.name+" is expanded on the overlord, where nothing sets it; write \\$"+e.name+" to have it expanded on the node")
+		s.add(e.line, TrapUnset, "$"+e.name+" is expanded on the overlord, where nothing sets it; use \\$"+
+			e.name+" to have it expanded on the node")
 	default:
-		s.add(e.line, TrapUnset, "$"+e.name+" is set by nothing here, and is not among the variables that a node script is given")
+		s.add(e.line, TrapUnset, "$"+e.name+" is not set in this script, and is not one of the variables that node "+
+			"scripts receive")
 	}
 }
 
@@ -182,19 +189,19 @@ func (s *shellLint) last() {
 	if c.inFunc {
 		return // the script ends with a function definition
 	}
-	const but = "; a status other than 0 stops the assembly"
+	const but = "; a non-zero exit status aborts the assembly of the node's script"
 	arg := ""
 	if len(c.words) > 1 {
 		arg = c.words[1].plain
 	}
 	switch name := c.name(); {
 	case c.after == syntax.AndStmt:
-		s.add(c.line, TrapStatus, "the last command runs after && only: if the command before && fails, the script "+
+		s.add(c.line, TrapStatus, "the last command follows &&: if the command before && fails, the script "+
 			"exits with that status"+but+"; use if, or end with exit 0")
 	case c.after == syntax.OrStmt:
 	case name == "[" || name == "[[" || name == "test" || name == "false" || name == "grep" || name == "egrep" || name == "fgrep":
-		s.add(c.line, TrapStatus, "the last command is "+name+", whose status is the script's"+but)
+		s.add(c.line, TrapStatus, "the last command is "+name+", whose exit status becomes that of the script"+but)
 	case (name == "exit" || name == "return") && strings.Trim(arg, "0") != "" && strings.Trim(arg, "0123456789") == "":
-		s.add(c.line, TrapStatus, "it ends with "+name+" "+arg+but)
+		s.add(c.line, TrapStatus, "the script ends with "+name+" "+arg+but)
 	}
 }

@@ -46,7 +46,7 @@ func (t *Tree) literal(name string) ([]byte, error) {
 	}
 	defer f.Close()
 	if info.Size() > maxLiteral {
-		return nil, fmt.Errorf("it has %d bytes, more than %d", info.Size(), maxLiteral)
+		return nil, fmt.Errorf("the file is too large: %d bytes (the limit is %d)", info.Size(), maxLiteral)
 	}
 	return fromShebang(io.LimitReader(f, maxLiteral))
 }

@@ -122,9 +122,9 @@ func judge(r Rules, folder string, e entry) Candidate {
 	case strings.HasSuffix(strings.TrimSuffix(e.name, "\n"), "~"):
 		c.Does = Backup
 	case errors.Is(e.err, ErrOutside):
-		c.Does, c.Note = Fails, fmt.Sprintf("its link leaves the state directory: %s", e.link)
+		c.Does, c.Note = Fails, fmt.Sprintf("the symbolic link points outside the state directory: %s", e.link)
 	case errors.Is(e.err, fs.ErrNotExist):
-		c.Does, c.Note = Fails, fmt.Sprintf("its link leads to nothing: %s", e.link)
+		c.Does, c.Note = Fails, fmt.Sprintf("the symbolic link is broken: %s", e.link)
 	case e.err != nil:
 		c.Does, c.Note = Fails, e.err.Error()
 	case !e.mode.IsRegular():
@@ -186,17 +186,19 @@ func (t *Tree) Explain(r Rules, n Node, state string) ([]Candidate, error) {
 func (t *Tree) asPerceus(c Candidate, state string) Candidate {
 	switch words := perlWords(c.Name); {
 	case c.Does == Runs && strings.ContainsAny(c.Name, shellBytes):
-		c.Does, c.Note = Fails, "Perceus gave its name to a shell, which takes it apart"
+		c.Does, c.Note = Fails, "the file name contains shell metacharacters, and Perceus passes it to a shell unquoted"
 	case c.Does == Runs && (len(words) != 1 || words[0] != c.Name):
-		c.Does, c.Note = Fails, "Perceus takes its name apart at the blanks, and finds nothing to run"
+		c.Does, c.Note = Fails, "Perceus splits the file name at whitespace, and finds nothing to run"
 		if len(words) > 0 && t.executable(Candidate{Folder: c.Folder, Name: words[0]}.Path(state)) {
-			c.Does, c.Note, c.words = Runs, fmt.Sprintf("Perceus takes its name apart at the blanks, and runs %q with the other words", words[0]), words
+			c.Does, c.Note, c.words = Runs, fmt.Sprintf("Perceus splits the file name at whitespace, and runs %q "+
+				"with the other words as arguments", words[0]), words
 		}
 	case c.Does == Sent:
 		if text, err := t.literal(c.Path(state)); err != nil {
 			c.Does, c.Note = Fails, err.Error()
 		} else if text == nil {
-			c.Does, c.Note = Fails, "it is not executable, and no line in it begins with #!/bin/sh: nothing to send"
+			c.Does, c.Note = Fails, "the file is not executable and has no #!/bin/sh line, so nothing is sent to "+
+				"the node"
 		}
 	}
 	return c

@@ -19,7 +19,7 @@ const (
 )
 
 // ErrWord is wrapped by the errors about words of a configuration.
-var ErrWord = errors.New("unknown word")
+var ErrWord = errors.New("unknown value")
 
 // ParseRules reads "documented" or "perceus-1.9.3"; an empty word is Documented.
 func ParseRules(s string) (Rules, error) {
@@ -85,17 +85,18 @@ const (
 )
 
 // ErrRequest is wrapped by every error about an invalid state or node.
-var ErrRequest = errors.New("not a request for a node script")
+var ErrRequest = errors.New("not a valid node script request")
 
 // ParseState checks the name of a state, which is also a folder name. It has at most MaxState letters,
 // digits, _ and -, and does not begin with -.
 func ParseState(s string) (string, error) {
 	if s == "" || len(s) > MaxState || s[0] == '-' {
-		return "", fmt.Errorf("%w: %.80q is not a state: it has 1 to %d bytes and begins with a letter, digit or _", ErrRequest, s, MaxState)
+		return "", fmt.Errorf("%w: %.80q is not a valid state name: it must be 1 to %d bytes long and begin with a "+
+			"letter, digit or _", ErrRequest, s, MaxState)
 	}
 	for i := range len(s) {
 		if c := s[i]; c != '_' && c != '-' && (c < '0' || c > '9') && (c|0x20 < 'a' || c|0x20 > 'z') {
-			return "", fmt.Errorf("%w: %q is not a state: it holds %q", ErrRequest, s, s[i:i+1])
+			return "", fmt.Errorf("%w: %q is not a valid state name: it contains %q", ErrRequest, s, s[i:i+1])
 		}
 	}
 	return s, nil
@@ -128,9 +129,10 @@ func (n Node) check() error {
 		case f.value == "" && f.required:
 			return fmt.Errorf("%w: the node's %s is empty", ErrRequest, f.what)
 		case len(f.value) > maxField:
-			return fmt.Errorf("%w: the node's %s has %d bytes, more than %d", ErrRequest, f.what, len(f.value), maxField)
+			return fmt.Errorf("%w: the node's %s is too long: %d bytes (the limit is %d)",
+				ErrRequest, f.what, len(f.value), maxField)
 		case bare(f.value) == ".", bare(f.value) == "..", strings.ContainsFunc(f.value, func(r rune) bool { return r == '/' || r < 0x20 || r == 0x7f }):
-			return fmt.Errorf("%w: the node's %s %q cannot be the name of a folder", ErrRequest, f.what, f.value)
+			return fmt.Errorf("%w: the node's %s %q cannot be used as a directory name", ErrRequest, f.what, f.value)
 		}
 	}
 	for _, v := range []string{n.ID, n.Addr, n.Master} {
@@ -158,7 +160,8 @@ func bare(s string) string { return strings.ReplaceAll(s, " ", "") }
 // checkValue refuses what a program's environment could not hold.
 func checkValue(v string) error {
 	if len(v) > maxValue || strings.ContainsRune(v, 0) {
-		return fmt.Errorf("%w: the value %.40q holds a zero byte, or more than %d bytes", ErrRequest, v, maxValue)
+		return fmt.Errorf("%w: the value %.40q contains a NUL byte, or is longer than %d bytes",
+			ErrRequest, v, maxValue)
 	}
 	return nil
 }

@@ -31,9 +31,9 @@ const (
 )
 
 var (
-	errTime   = errors.New("its time is over")
-	errOutput = errors.New("its output is too large")
-	errHeld   = errors.New("a process that it left in the background holds its output")
+	errTime   = errors.New("the script timed out")
+	errOutput = errors.New("the script's output is too large")
+	errHeld   = errors.New("a background process still had the script's output open")
 )
 
 // program is one script to be run.
@@ -175,12 +175,12 @@ func (r *running) start(ctx context.Context, h head) error {
 	var theirs [2]*os.File
 	var err error
 	if r.out, theirs[0], err = os.Pipe(); err != nil {
-		return fmt.Errorf("start it: %w", err)
+		return fmt.Errorf("start the script: %w", err)
 	}
 	if r.err, theirs[1], err = os.Pipe(); err != nil {
 		r.out.Close()
 		theirs[0].Close()
-		return fmt.Errorf("start it: %w", err)
+		return fmt.Errorf("start the script: %w", err)
 	}
 	err = r.begin(ctx, h, theirs[0], theirs[1])
 	theirs[0].Close()
@@ -238,12 +238,12 @@ func (r *running) begin(ctx context.Context, h head, stdout, stderr *os.File) er
 	case errors.Is(err, fs.ErrNotExist) && r.cmd.Path != r.path:
 		return fmt.Errorf("the shell %q is missing", r.cmd.Path)
 	case errors.Is(err, fs.ErrNotExist) && h.interpreter != "":
-		return fmt.Errorf("its interpreter %q is missing", h.interpreter)
+		return fmt.Errorf("the script's interpreter %q is missing", h.interpreter)
 	}
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pe.Err
 	}
-	return fmt.Errorf("start it: %w", err)
+	return fmt.Errorf("start the script: %w", err)
 }
 
 func (r *running) fallback() string {
@@ -339,16 +339,16 @@ func (r *running) end(why error) output {
 // statusOf returns nil for exit status 0.
 func statusOf(state *os.ProcessState) error {
 	if state == nil {
-		return errors.New("its status is lost")
+		return errors.New("the script's exit status is unknown")
 	}
 	status, ok := state.Sys().(syscall.WaitStatus)
 	switch {
 	case !ok:
-		return errors.New("its status is lost")
+		return errors.New("the script's exit status is unknown")
 	case status.Signaled():
-		return fmt.Errorf("it was killed by signal %d (%s)", int(status.Signal()), status.Signal())
+		return fmt.Errorf("the script was killed by signal %d (%s)", int(status.Signal()), status.Signal())
 	case status.ExitStatus() != 0:
-		return fmt.Errorf("it ended with status %d", status.ExitStatus())
+		return fmt.Errorf("the script exited with status %d", status.ExitStatus())
 	}
 	return nil
 }

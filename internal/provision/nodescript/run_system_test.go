@@ -32,7 +32,7 @@ func TestReport(t *testing.T) {
 			cmd.Stdout, cmd.Stderr = &out, &errs
 			err := cmd.Run()
 			if ee, ok := errors.AsType[*exec.ExitError](err); !ok || ee.ExitCode() != 1 || out.Len() > 0 || strings.Count(errs.String(), "\n") != 1 ||
-				!strings.HasPrefix(errs.String(), "dominion: no script for n1 in state ready: ready/all/20-") || !strings.HasSuffix(errs.String(), ": it ended with status 9\n") {
+				!strings.HasPrefix(errs.String(), "dominion: no script for n1 in state ready: ready/all/20-") || !strings.HasSuffix(errs.String(), ": the script exited with status 9\n") {
 				t.Errorf("%v: %v, %q, %q from %q", shell, err, &out, &errs, s.Text)
 			}
 			if left, err := os.ReadDir(cmd.Dir); err != nil || len(left) > 0 {

@@ -27,27 +27,35 @@ func TestNoneIsLeft(t *testing.T) {
 		problem            string
 		left               int
 	}{
-		{name: "time", script: "echo a; sleep NAP & sleep NAP", text: "a\n", problem: "after 1.5s its time is over"},
-		{name: "deaf", script: "trap '' TERM INT HUP; echo a; sleep NAP & wait", text: "a\n", problem: "after 1.5s its time is over"},
-		{name: "stopped", script: "echo a; sleep NAP & kill -STOP $$; echo b", text: "a\n", problem: "after 1.5s its time is over"},
-		{name: "too much", script: "sleep NAP & cat /dev/zero", problem: "the script of the node would have more than 1000 bytes; the output of this script is left out"},
-		{name: "too much, and then it ends", script: "head -c 1001 /dev/zero", problem: "the script of the node would have more than 1000 bytes; the output of this script is left out"},
-		{name: "in the background, holding the output", script: "echo a; sleep NAP &", text: "a\n", problem: "after 1.5s a process that it left in the background holds its output"},
+		{name: "time", script: "echo a; sleep NAP & sleep NAP", text: "a\n", problem: "the script timed out " +
+			"after 1.5s"},
+		{name: "deaf", script: "trap '' TERM INT HUP; echo a; sleep NAP & wait", text: "a\n",
+			problem: "the script timed out after 1.5s"},
+		{name: "stopped", script: "echo a; sleep NAP & kill -STOP $$; echo b", text: "a\n",
+			problem: "the script timed out after 1.5s"},
+		{name: "too much", script: "sleep NAP & cat /dev/zero", problem: "the node's combined script would be " +
+			"larger than 1000 bytes; the output of this script is omitted"},
+		{name: "too much, and then it ends", script: "head -c 1001 /dev/zero", problem: "the node's combined script " +
+			"would be larger than 1000 bytes; the output of this script is omitted"},
+		{name: "in the background, holding the output", script: "echo a; sleep NAP &", text: "a\n",
+			problem: "a background process still had the script's output open after 1.5s"},
 		{name: "in the background", script: "sleep NAP >/dev/null 2>&1 & echo a", text: "a\n"},
 		{name: "in the background, holding standard error", script: "sleep NAP >/dev/null & echo a", text: "a\n"},
-		{name: "standard output closed early", script: "echo a; exec >&-; sleep NAP", text: "a\n", problem: "after 1.5s its time is over"},
+		{name: "standard output closed early", script: "echo a; exec >&-; sleep NAP", text: "a\n",
+			problem: "the script timed out after 1.5s"},
 		{name: "Perceus left it", script: "sleep NAP >/dev/null 2>&1 & echo a", rules: nodescript.Perceus193, text: "a\n", left: 1},
 		{name: "Perceus left it, holding standard error", script: "sleep NAP >/dev/null & echo a", rules: nodescript.Perceus193, text: "a\n", left: 1},
 		{name: "Perceus waited for it", script: "(sleep 0.1; echo b) & echo a", rules: nodescript.Perceus193, text: "a\nb\n"},
-		{name: "it leaves its own group", script: `exec perl -e '$| = 1; my $c = fork; exec "sleep", "NAP" if !$c && setpgrp(0, 0); setpgrp($c, $c); setpgrp(0, $c) or die; print "a\n"; sleep 100'`, text: "a\n", problem: "after 1.5s its time is over", left: 1},
-		{name: "a session of its own, which we cannot find", script: "setsid sleep NAP & echo a", text: "a\n", problem: "after 1.5s a process that it left in the background holds its output", left: 1},
+		{name: "it leaves its own group", script: `exec perl -e '$| = 1; my $c = fork; exec "sleep", "NAP" if !$c && setpgrp(0, 0); setpgrp($c, $c); setpgrp(0, $c) or die; print "a\n"; sleep 100'`, text: "a\n", problem: "the script timed out after 1.5s", left: 1},
+		{name: "a session of its own, which we cannot find", script: "setsid sleep NAP & echo a", text: "a\n",
+			problem: "a background process still had the script's output open after 1.5s", left: 1},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			seconds, sleeping := processtest.Nap(t)
 			dir := put(t, sh("ready/all/10-a", strings.ReplaceAll(test.script, "NAP", seconds)))
 			cfg := nodescript.Config{Statedir: dir, Rules: test.rules, OnFailure: nodescript.Ignore, Output: 1000}
-			if strings.HasPrefix(test.problem, "after ") {
+			if strings.HasSuffix(test.problem, " after 1.5s") {
 				cfg.Time = 1500 * time.Millisecond
 			}
 			s := assemble(t, cfg)
@@ -129,7 +137,7 @@ func TestLog(t *testing.T) {
 	for _, want := range []string{
 		`level=INFO msg="node script wrote to standard error" script=ready/all/10-a node=n1 text="warn one\nand \x1btwo" cut=0`,
 		`script=ready/all/20-b node=n1 text=` + strings.Repeat("e", 16<<10) + ` cut=3616`,
-		`level=WARN msg="node script failed" script=ready/all/20-b node=n1 error="it ended with status 2"`,
+		`level=WARN msg="node script failed" script=ready/all/20-b node=n1 error="the script exited with status 2"`,
 	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log is %.3000s; want %.200s in it", log.String(), want)
@@ -172,7 +180,8 @@ func TestShell(t *testing.T) {
 
 // TestLinks: links are followed within STATEDIR only.
 func TestLinks(t *testing.T) {
-	const outside, nothing = "fails: its link leaves the state directory: ", "fails: its link leads to nothing: "
+	const outside, nothing = "fails: the symbolic link points outside the state directory: ", "fails: the symbolic " +
+		"link is broken: "
 	for _, test := range []struct{ name, to, want string }{
 		{"in the folder", "real", "runs"},
 		{"to a module", "../../../modules/m/10-m", "runs"},
@@ -186,11 +195,11 @@ func TestLinks(t *testing.T) {
 		{"through a folder that leads out", "../../../away/true", outside},
 		{"nothing", "nosuch", nothing},
 		{"absolute, nothing", "STATEDIR/nosuch", nothing},
-		{"itself", "10-x", "fails: more than 40 symbolic links"},
+		{"itself", "10-x", "fails: too many levels of symbolic links (the limit is 40)"},
 		{"a folder", "../all", "folder"},
 		{"the directory itself", "STATEDIR", "folder"},
 		{"a folder outside", "/tmp", outside},
-		{"a pipe", "../../../modules/pipe", "fails: it is no regular file"},
+		{"a pipe", "../../../modules/pipe", "fails: not a regular file"},
 		{"below a file", "real/x", "fails: "},
 		{"back by dots", "../group/../all/real", "runs"},
 	} {
@@ -260,7 +269,7 @@ func TestFoldersThatLead(t *testing.T) {
 		t.Errorf("%q, %+v", s.Text, s.Ran)
 	}
 	s = assemble(t, nodescript.Config{Statedir: dir})
-	if !strings.Contains(s.Failure, "the link leaves the state directory") {
+	if !strings.Contains(s.Failure, "the symbolic link points outside the state directory") {
 		t.Errorf("failure %q", s.Failure)
 	}
 }
@@ -268,7 +277,8 @@ func TestFoldersThatLead(t *testing.T) {
 // TestChanged: a script that was changed while it ran is not what was hashed.
 func TestChanged(t *testing.T) {
 	dir := put(t, sh("ready/all/10-a", `echo a; echo '# more' >>"$0"`))
-	if s := assemble(t, nodescript.Config{Statedir: dir}); s.Failure != "ready/all/10-a: it was changed while it ran" {
+	if s := assemble(t, nodescript.Config{Statedir: dir}); s.Failure != "ready/all/10-a: the script was modified "+
+		"while it was running" {
 		t.Errorf("failure %q", s.Failure)
 	}
 	dir = put(t, sh("ready/all/10-a", `cp "$0" "$0.new~"; mv "$0.new~" "$0"; touch "$0"`)) // its content is the same
@@ -276,7 +286,8 @@ func TestChanged(t *testing.T) {
 		t.Errorf("failure %q", s.Failure)
 	}
 	dir = put(t, sh("ready/all/10-a", `rm "$0"`))
-	if s := assemble(t, nodescript.Config{Statedir: dir}); s.Failure != "ready/all/10-a: it was changed while it ran" {
+	if s := assemble(t, nodescript.Config{Statedir: dir}); s.Failure != "ready/all/10-a: the script was modified "+
+		"while it was running" {
 		t.Errorf("failure %q", s.Failure)
 	}
 }

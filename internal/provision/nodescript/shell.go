@@ -14,7 +14,7 @@ import (
 )
 
 // errShell is wrapped by every error of readShell.
-var errShell = errors.New("not readable as a shell script")
+var errShell = errors.New("cannot be parsed as a shell script")
 
 // Package syntax recurses in its parser and in Walk. These limits keep its stack small.
 const (
@@ -26,7 +26,7 @@ const (
 const maxMends = 8
 
 var (
-	errTooDeep   = errors.New("more than 64 substitutions in each other, or other nesting as deep")
+	errTooDeep   = errors.New("substitutions or other constructs are nested more than 64 levels deep")
 	errLongChain = fmt.Errorf("a chain of commands or operators is more than %d levels deep", maxTreeDepth)
 )
 
@@ -86,7 +86,7 @@ func parseShell(src string) (*syntax.File, string, error) {
 // describeSyntaxError words an error of the parser like the other findings.
 func describeSyntaxError(err error) error {
 	if e, ok := errors.AsType[syntax.LangError](err); ok {
-		return fmt.Errorf("line %d: bash lacks %s", e.Pos.Line(), e.Feature)
+		return fmt.Errorf("line %d: bash does not support %s", e.Pos.Line(), e.Feature)
 	}
 	e, ok := errors.AsType[syntax.ParseError](err)
 	if !ok {

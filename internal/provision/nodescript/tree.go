@@ -20,9 +20,9 @@ const (
 
 var (
 	// ErrOutside is wrapped by the error about a symbolic link that leaves STATEDIR.
-	ErrOutside = errors.New("the link leaves the state directory")
-	errSpecial = errors.New("it is no regular file")
-	errTooMany = fmt.Errorf("more than %d entries", maxFolder)
+	ErrOutside = errors.New("the symbolic link points outside the state directory")
+	errSpecial = errors.New("not a regular file")
+	errTooMany = fmt.Errorf("the directory has more than %d entries", maxFolder)
 )
 
 // Tree is STATEDIR, opened for reading. It follows symbolic links that stay inside. An absolute link may
@@ -38,11 +38,11 @@ type Tree struct {
 func Open(statedir string) (*Tree, error) {
 	dir, err := filepath.Abs(statedir)
 	if err != nil {
-		return nil, fmt.Errorf("open the state directory of provisioning: %w", err)
+		return nil, fmt.Errorf("open the provisioning state directory: %w", err)
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, fmt.Errorf("open the state directory of provisioning: %w", err)
+		return nil, fmt.Errorf("open the provisioning state directory: %w", err)
 	}
 	t := &Tree{root: root, dirs: []string{dir}, path: strings.TrimSuffix(dir, "/") + "/"}
 	if real, err := filepath.EvalSymlinks(dir); err == nil && real != dir {
@@ -85,7 +85,7 @@ func (t *Tree) resolve(name string) (string, fs.FileInfo, error) {
 			continue
 		}
 		if links++; links > maxLinks {
-			return "", nil, fmt.Errorf("more than %d symbolic links", maxLinks)
+			return "", nil, fmt.Errorf("too many levels of symbolic links (the limit is %d)", maxLinks)
 		}
 		to, err := t.root.Readlink(here)
 		if err != nil {
@@ -137,7 +137,7 @@ func (t *Tree) list(folder string) ([]entry, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read %s: %w", folder, err)
 	case !info.IsDir():
-		return nil, fmt.Errorf("read %s: it is no folder", folder)
+		return nil, fmt.Errorf("read %s: not a directory", folder)
 	}
 	f, err := t.root.Open(where)
 	if err != nil {

@@ -219,7 +219,7 @@ func (c *comparison) node(n Node, state string) (rules, changes []string, err er
 			rules = append(rules, f.Path(state)+" mentions $IPADDR, which Perceus leaves empty")
 		}
 		if text.uses("NODENAME") && n.OldName != n.Name {
-			changes = append(changes, f.Path(state)+" uses $NODENAME, which is in lower case now")
+			changes = append(changes, f.Path(state)+" uses $NODENAME, which is now converted to lower case")
 		}
 		if text.uses("GROUPNAME") && n.OldGroup != n.Fields[nodefile.Group] {
 			changes = append(changes, fmt.Sprintf("%s uses $GROUPNAME, which changes from %q to %q", f.Path(state), n.OldGroup, n.Fields[nodefile.Group]))
@@ -255,16 +255,17 @@ func ruleReasons(state string, perceus, documented []nodescript.Candidate) (reas
 		var reason string
 		switch {
 		case !seen && gives(f):
-			reason = "applies to a node without a group or capsule under perceus-1.9.3 only"
+			reason = "applies to nodes without a group or capsule only with the rule set perceus-1.9.3"
 		case !seen:
 		case other.Does == nodescript.Fails:
-			reason = "stops the boot under documented: " + other.Note
+			reason = "stops the boot with the rule set \"documented\": " + other.Note
 		case f.Does == nodescript.Sent:
-			reason = "is not executable, so only perceus-1.9.3 sends it"
+			reason = "is not executable, so only the rule set perceus-1.9.3 sends it to the node"
 		case f.Does == nodescript.Overridden && gives(other):
-			reason = "is overridden by " + strings.Split(f.By, "/")[0] + "/ under perceus-1.9.3, and runs under documented"
+			reason = "is overridden by " + strings.Split(f.By, "/")[0] + "/ with the rule set perceus-1.9.3, but " +
+				"runs with the rule set \"documented\""
 		case gives(other) && f.Note != "":
-			reason = "runs under documented, but " + f.Note
+			reason = "runs with the rule set \"documented\", but " + f.Note
 		}
 		if reason != "" {
 			reasons = append(reasons, strings.ReplaceAll(f.Path(state), "//", "/")+" "+reason)
@@ -289,7 +290,7 @@ func (c *comparison) importReasons(state string, old, now []nodescript.Candidate
 		case !ok:
 			reasons = append(reasons, f.Path(state)+" is not from Perceus")
 		case was.Does != f.Does || c.old.summary(was.Path(state)).sum != c.imported.summary(f.Path(state)).sum:
-			reasons = append(reasons, f.Path(state)+" differs from the script of Perceus")
+			reasons = append(reasons, f.Path(state)+" differs from the original Perceus script")
 		}
 		delete(before, f.Name)
 	}
@@ -325,7 +326,7 @@ func (s *Site) Run(ctx context.Context, cfg nodescript.Config, progress func(don
 				return nil, err
 			}
 			if string(perceus.Text) != nodescript.ScriptStart+string(documented.Text)+nodescript.ScriptEnd {
-				d.add(n.Name, "in state "+state+", "+cmp.Or(documented.Failure, "the scripts print different texts"))
+				d.add(n.Name, "in state "+state+", "+cmp.Or(documented.Failure, "the scripts produce different output"))
 			}
 		}
 		progress(i + 1)

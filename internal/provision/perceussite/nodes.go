@@ -64,7 +64,7 @@ func newNode(name, id string) (Node, error) {
 		return n, err
 	}
 	if n.Name, err = input.Name(name); err != nil {
-		return n, fmt.Errorf("%w; rename the node in Perceus, with its folders of scripts", err)
+		return n, fmt.Errorf("%w; rename the node and its script directories in Perceus", err)
 	}
 	n.Cards = []nodefile.Card{{MAC: hw}}
 	// Perceus prints 0 as an empty value.

@@ -43,7 +43,8 @@ func Open(dir string, nodes []Node) (*Site, error) {
 			return s, errors.Join(err, s.markLocal())
 		}
 	}
-	return nil, fmt.Errorf("%s has neither nodescripts nor var/lib/perceus/nodescripts; name the state directory of Perceus", dir)
+	return nil, fmt.Errorf("%s has neither nodescripts nor var/lib/perceus/nodescripts; specify the state directory "+
+		"of Perceus", dir)
 }
 
 // Folders of a state directory.

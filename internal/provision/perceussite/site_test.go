@@ -94,7 +94,7 @@ func TestLinks(t *testing.T) {
 	got := strings.Join(reasons(report.Rules), "\n")
 	for _, want := range []string{
 		"n1 init/node/N1/40-own mentions $IPADDR", "n1 init/vnfs/v/30-hidden is overridden by all/", "n1,n2 init/all/30-hidden stops the boot",
-		"n2 init/vnfs/15-bare applies to a node without",
+		"n2 init/vnfs/15-bare applies to nodes without",
 	} {
 		if !strings.Contains(got, want) || strings.Contains(got, "ready/") {
 			t.Errorf("differences of the rules:\n%s\nwant %q, and none in state ready", got, want)

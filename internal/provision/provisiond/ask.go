@@ -30,7 +30,7 @@ type script struct {
 
 // fetch asks one server for the script, and in init also for the minion's join token.
 func (l *link) fetch(ctx context.Context, server string, args []string) (*script, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no script within %s", askTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no script received within %s", askTime))
 	defer cancel()
 	resp, err := l.post(ctx, server, wire.Path+"script",
 		wire.Request{HWAddr: l.HWAddr, State: l.State, Args: args, Nonce: l.Nonce}, http.StatusOK)
@@ -55,9 +55,9 @@ func (l *link) fetch(ctx context.Context, server string, args []string) (*script
 func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 	switch n := resp.ContentLength; {
 	case n < 0:
-		return nil, fmt.Errorf("%w: it does not say its length", errNotWhole)
+		return nil, fmt.Errorf("%w: the Content-Length header is missing", errNotWhole)
 	case n > maxScript:
-		return nil, fmt.Errorf("a script of %d bytes is larger than the %d that are taken", n, maxScript)
+		return nil, fmt.Errorf("the script is too large: %d bytes (the limit is %d)", n, maxScript)
 	}
 	want, err := parseDigest(resp.Header.Get("Digest"))
 	if err != nil {
@@ -71,7 +71,7 @@ func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 		return nil, fmt.Errorf("%w: %d of %d bytes: %v", errNotWhole, n, len(text), await.OrCause(ctx, err))
 	}
 	if digest(sha256.Sum256(text)) != want {
-		return nil, fmt.Errorf("%w: its digest does not match", errNotWhole)
+		return nil, fmt.Errorf("%w: the script's digest does not match", errNotWhole)
 	}
 	return &script{text: text, digest: want, node: truncate.Line(resp.Header.Get(wire.HeaderNode), maxDetail)}, nil
 }
@@ -97,35 +97,35 @@ func (l *link) askJoin(ctx context.Context, server string) ([]byte, error) {
 }
 
 // errJoin is wrapped by every error about the answer with the join token.
-var errJoin = errors.New("bad join answer")
+var errJoin = errors.New("invalid response to the join request")
 
 // parseJoin parses the answer with the join token, and checks that no value needs shell quoting.
 func parseJoin(b []byte) (wire.Joining, error) {
 	var j wire.Joining
 	if len(b) > maxAnswer {
-		return j, fmt.Errorf("%w: more than %d bytes", errJoin, maxAnswer)
+		return j, fmt.Errorf("%w: the response is larger than %d bytes", errJoin, maxAnswer)
 	}
 	if err := json.Unmarshal(b, &j); err != nil {
 		return j, fmt.Errorf("%w: %v", errJoin, err)
 	}
 	if name, err := call.ParseName(j.Name); err != nil || name != j.Name {
-		return j, fmt.Errorf("%w: %.80q is no name of a machine", errJoin, j.Name)
+		return j, fmt.Errorf("%w: %.80q is not a valid machine name", errJoin, j.Name)
 	}
 	if err := pki.CheckPin(j.Pin); err != nil {
 		return j, fmt.Errorf("%w: %v", errJoin, err)
 	}
 	if j.Roster != "" && pki.CheckPin(j.Roster) != nil {
-		return j, fmt.Errorf("%w: %.80q is no digest of a roster", errJoin, j.Roster)
+		return j, fmt.Errorf("%w: %.80q is not a valid roster digest", errJoin, j.Roster)
 	}
 	if len(j.Token) > maxNonce || !plainWord(j.Token) {
 		return j, fmt.Errorf("%w: the token is malformed", errJoin)
 	}
 	if len(j.Overlords) == 0 || len(j.Overlords) > maxServers {
-		return j, fmt.Errorf("%w: it names %d overlords", errJoin, len(j.Overlords))
+		return j, fmt.Errorf("%w: unexpected number of overlords (%d)", errJoin, len(j.Overlords))
 	}
 	for _, o := range j.Overlords {
 		if len(o) > 300 || !plainWord(o) || strings.Contains(o, ",") {
-			return j, fmt.Errorf("%w: %.80q is no address", errJoin, o)
+			return j, fmt.Errorf("%w: %.80q is not a valid address", errJoin, o)
 		}
 	}
 	return j, nil
@@ -167,7 +167,7 @@ func newStallReader(r io.ReadCloser) *stallReader {
 func (p *stallReader) Read(b []byte) (int, error) {
 	n, err := p.r.Read(b)
 	if !p.t.Reset(idleTime) && err != nil && !errors.Is(err, io.EOF) {
-		err = fmt.Errorf("nothing came for %s", idleTime)
+		err = fmt.Errorf("no data received for %s", idleTime)
 	}
 	return n, err
 }

@@ -12,7 +12,7 @@ import (
 type digest [sha256.Size]byte
 
 // errDigest is wrapped by every error about a digest header.
-var errDigest = errors.New("no usable digest")
+var errDigest = errors.New("missing or invalid Digest header")
 
 // String returns "sha-256=BASE64".
 func (d digest) String() string { return "sha-256=" + base64.StdEncoding.EncodeToString(d[:]) }
@@ -23,7 +23,7 @@ func parseDigest(s string) (digest, error) {
 	var d digest
 	found := false
 	if len(s) > 4096 {
-		return d, fmt.Errorf("%w: a header of %d bytes", errDigest, len(s))
+		return d, fmt.Errorf("%w: the header is too long (%d bytes)", errDigest, len(s))
 	}
 	for part := range strings.SplitSeq(s, ",") {
 		name, v, _ := strings.Cut(strings.TrimSpace(part), "=")

@@ -32,9 +32,9 @@ type session struct {
 
 const getfileUsage = `usage: getfile PATH...
 
-Fetches files below STATEDIR of the overlord into the working directory, each
-under its last name. One that is there already with the right content is kept;
-one that was interrupted is continued.
+Downloads files from the overlord's STATEDIR into the working directory, each
+under its base name. An existing file with the right content is kept, and an
+interrupted download is resumed.
 `
 
 // Limits on retrying a download that makes no progress.
@@ -81,17 +81,17 @@ func (p *program) session() (session, error) {
 		}
 	}
 	if file == "" {
-		return s, errors.New(sessionEnv + " is not set: it works in scripts that provisiond runs")
+		return s, errors.New(sessionEnv + " is not set: this command works only in scripts that provisiond runs")
 	}
 	b, err := os.ReadFile(file)
 	if err != nil {
-		return s, fmt.Errorf("read the session: %w", err)
+		return s, fmt.Errorf("read the session file: %w", err)
 	}
 	if err := json.Unmarshal(b, &s); err != nil {
-		return s, fmt.Errorf("read the session: %w", err)
+		return s, fmt.Errorf("read the session file: %w", err)
 	}
 	if len(s.Servers) == 0 || len(s.HWAddr) == 0 {
-		return s, errors.New("read the session: it names no server")
+		return s, errors.New("read the session file: the server or the MAC address is missing")
 	}
 	return s, nil
 }
@@ -115,7 +115,7 @@ type remote struct {
 func (f *fetcher) get(ctx context.Context) error {
 	name := path.Base(f.path)
 	if name == "." || name == ".." || name == "/" {
-		return errors.New("it is no name of a file")
+		return errors.New("not a valid file name")
 	}
 	return f.retry(ctx, func() (bool, error) { return f.once(ctx, name) })
 }
@@ -191,7 +191,7 @@ func (f *fetcher) once(ctx context.Context, name string) (grew bool, err error) 
 		}
 	}
 	if digest(sum.Sum(nil)) != r.digest {
-		return false, errors.Join(fmt.Errorf("%w: its digest does not match", errNotWhole), os.Remove(part))
+		return false, errors.Join(fmt.Errorf("%w: the file's digest does not match", errNotWhole), os.Remove(part))
 	}
 	return true, os.Rename(part, name)
 }
@@ -234,10 +234,10 @@ func (f *fetcher) rest(ctx context.Context, file *os.File, sum hash.Hash, r remo
 		}
 	}
 	if want := fmt.Sprintf("bytes %d-%d/%d", have, r.size-1, r.size); have > 0 && resp.Header.Get("Content-Range") != want {
-		return 0, fmt.Errorf("the server gives %.80q of the file; wanted is %q", resp.Header.Get("Content-Range"), want)
+		return 0, fmt.Errorf("the server sent the range %.80q instead of %q", resp.Header.Get("Content-Range"), want)
 	}
 	if d, err := parseDigest(resp.Header.Get("Digest")); err != nil || d != r.digest {
-		return 0, fmt.Errorf("%w: the file changed meanwhile", errNotWhole)
+		return 0, fmt.Errorf("%w: the file changed during the download", errNotWhole)
 	}
 	if _, err := file.Seek(have, io.SeekStart); err != nil {
 		return 0, err
@@ -255,7 +255,7 @@ func (f *fetcher) rest(ctx context.Context, file *os.File, sum hash.Hash, r remo
 func remoteOf(resp *http.Response) (remote, error) {
 	r := remote{size: resp.ContentLength, etag: resp.Header.Get("ETag")}
 	if r.size < 0 {
-		return r, fmt.Errorf("%w: the server does not say its length", errNotWhole)
+		return r, fmt.Errorf("%w: the Content-Length header is missing", errNotWhole)
 	}
 	d, err := parseDigest(resp.Header.Get("Digest"))
 	if err != nil {
@@ -286,7 +286,7 @@ func (f *fetcher) request(ctx context.Context, method string, header http.Header
 		defer resp.Body.Close()
 		r := readRefusal(resp)
 		if method == http.MethodHead && r.Detail == "" && r.Status == http.StatusNotFound {
-			r.Detail = "there is no such file"
+			r.Detail = "no such file on the server"
 		}
 		return nil, r
 	}

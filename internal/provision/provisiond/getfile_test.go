@@ -121,14 +121,14 @@ func TestGetfile(t *testing.T) {
 			rw.Header().Set("Digest", digestOf([]byte("x")))
 			http.ServeContent(rw, r, "f", time.Time{}, bytes.NewReader(content))
 		}
-		if o := get(t, 9); !strings.Contains(o.errors, "did not arrive whole") || w.exists("rootfs.img") {
+		if o := get(t, 9); !strings.Contains(o.errors, "incomplete or corrupt") || w.exists("rootfs.img") {
 			t.Errorf("told %q, the file is there: %v", o.errors, w.exists("rootfs.img"))
 		}
 	})
 	t.Run("refused", func(t *testing.T) {
 		fresh(t)
 		w.files = nil
-		if o := get(t, 9); !strings.Contains(o.errors, "there is no such file") || len(w.seen(path)) != 1 {
+		if o := get(t, 9); !strings.Contains(o.errors, "no such file on the server") || len(w.seen(path)) != 1 {
 			t.Errorf("told %q after %d requests", o.errors, len(w.seen(path)))
 		}
 	})

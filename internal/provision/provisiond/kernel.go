@@ -31,7 +31,7 @@ var errCmdline = errors.New("bad kernel command line")
 func parseCmdline(line string) (kernelArgs, error) {
 	var k kernelArgs
 	if len(line) > maxCmdline {
-		return k, fmt.Errorf("%w: it has %d bytes", errCmdline, len(line))
+		return k, fmt.Errorf("%w: the line is too long (%d bytes)", errCmdline, len(line))
 	}
 	for word := range strings.FieldsSeq(line) {
 		name, v, ok := strings.Cut(strings.ReplaceAll(word, `"`, ""), "=")
@@ -43,7 +43,7 @@ func parseCmdline(line string) (kernelArgs, error) {
 			k.pin = v
 		case "nonce":
 			if len(v) > maxNonce || !plainWord(v) {
-				return kernelArgs{}, fmt.Errorf("%w: dominion.nonce is no nonce", errCmdline)
+				return kernelArgs{}, fmt.Errorf("%w: the value of dominion.nonce is malformed", errCmdline)
 			}
 			k.nonce = v
 		case "mac":

@@ -130,10 +130,10 @@ func (l *link) verify(cs tls.ConnectionState, now time.Time) (pki.Verified, erro
 	}
 	v, err := l.trust.Verify(cs.PeerCertificates, now)
 	if err == nil && v.Identity.Role != pki.Overlord {
-		err = fmt.Errorf("%w: the server shows the certificate of %s", pki.ErrUntrusted, v.Identity)
+		err = fmt.Errorf("%w: the server presented the certificate of %s", pki.ErrUntrusted, v.Identity)
 	}
 	if err != nil {
-		return pki.Verified{}, fmt.Errorf("the server is no overlord of this fleet: %w", err)
+		return pki.Verified{}, fmt.Errorf("the server is not an overlord of this fleet: %w", err)
 	}
 	return v, nil
 }
@@ -184,16 +184,16 @@ func parseRefusal(b []byte) (code, detail string) {
 func minionCertificate(dir, overlord string) (*tls.Certificate, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, fmt.Errorf("the minion's certificate: %w", err)
+		return nil, fmt.Errorf("read the agent's certificate: %w", err)
 	}
 	defer root.Close()
 	b, err := root.ReadFile("minion.key")
 	if err != nil {
-		return nil, fmt.Errorf("the minion's key: %w", err)
+		return nil, fmt.Errorf("read the agent's key: %w", err)
 	}
 	key, err := pki.ParseKey(b)
 	if err != nil {
-		return nil, fmt.Errorf("the minion's key: %w", err)
+		return nil, fmt.Errorf("read the agent's key: %w", err)
 	}
 	names := []string{}
 	if overlord != "" {
@@ -222,7 +222,7 @@ func minionCertificate(dir, overlord string) (*tls.Certificate, error) {
 		}
 		return c, nil
 	}
-	return nil, fmt.Errorf("the minion's certificate: none below %s/certs is for its key; has it enrolled?", dir)
+	return nil, fmt.Errorf("no certificate in %s/certs matches the agent's key; check that the agent has enrolled", dir)
 }
 
 // minionPin returns the pin of the root under which the minion enrolled.
@@ -244,4 +244,4 @@ func minionPin(dir string) (string, error) {
 }
 
 // errNotWhole is wrapped when a reply does not match its headers.
-var errNotWhole = errors.New("the reply did not arrive whole")
+var errNotWhole = errors.New("the response is incomplete or corrupt")

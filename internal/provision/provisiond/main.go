@@ -104,7 +104,7 @@ func (p *program) main(ctx context.Context) int {
 func (p *program) background() int {
 	self, err := p.executable()
 	if err != nil {
-		fmt.Fprintf(p.Stderr, "provisiond: find myself: %v\n", err)
+		fmt.Fprintf(p.Stderr, "provisiond: find the path of this program: %v\n", err)
 		return exitUsage
 	}
 	cmd := exec.Command(self, append([]string{"--foreground"}, p.Args...)...) //nolint:gosec,noctx // itself, and it is to live on
@@ -189,7 +189,8 @@ func (p *program) findPin(o options, k kernelArgs) (string, error) {
 	if k.pin != "" {
 		return k.pin, nil
 	}
-	return "", errors.New("the root's pin is not known: give --pin, " + p.pinFile + ", or dominion.pin= on the kernel's command line")
+	return "", errors.New("the fleet's pin is required: use --pin, write it to " +
+		p.pinFile + ", or set dominion.pin= on the kernel command line")
 }
 
 // addresses returns this machine's MAC addresses. The first is the one named by the argument nodeid=MAC,
@@ -219,7 +220,7 @@ func (p *program) addresses(args []string, k kernelArgs) ([]string, error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no network interface has a MAC address; give nodeid=MAC")
+		return nil, errors.New("no network interface has a MAC address; specify nodeid=MAC")
 	}
 	return all, nil
 }
@@ -260,7 +261,7 @@ func (d *daemon) warnf(format string, args ...any) {
 	}
 }
 
-var errUnresolved = errors.New("no server's name can be resolved")
+var errUnresolved = errors.New("cannot resolve the name of any server")
 
 // run asks at each interval until it is stopped, or once if there is no interval. SIGINT stops it at once,
 // SIGTERM and SIGHUP after the current script.
@@ -313,7 +314,7 @@ func (d *daemon) round(ctx context.Context, soon chan os.Signal) int {
 		d.warnf("no script: %v", err)
 		return exitNoScript
 	}
-	d.debugf("%s gives %q a script of %d bytes, %s", s.server, s.node, len(s.text), s.digest)
+	d.debugf("%s sent node %q a script of %d bytes, %s", s.server, s.node, len(s.text), s.digest)
 	r := d.execute(ctx, s)
 	d.debugf("exit %d after %s", r.exit, r.took.Round(time.Millisecond))
 	if r.detail != "" {
@@ -326,7 +327,7 @@ func (d *daemon) round(ctx context.Context, soon chan os.Signal) int {
 		if err = d.link.result(ctx, s, r); err == nil {
 			break
 		}
-		d.warnf("tell %s the result: %v", s.server, err)
+		d.warnf("cannot report the result to %s: %v", s.server, err)
 	}
 	return r.exit
 }
@@ -359,7 +360,7 @@ func (d *daemon) search(ctx context.Context, soon chan os.Signal) (*script, erro
 	resolved := false
 	for round := range rounds {
 		if round > 0 && !d.sleep(ctx, d.pause, soon) {
-			return nil, errors.New("told to stop")
+			return nil, errors.New("received a request to stop")
 		}
 		var again []string
 		for _, server := range servers {

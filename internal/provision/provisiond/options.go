@@ -22,16 +22,16 @@ const usage = `usage: provisiond [options] SERVER[,SERVER...] STATE [ARG...]
 Asks an overlord for the script of this node in STATE, and runs it.
 SERVER is HOST or HOST:PORT; "-" means dominion.server= of the kernel's command line.
 
-  -i N          stay, as a daemon, and ask every N seconds; 0: once
-  -p PORT       of servers that are given without one (51235)
-  -r            take the servers in random order
-  -s CMD        that reads the script on its standard input (/bin/sh)
-  -d            debug: tell everything, and stay in the foreground
-  -v            tell of faults
-  -h            this text
+  -i N          run as a daemon, and ask every N seconds; 0: ask once
+  -p PORT       port for servers that are specified without one (51235)
+  -r            try the servers in random order
+  -s CMD        command that reads the script on its standard input (/bin/sh)
+  -d            debug: log everything, and stay in the foreground
+  -v            report failures
+  -h            show this help
   --foreground  stay in the foreground
-  --pin PIN     of the fleet's root, sha256:…
-  --state DIR   state directory of the minion, for its certificate (/var/lib/dominion/minion)
+  --pin PIN     the fleet's pin, sha256:…
+  --state DIR   state directory of the agent, for its certificate (/var/lib/dominion/minion)
 `
 
 // options are the parsed command line.
@@ -87,7 +87,7 @@ func parseOptions(args []string) (options, error) {
 		return o, nil
 	}
 	if len(words) < 2 {
-		return o, fmt.Errorf("%w: give a server and a state", errUsage)
+		return o, fmt.Errorf("%w: a server and a state are required", errUsage)
 	}
 	o.state, o.args = words[1], words[2:]
 	for s := range strings.SplitSeq(words[0], ",") {
@@ -96,7 +96,7 @@ func parseOptions(args []string) (options, error) {
 		}
 	}
 	if len(o.servers) == 0 {
-		return o, fmt.Errorf("%w: %q names no server", errUsage, words[0])
+		return o, fmt.Errorf("%w: %q does not contain a server name", errUsage, words[0])
 	}
 	return o, nil
 }
@@ -116,13 +116,13 @@ func (o *options) short(letters string, args []string) ([]string, error) {
 			v := letters[i+1:]
 			if v == "" {
 				if len(args) == 0 {
-					return nil, fmt.Errorf("%w: -%c wants a value", errUsage, c)
+					return nil, fmt.Errorf("%w: -%c requires a value", errUsage, c)
 				}
 				v, args = args[0], args[1:]
 			}
 			return args, o.value(c, v)
 		default:
-			return nil, fmt.Errorf("%w: there is no option -%c", errUsage, c)
+			return nil, fmt.Errorf("%w: unknown option -%c", errUsage, c)
 		}
 	}
 	return args, nil
@@ -133,12 +133,12 @@ func (o *options) value(c rune, v string) error {
 	case 'i':
 		n, err := strconv.ParseUint(v, 10, 32)
 		if err != nil || n > maxInterval {
-			return fmt.Errorf("%w: -i %q is no number of seconds", errUsage, v)
+			return fmt.Errorf("%w: -i %q is not a valid number of seconds", errUsage, v)
 		}
 		o.interval = time.Duration(n) * time.Second
 	case 'p':
 		if n, err := strconv.ParseUint(v, 10, 16); err != nil || n == 0 {
-			return fmt.Errorf("%w: -p %q is no port", errUsage, v)
+			return fmt.Errorf("%w: -p %q is not a valid port", errUsage, v)
 		}
 		o.port = v
 	case 's':
@@ -153,7 +153,7 @@ func (o *options) long(a string, args []string) ([]string, error) {
 	switch name {
 	case "help", "foreground":
 		if given {
-			return nil, fmt.Errorf("%w: --%s takes no value", errUsage, name)
+			return nil, fmt.Errorf("%w: --%s does not accept a value", errUsage, name)
 		}
 		o.help = o.help || name == "help"
 		o.foreground = o.foreground || name == "foreground"
@@ -163,11 +163,11 @@ func (o *options) long(a string, args []string) ([]string, error) {
 	case "state":
 		to = &o.stateDir
 	default:
-		return nil, fmt.Errorf("%w: there is no option --%s", errUsage, name)
+		return nil, fmt.Errorf("%w: unknown option --%s", errUsage, name)
 	}
 	if !given {
 		if len(args) == 0 {
-			return nil, fmt.Errorf("%w: --%s wants a value", errUsage, name)
+			return nil, fmt.Errorf("%w: --%s requires a value", errUsage, name)
 		}
 		v, args = args[0], args[1:]
 	}

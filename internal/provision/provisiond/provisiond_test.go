@@ -147,7 +147,7 @@ func TestServers(t *testing.T) {
 				args = append([]string{"--pin", tt.pin}, args...)
 			}
 			o := w.provisiond(args...)
-			if o.exit != exitNoScript || !strings.Contains(o.errors, "no overlord of this fleet") {
+			if o.exit != exitNoScript || !strings.Contains(o.errors, "not an overlord of this fleet") {
 				t.Errorf("exit %d, %q; want 255 and the reason", o.exit, o.errors)
 			}
 			if len(w.log) != 0 || w.exists("hello") {
@@ -173,7 +173,8 @@ func TestReady(t *testing.T) {
 	if n := len(w.seen("/provision/v1/join")); n != 0 {
 		t.Errorf("%d join tokens were asked for", n)
 	}
-	if o := w.boot("", "-v", "--state", t.TempDir(), "--pin", pki.Pin(w.root.Cert), w.addr, "ready"); o.exit != exitNoScript || !strings.Contains(o.errors, "the minion's key") {
+	if o := w.boot("", "-v", "--state", t.TempDir(), "--pin",
+		pki.Pin(w.root.Cert), w.addr, "ready"); o.exit != exitNoScript || !strings.Contains(o.errors, "the agent's key") {
 		t.Errorf("without a minion: exit %d, %q", o.exit, o.errors)
 	}
 }

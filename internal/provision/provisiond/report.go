@@ -30,7 +30,7 @@ const (
 // report runs "provisiond --report OUTCOME [TEXT]".
 func (p *program) report(ctx context.Context, words []string) int {
 	if len(words) == 0 || !wire.IsOutcome(words[0]) {
-		fmt.Fprintf(p.Stderr, "provisiond: %v: %s takes finished, installed or failed\n", errUsage, reportOption)
+		fmt.Fprintf(p.Stderr, "provisiond: %v: %s requires finished, installed or failed\n", errUsage, reportOption)
 		return exitUsage
 	}
 	outcome := words[0]
@@ -69,7 +69,7 @@ func (p *program) bootLink() (*link, []string, error) {
 		return nil, nil, err
 	}
 	if sess.State != stateInit {
-		return nil, nil, errors.New("only a script of the state init can report")
+		return nil, nil, errors.New("--report works only in a script of the state init")
 	}
 	l, err := newLink(sess.identity)
 	return l, sess.Servers, err

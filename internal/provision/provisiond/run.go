@@ -32,11 +32,11 @@ type scriptDir struct {
 func makeScriptDir(self string, s *script, sess session, environ []string) (*scriptDir, error) {
 	dir, err := privateDir()
 	if err != nil {
-		return nil, fmt.Errorf("make a directory for the script: %w", err)
+		return nil, fmt.Errorf("create a directory for the script: %w", err)
 	}
 	r := &scriptDir{dir: dir}
 	if err := r.fill(self, s, sess, environ); err != nil {
-		return nil, errors.Join(fmt.Errorf("make a directory for the script: %w", err), r.remove())
+		return nil, errors.Join(fmt.Errorf("create a directory for the script: %w", err), r.remove())
 	}
 	return r, nil
 }

@@ -55,7 +55,7 @@ func (f *fetcher) stream(ctx context.Context, progress io.Writer) (io.ReadCloser
 			return d.have > before, err
 		})
 		if err == nil && digest(d.sum.Sum(nil)) != d.remote.digest {
-			err = fmt.Errorf("%w: its digest is wrong", errNotWhole)
+			err = fmt.Errorf("%w: the file's digest does not match", errNotWhole)
 		}
 		if err != nil {
 			err = fmt.Errorf("fetch %s: %v", path.Base(f.path), err) // a wrapped io.EOF would look like the end
@@ -80,11 +80,11 @@ func (d *download) resume(ctx context.Context, f *fetcher) error {
 	}
 	defer resp.Body.Close()
 	if sum, err := parseDigest(resp.Header.Get("Digest")); err != nil || sum != d.remote.digest {
-		d.cancel(errors.New("the file changed meanwhile")) // its first part is unpacked already
+		d.cancel(errors.New("the file changed during the download")) // its first part is unpacked already
 		return context.Cause(ctx)
 	}
 	if want := fmt.Sprintf("bytes %d-%d/%d", d.have, d.remote.size-1, d.remote.size); d.have > 0 && resp.Header.Get("Content-Range") != want {
-		return fmt.Errorf("the server sent the range %.80q in place of %q", resp.Header.Get("Content-Range"), want)
+		return fmt.Errorf("the server sent the range %.80q instead of %q", resp.Header.Get("Content-Range"), want)
 	}
 	body := newStallReader(resp.Body)
 	defer body.stop()

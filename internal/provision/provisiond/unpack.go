@@ -40,7 +40,8 @@ func (p *program) unpack(ctx context.Context) int {
 	}
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
-		fmt.Fprintf(p.Stderr, "%s: %s: %v; a root in memory needs more memory, or a larger dominion.rootsize=\n", Unpack, capsule, err)
+		fmt.Fprintf(p.Stderr, "%s: %s: %v; the in-memory root file system needs more RAM, or a larger "+
+			"dominion.rootsize=\n", Unpack, capsule, err)
 	case err != nil:
 		fmt.Fprintf(p.Stderr, "%s: %s: %v\n", Unpack, capsule, err)
 	case done.Verified:

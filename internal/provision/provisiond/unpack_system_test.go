@@ -84,12 +84,13 @@ func TestUnpack(t *testing.T) {
 		exit  int
 		says  string
 	}{
-		"whole":                  {unless(manifest, capsule), tmp, 0, "4 files unpacked and verified"},
-		"no room for a copy":     {unless(manifest, capsule), disk("1100k"), 0, "4 files unpacked and verified"},
-		"no room":                {unless(manifest, capsule), disk("900k"), 1, "the files of the image need 2 MiB"},
-		"no manifest":            {unless(manifest, "/nonexistent"), tmp, 0, "has no manifest"},
-		"another manifest":       {unless(manifest, other), tmp, 1, "failed: vnfs-unpack: vnfs/deb: rootfs.tar.gz: it does not match"},
-		"replaced in the middle": {unless(resumed, other), tmp, 1, "the file changed meanwhile"},
+		"whole":              {unless(manifest, capsule), tmp, 0, "4 files unpacked and verified"},
+		"no room for a copy": {unless(manifest, capsule), disk("1100k"), 0, "4 files unpacked and verified"},
+		"no room":            {unless(manifest, capsule), disk("900k"), 1, "the files of the image need 2 MiB"},
+		"no manifest":        {unless(manifest, "/nonexistent"), tmp, 0, "has no manifest"},
+		"another manifest": {unless(manifest, other), tmp, 1, "failed: vnfs-unpack: vnfs/deb: rootfs.tar.gz: " +
+			"the content does not match"},
+		"replaced in the middle": {unless(resumed, other), tmp, 1, "the file changed during the download"},
 		"no capsule":             {nil, tmp, 1, "fetch rootfs.tar.gz: file does not exist"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,7 +15,7 @@ func TestStreamChecksDigest(t *testing.T) {
 		io.WriteString(rw, "wrong")
 	}
 	w.script = sends("vnfs-unpack vnfs/deb $DIR")
-	if o := w.provisiond("-", "init"); o.exit != 1 || !strings.Contains(o.errors, "its digest is wrong") {
+	if o := w.provisiond("-", "init"); o.exit != 1 || !strings.Contains(o.errors, "the file's digest does not match") {
 		t.Errorf("%+v", o)
 	}
 }

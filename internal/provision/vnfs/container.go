@@ -132,7 +132,7 @@ func (doc ociDocument) container(names []string, locate func(descriptor) string)
 // ociContainers follows an index. It skips attestations, and platforms that were not saved.
 func ociContainers(top *node, name string, names []string, budget *int) (list []container, err error) {
 	if *budget--; *budget < 0 {
-		return nil, fmt.Errorf("its index has more than %d entries", maxDescriptors)
+		return nil, fmt.Errorf("the container image index has more than %d entries", maxDescriptors)
 	}
 	var doc ociDocument
 	if err := readJSON(top, name, &doc); err != nil {
@@ -182,9 +182,10 @@ func choose(list []container, name string) (container, error) {
 	}
 	switch {
 	case len(list) == 0:
-		return container{}, errors.New("it holds no container image")
+		return container{}, errors.New("the source contains no container image")
 	case len(matches) != 1:
-		return container{}, fmt.Errorf("choose one of its container images with --image NAME: %s", strings.Join(known[:min(len(known), 20)], " "))
+		return container{}, fmt.Errorf("choose one of the source's container images with --image NAME: %s",
+			strings.Join(known[:min(len(known), 20)], " "))
 	}
 	return matches[0], nil
 }
@@ -212,14 +213,14 @@ func (im *importer) flatten(ctx context.Context, saved *node) (*tree, error) {
 	}
 	sums := config.RootFS.DiffIDs
 	if len(c.layers) > maxLayers || len(sums) > 0 && len(sums) != len(c.layers) {
-		return nil, fmt.Errorf("the image has %d layers, and its configuration lists %d", len(c.layers), len(sums))
+		return nil, fmt.Errorf("the image has %d layers, but its configuration lists %d", len(c.layers), len(sums))
 	}
 	t := newTree()
 	for i, layer := range c.layers {
 		t.layer = i + 1
 		sum, err := im.applyLayer(ctx, t, saved, layer)
 		if err == nil && len(sums) > 0 && strings.HasPrefix(sums[i], "sha256:") && sums[i] != sum {
-			err = errors.New("its checksum is wrong; save the image again")
+			err = errors.New("the checksum does not match; save the image again")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("layer %d of %d: %w", i+1, len(c.layers), err)
@@ -291,7 +292,7 @@ func (im *importer) dropContainerMarks(top *node) {
 	for _, name := range []string{"/.dockerenv", "/run/.containerenv"} {
 		if dir, err := top.find(path.Dir(name)); err == nil && dir.children[path.Base(name)] != nil {
 			delete(dir.children, path.Base(name))
-			im.Note("leaving out %s, with which a node would take itself for a container", name)
+			im.Note("skipping %s, which would make a node behave as if it were a container", name)
 		}
 	}
 }

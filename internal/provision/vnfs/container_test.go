@@ -49,7 +49,7 @@ func TestContainerImages(t *testing.T) {
 		})
 	}
 	sh(t, dir, `mkdir damaged; tar -xf docker-archive -C damaged; sed -i s,usr/bin/ping$,usr/bin/pong, damaged/*.tar`)
-	for source, want := range map[string]string{"oci": `--image NAME: ["one" `, "damaged": "layer 1 of 3: its checksum is wrong"} {
+	for source, want := range map[string]string{"oci": `--image NAME: ["one" `, "damaged": "layer 1 of 3: the checksum does not match"} {
 		s, _ := open(t)
 		if _, err := s.Import(t.Context(), "x", vnfs.Import{Source: filepath.Join(dir, source)}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v; want %q", source, err, want)

@@ -113,7 +113,7 @@ func (s *Store) createFile(at string, mode fs.FileMode, modified time.Time, fill
 		return nil
 	}
 	if err := s.root.Chtimes(at, modified, modified); err != nil {
-		return fmt.Errorf("set the time of %s: %w", at, err)
+		return fmt.Errorf("set the modification time of %s: %w", at, err)
 	}
 	return nil
 }

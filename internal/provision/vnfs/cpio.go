@@ -65,7 +65,7 @@ func writeCPIO(w io.Writer, top *node) error {
 
 func (e cpioEntry) write(w io.Writer) error {
 	if e.size > math.MaxUint32 {
-		return errors.New("cpio cannot hold a file of 4 GiB or more")
+		return errors.New("a cpio archive cannot contain a file of 4 GiB or more")
 	}
 	modified := min(max(e.ModTime.Unix(), 0), math.MaxUint32)
 	header := fmt.Appendf(nil, "070701%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%08X%s\x00",

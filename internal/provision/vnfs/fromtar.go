@@ -103,7 +103,7 @@ func (im *importer) resolveACLs(top *node) error {
 	}
 	err := top.each(".", func(_ string, f *file) error { return f.ResolveACLs(im.lookup) })
 	if errors.Is(err, rootfs.ErrUnknownName) {
-		err = fmt.Errorf("%w; make the tar with --xattrs in place of --acls, which records the IDs", err)
+		err = fmt.Errorf("%w; create the tar with --xattrs instead of --acls, so that it records numeric IDs", err)
 	}
 	return err
 }

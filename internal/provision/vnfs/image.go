@@ -70,8 +70,8 @@ func (im *importer) packImage(ctx context.Context, top *node) error {
 func (im *importer) writeManifest(sum *rootfs.ImageSum, l *listing) error {
 	if l.special > 0 {
 		for _, script := range im.s.tarScripts() {
-			im.Note("the node script %q unpacks with tar, which loses the holes and attributes of this image (files "+
-				"that have them: %d); use vnfs-unpack, as the example 20-capsule does", script, l.special)
+			im.Note("the node script %q unpacks with tar, which loses this image's sparse file holes and extended "+
+				"attributes (files affected: %d); use vnfs-unpack, as the example 20-capsule does", script, l.special)
 		}
 	}
 	summary := sum.Summary()
@@ -120,7 +120,8 @@ func (im *importer) addManifest(ctx context.Context, image io.Reader) error {
 		err = t.top.each(".", func(_ string, f *file) error { return f.ResolveACLs(nil) })
 	}
 	if errors.Is(err, rootfs.ErrUnknownName) {
-		im.Note("%s gets no manifest: %v; import that file by itself to keep its ACLs", rootfs.ImageName, err)
+		im.Note("cannot create a manifest for %s: %v; import that file by itself to keep its ACLs",
+			rootfs.ImageName, err)
 		return nil
 	}
 	if err != nil {
@@ -164,7 +165,7 @@ func (s *Store) Unpack(ctx context.Context, name, dir string) (rootfs.Installed,
 		return rootfs.Installed{}, err
 	}
 	if len(entries) > 1 || len(entries) == 1 && entries[0].Name() != "lost+found" {
-		return rootfs.Installed{}, fmt.Errorf("%s is not empty; name a new directory", dir)
+		return rootfs.Installed{}, fmt.Errorf("%s is not empty; specify a new directory", dir)
 	}
 	done, err := rootfs.Install(ctx, func(file string) (io.ReadCloser, error) { return s.root.Open(path.Join(folder, name, file)) }, dir)
 	if err != nil {

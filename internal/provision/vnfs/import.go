@@ -144,7 +144,7 @@ func (im *importer) importDir(ctx context.Context) error {
 	slices.Sort(found.mounts)
 	for _, name := range found.mounts {
 		if !slices.Contains([]string{"dev", "proc", "run", "sys"}, name) {
-			im.Note("%q is another file system; its files are left out", name)
+			im.Note("skipping the files in %q, because it is a different file system", name)
 		}
 	}
 	return im.importTree(ctx, found.tree)
@@ -158,7 +158,7 @@ func (im *importer) importTree(ctx context.Context, t *tree) (err error) {
 		}
 		top = t.top
 	} else if im.Image != "" {
-		return errors.New("--image chooses among saved container images, and the source holds none")
+		return errors.New("--image selects a saved container image, but the source contains none")
 	}
 	switch {
 	case isRoot(top):
@@ -167,9 +167,10 @@ func (im *importer) importTree(ctx context.Context, t *tree) (err error) {
 		}
 		return im.packImage(ctx, top)
 	case !isCapsule(top):
-		return fmt.Errorf("%w: at its top are %s; a root file system has etc, and usr or bin", ErrSource, shown(top.names()))
+		return fmt.Errorf("%w: the top level contains %s; a root file system must contain etc, and usr or bin",
+			ErrSource, shown(top.names()))
 	case t.twice != "":
-		return fmt.Errorf("the capsule has the file %.200q twice", t.twice)
+		return fmt.Errorf("the capsule contains the file %.200q twice", t.twice)
 	}
 	return im.importCapsule(ctx, top)
 }
@@ -179,7 +180,7 @@ func (im *importer) unwrap(top *node) *node {
 	for n, name := top, ""; n != nil; {
 		if isRoot(n) || isCapsule(n) || isContainer(n) {
 			if n != top {
-				im.Note("importing the folder %q of the source", name)
+				im.Note("importing the directory %q of the source", name)
 			}
 			return n
 		}
@@ -271,7 +272,7 @@ func (im *importer) importCapsule(ctx context.Context, top *node) error {
 	case err != nil:
 		return err
 	case pack: // the copy has lost owners, devices and attributes
-		im.Note("packing the folder %q of the capsule into %s", rootFolder, rootfs.ImageName)
+		im.Note("packing the directory %q of the capsule into %s", rootFolder, rootfs.ImageName)
 		return im.packImage(ctx, root)
 	case top.children[rootfs.ImageName] != nil:
 		return im.checkImage(ctx)

@@ -33,10 +33,10 @@ func lacksPerceusImage(top *node) bool {
 
 // packPerceusImage writes vnfs.img as Perceus does: a cpio archive, compressed with gzip.
 func (im *importer) packPerceusImage(ctx context.Context, root *node) error {
-	im.Note("packing the folder %q of the capsule into %s", rootFolder, perceusImage)
+	im.Note("packing the directory %q of the capsule into %s", rootFolder, perceusImage)
 	if tmp := root.children["tmp"]; tmp != nil && tmp.Mode&0o002 == 0 {
-		im.Note("warning: only its owner may write to %s/tmp, so this copy has probably lost owners and modes; "+
-			"move a capsule with dominion vnfs export, which keeps its image", rootFolder)
+		im.Note("warning: %s/tmp is not world-writable, so this copy has probably lost its file owners and modes; "+
+			"to move a capsule, use dominion vnfs export, which preserves its image", rootFolder)
 	}
 
 	const mode = 0o600 // It holds secrets.

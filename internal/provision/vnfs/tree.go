@@ -63,7 +63,8 @@ func (t *tree) put(dir *node, name string, f *file) (*node, error) {
 		}
 	}
 	if t.nodes > rootfs.MaxEntries || t.metadata > maxMetadata || dir.depth > rootfs.MaxPath/2 {
-		return nil, fmt.Errorf("the source is too large: at most %d files and %d MiB of names and attributes", rootfs.MaxEntries, maxMetadata>>20)
+		return nil, fmt.Errorf("the source is too large: the limit is %d files and %d MiB of names and attributes",
+			rootfs.MaxEntries, maxMetadata>>20)
 	}
 	n := dir.children[name]
 	if n == nil || n.children == nil || f.Type != tar.TypeDir {
@@ -97,7 +98,7 @@ func (t *tree) add(f *file) error {
 	if f.Type == tar.TypeLink {
 		from, err := t.top.find(path.Dir(f.Link))
 		if err != nil || from.children[path.Base(f.Link)] == nil || from.children[path.Base(f.Link)].children != nil {
-			return fmt.Errorf("it is a hard link to %.200q, which is not a file of the tar", f.Link)
+			return fmt.Errorf("the hard link's target %.200q is not a file in the tar", f.Link)
 		}
 		f = from.children[path.Base(f.Link)].file
 	}

@@ -44,9 +44,9 @@ const MaxName = 64
 
 // Errors that a user can correct. They are wrapped with details.
 var (
-	ErrName   = errors.New("no name of a capsule")
-	ErrExists = errors.New("there is a capsule of that name")
-	ErrNone   = errors.New("there is no capsule of that name")
+	ErrName   = errors.New("not a valid capsule name")
+	ErrExists = errors.New("a capsule with this name already exists")
+	ErrNone   = errors.New("capsule not found")
 	ErrSource = errors.New("neither a capsule nor a root file system")
 )
 
@@ -56,7 +56,8 @@ func CheckName(name string) error {
 	ok := name != "" && len(name) <= MaxName && name[0] != '.' && name[0] != '-' &&
 		strings.Trim(name, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_.") == ""
 	if !ok {
-		return fmt.Errorf("%.80q is %w: letters, digits, \"-\", \"_\" and \".\", at most %d, beginning with a letter, a digit or \"_\"", name, ErrName, MaxName)
+		return fmt.Errorf("%.80q is %w: use at most %d letters, digits, \"-\", \"_\" and \".\", and begin with a "+
+			"letter, a digit or \"_\"", name, ErrName, MaxName)
 	}
 	return nil
 }
@@ -86,11 +87,11 @@ type Store struct {
 func Open(statedir string) (*Store, error) {
 	dir, err := filepath.Abs(statedir)
 	if err != nil {
-		return nil, fmt.Errorf("open the state directory of provisioning: %w", err)
+		return nil, fmt.Errorf("open the provisioning state directory: %w", err)
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, fmt.Errorf("open the state directory of provisioning: %w", err)
+		return nil, fmt.Errorf("open the provisioning state directory: %w", err)
 	}
 	return &Store{root: root, dir: dir}, nil
 }
@@ -314,7 +315,7 @@ func (s *Store) claim(name string) (at string, end func(keep bool) error, err er
 	}
 	at = path.Join(folder, temp+randomText())
 	if err := s.root.MkdirAll(at, 0o755); err != nil {
-		return "", nil, fmt.Errorf("make capsule %q: %w", name, err)
+		return "", nil, fmt.Errorf("create capsule %q: %w", name, err)
 	}
 	return at, func(keep bool) error {
 		if !keep {
@@ -349,7 +350,7 @@ func (s *Store) Clone(ctx context.Context, name, to string) (Capsule, error) {
 // finish puts a new capsule in its place and links its scripts.
 func (s *Store) finish(name string, end func(keep bool) error) (Capsule, error) {
 	if err := end(true); err != nil {
-		return Capsule{}, fmt.Errorf("make capsule %q: %w", name, err)
+		return Capsule{}, fmt.Errorf("create capsule %q: %w", name, err)
 	}
 	c, err := s.Get(name)
 	if err != nil {

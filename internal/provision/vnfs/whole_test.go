@@ -51,8 +51,8 @@ func TestRefusedTars(t *testing.T) {
 		`(tar -cf - etc usr; tar -cf - usr) >"$1"`: "a second tar follows",
 		`seq 1000 >"$1"`: "mount or unpack it",
 		`mkdir "$1"; tar -czf - etc usr | head -c 60 >"$1/rootfs.tar.gz"`:                         "rootfs.tar.gz",
-		`tar -cf "$1" --transform="s/x/$(printf %0256d 1)/" etc usr`:                              "no file on Linux can have the name",
-		`tar -cf "$1" --format=posix --pax-option=SCHILY.acl.access:=user:nosuchuser:r-- etc usr`: "--xattrs in place of --acls",
+		`tar -cf "$1" --transform="s/x/$(printf %0256d 1)/" etc usr`:                              "is not a valid file name on Linux",
+		`tar -cf "$1" --format=posix --pax-option=SCHILY.acl.access:=user:nosuchuser:r-- etc usr`: "--xattrs instead of --acls",
 	} {
 		file := filepath.Join(t.TempDir(), "source")
 		sh(t, source, command, file)

@@ -253,7 +253,7 @@ func selectObjects(value any, name string) (found []any) {
 var (
 	lineForSites = regexp.MustCompile(`(?:the site|is kept at) ([^\s;]+)[^;\n]*; run there: dominion ([^;\n]*)`)
 	// denials are the ways in which commands say that a machine does not exist.
-	denials = regexp.MustCompile(`unknown group|no node has|no node matches|knows no node|has no node|no machine|not enrolled|` +
+	denials = regexp.MustCompile(`unknown group|no node has|no node matches|knows no node|not found on the overlord|has no node|no machine|not enrolled|` +
 		`does not exist|no request for|(machine|group) \S+ not found|no group`)
 )
 

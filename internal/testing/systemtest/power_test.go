@@ -152,7 +152,7 @@ func TestFleetPowerCycleIsNeverSilent(t *testing.T) {
 	k.change(func() { k.on["n001"], k.refuses = true, func(string) bool { return true } })
 	s.root.run("node", "power", "cycle", "n001", "--yes-count", "1").exits(3).
 		prints("n001: failed: the power is off, and switching it on failed: ", "No supply.)"+next+"n001\n").
-		tells("1 may be left off")
+		tells("1 may still be powered off")
 	s.root.do(results).prints("No supply.)" + next + "n001")
 	s.root.do("events --open").prints("n001", "left-off")
 

@@ -188,7 +188,7 @@ func TestMissingCapsuleIsNamedOnlyIfThatIsCertain(t *testing.T) {
 	if got := missing(); len(got) > 0 {
 		t.Errorf("without the directory, missing are %q", got)
 	}
-	s.wantError("the list", s.request("Nodes", "*"), call.Internal, "open the state directory")
+	s.wantError("the list", s.request("Nodes", "*"), call.Internal, "open the provisioning state directory")
 }
 
 func (s *scene) putGroup(g store.Group) {
@@ -259,11 +259,11 @@ func TestPowerGivesEachNodeOneResult(t *testing.T) {
 	s := newScene(t)
 	s.add("n2", mac2, "")
 	streamed, err := s.streamPower(&apipb.StreamPowerRequest{Nodes: []string{"n1", "n1"}, Action: "status"})
-	if err != nil || len(streamed) != 1 || !strings.HasPrefix(streamed[0].Error, "it has no BMC") {
+	if err != nil || len(streamed) != 1 || !strings.HasPrefix(streamed[0].Error, "the node has no BMC") {
 		t.Errorf("the stream has %v, %v", streamed, err)
 	}
 	got := do(s, s.Power, &apipb.PowerRequest{Target: "n1", Action: "status"}).Nodes
-	if len(got) != 1 || !strings.HasPrefix(got[0].Error, "it has no BMC") {
+	if len(got) != 1 || !strings.HasPrefix(got[0].Error, "the node has no BMC") {
 		t.Errorf("without a deadline the answer has %v", got)
 	}
 }

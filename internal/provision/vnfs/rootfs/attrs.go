@@ -37,7 +37,7 @@ func (e *Entry) takeRecords(records map[string]string) error {
 			name, err := url.PathUnescape(name)
 			raw, err2 := base64.RawStdEncoding.DecodeString(strings.TrimRight(value, "="))
 			if err != nil || err2 != nil || strings.Contains(name, "\x00") {
-				return fmt.Errorf("the attribute %.80q is damaged", key)
+				return fmt.Errorf("the extended attribute %.80q is malformed", key)
 			}
 			e.setAttr(name, string(raw))
 		}
@@ -93,7 +93,7 @@ func (e *Entry) normalize() error {
 			e.Attrs[attrCapability] = c[:3] + "\x02" + c[4:20]
 		case len(c) == 24 && c[3] == 3, len(c) == 20 && c[3] == 2:
 		default:
-			return errors.New("its capabilities are damaged")
+			return errors.New("the file's capabilities are malformed")
 		}
 	}
 	for _, attr := range []string{attrACL, attrDefaultACL} {
@@ -133,7 +133,7 @@ func (e *Entry) setACL(attr string, rules []aclRule) error {
 	named := count[tagUser] + count[tagGroup]
 	if count[tagOwner] != 1 || count[tagOwnGroup] != 1 || count[tagOther] != 1 || count[tagMask] > 1 ||
 		named > 0 && count[tagMask] == 0 || len(rules) != 3+named+count[tagMask] {
-		return errors.New("its ACL is damaged")
+		return errors.New("the file's ACL is malformed")
 	}
 	if attr == attrACL {
 		group := perm[tagOwnGroup]
@@ -150,7 +150,7 @@ func (e *Entry) setACL(attr string, rules []aclRule) error {
 }
 
 // ErrUnknownName is wrapped when an ACL has a name for which no number is known.
-var ErrUnknownName = errors.New("its ID is unknown")
+var ErrUnknownName = errors.New("its numeric ID is unknown")
 
 // A Lookup returns the ID of a user or group. kind is "user" or "group".
 type Lookup func(kind, name string) (id uint32, ok bool)
@@ -194,7 +194,7 @@ func parseRule(text string, lookup Lookup) (r aclRule, err error) {
 	}
 	r.tag = map[string]uint16{"user": tagOwner, "group": tagOwnGroup, "mask": tagMask, "other": tagOther}[f[0]]
 	if len(f) < 3 || r.tag == 0 || strings.Trim(f[2], "rwx-") != "" || f[1] != "" && r.tag >= tagMask {
-		return r, fmt.Errorf("the rule %.80q of its ACL is damaged", text)
+		return r, fmt.Errorf("the ACL entry %.80q is malformed", text)
 	}
 	for i, letter := range "xwr" {
 		if strings.ContainsRune(f[2], letter) {
@@ -217,5 +217,5 @@ func parseRule(text string, lookup Lookup) (r aclRule, err error) {
 			return r, nil
 		}
 	}
-	return r, fmt.Errorf("its ACL names the %s %.80q, and %w", f[0], f[1], ErrUnknownName)
+	return r, fmt.Errorf("the file's ACL refers to the %s %.80q, but %w", f[0], f[1], ErrUnknownName)
 }

@@ -67,14 +67,14 @@ type Entry struct {
 func cleanName(name string) (string, error) {
 	clean := path.Clean(strings.TrimLeft(name, "/"))
 	if clean == ".." || strings.HasPrefix(clean, "../") {
-		return "", fmt.Errorf("the entry %.200q leads out of the tar", name)
+		return "", fmt.Errorf("the entry %.200q points outside the archive's root directory", name)
 	}
 	usable := len(clean) <= MaxPath && !strings.Contains(clean, "\x00")
 	for part := range strings.SplitSeq(clean, "/") {
 		usable = usable && len(part) <= maxName
 	}
 	if !usable {
-		return "", fmt.Errorf("no file on Linux can have the name %.80q (%d bytes)", name, len(name))
+		return "", fmt.Errorf("%.80q (%d bytes) is not a valid file name on Linux", name, len(name))
 	}
 	return clean, nil
 }
@@ -83,13 +83,13 @@ func cleanName(name string) (string, error) {
 func (e *Entry) check() error {
 	switch {
 	case e.Name == "." && e.Type != tar.TypeDir:
-		return errors.New("the top is not a directory")
+		return errors.New("the archive's root entry is not a directory")
 	case e.UID < 0 || e.GID < 0 || int64(e.UID) >= math.MaxUint32 || int64(e.GID) >= math.MaxUint32:
 		return fmt.Errorf("the owner %d:%d is out of range", e.UID, e.GID)
 	case e.Size < 0 || e.Size > maxSize:
 		return fmt.Errorf("the size %d is out of range", e.Size)
 	case e.Type == tar.TypeSymlink && (e.Link == "" || len(e.Link) > MaxPath):
-		return fmt.Errorf("the target of the link has %d bytes", len(e.Link))
+		return fmt.Errorf("the target of the symbolic link is empty or too long (%d bytes)", len(e.Link))
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 // Errors about a manifest. They are wrapped with details.
 var (
 	ErrManifest = errors.New(ManifestName + " is damaged, or in a newer format")
-	ErrMismatch = errors.New("it does not match " + ManifestName)
+	ErrMismatch = errors.New("the content does not match " + ManifestName)
 )
 
 // maxLine is the longest line of a manifest: 1 MiB of attributes, in hexadecimal digits and with quoted names.
@@ -48,7 +48,7 @@ func ReadSummary(r *bufio.Reader) (s Summary, err error) {
 		return s, fmt.Errorf("read %s: %w", ManifestName, err)
 	}
 	if _, err := fmt.Sscanf(string(line), summaryFormat, &s.Size, &s.SHA256, &s.Entries, &s.Data); err != nil || s.String() != string(line) {
-		return s, fmt.Errorf("%w: it begins with %.40q", ErrManifest, line)
+		return s, fmt.Errorf("%w: unexpected first line %.40q", ErrManifest, line)
 	}
 	return s, nil
 }
@@ -157,7 +157,7 @@ func (t *target) verify(ctx context.Context, manifest io.Reader, want Summary) e
 		return err
 	}
 	if got != want {
-		return errors.New("the capsule was replaced meanwhile")
+		return errors.New("the capsule was replaced while it was being unpacked")
 	}
 	lines, count := bufio.NewScanner(r), 0
 	for lines.Buffer(nil, maxLine); lines.Scan() && lines.Err() == nil; count++ {
@@ -177,7 +177,7 @@ func (t *target) verify(ctx context.Context, manifest io.Reader, want Summary) e
 		return fmt.Errorf("read %s: %w", ManifestName, err)
 	}
 	if count != want.Entries {
-		return fmt.Errorf("%w: it lists %d of %d entries", ErrManifest, count, want.Entries)
+		return fmt.Errorf("%w: the manifest lists %d entries instead of %d", ErrManifest, count, want.Entries)
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func unquoteName(quoted string) (string, error) {
 		name, err = cleanName(name)
 	}
 	if err != nil {
-		return "", fmt.Errorf("%w: %.80q is not a name", ErrManifest, quoted)
+		return "", fmt.Errorf("%w: %.80q is not a valid file name", ErrManifest, quoted)
 	}
 	return name, nil
 }
@@ -201,7 +201,7 @@ func (t *target) verifyEntry(name string, want []string) error {
 	if quoted, ok := strings.CutPrefix(want[0], keyHardLink); ok {
 		first, err := unquoteName(quoted)
 		if err == nil && !t.sameFile(name, first) {
-			err = fmt.Errorf("it is not a hard link to %.200q", first)
+			err = fmt.Errorf("expected a hard link to %.200q", first)
 		}
 		return err
 	}

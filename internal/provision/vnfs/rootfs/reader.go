@@ -69,7 +69,7 @@ func (t *tap) Read(p []byte) (int, error) {
 	t.pos += int64(n)
 	if t.recording {
 		if len(t.recorded) > maxHeaders {
-			return 0, errors.New("the headers of an entry are too long")
+			return 0, errors.New("the headers of a tar entry are too long")
 		}
 		t.recorded = append(t.recorded, p[:n]...)
 	}
@@ -238,7 +238,7 @@ func (r *Reader) atSwapFile() bool {
 	return bytes.HasSuffix(page, []byte("SWAPSPACE2"))
 }
 
-var errSparseMap = errors.New("its map of holes is damaged")
+var errSparseMap = errors.New("the sparse file map is malformed")
 
 // sparseMap returns the offsets and lengths of a sparse entry, in turns. raw holds the bytes that archive/tar has
 // read and accepted for this entry.
@@ -252,7 +252,7 @@ func sparseMap(h *tar.Header, raw []byte) (numbers []int64, sparse bool, err err
 	case major == "0" || major == "" && list != "":
 		numbers, err = decimals(strings.FieldsFunc(list, func(c rune) bool { return c == ',' }))
 	case major != "":
-		err = fmt.Errorf("it is sparse in the unknown format %.10q", major)
+		err = fmt.Errorf("unknown sparse file format %.10q", major)
 	default:
 		return nil, false, nil
 	}

@@ -15,7 +15,7 @@ import (
 type Inode struct{ Device, Number uint64 }
 
 // ErrSocket is the error of Stat for a socket, which belongs to a process and not to an image.
-var ErrSocket = errors.New("it is a socket")
+var ErrSocket = errors.New("the file is a socket")
 
 // Stat describes the file of that name in an open directory, without following a link. The entry has no Name.
 func Stat(dir *os.File, name string) (*Entry, Inode, error) {
@@ -98,7 +98,7 @@ func (e *Entry) readAttrs(file string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("list its extended attributes: %w", err)
+		return fmt.Errorf("list the file's extended attributes: %w", err)
 	}
 	for name := range strings.SplitSeq(strings.TrimSuffix(string(buf[:n]), "\x00"), "\x00") {
 		n, err := unix.Lgetxattr(file, name, buf)
@@ -106,7 +106,7 @@ func (e *Entry) readAttrs(file string) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("read its extended attribute %q: %w", name, err)
+			return fmt.Errorf("read the extended attribute %q: %w", name, err)
 		}
 		e.setAttr(name, string(buf[:n]))
 	}

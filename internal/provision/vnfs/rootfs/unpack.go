@@ -133,7 +133,7 @@ func (t *target) create(e *Entry, content io.Reader) error {
 		delete(t.dirs, e.Name)
 	}
 	if err := unix.Unlinkat(int(dir.Fd()), base, flags); err != nil {
-		return fmt.Errorf("remove the file in its place: %w", err)
+		return fmt.Errorf("remove the existing file: %w", err)
 	}
 	return t.createIn(dir, base, e, content)
 }
@@ -199,13 +199,13 @@ func (t *target) finishDir(e *Entry) error {
 func (t *target) setMetadata(f *os.File, e *Entry) error {
 	fd := int(f.Fd())
 	if err := unix.Fchown(fd, e.UID, e.GID); err != nil {
-		return fmt.Errorf("set its owner: %w", err)
+		return fmt.Errorf("set the file owner: %w", err)
 	}
 	if err := t.setAttrs(e, func(name string, value []byte) error { return unix.Fsetxattr(fd, name, value, 0) }); err != nil {
 		return err
 	}
 	if err := unix.Fchmod(fd, e.Mode); err != nil {
-		return fmt.Errorf("set its mode: %w", err)
+		return fmt.Errorf("set the file mode: %w", err)
 	}
 	return nil
 }
@@ -213,7 +213,7 @@ func (t *target) setMetadata(f *os.File, e *Entry) error {
 // setSpecialMetadata is for symbolic links, devices and pipes, which must not be opened.
 func (t *target) setSpecialMetadata(at int, base string, e *Entry) error {
 	if err := unix.Fchownat(at, base, e.UID, e.GID, unix.AT_SYMLINK_NOFOLLOW); err != nil {
-		return fmt.Errorf("set its owner: %w", err)
+		return fmt.Errorf("set the file owner: %w", err)
 	}
 	err := t.setAttrs(e, func(name string, value []byte) error {
 		return unix.Lsetxattr(fmt.Sprintf("/proc/self/fd/%d/%s", at, base), name, value, 0)
@@ -223,7 +223,7 @@ func (t *target) setSpecialMetadata(at int, base string, e *Entry) error {
 	}
 	if e.Type != tar.TypeSymlink {
 		if err := unix.Fchmodat(at, base, e.Mode, 0); err != nil {
-			return fmt.Errorf("set its mode: %w", err)
+			return fmt.Errorf("set the file mode: %w", err)
 		}
 	}
 	return setTime(at, base, e)
@@ -235,7 +235,7 @@ func setTime(at int, base string, e *Entry) error {
 		err = unix.UtimesNanoAt(at, base, []unix.Timespec{when, when}, unix.AT_SYMLINK_NOFOLLOW)
 	}
 	if err != nil {
-		return fmt.Errorf("set its time: %w", err)
+		return fmt.Errorf("set the modification time: %w", err)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (t *target) setAttrs(e *Entry, set func(name string, value []byte) error) e
 		switch err := set(name, []byte(value)); {
 		case err == nil:
 		case name == attrCapability || name == attrACL || name == attrDefaultACL || errors.Is(err, unix.EIO):
-			return fmt.Errorf("set its attribute %q: %w", name, err)
+			return fmt.Errorf("set the extended attribute %q: %w", name, err)
 		default:
 			t.lose(name, e.Name, err)
 		}
