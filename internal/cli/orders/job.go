@@ -31,7 +31,8 @@ and after a restart of the overlord. A job is "running" until it has finished,
 and then "done", "failed" or "cancelled". In a pipe and in JSON, a running job
 is "open", and a failed one is "incomplete".
 
-As ID, give the job's full id, or at least its first 6 or last 6 characters.`,
+As ID, use the job's full id, or at least its last 6 characters. Its beginning
+works too, but that is a time, which many jobs may share.`,
 		`  # List the jobs that are still running
   dominion job list --open
   # Follow a job
