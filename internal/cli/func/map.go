@@ -84,7 +84,7 @@ func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
 				a.Note("%s: %s: %s", funcBuildMap, file, c)
 			}
 		case !errors.Is(err, fs.ErrNotExist):
-			a.Note("%s: the old map could not be read, so the new one replaces it: %s",
+			a.Note("%s: the old map could not be read, so the fresh one replaces it: %s",
 				funcBuildMap, admin.WithoutMapAdvice(err.Error()))
 		}
 	}

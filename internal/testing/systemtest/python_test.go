@@ -109,7 +109,7 @@ func TestFleetFuncMapFile(t *testing.T) {
 	build("-a", fresh+"old:\n    'y': {}\n").tells("a_b")
 	build("", fresh)
 	os.WriteFile(lib+"/func/map", []byte("["), 0o644)
-	build("-a", fresh).tells("the new one replaces it")
+	build("-a", fresh).tells("the fresh one replaces it")
 }
 
 // A script reaches a machine that is newer than Func's file, and two fleets on one host never share a map.
