@@ -103,7 +103,7 @@ func guides() []page {
 		notes: map[string]note{
 			"apt":                     {first: func(_ *testing.T, r *reader) { r.boxes["dc1"].Kill() }},
 			"restore dominion.tar.gz": {by: "TestRestoreOnEmptyHost"},
-			"--identity":              {says: "The overlord dc1 is running"},
+			"--identity":              {says: "The overlord dc1 runs"},
 			"dominion recover\n": {
 				first:  moveServer,
 				before: "until sudo dominion status | grep -q '3 connected'; do sleep 0.2; done",

@@ -50,7 +50,7 @@ func TestRestoreOnEmptyHost(t *testing.T) {
 	web1.await("sudo test -s /var/lib/dominion/minion/revoked")
 	server.Kill()
 
-	spare.run(blockWith(t, "docs/operate/backup.md", "apt install"), "The overlord dc1 is running", "Next: dominion "+
+	spare.run(blockWith(t, "docs/operate/backup.md", "apt install"), "The overlord dc1 runs", "Next: dominion "+
 		"recover")
 	spare.run("for u in dominion-{overlord,backup.timer}; do systemctl is-enabled $u; systemctl is-active $u; done")
 	spare.exits(3, "sudo dominion status", "0 connected")

@@ -300,13 +300,12 @@ root key:
 				"epoch": m.GetEpoch(), "abandoned_size": m.GetAbandonedSize(), "restored_size": m.GetRestoredSize(), "done": m.GetDone(),
 			})
 		}
-		what := fmt.Sprintf("the checkpoint of %d records is abandoned, and the restored log of %d records "+
-			"continues as epoch %d",
+		what := fmt.Sprintf("checkpoint of %d records abandoned for the restored log of %d records: epoch %d",
 			m.GetAbandonedSize(), m.GetRestoredSize(), m.GetEpoch())
 		if m.GetDone() {
 			return a.Text("recovered: %s\n", what)
 		}
-		return a.Text("would be recovered: %s\nto proceed, run: dominion audit recover --confirm\n", what)
+		return a.Text("would be recovered: %s\nto do it: dominion audit recover --confirm\n", what)
 	})
 	cmd.Flags().BoolVar(&confirm, "confirm", false, "accept the restored log; without this flag, nothing is changed")
 	cmd.Flags().StringVar(&file, "token-file", "", "on a sub-overlord: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")

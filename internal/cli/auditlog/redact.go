@@ -85,7 +85,7 @@ func (a *app) redactSchedule(ctx context.Context, conn *client.Conn, name string
 			NotReached: m.GetNotReached(),
 		})
 	}
-	head := fmt.Sprintf("removed the command lines of the schedule %s and of %s; scheduled runs now keep no output\n",
+	head := fmt.Sprintf("removed the lines of the schedule %s and of %s; scheduled runs now keep no output\n",
 		name, phrase.Plural(int(runs), "run"))
 	return a.showRemoved(head, document.Redaction{
 		Details: m.GetDetails(), OutputBytes: m.GetOutputBytes(), Open: m.GetOpen(), NotReached: m.GetNotReached(),

@@ -107,7 +107,7 @@ func overlordLine(n *delegation.Node, silent string, plain bool) string {
 	case n.Problem != "":
 		s += "; " + n.Problem
 	case n.Life == delegation.Unasked && !plain:
-		s += "; not checked, copied from the previous map"
+		s += "; not asked, from the previous map"
 	default:
 		if _, count := countBelow(n); count > 0 {
 			s += fmt.Sprintf(", %d %s", count, silent)
@@ -144,7 +144,7 @@ func leafLines(nodes []delegation.Node, silent string, plain bool) []string {
 		case n.Problem != "":
 			state = n.Problem
 		case n.Life == delegation.Unasked && !plain:
-			state = "not checked, copied from the previous map"
+			state = "not asked, from the previous map"
 		}
 		byState[state] = append(byState[state], n.Name)
 	}

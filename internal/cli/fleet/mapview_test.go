@@ -81,10 +81,10 @@ Found in several places; see dominion map route:
 │   ├── rack2: 0 machines
 │   └── mail1
 ├── dc2: silent, no answer within 1m0s; 2 machines, from the previous map
-│   └── old[1,2] (2): not checked, copied from the previous map
+│   └── old[1,2] (2): not asked, from the previous map
 ├── dc3: 0 machines; not queried: a map can have at most 64 levels
-├── dc4: 1 machine; not checked, copied from the previous map
-│   └── db1: not checked, copied from the previous map
+├── dc4: 1 machine; not asked, from the previous map
+│   └── db1: not asked, from the previous map
 └── top-1
 
 Not routed, because machines with different keys share the name:

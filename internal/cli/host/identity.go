@@ -53,7 +53,7 @@ enrols the machine again:
 			if a.Output != cli.OutText {
 				return a.Document(map[string]string{"state": state, "former_name": former})
 			}
-			return a.Text("%s no longer contains an identity; the agent enrols at its next start\n", state)
+			return a.Text("%s has no identity now; the agent enrols at its next start\n", state)
 		}),
 	}
 	cmd.Flags().StringVar(&a.State, "state", "", "state `DIR` of the agent (or DOMINION_STATE; default /var/lib/dominion/minion)")

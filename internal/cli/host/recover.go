@@ -218,7 +218,7 @@ func (a *app) showRecovery(m *apipb.RecoverResponse, confirmation string) error 
 			"lost: %d",
 			l.RestoredSize, l.Epoch, l.AbandonedSize-min(l.RestoredSize, l.AbandonedSize))})
 	}
-	last := "nothing was done; to proceed, run: " + ui.EscapeLine(confirmation)
+	last := "nothing was done; to do it: " + ui.EscapeLine(confirmation)
 	if m.Done {
 		last = "recovered"
 	} else if len(t) == 0 {

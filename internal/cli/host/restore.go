@@ -242,7 +242,7 @@ func (a *app) showRestore(doc restoreDoc, managed bool) error {
 	if doc.AsideSchema != "" {
 		t = append(t, []string{"old tables", "in the schema " + doc.AsideSchema})
 	}
-	end := "The overlord " + doc.Backup.Name + " is running."
+	end := "The overlord " + doc.Backup.Name + " runs."
 	if !doc.Started {
 		end = "No service was started. Start the overlord with:\n\n  " + ui.EscapeLine(doc.Start) + "\n"
 	}

@@ -32,7 +32,7 @@ import (
 const setupTokenFile = "setup.token"
 
 const setupOverlordEnd = `
-The overlord %s is running.
+The overlord %s runs.
 
 %s
 
@@ -251,7 +251,7 @@ func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string
 		if err := setup.WriteSecret(file, made.Msg.GetToken()); err != nil {
 			return "", err
 		}
-		s.did("created the join token %s", made.Msg.GetInfo().GetId())
+		s.did("made the join token %s", made.Msg.GetInfo().GetId())
 	}
 	secret, err := s.a.ReadToken(file)
 	if err != nil {

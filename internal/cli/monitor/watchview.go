@@ -149,7 +149,8 @@ func (v *watchView) draw(last bool) error {
 			silent[r.failed] = append(silent[r.failed], r.machine)
 		case r.sample == nil:
 		case late && !last:
-			silent["not responding"] = append(silent["not responding"], r.machine)
+			state := v.a.Wording().State("silent")
+			silent[state] = append(silent[state], r.machine)
 		default:
 			live = append(live, r)
 		}

@@ -69,7 +69,7 @@ func (d *Report) String() string {
 			phrase.Plural(d.Earlier, "result"), ui.EscapeLine(d.Replaced))
 	}
 	if d.Silent != "" {
-		b.WriteString("; offline, so not compared: " + ui.EscapeLine(d.Silent))
+		b.WriteString("; not connected, so not compared: " + ui.EscapeLine(d.Silent))
 	}
 	b.WriteByte('\n')
 	if d.Subs != "" {

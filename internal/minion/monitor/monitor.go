@@ -133,7 +133,7 @@ func (s *sharedRules) take(overlord string, args []byte) error {
 		return err
 	}
 	if len(list) > maxDocuments {
-		return call.Errorf(call.Invalid, "received rules for %d groups; the limit is %d", len(list), maxDocuments)
+		return call.Errorf(call.Invalid, "rules of %d groups; at most %d are allowed", len(list), maxDocuments)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

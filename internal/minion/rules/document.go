@@ -124,11 +124,11 @@ func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
 		return o, err
 	}
 	if o.Signer, err = trust.VerifyRaw([][]byte{s.Cert}, time.Time{}); err != nil {
-		return o, fmt.Errorf("verify the signer of the rules: %w", err)
+		return o, fmt.Errorf("the signer of the rules: %w", err)
 	}
 	key, ok := o.Signer.Leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok || o.Signer.Identity.Role != pki.Operator || !ecdsa.VerifyASN1(key, s.sum(), s.Signature) {
-		return o, errors.New("the rules do not have a valid operator signature")
+		return o, errors.New("no operator has signed the rules")
 	}
 	if o, err = OpenDraft(s.Body, o.Signer); err != nil {
 		return o, err

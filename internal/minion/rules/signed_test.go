@@ -39,8 +39,8 @@ func TestOnlyAnOperatorsDocumentOpens(t *testing.T) {
 		signed Signed
 		want   string
 	}{
-		{changed, "valid operator signature"},
-		{sign(pki.Overlord, Document{Group: "web"}), "valid operator signature"},
+		{changed, "no operator has signed"},
+		{sign(pki.Overlord, Document{Group: "web"}), "no operator has signed"},
 		{unknown, "the signer of the rules"},
 		{noise, "read the rules"},
 		{sign(pki.Operator, Document{Group: "../web"}), "is not a valid group"},

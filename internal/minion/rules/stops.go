@@ -38,8 +38,7 @@ func ParseStops(args []byte) (*Stops, error) {
 
 	s := new(Stops)
 	if err := json.Unmarshal(args, s); err != nil || s.Versions == nil || len(s.Versions) > maxStops {
-		return nil, call.Errorf(call.Invalid, "malformed request: expected a list of rules, or a valid request to "+
-			"stop rules")
+		return nil, call.Errorf(call.Invalid, "the rules are no list, and no valid stops")
 	}
 	return s, nil
 }

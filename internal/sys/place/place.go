@@ -19,10 +19,11 @@ const (
 	maxLinks = 40   // followed in one path
 )
 
-// Reasons for a refusal. Errors of this package are *fs.PathError or wrap one.
+// Reasons for a refusal. Errors of this package are *fs.PathError or wrap one. Their texts become values of
+// the inventory of tracked files, so other words would show as a change there.
 var (
-	ErrLink = errors.New("refusing to follow a symbolic link: the link or a parent directory belongs to another " +
-		"user or is writable by others")
+	ErrLink = errors.New("a symbolic link that is not followed: it, or a directory above it, belongs to another " +
+		"user or can be written by others")
 	ErrKind = errors.New("not a regular file")
 	ErrPath = errors.New("not an absolute path, or too long (the limit is 4095 bytes, and 255 per component)")
 )
@@ -192,14 +193,14 @@ func (w *walk) all() (base string, err error) {
 		case last && (err != nil || info.Mode()&fs.ModeSymlink == 0):
 			return name, nil // the caller gets any error when it opens the name
 		case err != nil:
-			return "", &fs.PathError{Op: "cannot access", Path: w.where(name), Err: fileop.Cause(err)}
+			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: fileop.Cause(err)}
 		case info.Mode()&fs.ModeSymlink != 0:
 			err = w.link(name, info)
 		default:
 			err = w.enter(name, info)
 		}
 		if err != nil {
-			return "", &fs.PathError{Op: "cannot access", Path: w.where(name), Err: fileop.Cause(err)}
+			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: fileop.Cause(err)}
 		}
 	}
 }
@@ -251,7 +252,7 @@ func (w *walk) link(name string, info fs.FileInfo) error {
 		if !path.IsAbs(target) {
 			target = w.where(target)
 		}
-		return fmt.Errorf("%w; the link points to %.256q", ErrLink, target)
+		return fmt.Errorf("%w; it leads to %.256q", ErrLink, target)
 	}
 	if w.links++; w.links > maxLinks {
 		return syscall.ELOOP

@@ -66,7 +66,7 @@ func fileContentRows() []row {
 			given: `mkdir v1; ln -s v1 current; chown -h nobody current`,
 			call:  `file.write /opt/row/current/f new`,
 			want:  refused,
-			says:  `the link points to \"/opt/row/v1\"`,
+			says:  `it leads to \"/opt/row/v1\"`,
 			guard: true,
 		},
 		{

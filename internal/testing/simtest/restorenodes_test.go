@@ -245,7 +245,7 @@ func checkRelease(s *site, servers *installations, confirm string) {
 	db2.wantAnswer("is held")
 	unknown.wantAnswer("waiting for approval")
 	diskless.wantAnswer("is provisioned")
-	s.root.do("recover").prints("db[1,2] held", "provision.approve suspended").lacks("to proceed")
+	s.root.do("recover").prints("db[1,2] held", "provision.approve suspended").lacks("to do it")
 	s.root.do("status").prints("db[1,2] held", "provision.approve suspended")
 
 	s.root.typeAdvice(confirmed, `recover --confirm --keep \S+`).prints("provision.approve kept", "recovered")

@@ -123,7 +123,7 @@ func TestFleetMap(t *testing.T) {
 	top.root.run("map", "build", "-a").exits(0).tells("dc1/rack1: connection lost").prints("1 silent")
 	top.wantMap("appended", wholeMap)
 	top.root.run("map", "show").exits(0).prints("rack1: silent, connection lost", "; 2 machines, from the "+
-		"previous map", "rack1-[1,2] (2): not checked, copied from the previous map")
+		"previous map", "rack1-[1,2] (2): not asked, from the previous map")
 	top.root.run("map", "build").exits(0)
 	top.wantMap("a fresh one", strings.Replace(wholeMap, "rack1:\n        rack1-1: {}\n        rack1-2: {}\n", "rack1: {}\n", 1))
 	top.root.run("map", "build", "-o").exits(0)

@@ -2,6 +2,7 @@ package phrase
 
 import (
 	"fmt"
+	"strings"
 
 	"dominion/call"
 	"dominion/rollout"
@@ -48,10 +49,13 @@ func failuresText(now *rollout.Progress) string {
 }
 
 // Counts returns the counts as text, in the words of JSON.
-func Counts(c call.Counts) string { return ForScripts.Counts(c) }
+func Counts(c call.Counts) string {
+	return fmt.Sprintf("%d targeted: %d answered, %d failed, %d unreachable, %d skipped",
+		c.Targeted, c.Answered, c.Failed, c.Unreachable, c.Skipped)
+}
 
 // Counts returns the counts as text.
 func (w Wording) Counts(c call.Counts) string {
-	return fmt.Sprintf("%d targeted: %d %s, %d failed, %d %s, %d skipped",
-		c.Targeted, c.Answered, w.State("answered"), c.Failed, c.Unreachable, w.State("unreachable"), c.Skipped)
+	states := strings.NewReplacer("answered", w.State("answered"), "unreachable", w.State("unreachable"))
+	return states.Replace(Counts(c))
 }

@@ -129,7 +129,7 @@ func (p *provisioning) proven(r *http.Request) {
 // nodePeer verifies a connection's certificate and returns the name of our minion that it belongs to.
 func (ns *Service) nodePeer(r *http.Request) (string, error) {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
-		return "", errors.New("no client certificate was presented")
+		return "", errors.New("without a certificate")
 	}
 	id, err := pki.IdentityOf(r.TLS.PeerCertificates[0])
 	if err != nil {

@@ -124,7 +124,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 func (k *Keeper) openAll(raw []byte) (docs []rules.Opened, err error) {
 	var list []rules.Signed
 	if err := json.Unmarshal(raw, &list); err != nil || len(list) > call.MaxHops*maxRuleGroups {
-		return nil, call.Errorf(call.Invalid, "the list of rules is malformed or too long")
+		return nil, call.Errorf(call.Invalid, "the rules are no list, or too many")
 	}
 	docs = make([]rules.Opened, len(list))
 	for i, s := range list {

@@ -42,7 +42,7 @@ func (ac *Control) limitsForSubs() session.PolicyLimits {
 func (ac *Control) useLimits(text []byte) error {
 	var above session.PolicyLimits
 	if err := json.Unmarshal(text, &above); err != nil {
-		return call.Errorf(call.Invalid, "the policy limits from the parent are invalid: %v", err)
+		return call.Errorf(call.Invalid, "the limits of the parent: %v", err)
 	}
 	ac.limits.above.Store(above)
 	return nil
