@@ -192,6 +192,8 @@ func (w *walk) all() (base string, err error) {
 		switch {
 		case last && (err != nil || info.Mode()&fs.ModeSymlink == 0):
 			return name, nil // the caller gets any error when it opens the name
+		case errors.Is(err, fs.ErrNotExist): // No inventory has this text.
+			return "", &fs.PathError{Op: "cannot access", Path: w.where(name), Err: fileop.Cause(err)}
 		case err != nil:
 			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: fileop.Cause(err)}
 		case info.Mode()&fs.ModeSymlink != 0:
