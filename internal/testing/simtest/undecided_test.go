@@ -98,7 +98,7 @@ func TestScheduleDoesNotCallItsOwnMachineUnreached(t *testing.T) {
 		east, _ := startLiveTree(top)
 		top.enrol("web1")
 		east.enrol("web1")
-		top.root.do("schedule set often web1 --every 1h -- true").neverTells("not reached")
+		top.root.do("schedule set often web1 --every 1h -- true").neverTells("not reached", "be notified")
 	})
 }
 

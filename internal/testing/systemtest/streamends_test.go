@@ -122,7 +122,7 @@ func TestFleetFirstContactOnAFullDisk(t *testing.T) {
 		mount -t tmpfs -o size=256k,mode=700 tmpfs "$0"; cp -a "$HOME/.config" "$0"
 		head -c 262144 /dev/zero >"$0/filler" || :
 		HOME=$0 XDG_CONFIG_HOME=$0/.config exec dominion connect "$1"' "$0" "$1"`, disk, "m01:"+echoServer(t))
-	if c.exits(1).tells("dominion connect", "no space left"); strings.Contains(c.err.String(), "posing") {
+	if c.exits(1).tells("dominion connect", "no space left"); strings.Contains(c.err.String(), "impersonating") {
 		t.Errorf("a full disk is reported as an attack: %s", c.err)
 	}
 }
