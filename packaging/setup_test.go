@@ -75,7 +75,7 @@ func TestMistakes(t *testing.T) {
 	web.exits(22, "curl -fsSk https://192.0.2.1:8443/install/dominion-linux-amd64", "403")
 	web.exits(1, server.line("sudo dominion token create --install --for 1ms"), "expired", "token create --install")
 	web.exits(1, server.line("sudo dominion token create --install --network 10.0.0.0/8"), "192.0.2.2")
-	web.exits(1, strings.Replace(line, "sudo sh", "sh", 1), "needs root")
+	web.exits(1, strings.Replace(line, "sudo sh", "sh", 1), "must run as root")
 	web.exits(1, strings.Replace(line, "sudo sh", "sudo linux32 sh", 1), "has no program for", "/usr/local/lib/dominion/dominion-linux-")
 	web.run(`test -z "$(ls -A /usr/local/bin)"`)
 	server.run("echo 'echo the other one' >other; sudo install -D other /usr/local/lib/dominion/dominion-linux-$(linux32 uname -m)")
