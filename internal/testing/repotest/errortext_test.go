@@ -206,8 +206,9 @@ func TestSearchedWordsAreStillWritten(t *testing.T) {
 			"|away since ", "|not connected since ", "|its connection just ended|", "|the connection ended: ",
 			"|its certificate expired ",
 		},
-		"internal/work/job/":  {"|it did not connect before "},
-		"internal/wire/dial/": {" stands by|"},
+		"internal/work/job/":                   {"|it did not connect before "},
+		"internal/overlord/lifecycle/removal/": {"|%q of role "},
+		"internal/wire/dial/":                  {" stands by|"},
 		"internal/wire/enrol/": {
 			"|serial %s, key %s, until %s, by %s|", "|serial %s, key %s, until %s|",
 		},

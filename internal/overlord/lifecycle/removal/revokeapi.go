@@ -27,7 +27,7 @@ func (rm *Remover) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	role, asked := cmp.Or(pki.Role(r.Msg.Role), pki.Minion), cmp.Or(r.Msg.DryRunName, r.Msg.Name)
 	name, err := input.Name(asked)
 	if err != nil || !role.Valid() {
-		return nil, call.Errorf(call.Invalid, "%q with role %q is not a valid identity", asked, role)
+		return nil, call.Errorf(call.Invalid, "%q of role %q is not a valid identity", asked, role)
 	}
 	if role == pki.Minion && r.Msg.Forget && rm.isDeepOverlord(name) {
 		role = pki.Overlord
