@@ -115,7 +115,7 @@ func TestResolutionIsChecked(t *testing.T) {
 		{"an excluded machine of a group", "@web", client.Options{Exclude: "web2"}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.Internal, "excludes"},
 		{"more than the limit", "web*", client.Options{Limit: 1}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.TooMany, "limit is 1"},
 		{"nothing", "rack9-*", client.Options{}, &apipb.ResolveResponse{}, call.NoMatch, `no machine matches "rack9-*"`},
-		{"no list", "web*", client.Options{}, &apipb.ResolveResponse{Names: "web[1-"}, call.Internal, "invalid list " +
+		{"no list", "web*", client.Options{}, &apipb.ResolveResponse{Names: "web[1-"}, call.Internal, "not a list " +
 			"of machines"},
 		{"claims a group", "web*", client.Options{}, &apipb.ResolveResponse{Names: "db1", UsesGroups: true}, call.Internal, `"db1"`},
 	} {
@@ -221,7 +221,7 @@ func TestJobsThatDoNotAddUp(t *testing.T) {
 			"{}")}, nil, "already answered"},
 		{"a foreign machine", []*apipb.CallEvent{accepted(), group("db1", call.OK, "", "{}")}, nil, `"db1"`},
 		{"names that are none",
-			[]*apipb.CallEvent{accepted(), {Event: &apipb.CallEvent_Results{Results: &apipb.ResultGroup{Names: "web[1-"}}}}, nil, "invalid list of machines"},
+			[]*apipb.CallEvent{accepted(), {Event: &apipb.CallEvent_Results{Results: &apipb.ResultGroup{Names: "web[1-"}}}}, nil, "not a list of machines"},
 		{"output of a machine that is none", []*apipb.CallEvent{accepted(), live("web1\x1b[2J", "stdout")}, nil, `"web1\x1b[2J"`},
 		{"output of a foreign machine", []*apipb.CallEvent{accepted(), live("db1", "stdout")}, nil, `"db1"`},
 		{"a foreign stream", []*apipb.CallEvent{accepted(), live("web1", "stdlog")}, nil, `"stdlog"`},

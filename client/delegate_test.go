@@ -88,7 +88,7 @@ func TestDelegateIsChecked(t *testing.T) {
 		{"a machine too many", client.Options{}, &apipb.ResolveResponse{Names: "db1"}, call.Internal, `"db1"`},
 		{"a foreign conflict", client.Options{}, &apipb.ResolveResponse{Names: "web1", Conflicts: "db1"}, call.Internal, `"db1"`},
 		{"no list of the silent", client.Options{}, &apipb.ResolveResponse{Names: "web1",
-			Silent: "["}, call.Internal, "invalid list of machines"},
+			Silent: "["}, call.Internal, "not a list of machines"},
 		{"nobody", client.Options{}, &apipb.ResolveResponse{}, call.NoMatch, `no machine of the map matches "web*"`},
 		{"no map", client.Options{MapFile: file("none", "- web1\n")}, nil, call.Invalid, "line 1"},
 		{"no file", client.Options{MapFile: filepath.Join(dir, "nosuch")}, nil, call.Internal, "nosuch"},

@@ -149,7 +149,7 @@ func TestNarrowed(t *testing.T) {
 		},
 		{name: "a sample that is none", target: "*", opt: client.Options{Sample: client.Sample{Count: -1}}, code: call.Invalid, words: "sample"},
 		{name: "no list", target: "*", opt: client.Options{Where: "true"}, says: &apipb.ResolveResponse{Names: "web1",
-			Unjudged: "x["}, code: call.Internal, words: "invalid list of machines"},
+			Unjudged: "x["}, code: call.Internal, words: "not a list of machines"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake(t)

@@ -126,7 +126,7 @@ func TestParseErrors(t *testing.T) {
 		{"control", "a: {}\n\x00", "line 2: the character U+0000"},
 		{"another line end", "a: {} # \u2028b: {}\n", "line 1: the character U+2028"},
 		{"CR alone", "a: {}\rb: {}\n", "line 1: the character U+000D"},
-		{"tilde as a name", "~: {}\n", `line 1: "~" is not`},
+		{"tilde as a name", "~: {}\n", `line 1: unexpected "~"; expected a mapping`},
 		{"tilde as a deeper name", "a:\n  ~: {}\n", `line 2: "~" is not a valid machine name`},
 		{"tilde as a name in braces", "{~: {}}\n", `line 1: unexpected "~"`},
 		{"word with a comment stuck to it", "a: {}#x\n", "line 1: a space is missing before"},

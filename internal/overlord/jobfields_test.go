@@ -28,6 +28,7 @@ import (
 var notKept = map[string]string{
 	"Stream":    "live output goes to the order's sender, whose connection has ended",
 	"Scope":     "it is built from Whom",
+	"Like":      "it only saves building the tree of Names again",
 	"Clashing":  "it only words the results of unknown names, which are stored first",
 	"Undecided": "it only words the results of unknown names, which are stored first",
 	"Refused":   "the refusals are stored as stops, which outlive the job",
@@ -40,6 +41,7 @@ var notPassedOn = map[string]string{
 	"Part":      "only a sub-overlord has a part of an order",
 	"Via":       "each hop adds its name",
 	"Scope":     "it is built from Whom",
+	"Like":      "it only lets the parts of an order share the tree of Names",
 	"Unknown":   "the operator's overlord reports these names",
 	"Clashing":  "it is a part of Unknown",
 	"Undecided": "it is a part of Unknown",

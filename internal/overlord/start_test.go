@@ -102,11 +102,11 @@ func TestStartRefusesWhatIsNotItsOwn(t *testing.T) {
 	base, taken := freshConfig(t), listenOnLoopback(t).Addr().String()
 	must(t, startAndStop(t.Context(), base))
 	for want, change := range map[string]func(*settings.Config){
-		"create state directory":   func(c *settings.Config) { c.State = filepath.Join(c.State, statedir.TLSKey) },
-		`cannot become "other"`:    func(c *settings.Config) { c.Name = "other" },
-		"listen for agents":        func(c *settings.Config) { c.Listen = taken },
-		"listen for booting nodes": func(c *settings.Config) { c.Provision.Enabled, c.Provision.Listen = true, taken },
-		"API clients: listen":      func(c *settings.Config) { c.Listen, c.Store = taken, "postgres://"+taken+"/none" },
+		"create state directory":       func(c *settings.Config) { c.State = filepath.Join(c.State, statedir.TLSKey) },
+		`cannot be renamed to "other"`: func(c *settings.Config) { c.Name = "other" },
+		"listen for agents":            func(c *settings.Config) { c.Listen = taken },
+		"listen for booting nodes":     func(c *settings.Config) { c.Provision.Enabled, c.Provision.Listen = true, taken },
+		"API clients: listen":          func(c *settings.Config) { c.Listen, c.Store = taken, "postgres://"+taken+"/none" },
 	} {
 		cfg := base
 		change(&cfg)

@@ -36,7 +36,7 @@ func TestOnlyANewBootWithItsOwnAgentIsAReimage(t *testing.T) {
 		"in its second attempt": {func(s *Status) {
 			s.Nonce, s.AgentBirth = Nonce{Created: at(12)}, time.Time{}
 			s.Node.Failures, s.Node.FailureReason = 1, "panic"
-		}, "has failed: panic"},
+		}, "boot failed: panic"},
 	} {
 		s := Status{
 			Node: Node{VNFS: "v2"}, Booted: Booted{Kernel: "v2", Image: "v2"}, AgentBirth: at(13),

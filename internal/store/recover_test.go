@@ -58,7 +58,7 @@ func TestRollBack(t *testing.T) {
 	restore(t, path, backup)
 	opt.Outside = storetest.Outside(k.Note())
 	db = path.Open(t, opt)
-	if got := db.AuditProblem(); !strings.Contains(got, "has 310 records") || !strings.Contains(got, "counts 317") {
+	if got := db.AuditProblem(); !strings.Contains(got, "has 310 records") || !strings.Contains(got, "covers 317") {
 		t.Errorf("AuditProblem = %q; want it to name 310 and 317", got)
 	}
 	if err := db.Update(t.Context(), note); call.CodeOf(err) != call.Unavailable {

@@ -77,7 +77,7 @@ func TestInterruptedRemovalFinishesItsBatchAndNamesTheRest(t *testing.T) {
 }
 
 func TestRemovalPlanRefusesOldAndLyingOverlords(t *testing.T) {
-	for level, want := range map[uint32]string{removalLevel - 1: "too old", removalLevel: "names db1"} {
+	for level, want := range map[uint32]string{removalLevel - 1: "too old", removalLevel: "not in the target: db1"} {
 		lie := func(context.Context, string) (string, error) { return "db1,web1", nil }
 		o := &removingOverlord{level: level, remove: lie}
 		_, err := Remover{Conn: o.connect()}.Plan(t.Context(), []string{"web1"})

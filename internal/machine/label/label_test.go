@@ -19,7 +19,7 @@ func TestBadLabelsAreRefusedWithTheirReason(t *testing.T) {
 		"in=a":    "reserved word in conditions",
 		"a=1|a=2": "two values", "a= b": "with a space", "a=b\nc": "invisible", "a=\u202eb": "invisible",
 		"a=\xff":      "UTF-8",
-		"k" + longest: "64 bytes", longest + "v": "256 bytes", strings.Join(many, "|"): "65 labels",
+		"k" + longest: "64 bytes", longest + "v": "256 bytes", strings.Join(many, "|"): "too many labels: 65",
 	} {
 		if _, err := label.Parse(strings.Split(words, "|")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Parse(%.40q) = %v; want %q", words, err, want)

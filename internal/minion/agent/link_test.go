@@ -37,7 +37,7 @@ func TestPeerMustBeAnOverlordUnderTheRoot(t *testing.T) {
 	WantError(t, verify(f.Operator(t, "dc1").Cert), "operator/dc1 is not an overlord")
 	WantError(t, verify(NewFleet(t).Overlord.Leaf), pki.ErrUntrusted.Error())
 	near, _ := net.Pipe()
-	WantError(t, a.Serve(t.Context(), tls.Client(near, new(tls.Config))), "make session")
+	WantError(t, a.Serve(t.Context(), tls.Client(near, new(tls.Config))), "create the session")
 }
 
 func TestRevokedOverlordsHelloChangesNothing(t *testing.T) {

@@ -72,7 +72,7 @@ func wrongOrders(t *testing.T, f *Fleet, revoked OperatorKey) []wrongOrder {
 		{name: "revoked operator", draft: Draft{By: revoked}, code: call.Revoked, says: "left"},
 		{name: "argument byte changed", draft: Draft{Method: "test.echo", Args: `{"text":"a"}`}, change: func(c *fleetpb.Call) { c.Args[9] ^= 1 }, code: call.BadOrder, says: "arguments"},
 		{name: "salt changed", change: func(c *fleetpb.Call) { c.Salt[0] ^= 1 }, code: call.BadOrder, says: "arguments"},
-		{name: "for other machines", draft: Draft{Names: []string{"web2", "web3"}}, code: call.BadOrder, says: `"web1" is not among`},
+		{name: "for other machines", draft: Draft{Names: []string{"web2", "web3"}}, code: call.BadOrder, says: `"web1" is not one of`},
 		{name: "another machine's place",
 			change: func(c *fleetpb.Call) { c.LeafIndex ^= 1 }, code: call.BadOrder, says: "not one of"},
 		{name: "a place beyond all", change: func(c *fleetpb.Call) { c.LeafIndex = 1 << 63 }, code: call.BadOrder},

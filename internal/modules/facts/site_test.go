@@ -24,7 +24,7 @@ func TestBadFileCostsNoOtherFact(t *testing.T) {
 		{name: "raid.bak", text: "old"},
 		{name: "rack~", text: "old"},
 		{name: "rack.txt", text: "b", problem: "this fact is already defined by rack"},
-		{name: "My-Fact", problem: "write my_fact"},
+		{name: "My-Fact", problem: "use my_fact"},
 		{name: "hangs", text: "#!/bin/sh\nsleep 600", mode: 0o755, problem: "did not finish within 3s"},
 		{name: "fails", text: "#!/bin/sh\necho ok; echo no card >&2; exit 3", mode: 0o755, problem: "exit 3: no card"},
 		{name: "source", text: "#!/bin/sh\necho ok", problem: "chmod +x"},

@@ -77,7 +77,7 @@ func TestCycleReadsResetTypesFirst(t *testing.T) {
 		"ForceOn":         {`"ForceOn", "ForceOff"`, "ForceOn", "off on", ""},
 		"no list":         {"", "ForceOn", "off on", ""},
 		"only PowerCycle": {`"PowerCycle", "ForceOff"`, "PowerCycle", "off on", ""},
-		"no way back":     {`"ForceOff", "Nmi"`, "", "", "it allows only ForceOff, Nmi; nothing was switched"},
+		"no way back":     {`"ForceOff", "Nmi"`, "", "", "it allows only the reset types ForceOff, Nmi; nothing was switched"},
 	} {
 		for how, reset := range map[string]string{
 			"inline":     `"ResetType@Redfish.AllowableValues": [` + x.types + `]`,

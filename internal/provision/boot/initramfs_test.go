@@ -146,7 +146,8 @@ func TestWriteRefuses(t *testing.T) {
 		"another kernel's file": {tree{driver: ko(t, "vermagic=5.10 SMP")}, nil, "built for kernel 5.10"},
 		"a missing dependency": {
 			tree{"M/kernel/net/core/failover.ko.gz": ""},
-			func(i *Initramfs) { i.Extra = []string{"virtio_net"} }, "virtio_net: net_failover: the module failover is needed",
+			func(i *Initramfs) { i.Extra = []string{"virtio_net"} },
+			"virtio_net: net_failover: the module failover is required",
 		},
 	} {
 		i := partsOf(t, stockKernel(t).with(tt.files).write(t, "lib"))

@@ -120,7 +120,7 @@ func TestRefusals(t *testing.T) {
 		a + " n1 10.0.0.256":                                        `a:1: "10.0.0.256" is not an IPv4 address`,
 		a + " n1 fd00::1":                                           "works over IPv4 only",
 		a + " n1 web":                                               "use CSV with a header",
-		a + " n_1":                                                  `"n_1" holds "_"`,
+		a + " n_1":                                                  `"n_1" is not a valid machine name: it contains "_"`,
 		a + " n1\f" + a + " n2":                                     "b:1: the MAC address " + a + " also belongs to n1 in a:1",
 		a + " n1 10.0.0.1\n" + a + " n1 10.0.0.2":                   "has two IP addresses",
 		"10.0.0.1 n1":                                               "also specify a file such as /etc/ethers",

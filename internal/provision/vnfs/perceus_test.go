@@ -50,7 +50,8 @@ func TestExportedPerceusCapsuleKeepsItsImageOrWarns(t *testing.T) {
 		}
 
 		isSame := read(t, dir, "vnfs/a/vnfs.img") == read(t, dir, "vnfs/b/vnfs.img")
-		if hasWarning := strings.Contains(notes, "lost owners"); hasWarning != wantWarning || isSame == wantWarning {
+		hasWarning := strings.Contains(notes, "lost its file owners")
+		if hasWarning != wantWarning || isSame == wantWarning {
 			t.Errorf("with the image %q, the copy has the same one: %t; the notes are %q", image, isSame, notes)
 		}
 	}

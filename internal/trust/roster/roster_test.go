@@ -41,7 +41,7 @@ func TestMistakesAreRefusedWithTheirReason(t *testing.T) {
 		{"{ops: [alice, bob]}", "{ops: &a [alice], all: *a}", "expected a string"},
 		{"'db*'", "'@other'", "groups are not allowed"},
 		{"'@db'", "'@prod'", "no group @prod"},
-		{"'ops,dba'", "opps", "no team"},
+		{"'ops,dba'", "opps", `"opps", which is not a team`},
 		{"'@look'", "'@read-only'", "use @look instead of @read-only"},
 		{"approvals: 2", "approvals: 9", "from 0 to 8"},
 		{"approvals: 2", `when: 'labels.env == "a"'`, "cannot use labels"},

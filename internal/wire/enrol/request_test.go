@@ -75,8 +75,8 @@ func TestRequestRefusesMalformed(t *testing.T) {
 		{"an unknown role", enrol.Request{CSR: good, Role: "king"}, call.Invalid, "not a valid role"},
 		{"an overlord", enrol.Request{CSR: csr(t, "overlord/dc2", newKey(t)), Role: "overlord"}, call.Invalid, "issuing CA and a log key"},
 		{"a minion with what overlords ask", enrol.Request{CSR: good, Role: "minion", Overlord: &pki.OverlordRequest{}}, call.Invalid, "only an overlord"},
-		{"an overlord as minion", enrol.Request{CSR: csr(t, "overlord/dc2", newKey(t)), Role: "minion"}, call.Invalid, "says minion"},
-		{"another role than the CSR's", enrol.Request{CSR: good, Role: "operator"}, call.Invalid, "says operator"},
+		{"an overlord as minion", enrol.Request{CSR: csr(t, "overlord/dc2", newKey(t)), Role: "minion"}, call.Invalid, "the request is for the role minion"},
+		{"another role than the CSR's", enrol.Request{CSR: good, Role: "operator"}, call.Invalid, "the request is for the role operator"},
 		{"a short token", enrol.Request{CSR: good, Role: "minion", Token: "abc"}, call.Denied, "not known"},
 		{"a megabyte of token", enrol.Request{CSR: good, Role: "minion", Token: strings.Repeat("a", 1<<20)}, call.Denied, "not known"},
 	} {

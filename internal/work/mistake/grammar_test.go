@@ -23,11 +23,11 @@ func TestMisreadTargetGetsItsCorrection(t *testing.T) {
 
 	for expr, want := range map[string]string{
 		"web[10]":        "use 'web10', or 'web[1,0]'",
-		"*!n[05]":        "write 'n05'",
-		"*!db1,db2":      "write '*!db1!db2'",
-		"*!db1;db2,web*": "write '*!db1!db2!web*'",
-		"*!db[1,2],db3":  "write '*!db[1,2]!db3'",
-		"db*!db1,db2,n*": "write 'db*!db1!db2,n*'",
+		"*!n[05]":        "use 'n05'",
+		"*!db1,db2":      "use '*!db1!db2'",
+		"*!db1;db2,web*": "use '*!db1!db2!web*'",
+		"*!db[1,2],db3":  "use '*!db[1,2]!db3'",
+		"db*!db1,db2,n*": "use 'db*!db1!db2,n*'",
 		"web[12]":        "",
 		"n[01]*":         "",
 		"web[1-10]":      "",

@@ -34,8 +34,8 @@ func TestLikelyMistakesInStepsAreNamed(t *testing.T) {
 		`{run: "a\ntest $? = 3"}`:                     "",
 		`{run: "a\nb", with: {shell: python3}}`:       "",
 
-		"{run: [mount, -o, remount,ro,ä,x, /]}":        `write "remount,ro,ä,x"`,
-		"{call: command.run, with: {argv: [ps, a,b]}}": `write "a,b"`,
+		"{run: [mount, -o, remount,ro,ä,x, /]}":        `use "remount,ro,ä,x"`,
+		"{call: command.run, with: {argv: [ps, a,b]}}": `use "a,b"`,
 		`{run: [mount, -o, "remount,ro", /]}`:          "",
 		"{run: [ls,-l,'a b',/]}":                       "",
 

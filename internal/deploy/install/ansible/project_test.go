@@ -86,7 +86,7 @@ func TestWhatIsLeftOutGetsOneWarningOfEachKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := regexp.MustCompile(`^.*aws.yml: the file belongs to a dynamic inventory; convert it with Ansible.*
-.*more.yml: the unknown key "host" of the group "db" is left out .*hosts.*; 1 more keys? .*
+.*more.yml: ignoring the unknown key "host" in the group "db" .*hosts.*; 1 more keys? .*
 .*web1/vault is encrypted, so its variables are not used; 47 more files are encrypted$`)
 	if got := strings.Join(inv.Warnings, "\n"); len(inv.Hosts) != 48 || !want.MatchString(got) {
 		t.Errorf("%d hosts, and the warnings\n%s", len(inv.Hosts), got)

@@ -62,8 +62,9 @@ func TestTargetSparesSubOverlordsHostsAndStrangers(t *testing.T) {
 		coretest.SetGroup(t, o.Core, "web", "coming")
 
 		o.wantRemoved(&removeRequest{Machines: "site1,head,coming"}, "",
-			"head: on the overlord's host", "site1: sub-overlord", "coming: no machine")
-		o.wantRemoved(&removeRequest{Machines: "site1,head", OverlordHosts: true}, "head", "site1: sub-overlord")
+			"site1: it is a sub-overlord", "head: it runs on the overlord's host", "coming: no machine")
+		o.wantRemoved(&removeRequest{Machines: "site1,head", OverlordHosts: true}, "head",
+			"site1: it is a sub-overlord")
 		if members, _ := o.Storage.Group("web"); len(members) != 1 {
 			t.Error("a machine that has yet to enrol has lost its group")
 		}

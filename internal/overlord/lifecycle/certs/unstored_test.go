@@ -52,7 +52,7 @@ func TestUnstoredRemovalLocksOutAllItsMachines(t *testing.T) {
 
 		o.faults.FailAll("store.(*DB).Update")
 		o.wantRemoved(&removeRequest{Machines: "new", Offline: true, OfflineMs: 3600_000}, "")
-		o.wantRemoved(&removeRequest{Machines: "web1,web2,web3", DryRun: true}, "web[1,2]", "web3: not a member")
+		o.wantRemoved(&removeRequest{Machines: "web1,web2,web3", DryRun: true}, "web[1,2]", "web3: it is not a member")
 		must(t, removed[0].Err())
 		o.wantRemoved(&removeRequest{Machines: "web1,web2"}, "", "web[1,2]: the change is in force, but not stored yet")
 		for _, machine := range removed {

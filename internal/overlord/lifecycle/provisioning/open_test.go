@@ -27,7 +27,7 @@ func TestProvisioningStaysOffWithBadSettings(t *testing.T) {
 		"create the directory": func(c *settings.ProvisionConfig) { c.Statedir += "/file" },
 		"newest":               func(c *settings.ProvisionConfig) { c.Rules = "newest" },
 		"panic":                func(c *settings.ProvisionConfig) { c.OnFailure = "panic" },
-		"an absolute path":     func(c *settings.ProvisionConfig) { c.Shell = "bash" },
+		"must be absolute":     func(c *settings.ProvisionConfig) { c.Shell = "bash" },
 		"rule 1 is empty":      func(c *settings.ProvisionConfig) { c.Approve = settings.ApproveRules{{}} },
 		"states":               func(c *settings.ProvisionConfig) { c.States = []string{"a/b"} },
 	} {

@@ -293,7 +293,7 @@ func TestRulesOfARevokedOperatorEndForGood(t *testing.T) {
 	s.faults.Sweep(t, "sharedrules.(*Keeper).Revoke", func() error { return s.Revoke(t.Context(), groups) })
 	must(t, s.restart())
 	s.wantInForce("after a restart", "db:spare", "*:all")
-	s.wantNotice("since operator/alice was revoked")
+	s.wantNotice("because operator/alice was revoked")
 	if again := s.SignedBy("alice", v); again != nil {
 		t.Errorf("%q would be ended twice", again)
 	}

@@ -35,7 +35,7 @@ func TestBadOrderIsRefusedAndStartsNoJob(t *testing.T) {
 			{"bad unknown names", order{}, func(r *request) { r.Unknown = "[" }, call.Invalid, "unknown: ", 0},
 			{"bad names", order{}, func(r *request) { r.Names = "[" }, call.Invalid, "names: ", 0},
 			{"endless", order{}, func(r *request) { r.TimeoutMs = math.MaxUint64 }, call.Invalid, "too long", 0},
-			{"other arguments", order{}, func(r *request) { r.Args = nil }, call.BadOrder, "not those", 0},
+			{"other arguments", order{}, func(r *request) { r.Args = nil }, call.BadOrder, "do not match the signed", 0},
 			{"of another operator", order{by: "bob"}, nil, call.Denied, "but sent by", 1},
 			{"expired", order{age: 2 * time.Hour}, nil, call.Expired, "before it started", 0},
 			{"unknown method", order{method: "test.none"}, nil, call.NotFound, "unknown method", 0},

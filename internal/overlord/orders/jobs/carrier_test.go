@@ -99,7 +99,7 @@ func TestAnswerOfASubOverlordIsJudged(t *testing.T) {
 			{"an overlord that stops", func(d *delegation) {
 				st := rack.send(StreamEvents, both)
 				d.end(ErrStopping)
-				g.wantClosed(st, "no longer needed")
+				g.wantClosed(st, "the stream is no longer needed")
 			}, call.Unavailable, "is stopping", 2, false},
 			{"a lost session", func(*delegation) {
 				rack.send(StreamEvents, both)
@@ -198,10 +198,11 @@ func TestSubOverlordPassesOnLiveOutputOnlyOfItsOwnMachines(t *testing.T) {
 		}
 		for _, tt := range []struct{ event, reason string }{
 			{"\x01\xff", "cannot read the stream"},
-			{g.reporting("m1", call.OK), "does not contain live output"},
-			{printing("m1", "stdin", 1), "does not contain live output"},
-			{printing("m1", "stdout", outputChunk+1), "does not contain live output"},
-			{printing("m2", "stdout", 1), "from a machine that was not in the order"},
+			{g.reporting("m1", call.OK), "the stream does not contain live output"},
+			{printing("m1", "stdin", 1), "the stream does not contain live output"},
+			{printing("m1", "stdout", outputChunk+1), "the stream does not contain live output"},
+			{printing("m2", "stdout", 1), "the output is from a machine that was not in the order sent to this " +
+				"sub-overlord"},
 		} {
 			g.startLive(order{behind: "m1", to: "m2", stream: true}, live)
 			g.wantClosed(rack.send(StreamOutput, printing("m1", "stderr", 3)+tt.event), tt.reason)

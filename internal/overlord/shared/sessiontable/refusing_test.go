@@ -78,7 +78,7 @@ func TestOverlordIsBlamedWhenMostMachinesRefuse(t *testing.T) {
 			}
 		}
 		got := f.RefusedByMost(now.Add(tt.lasted))
-		if (got != "") != tt.blamed || tt.blamed && !strings.Contains(got, "first: m00 refuses every order") {
+		if (got != "") != tt.blamed || tt.blamed && !strings.Contains(got, "its clock: m00 refuses every order") {
 			t.Errorf("%+v: %q", tt, got)
 		}
 	}

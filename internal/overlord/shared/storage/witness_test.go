@@ -53,7 +53,7 @@ func TestOnlyOurOwnSignatureShownByAMachineProvesARestore(t *testing.T) {
 	for i, size := range []int64{1, 2, 9} {
 		s.show(fmt.Sprint("m0", i+1), s.lostNote(size))
 	}
-	if !s.Held() || !strings.HasPrefix(s.AuditProblem(), "m[01-03] remember") {
+	if !s.Held() || !strings.Contains(s.AuditProblem(), "was seen by m[01-03];") {
 		t.Errorf("held: %v, problem %q; want a hold that names m[01-03]", s.Held(), s.AuditProblem())
 	}
 }
@@ -64,7 +64,7 @@ func TestRecoveryGivesUpTheLongestLostLog(t *testing.T) {
 	for i := range int64(70) {
 		s.show(fmt.Sprint("m", 79-i), s.lostNote(179-i))
 	}
-	if !strings.HasPrefix(s.AuditProblem(), "m[16-79] remember") {
+	if !strings.Contains(s.AuditProblem(), "was seen by m[16-79];") {
 		t.Errorf("problem %q; want the 64 machines that remember most", s.AuditProblem())
 	}
 	for _, confirm := range []bool{false, true} {
@@ -117,7 +117,7 @@ func TestRecoveryIsAmendedForThoseWhoRememberMore(t *testing.T) {
 		return err
 	})
 	amended, err := s.AmendRecoveries(ctx, root, refuseWith(errors.New("the root is away")))
-	wantError(t, err, "that m2 remembers: the root is away")
+	wantError(t, err, "that m2 has seen: the root is away")
 	if late := s.LateWitnesses(); amended || !slices.Equal(late, []string{"an operator", "m2"}) {
 		t.Errorf("amended: %v, late witnesses %q", amended, late)
 	}

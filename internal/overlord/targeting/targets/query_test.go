@@ -69,7 +69,8 @@ func TestQuery(t *testing.T) {
 		{req: &apipb.ResolveRequest{Target: "@batch/none"}},
 		{req: &apipb.ResolveRequest{Target: "*", Exclude: "@batch/idle"}, names: "new1,web1"},
 		{req: &apipb.ResolveRequest{Target: "@batch/IDLE"}, err: `source batch: group "IDLE": no such group`},
-		{req: &apipb.ResolveRequest{Target: "@nosuch/x"}, err: "source nosuch: no such group: there is no "},
+		{req: &apipb.ResolveRequest{Target: "@nosuch/x"}, err: "source nosuch: no such group: " +
+			co.Config.Groups.Dir + "/nosuch does not exist"},
 		{req: &apipb.ResolveRequest{Target: "@broken/x"}, err: `source broken: group "x": `},
 	} {
 		t.Run(tt.req.Target+tt.req.Where, func(t *testing.T) {
