@@ -96,7 +96,7 @@ func (a *app) showModules(cat client.Catalogue, name string) error {
 			return []string{s.Name, string(s.Effect), s.Doc}
 		})
 		if err == nil && old > 0 {
-			err = a.Text("\nand %d methods for compatibility with Func; list them with: dominion modules func\n", old)
+			err = a.Text("\nand %d with Func's names: dominion modules func\n", old)
 		}
 		if err != nil || a.Output != cli.OutText || len(cat.Disabled) == 0 {
 			return err
