@@ -9,6 +9,7 @@ import (
 )
 
 func TestParseTransmission(t *testing.T) {
+	const badClients = `clients: expected a quoted target such as "web*", or a list of targets, found `
 	const empty = "clients: the target is empty"
 	for _, c := range []struct{ keys, want string }{ // keys beside method; want is the result, or begins the error
 		{`"module": "test"`, "{* test m [] false}"},
@@ -25,15 +26,15 @@ func TestParseTransmission(t *testing.T) {
 		{`"clients": []`, empty},
 		{`"clients": ["web1", ""]`, empty},
 		{`"clients": [null]`, empty},
-		{`"clients": {}`, "clients: found {}"},
-		{`"clients": false`, "clients: found false"},
-		{`"clients": [["a"]]`, `clients: found ["a"]`},
-		{`"module": ["a"]`, `module: found ["a"]`},
-		{`"module": 1`, "module: found 1"},
-		{`"async": "later"`, `async: found "later"`},
-		{`"async": 2`, "async: found 2"},
-		{`"async": []`, "async: found []"},
-		{`"nforks": "all"`, `nforks: found "all"`},
+		{`"clients": {}`, badClients + "{}"},
+		{`"clients": false`, badClients + "false"},
+		{`"clients": [["a"]]`, badClients + `["a"]`},
+		{`"module": ["a"]`, `module: expected a name, found ["a"]`},
+		{`"module": 1`, "module: expected a name, found 1"},
+		{`"async": "later"`, `async: expected true, false, yes or no, found "later"`},
+		{`"async": 2`, "async: expected true, false, yes or no, found 2"},
+		{`"async": []`, "async: expected true, false, yes or no, found []"},
+		{`"nforks": "all"`, `nforks: expected a number, found "all"`},
 		{`"client": "a"`, `unknown key "client"; did you mean clients`},
 		{`"Clients": "a"`, `unknown key "Clients"; did you mean clients`},
 		{`"clients ": "a"`, `unknown key "clients "; did you mean clients`},

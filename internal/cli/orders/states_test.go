@@ -12,7 +12,7 @@ import (
 	"dominion/internal/testing/fleettest"
 )
 
-func TestStoppedAgentIsOfflineOnTerminalsAndKeepsReleasedWordsInPipes(t *testing.T) {
+func TestStatesOnTerminalsAndInPipes(t *testing.T) {
 	cfg := fleettest.Config()
 	cfg.Presence.After = settings.Duration(time.Second)
 	fleet := fleettest.Start(t, cfg)

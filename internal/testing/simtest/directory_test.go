@@ -164,7 +164,7 @@ func TestEndOfAMaintenanceNamesWhoStays(t *testing.T) {
 		s.root.do("maintenance m* --for 1h --reason patch")
 		s.root.do("maintenance m02 --for 2h --reason repair")
 		s.root.do("maintenance m* --end").prints("ended the maintenance of m01\n", "still in another maintenance: m02\n")
-		s.root.ends(4, "machines remove m* --offline --yes").prints("m02: in maintenance")
+		s.root.ends(4, "machines remove m* --offline --yes").prints("m02: it is in maintenance")
 	})
 }
 

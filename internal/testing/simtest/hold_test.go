@@ -126,7 +126,7 @@ func TestPauseArrivesDuringAHold(t *testing.T) {
 		s.root.try("schedule resume older").exits(1).tells("dominion recover")
 
 		s.root.do("recover --confirm")
-		s.root.try("schedule resume newer").exits(1).tells("has the state restored")
+		s.root.try("schedule resume newer").exits(1).tells("is in the state restored")
 		s.root.do("schedule sign newer").tells("stays paused")
 		s.root.do("schedule resume newer")
 		s.Until("the machine has it again", func() bool { return s.keepsSchedule("m01") })

@@ -50,7 +50,7 @@ func TestRenameNamesItsSchedules(t *testing.T) {
 			"longer apply",
 			"dominion schedule sign grouped")
 		s.root.sees("status", "grouped lacks shop1")
-		s.root.sees("status", "pattern has lost shop1").prints("schedule sign pattern")
+		s.root.sees("status", "pattern no longer covers shop1").prints("schedule sign pattern")
 		s.root.sees("events --open", "overlord-schedules")
 
 		s.root.do("schedule sign grouped").tells("grouped gains shop1")
@@ -78,7 +78,7 @@ func TestSchedulesFollowChangesAtASubOverlord(t *testing.T) {
 		alice.try(rename).exits(3).tells("the schedule listed names low-1")
 		s.root.do("schedule stop listed")
 		alice.do(rename).tells("the schedule pattern will no longer apply")
-		s.root.sees("status", "pattern has lost low-11")
+		s.root.sees("status", "pattern no longer covers low-11")
 		s.root.sees("status", "all lacks low-11")
 		s.root.do("schedule sign all").tells("all gains low-11")
 

@@ -179,7 +179,7 @@ func TestMoveNamesAllThatTheOldRouteHasGiven(t *testing.T) {
 		f.east.root.do("group set middle web3")
 		f.deep.root.do("maintenance set web3 --for 2h --reason disk")
 		f.move("web3", f.deep, f.west)
-		f.deep.root.do("machines remove web3").prints("the maintenance of web3 until", "(disk)", "that east gave web3")
+		f.deep.root.do("machines remove web3").prints("the maintenance of web3 until", "(disk)", "that east set for web3")
 
 		f.move("web2", f.east, f.west)
 		top.root.do("machines remove east").lacks("MAY RUN")

@@ -126,7 +126,7 @@ func TestListsCoverTheTreeOrNameTheSites(t *testing.T) {
 
 		silenceSite(top, east)
 		for _, list := range lists {
-			top.root.try(list).prints("web1").tells("no answer from east")
+			top.root.try(list).prints("web1").tells("no response from east")
 		}
 	})
 }
