@@ -106,11 +106,11 @@ type Revocation struct {
 	Schedules       []string          `json:"schedules,omitempty"`
 	SchedulesMayRun map[string]string `json:"schedules_may_run,omitempty"` // It has folded machines by schedule.
 
-	Overlords string `json:"overlords,omitempty"` // Overlords is folded, and has those below a sub-overlord.
-	Untold    string `json:"untold,omitempty"`    // Untold is folded, and has the unreachable part of its branch.
+	Overlords string `json:"overlords,omitempty" csv:"optional"` // Overlords is folded, and has those below a sub-overlord.
+	Untold    string `json:"untold,omitempty" csv:"optional"`    // Untold is folded, and has the unreachable part of its branch.
 
-	Moved        []Moved `json:"moved,omitempty"`
-	MayHaveMoved string  `json:"may_have_moved,omitempty"` // MayHaveMoved is folded. Their keys stay valid elsewhere.
+	Moved        []Moved `json:"moved,omitempty" csv:"optional"`
+	MayHaveMoved string  `json:"may_have_moved,omitempty" csv:"optional"` // MayHaveMoved is folded. Their keys stay valid elsewhere.
 }
 
 // Moved is a removed machine that keeps its key, because it works at another overlord.

@@ -97,7 +97,7 @@ type JobDetail struct {
 	WaitsFor map[string]string `json:"waits_for,omitempty"`
 	Warnings map[string]string `json:"warnings,omitempty"`
 	// Offline has the machines that went offline during their calls.
-	Offline []Offline `json:"offline,omitempty"`
+	Offline []Offline `json:"offline,omitempty" csv:"optional"`
 }
 
 // Offline says until when a job awaits some offline machines, which are folded.

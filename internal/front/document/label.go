@@ -22,7 +22,7 @@ type LabelsChanged struct {
 	Skipped []label.SkippedRow `json:"skipped,omitempty"` // Skipped has the rows of a file that name no machine.
 
 	// Unreachable has the machines that may match, but whose sub-overlord did not say so. Their labels stay.
-	Unreachable []string `json:"unreachable,omitempty"`
+	Unreachable []string `json:"unreachable,omitempty" csv:"optional"`
 
 	// Differences is nil unless this is a dry run, at an overlord that can preview.
 	Differences []SettingDifference `json:"differences,omitzero"`

@@ -67,7 +67,7 @@ type MaintenanceList struct {
 	Planned     []Maintenance `json:"planned,omitempty"`
 
 	// Unreachable has the machines that may match, but whose sub-overlord did not say so.
-	Unreachable []string `json:"unreachable,omitempty"`
+	Unreachable []string `json:"unreachable,omitempty" csv:"optional"`
 }
 
 // String returns a note for people.
@@ -88,5 +88,5 @@ type MaintenanceBegun struct {
 	Steps []StoppedSteps `json:"steps,omitempty"`
 
 	// Unreachable has the machines that may match, but whose sub-overlord did not say so. They get no maintenance.
-	Unreachable []string `json:"unreachable,omitempty"`
+	Unreachable []string `json:"unreachable,omitempty" csv:"optional"`
 }

@@ -32,7 +32,7 @@ type Preview struct {
 	Ways      []Way    `json:"ways,omitempty"`
 
 	// Unreachable has the machines that may match, but whose sub-overlord did not say so.
-	Unreachable []string `json:"unreachable,omitempty"`
+	Unreachable []string `json:"unreachable,omitempty" csv:"optional"`
 }
 
 // Way is the JSON form of one route and the machines that it leads to.

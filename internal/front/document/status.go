@@ -33,26 +33,26 @@ type Status struct {
 	Revocations  uint64           `json:"revocation_number"`
 	RootKeyHere  bool             `json:"root_key_here"`
 	Pin          string           `json:"pin"`
-	RootHost     string           `json:"root_host,omitempty"`       // the overlord that holds the root's key; empty: this one
-	Parent       *Parent          `json:"parent,omitempty"`          // of a sub-overlord
-	Nodes        *Nodes           `json:"nodes,omitempty"`           // absent if this overlord does not provision
-	Delegate     bool             `json:"delegate,omitempty"`        // orders are routed by the map by default
-	OneFleet     bool             `json:"one_fleet,omitempty"`       // a tree of overlords behaves as one fleet
-	NextEnd      *CertificateEnd  `json:"next_end,omitempty"`        // the certificate that ends first
-	Ending       []CertificateEnd `json:"ending,omitempty"`          // certificates whose renewal is overdue
-	Policy       []string         `json:"policy_warnings,omitempty"` // policy lines that give root on an overlord's host
+	RootHost     string           `json:"root_host,omitempty"`                // the overlord that holds the root's key; empty: this one
+	Parent       *Parent          `json:"parent,omitempty"`                   // of a sub-overlord
+	Nodes        *Nodes           `json:"nodes,omitempty"`                    // absent if this overlord does not provision
+	Delegate     bool             `json:"delegate,omitempty"`                 // orders are routed by the map by default
+	OneFleet     bool             `json:"one_fleet,omitempty" csv:"optional"` // a tree of overlords behaves as one fleet
+	NextEnd      *CertificateEnd  `json:"next_end,omitempty"`                 // the certificate that ends first
+	Ending       []CertificateEnd `json:"ending,omitempty"`                   // certificates whose renewal is overdue
+	Policy       []string         `json:"policy_warnings,omitempty"`          // policy lines that give root on an overlord's host
 	Away         uint64           `json:"away"`
 	AwayNames    string           `json:"away_names,omitempty"`   // folded; at most 10
 	Cloned       string           `json:"cloned_names,omitempty"` // folded
 	Refusals
 
-	StoreBytes uint64 `json:"store_bytes,omitempty"` // the size of the store's data; absent: not known
+	StoreBytes uint64 `json:"store_bytes,omitempty" csv:"optional"` // the size of the store's data; absent: not known
 
 	Versions []Version `json:"versions,omitempty"` // of the agents
 	Notices  []Notice  `json:"notices,omitempty"`
 
 	// PendingAtSites is absent without sub-overlords. Pending never includes its requests.
-	PendingAtSites *PendingAtSites `json:"pending_at_sites,omitempty"`
+	PendingAtSites *PendingAtSites `json:"pending_at_sites,omitempty" csv:"optional"`
 
 	// With Tree, the keys about machines and versions cover every level.
 	Tree *Tree `json:"tree,omitempty"`

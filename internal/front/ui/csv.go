@@ -80,6 +80,7 @@ func WriteCSV(out io.Writer, doc any, columns []string) error {
 	if len(s.columns) > maxCSVColumns {
 		return fmt.Errorf("the table has more than %d columns; use -o jsonl", maxCSVColumns)
 	}
+	s.moveOptionalColumns(reflect.TypeOf(doc))
 	w, cells := csv.NewWriter(out), make([]string, len(s.columns))
 	for i, c := range s.columns {
 		cells[i] = EscapeCSVCell(c)
@@ -93,6 +94,30 @@ func WriteCSV(out io.Writer, doc any, columns []string) error {
 	}
 	w.Flush()
 	return cmp.Or(err, w.Error())
+}
+
+// moveOptionalColumns puts the columns of a document's fields with the tag csv:"optional" last, so that they move no
+// other column.
+func (s *sheet) moveOptionalColumns(doc reflect.Type) {
+	if doc != nil && doc.Kind() == reflect.Pointer {
+		doc = doc.Elem()
+	}
+	if doc == nil || doc.Kind() != reflect.Struct {
+		return
+	}
+
+	rank := make(map[string]int)
+	for i, f := range reflect.VisibleFields(doc) {
+		if f.Tag.Get("csv") == "optional" {
+			key, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			rank[key] = i + 1
+		}
+	}
+	slices.SortStableFunc(s.columns, func(a, b string) int {
+		keyOfA, _, _ := strings.Cut(a, ".")
+		keyOfB, _, _ := strings.Cut(b, ".")
+		return cmp.Compare(rank[keyOfA], rank[keyOfB])
+	})
 }
 
 // listCodeColumns returns the columns that the codes of results would get. They would move the columns after them.

@@ -25,3 +25,23 @@ func TestCodeOfAResultMovesNoColumn(t *testing.T) {
 		}
 	}
 }
+
+func TestNewKeysOfStatusMoveNoColumn(t *testing.T) {
+	readHeader := func(doc document.Status) string {
+		var out strings.Builder
+		if err := WriteCSV(&out, doc, nil); err != nil {
+			t.Fatal(err)
+		}
+		header, _, _ := strings.Cut(out.String(), "\n")
+		return header
+	}
+	doc := document.Status{Versions: []document.Version{{}}, Notices: []document.Notice{{}}}
+	released := readHeader(doc)
+
+	doc.OneFleet = true
+	doc.StoreBytes = 1
+	doc.PendingAtSites = new(document.PendingAtSites)
+	if got, want := readHeader(doc), released+",one_fleet,store_bytes,pending_at_sites.requests"; got != want {
+		t.Errorf("the header is %s; want %s", got, want)
+	}
+}
