@@ -114,10 +114,10 @@ const statusesTopic = `When a job has finished, each of its machines has one of 
   skipped      the order was cancelled, expired or stopped     no
                before the machine's turn
 
-Pipes and JSON have these words. A terminal shows "offline" for a machine that
-was offline, and counts answered machines as "ok" and unreachable ones as "no
-response". While a job is running, machines that have no result yet are
-"pending", or "awaited" in pipes and JSON.
+JSON, CSV and piped standard output have these words. A terminal and standard
+error say "offline" for a machine that was offline. A terminal counts answered
+machines as "ok" and unreachable ones as "no response". While a job is running,
+machines that have no result yet are "pending", or "awaited" in pipes and JSON.
 
 The dominion command itself exits with one of these statuses:
 
