@@ -41,9 +41,26 @@ func ParseArgs(schema Schema, words []string) ([]byte, error) {
 		}
 	}
 	if err := s.positional(values, rest); err != nil {
-		return nil, err
+		return nil, s.blameName(rest, err)
 	}
-	return s.checkedObject(values)
+	args, err := s.checkedObject(values)
+	if err != nil {
+		return nil, s.blameName(rest, err)
+	}
+	return args, nil
+}
+
+// blameName replaces an error that quotes a word of the form name=VALUE, which was taken for a value. It avoids the
+// words of noField, by which commands recognise an old agent.
+func (s *spec) blameName(words []string, err error) error {
+	for _, w := range words {
+		name, _, found := strings.Cut(w, "=")
+		isName := found && name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz_-") == ""
+		if isName && strings.Contains(err.Error(), `"`+name+"=") {
+			return s.invalid("unknown field %s; %s", quote(name), s.known())
+		}
+	}
+	return err
 }
 
 // misspeltDryRun reports whether a word such as dry-run=true was meant for the field dry_run. As the value of

@@ -44,6 +44,7 @@ func TestParseArgs(t *testing.T) {
 		{"entry without value", []string{"x", "env=A"}, `m.all: field "env": got "A"`, true},
 		{"entry not UTF-8", []string{"x", "env=A=\xff"}, `m.all: field "env": got`, true},
 		{"not UTF-8", []string{"\xff"}, `m.all: field "name": got`, true},
+		{"unknown name", []string{"unit=too long"}, `m.all: unknown field "unit"; known fields: name, `, true},
 		{"list element", []string{"x", "words=d"}, `m.all: field "words"`, true},
 		{"secret", []string{"x", "secret=hunter2"}, `m.all: field "secret": got a secret value; expected a string, at most 3 bytes`, true},
 	} {

@@ -270,6 +270,13 @@ func (s *spec) known() string {
 // quote quotes at most about 60 bytes of s.
 func quote(s string) string { return strconv.Quote(truncate.Marked(s, 60)) }
 
+// unquote returns the text of a JSON string, and any other value as it is written.
+func unquote(raw []byte) string {
+	text := string(raw)
+	_ = json.Unmarshal(raw, &text) // Only a string changes it.
+	return text
+}
+
 // bytesValue reads either form of Bytes.
 func bytesValue(raw []byte) (any, bool) {
 	if kindOf(raw) == '"' {

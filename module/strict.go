@@ -37,7 +37,7 @@ func (s *spec) decode(args []byte) ([]any, error) {
 			f := &s.fields[i]
 			v, ok := f.value(m.value)
 			if !ok || !f.holds(v) {
-				return nil, s.refuse(f, string(m.value))
+				return nil, s.refuse(f, unquote(m.value))
 			}
 			values[i] = v
 		}

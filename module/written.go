@@ -143,7 +143,7 @@ func (s *spec) plainObject(given []member) ([]byte, error) {
 		case kind == '0' && (f.Type == "duration" || f.Type == "bool"):
 			words = []string{string(m.value)}
 		default:
-			return nil, s.refuse(f, string(m.value))
+			return nil, s.refuse(f, unquote(m.value))
 		}
 		for _, word := range words {
 			if err := s.addWord(values, i, word); err != nil {

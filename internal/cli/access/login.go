@@ -158,7 +158,8 @@ func explainUntrusted(err error, oc *client.Context) error {
 func (a *app) loginContext(operator, pin, name string) (*client.Context, error) {
 	id, err := input.Name(operator)
 	if err != nil {
-		return nil, cli.Usagef("%q is not a valid operator name: use letters, digits, hyphens and dots", operator)
+		return nil, cli.Usagef("%q is not a valid operator name: use letters, digits, hyphens and dots; to give "+
+			"the overlord's address, use --overlord", operator)
 	}
 	if a.Overlord == "" {
 		return nil, cli.Usagef("specify the overlord's address with --overlord HOST:PORT")

@@ -218,7 +218,7 @@ func checkGroupWords(cmd *cobra.Command, words []string) error {
 		return cli.Usagef("specify the machines to remove from the group; to delete the whole group: "+
 			"dominion group delete %s", shellword.Quote(words[0]))
 	}
-	return cli.Args(2, 2, "a group's name and its members")(cmd, words)
+	return cli.Args(2, 2, "a group's name and its members, such as web1,web2")(cmd, words)
 }
 
 func refuseExistingGroup(ctx context.Context, conn *client.Conn, name string) error {

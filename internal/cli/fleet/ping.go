@@ -49,7 +49,7 @@ machine. A machine below a sub-overlord also has the key "via".`,
   dominion ping '@db' -q
   # Check the Debian machines of a group
   dominion ping '*' --where '"web" in groups && facts.os == "debian"'`,
-		Args:              cli.Args(1, 1, "one target"),
+		Args:              cli.Args(1, 1, "one target, such as web1,web2"),
 		ValidArgsFunction: a.CompleteTarget,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {

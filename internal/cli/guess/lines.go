@@ -98,12 +98,6 @@ func translateAnsible(words []string) string {
 		}
 	}
 
-	if m := stateArgument().FindStringSubmatch(arguments); m != nil {
-		if advice := findAdvice(states, strings.TrimPrefix(module, "ansible.builtin.")+"="+m[1]); advice != "" {
-			return advice
-		}
-	}
-
 	call := []string{words[0], module}
 	if words[0] == "all" {
 		call[0] = "*"

@@ -15,7 +15,7 @@ var methods = []row{
 	{"pkg.list_upgrades", "call TARGET package.pending refresh=true"},
 	{"pkg.list_pkgs package_facts", "call TARGET package.list"},
 	{"pkg.version", "call TARGET package.installed PACKAGE"},
-	{"service systemd systemd_service", "call TARGET service.restart SERVICE"},
+	{"service systemd systemd_service", "modules service"},
 	{"service.get_all service_facts", "call TARGET service.list"},
 	{"system.reboot reboot", "call TARGET reboot.now"},
 	{"status.uptime uptime", "run TARGET -- uptime"},
@@ -60,6 +60,7 @@ var states = []row{
 	{"apt=absent yum=absent dnf=absent package=absent", "call TARGET package.remove PACKAGE"},
 	{"apt=latest yum=latest dnf=latest package=latest", "call TARGET package.upgrade PACKAGE"},
 	{"service=started systemd=started systemd_service=started", "call TARGET service.start SERVICE"},
+	{"service=restarted systemd=restarted systemd_service=restarted", "call TARGET service.restart SERVICE"},
 	{"service=stopped systemd=stopped systemd_service=stopped", "call TARGET service.stop SERVICE"},
 	{"service=reloaded systemd=reloaded systemd_service=reloaded", "call TARGET service.reload SERVICE"},
 	{"service=yes service=true systemd=yes systemd=true", "call TARGET service.enable SERVICE"},
@@ -78,7 +79,14 @@ func Method(words []string, hasFlags bool) string {
 }
 
 func translateMethod(words []string, hasFlags bool) string {
-	advice := findAdvice(methods, strings.TrimPrefix(words[1], "ansible.builtin."))
+	method := strings.TrimPrefix(words[1], "ansible.builtin.")
+	if m := stateArgument().FindStringSubmatch(strings.Join(words[2:], " ")); m != nil {
+		if advice := findAdvice(states, method+"="+m[1]); advice != "" {
+			return advice
+		}
+	}
+
+	advice := findAdvice(methods, method)
 	if hasFlags || !takesTargetFirst(advice) {
 		return advice
 	}

@@ -73,6 +73,9 @@ To restore a backup (disaster recovery), see: dominion help backups`,
 			opt.File, opt.Output = "standard output", a.OutFile
 			a.Stdout.Reset(a.Stderr)
 			signal.Ignore(syscall.SIGPIPE) // It would leave the scratch files behind, and hide the failure from status.
+		case !daily && strings.HasSuffix(words[0], "/"):
+			return fmt.Errorf("%[1]s names a directory; create it if it is missing, and specify a file in it, such "+
+				"as %[1]sdominion.tar.gz", words[0])
 		case !daily:
 			opt.File = absolute(words[0])
 		}

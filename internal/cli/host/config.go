@@ -90,8 +90,8 @@ func (a *app) checkConfig(ctx context.Context, kind, file string) error {
 		case strings.Contains(base, "minion"):
 			kind = "minion"
 		default:
-			return cli.Usagef("%s: cannot tell the kind of configuration from the file name; add --kind overlord or "+
-				"--kind minion", file)
+			return cli.Usagef("%s: cannot tell the kind of configuration from the file name; add --kind overlord, "+
+				"--kind minion or --kind policy", file)
 		}
 	}
 	switch kind {

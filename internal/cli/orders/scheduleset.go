@@ -95,12 +95,12 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 		"time `ZONE` of --cron, such as Europe/Berlin (default: the local zone)")
 	fl.DurationVar(&f.times.Every, "every", 0, "run every `DURATION`, at least 10s; an alternative to --cron (default: none)")
 	fl.DurationVar(&f.times.Spread, "spread", 0,
-		"spread the load: delay each machine by its own fixed time of less than `DURATION` (default: none)")
+		"spread the load over `DURATION`; each machine has its own fixed delay (default: none)")
 	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: run it)")
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
-	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run, with an event if it would change something")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "older name for --drift; it does set the schedule, so use --diff for a "+
-		"preview")
+	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run; an event says if it would change something")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "older name for --drift")
+	fl.Lookup("dry-run").Hidden = true // In a list of flags it would pass for a preview.
 	fl.BoolVar(&f.isPreview, "diff", false, "show what would change in the schedule, and change nothing")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
 		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
@@ -109,8 +109,8 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl.StringVar(&f.command.process.Dir, "dir", "", "run the command in the working directory `DIR` (default /)")
 	fl.StringArrayVar(&f.command.process.Env, "env", nil,
 		"set the variable `KEY=VALUE`; KEY alone passes its value from your environment; may be repeated")
-	fl.BoolVar(&f.command.login, "login", false, "apply the user's limits and /etc/environment, as cron does")
-	fl.StringVar(&f.command.stdin, "stdin", "", "read `FILE` now, and give its content to each run as standard input")
+	fl.BoolVar(&f.command.login, "login", false, "apply the user's limits and /etc/environment; cron does too")
+	fl.StringVar(&f.command.stdin, "stdin", "", "give `FILE` to each run as standard input; it is read now")
 	fl.StringVar(&f.options.Comment, "comment", "", "record `TEXT` with each run")
 	fl.BoolVar(&f.options.Private, "private", false, "keep the arguments out of jobs and logs")
 	f.registerSigning(cmd, "1y")

@@ -42,6 +42,8 @@ func CheckKey(key string) error {
 	advice := "use lower-case letters, digits and underscores, and begin with a letter"
 	if plain := plainKey(key); keyShape().MatchString(plain) {
 		advice = "use " + plain
+	} else if strings.Contains(key, "=") {
+		advice = "give only the key, without =VALUE"
 	}
 	return fmt.Errorf("%q is not a valid label key; %s", key, advice)
 }

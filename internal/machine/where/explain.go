@@ -28,15 +28,32 @@ type diagnosis struct {
 	guesses []string
 	// cause is shown only with a correction, which confirms it.
 	cause string
+
+	variable string // variable is the name of an unknown variable.
+	parent   string // parent is the path before an unknown field.
 }
 
 // explain puts a diagnosis into one line.
 func (c *compiler) explain(d *diagnosis) string {
-	parts := []string{d.problem + d.position, d.advice}
+	parts := []string{d.problem + d.position, c.adviseOn(d)}
 	if correction := c.findCorrection(d.guesses); correction != "" {
 		parts = []string{parts[0], d.cause, "did you mean: " + correction}
 	}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")
+}
+
+// adviseOn returns the advice of d. For a variable that lacks its prefix and has a wrong field, it corrects both.
+func (c *compiler) adviseOn(d *diagnosis) string {
+	for _, guess := range d.guesses {
+		if d.variable == "" || len(guess) > maxCorrected {
+			break
+		}
+		_, _, next := c.build(guess)
+		if next != nil && strings.HasSuffix(next.parent, "."+d.variable) {
+			return "use " + next.parent + ".FIELD; " + next.advice
+		}
+	}
+	return d.advice
 }
 
 // findCorrection returns the guess that compiles after the fewest further corrections, or "".
@@ -161,6 +178,10 @@ func (c *compiler) diagnoseField(m missing, text splitText) *diagnosis {
 	d := &diagnosis{
 		problem: fmt.Sprintf("unknown %s %s.%.60s", c.words.noun, parent, m.name),
 		advice:  "available: " + strings.Join(m.in.order, ", "),
+		parent:  parent,
+	}
+	if parent == "facts" && c.words.noun == "fact" {
+		d.advice += "; " + c.words.showExample()
 	}
 	if len(m.in.order) == 0 {
 		d.advice = parent + " has no fields here"
@@ -209,8 +230,9 @@ var (
 
 func (c *compiler) diagnoseVariable(name string, text splitText) *diagnosis {
 	d := &diagnosis{
-		problem: fmt.Sprintf("unknown variable %.60q", name),
-		advice:  "available: " + strings.Join(c.words.variables, ", "),
+		problem:  fmt.Sprintf("unknown variable %.60q", name),
+		advice:   "available: " + strings.Join(c.words.variables, ", "),
+		variable: name,
 	}
 	if !strings.HasPrefix(text.after, name) { // CEL points at the last dot if it knows a similar path.
 		at := max(strings.LastIndex(text.before, name+"."), 0)

@@ -94,6 +94,7 @@ func TestCompileRefuses(t *testing.T) {
 		{`facts.memry_gb > 5`, "unknown fact facts.memry_gb (character 6); did you mean: facts.memory_gb > 5"},
 		{`facts.memory > 5`, "mean: facts.memory_gb"},
 		{`facts.ram > 5`, "facts.ram (character 6); available: hostname, os,"},
+		{`facts.ip == "10.0.0.1"`, `; example of a condition: facts.os == "debian"`},
 		{`facts.OS == "x"`, "mean: facts.os"},
 		{`facts.cpu.cores > 5`, "facts.cpu.cores (character 10); available: model, count"},
 		{`facts.cpu.cuont > 5`, "mean: facts.cpu.count"},

@@ -101,7 +101,7 @@ func TestAnswers(t *testing.T) {
 		{"start fails with stdin", "run", args{"argv": []string{"./garbage"}, "dir": dir, "stdin": "x"}, "", "failed: start " + dir + "/garbage: "},
 		{"no dir", "run", args{"argv": []string{"true"}, "dir": "/nosuch"}, "", "failed: working directory: stat /nosuch: no such file"},
 		{"dir is a file", "run", args{"argv": []string{"true"}, "dir": dir + "/data"}, "", "failed: working directory: " + dir + "/data is not a directory"},
-		{"relative dir", "run", args{"argv": []string{"true"}, "dir": "tmp"}, "", `invalid: command.run: field "dir": got "\"tmp\""; expected a string, at most 4095 bytes, matching the pattern /.*`},
+		{"relative dir", "run", args{"argv": []string{"true"}, "dir": "tmp"}, "", `invalid: command.run: field "dir": got "tmp"; expected a string, at most 4095 bytes, matching the pattern /.*`},
 		{"no argv", "run", args{"argv": []string{}}, "", `invalid: command.run: field "argv"`},
 		{"zero byte", "run", args{"argv": []string{"echo", "a\x00b"}}, "", `invalid: "a\x00b" contains a NUL byte`},
 		{"zero byte in env", "run", args{"argv": []string{"env"}, "env": args{"A": "\x00"}}, "", `invalid: environment variable "A"`},

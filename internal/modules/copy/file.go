@@ -30,7 +30,10 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	if err != nil {
 		return err
 	}
-	if err := place.Regular(old); err != nil {
+	switch err := place.Regular(old); {
+	case old.IsDir() && e.Path == ".":
+		return fmt.Errorf("write %s: %w; to copy into it, end the path with a slash", at.Path(), err)
+	case err != nil:
 		return fmt.Errorf("write %s: %w", at.Path(), err)
 	}
 	if p.in.Mode == "" && e.Owner == nil && old.Mode().Perm() != fs.FileMode(e.Mode).Perm() {

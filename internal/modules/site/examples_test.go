@@ -113,7 +113,7 @@ func TestExampleBackups(t *testing.T) {
 		{args(`,"min_size":501`), "has 500 bytes"},
 		{fmt.Sprintf(`{"dir":%q,"pattern":"no*"}`, dir), "has no file no*"},
 		{`{"dir":"/no/such"}`, "/no/such: No such file or directory"},
-		{`{"dir":"relative"}`, `field "dir": got "\"relative\""`},
+		{`{"dir":"relative"}`, `field "dir": got "relative"`},
 	} {
 		if _, failure := ask(t, s, "backups.check", test.args); !strings.Contains(failure, test.want) {
 			t.Errorf("check %s: %s; want %s", test.args, failure, test.want)

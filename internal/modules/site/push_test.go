@@ -67,7 +67,7 @@ func TestInstall(t *testing.T) {
 		{`{"name":"pushed","dry_run":true}`, `{"changed":true,"before":"` + DigestOf([]byte(second)) + `"}`},
 		{`{"name":"pushed"}`, `{"changed":true,"before":"` + DigestOf([]byte(second)) + `"}`},
 		{`{"name":"pushed"}`, `{"changed":false}`},
-		{`{"name":"../x"}`, `invalid: module.remove: field "name": got "\"../x\""; expected a string, 1 to 255 bytes, matching the pattern [^/.][^/]*`},
+		{`{"name":"../x"}`, `invalid: module.remove: field "name": got "../x"; expected a string, 1 to 255 bytes, matching the pattern [^/.][^/]*`},
 	} {
 		if got := remove(step.args); got != step.want {
 			t.Errorf("remove %s: %s; want %s", step.args, got, step.want)

@@ -167,6 +167,7 @@ func FuzzInput(f *testing.F) {
 func TestHint(t *testing.T) {
 	known := []string{"listen", "pin"}
 	for key, want := range map[string]string{
+		"port": "did you mean listen? If not, the keys are listen, pin", "man": "the keys are listen, pin",
 		"lisetn": "did you mean listen? If not, the keys are listen, pin", "colour": "the keys are listen, pin",
 		"\u00a0pin": "it contains a no-break space (U+00A0); did you mean pin? If not, the keys are listen, pin",
 	} {

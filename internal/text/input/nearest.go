@@ -6,7 +6,10 @@ import (
 	"strings"
 )
 
-const mostNear = 4
+const (
+	mostNear  = 4
+	shortWord = 6
+)
 
 // Nearest returns the names that the user may have meant, the likeliest first.
 func Nearest(name string, names []string) []string {
@@ -26,6 +29,8 @@ func Nearest(name string, names []string) []string {
 			d = min(d, 1+abs(len(n)-len(low))/4)
 		case commonPrefix(low, n) >= 4:
 			d = min(d, 3)
+		case d > 1 && len(low) <= shortWord && commonPrefix(low, n) == 0:
+			continue // It is another word, as roster is for master.
 		}
 		if d <= max(2, len(low)/3) {
 			found = append(found, scored{n, d})
@@ -74,10 +79,20 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
+// ourKeys translates the keys of other tools. Of several translations, the first known one applies.
+var ourKeys = map[string]string{
+	"when": "if", "register": "id", "args": "with", "shell": "run", "command": "run", "cmd": "run",
+	"ignore_errors": "may_fail", "retries": "retry", "dest": "to",
+	"master": "overlords parent", "server": "overlords", "port": "overlords listen",
+}
+
 // Hint returns the advice for an unknown key: the nearest known one, and all of them.
 func Hint(key string, known []string) string {
 	hint := "the keys are " + strings.Join(known, ", ")
-	if near := Nearest(key, known); len(near) > 0 {
+	isUnknown := func(ours string) bool { return !slices.Contains(known, ours) }
+	near := slices.DeleteFunc(strings.Fields(ourKeys[key]), isUnknown)
+	near = append(near, Nearest(key, known)...)
+	if len(near) > 0 {
 		hint = "did you mean " + near[0] + "? If not, " + hint
 	}
 	if what := Pasted(key); what != "" {

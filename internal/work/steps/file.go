@@ -156,21 +156,21 @@ func readMapping(n *yaml.Node, known []string) (mapping, error) {
 	return m, nil
 }
 
-// hintAt also knows the words of other tools.
+// hintAt returns the advice for an unknown key of a step, or of a method's arguments.
 func hintAt(key string, known []string) string {
-	ours := map[string]string{
-		"when": "if", "name": "id", "register": "id", "args": "with", "shell": "run", "command": "run", "cmd": "run",
-		"ignore_errors": "may_fail", "retries": "retry", "dest": "to",
-	}[key]
+	const forms = "; a step looks like {run: COMMAND} or {call: MODULE.METHOD, with: {FIELD: VALUE}}"
+	isStep := slices.Equal(known, stepKeys)
 	switch {
 	case key == "<<":
 		return "YAML merge keys are not supported; list the keys explicitly"
-	case slices.Contains(known, "run") && slices.Contains([]string{"delegate_to", "local_action", "on", "hosts"}, key):
-		return "all steps run on the machines of the order's target; for another machine, use a separate order"
+	case isStep && slices.Contains([]string{"delegate_to", "local_action", "on", "hosts"}, key):
+		return "all steps run on the machines of the order's target; for another machine, use a separate order" + forms
 	case len(known) == 0:
 		return "the method takes no arguments"
-	case slices.Contains(known, ours):
-		return "did you mean " + ours + "? Otherwise the keys are " + strings.Join(known, ", ")
+	case isStep && key == "name":
+		return "describe a step in a # comment, or give it an id of one lower-case word, as in id: say_hi" + forms
+	case isStep:
+		return input.Hint(key, known) + forms
 	}
 	return input.Hint(key, known)
 }

@@ -52,6 +52,9 @@ func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 	for step, want := range map[string]string{
 		"{run: a, alwys: true}":                        "always",
 		"{run: a, delegate_to: lb1}":                   "use a separate order",
+		"{run: a, name: say hi}":                       "as in id: say_hi",
+		"{service: {name: a}}":                         "{call: MODULE.METHOD, with:",
+		"{run: a, if: up.rc == 0}":                     "use steps.up.FIELD; available: ",
 		"{run: a, when: failed}":                       "did you mean if?",
 		"{call: package.upgrde}":                       "did you mean package.upgrade?",
 		"{call: package.upgrade, with: {securty: on}}": "security",

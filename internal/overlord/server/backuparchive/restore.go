@@ -234,7 +234,8 @@ func (r *Restore) checkHost() error {
 	switch {
 	case r.To.Replace || r.Begun:
 	case slices.Contains(old, keysDir) || slices.Contains(old, statedir.Store):
-		return fmt.Errorf("%s already contains an overlord's state; to restore over it, %s", r.To.State, advice)
+		return fmt.Errorf("%s already contains an overlord's state; to restore over it, stop that overlord if it "+
+			"is running, and %s", r.To.State, advice)
 	case len(old) > 0:
 		return fmt.Errorf("%s is not empty: it contains %s; to restore there, %s", r.To.State, someOf(old), advice)
 	case len(revived) > 0:
