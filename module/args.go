@@ -2,6 +2,7 @@ package module
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -41,26 +42,9 @@ func ParseArgs(schema Schema, words []string) ([]byte, error) {
 		}
 	}
 	if err := s.positional(values, rest); err != nil {
-		return nil, s.blameName(rest, err)
+		return nil, err
 	}
-	args, err := s.checkedObject(values)
-	if err != nil {
-		return nil, s.blameName(rest, err)
-	}
-	return args, nil
-}
-
-// blameName replaces an error that quotes a word of the form name=VALUE, which was taken for a value. It avoids the
-// words of noField, by which commands recognise an old agent.
-func (s *spec) blameName(words []string, err error) error {
-	for _, w := range words {
-		name, _, found := strings.Cut(w, "=")
-		isName := found && name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz_-") == ""
-		if isName && strings.Contains(err.Error(), `"`+name+"=") {
-			return s.invalid("unknown field %s; %s", quote(name), s.known())
-		}
-	}
-	return err
+	return s.checkedObject(values)
 }
 
 // misspeltDryRun reports whether a word such as dry-run=true was meant for the field dry_run. As the value of
@@ -97,16 +81,50 @@ func (s *spec) positional(values []any, words []string) error {
 			take = len(words)
 		}
 		for _, w := range words[:take] {
+			if isNamed(w) && !f.Secret && !s.takesWord(i, w) {
+				return s.refuseName(w)
+			}
 			if err := s.addWord(values, i, w); err != nil {
 				return err
 			}
 		}
 		words = words[take:]
 	}
+	if len(words) > 0 && isNamed(words[0]) {
+		return s.refuseName(words[0])
+	}
 	if len(words) > 0 {
 		return s.invalid("too many arguments: no field is left for %s; %s", quote(words[0]), s.known())
 	}
 	return nil
+}
+
+// isNamed reports whether a word has the form name=VALUE.
+func isNamed(word string) bool {
+	name, _, found := strings.Cut(word, "=")
+	return found && name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz_-") == ""
+}
+
+// takesWord reports whether a word could be the value of field i, or entries of it.
+func (s *spec) takesWord(i int, word string) bool {
+	f, values := &s.fields[i], make([]any, len(s.fields))
+	err := s.addWord(values, i, word)
+	if err != nil {
+		return false
+	}
+	switch v := values[i].(type) {
+	case string:
+		return f.holds(v)
+	case []string:
+		return !slices.ContainsFunc(v, func(entry string) bool { return !f.textHolds(entry) })
+	}
+	return true
+}
+
+// refuseName avoids the words of noField, by which commands recognise an old agent.
+func (s *spec) refuseName(word string) error {
+	name, _, _ := strings.Cut(word, "=")
+	return s.invalid("unknown field %s; %s", quote(name), s.known())
 }
 
 // addWord parses one word and adds it to field i.
