@@ -36,6 +36,10 @@ func (s *spec) decode(args []byte) ([]any, error) {
 			}
 			f := &s.fields[i]
 			v, ok := f.value(m.value)
+			if !ok && kindOf(m.value) == '"' && !f.Secret {
+				const text = "field %q: got the string %s; expected %s"
+				return nil, s.invalid(text, f.Name, quote(unquote(m.value)), f.wants())
+			}
 			if !ok || !f.holds(v) {
 				return nil, s.refuse(f, unquote(m.value))
 			}
