@@ -108,7 +108,7 @@ func (c *Client) reportLeftOut(ctx context.Context, r Resolved) {
 
 // unreachableEvents returns the results of an order that is not sent, because its whole target is unreachable.
 func (c *Client) unreachableEvents(r Resolved) []Event {
-	why := "no machine with this name is enrolled"
+	why := "no machine with this name is enrolled; see: dominion machines"
 	if c.opt.Delegate {
 		why = "it is not in " + c.nameMap()
 	}

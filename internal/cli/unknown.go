@@ -95,7 +95,18 @@ func adviseOnForm(cmd *cobra.Command, message string) string {
 	case guess.Form(name) != "":
 		return "\n" + guess.Form(name)
 	case takesArguments(cmd):
-		return "\nusage: " + cmd.Parent().CommandPath() + " " + cmd.Use
+		return "\nusage: " + cmd.Parent().CommandPath() + " " + cmd.Use + showExample(cmd)
+	}
+	return ""
+}
+
+// showExample returns a further line with the first example of cmd that fits on one line, or "".
+func showExample(cmd *cobra.Command) string {
+	for line := range strings.Lines(cmd.Example) {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line, cmd.CommandPath()+" ") && !strings.HasSuffix(line, `\`) {
+			return "\nexample: " + line
+		}
 	}
 	return ""
 }

@@ -3,10 +3,12 @@ package access
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"dominion/api/apipb"
 	"dominion/client"
@@ -16,6 +18,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/machine/label"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/enrol"
 )
 
 // tokenCreate holds the options of token create.
@@ -88,6 +91,7 @@ you specify. Its machines may reuse the names of the old token's machines.`,
 			return c.run(ctx, conn)
 		})
 	})
+	cmd.SetFlagErrorFunc(adviseOnUses)
 	f := cmd.Flags()
 	f.StringVar(&c.req.Name, "name", "", "`NAME` or glob of the machines that may enrol")
 	f.Uint64Var(&c.req.Uses, "uses", 1, "let `N` machines enrol")
@@ -171,4 +175,14 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 		return nil
 	}
 	return c.a.Text("%s\n", text)
+}
+
+// adviseOnUses adds the limit to the error for a value of --uses, such as "unlimited".
+func adviseOnUses(cmd *cobra.Command, err error) error {
+	invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err)
+	err = cmd.Parent().FlagErrorFunc()(cmd, err)
+	if isInvalid && invalid.GetFlag().Name == "uses" {
+		return fmt.Errorf("%w; the largest allowed value is %d", err, enrol.MaxTokenUses)
+	}
+	return err
 }

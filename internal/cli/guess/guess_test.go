@@ -100,6 +100,8 @@ func TestTargetsOfOtherToolsGetTheirForm(t *testing.T) {
 		"G@os:Debian": "facts.os",
 		"root@web1":   "web1 --user root",
 		"web:!db":     "'@web,@db!web3'",
+		"a[1:2]:!db1": "'a[1-2]!db1'",
+		"~web.*":      `name.matches("web.*")`,
 		"web[01:20]":  "'web[01-20]'",
 	} {
 		if got := guess.Target(word); !strings.Contains(got, want) {

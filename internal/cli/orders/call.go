@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/order"
 	"dominion/internal/text/input"
+	"dominion/internal/text/lazyregexp"
 	"dominion/module"
 )
 
@@ -129,6 +131,7 @@ func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, 
 	}
 	o.InputFlag = "stdin=@-"
 	var noMethod error
+	var versions []module.Schema
 	err = o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 		read := func(schema module.Schema) ([]byte, error) {
 			if f.raw != "" {
@@ -137,7 +140,8 @@ func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, 
 			if err := cli.RefuseFalseDryRun(schema, words, cmd.ArgsLenAtDash()); err != nil {
 				return nil, err
 			}
-			versions, err := o.Sender.Conn.Versions(ctx, r.Method)
+			var err error
+			versions, err = o.Sender.Conn.Versions(ctx, r.Method)
 			if err != nil {
 				return nil, err
 			}
@@ -159,7 +163,55 @@ func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, 
 	if code := call.CodeOf(noMethod); code == call.NotFound || code == call.Invalid {
 		return adviseOnMethod(cmd, words, err)
 	}
-	return err
+	return adviseOnWords(cmd, words, versions, err)
+}
+
+var (
+	methodName = lazyregexp.New(`^[a-z_]+\.[a-z_]+$`)
+	namedValue = lazyregexp.New(`^([a-z_]+)=\S*$`)
+)
+
+// adviseOnWords adds to the error of a call what is likely to be wrong with its words. Its exit status stays.
+func adviseOnWords(cmd *cobra.Command, words []string, versions []module.Schema, err error) error {
+	if err == nil {
+		return nil
+	}
+	status, text := cli.Verdict(cli.Ran(err))
+	if len(versions) == 0 && methodName().MatchString(words[0]) && !methodName().MatchString(words[1]) {
+		return cli.ExitWith(status, text+"; the target comes first: dominion call TARGET MODULE.METHOD")
+	}
+
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
+		words = words[:max(dash, 2)]
+	}
+	advice := describeFalseField(versions, words[2:])
+	if advice == "" || text == "" || status != cli.ExitIncomplete {
+		return err
+	}
+	return cli.ExitWith(status, text+"; "+advice)
+}
+
+// describeFalseField describes the first word name=VALUE that was taken as a plain value, or returns "".
+func describeFalseField(versions []module.Schema, words []string) string {
+	var names []string
+	for _, schema := range versions {
+		for _, f := range schema.Fields {
+			if f.Secret && f.Type == "string" {
+				return "" // The word may be the secret.
+			}
+			if !slices.Contains(names, f.Name) {
+				names = append(names, f.Name)
+			}
+		}
+	}
+
+	for _, word := range words {
+		if m := namedValue().FindStringSubmatch(word); m != nil && len(names) > 0 && !slices.Contains(names, m[1]) {
+			return fmt.Sprintf("%s is not a field of the method, so the word was taken as a plain value; the fields "+
+				"are %s", m[1], strings.Join(names, ", "))
+		}
+	}
+	return ""
 }
 
 // adviseOnMethod replaces the error about an unknown method if that is one of Salt or Ansible. Its exit status stays.

@@ -33,10 +33,15 @@ type diagnosis struct {
 	parent   string // parent is the path before an unknown field.
 }
 
+// wrongScale finds a number of bytes that is compared with a field of another unit.
+var wrongScale = lazyregexp.New(`(_gb|percent) [<>=!]+ \d{6}`)
+
 // explain puts a diagnosis into one line.
 func (c *compiler) explain(d *diagnosis) string {
 	parts := []string{d.problem + d.position, c.adviseOn(d)}
-	if correction := c.findCorrection(d.guesses); correction != "" {
+	correction := c.findCorrection(d.guesses)
+	isPercentOfSize := strings.HasSuffix(d.problem, "%") && strings.Contains(correction, "_gb")
+	if correction != "" && !isPercentOfSize && !wrongScale().MatchString(correction) {
 		parts = []string{parts[0], d.cause, "did you mean: " + correction}
 	}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")

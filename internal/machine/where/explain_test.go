@@ -81,6 +81,7 @@ var plausibleMistakes = map[string]map[string]string{
 		`pkg("a") && os == "é" && nme == "b"`: `pkg("a") && facts.os == "é" && name == "b"`,
 		"name == 'a' ||\n  os == 'b'":         `name == "a" || facts.os == "b"`,
 
+		`memory > 1073741824`: "", `memory > 90%`: "",
 		``: "", `disk > 90`: "", `state == "lost"`: "", `facts.ram > 4`: "", `facts.memory_gb > 4G`: "", `facts.os`: "",
 		`facts.memory_gb == much`: "", `name like "web%"`: "", `name == "a" || "b"`: "", `name == "a" name == "b"`: "",
 		`name ==`: "", `(name == "a"`: "", `name == "a`: "", `name == “a”`: "", `labels > 1`: "", `labels`: "",
@@ -106,6 +107,7 @@ var plausibleMistakes = map[string]map[string]string{
 		`load.m1 / cpu.count > 2`:  `load.m1 / double(cpu.count) > 2`,
 
 		`memory`: "", `memory > "full"`: "", `disk["/"].free_bytes < 1GB`: "", `uptime < 5m`: "", `temperature > 70`: "",
+		`memory > 1GB`:         "",
 		`facts.os == "debian"`: "", `disk[0].percent > 1`: "", `memory.percent => 90`: "", `uptime.seconds > 1`: "",
 	},
 	"step": {

@@ -46,7 +46,14 @@ var habits = []struct{ pattern, replacement, problem string }{
 	{`\$\{?(\w*)\}?`, "$1", "a condition cannot use $ or the variables of the shell"},
 	{`([=!]=\s*|\[)(/[\w/.-]*|\d+\.\d+\.[\w.-]+)`, `$1"$2"`, "a string needs quotes"},
 	{`(\d)\s*%\s*($|[&|)])`, "$1$2", "a number cannot have a unit; omit the %"},
-	{`(?i)\b\d+\s*([kmgt]i?b?|[shd])\b`, "", "a number cannot have a unit; convert it to the unit of the field"},
+	{
+		`(?i)\b(?:memory|mem|ram)(?:_gb)?\s*([<>]=?|[=!]=)\s*(\d+)\s*gi?b?\b`, "facts.memory_gb $1 $2",
+		"a number cannot have a unit; convert it to the unit of the field",
+	},
+	{
+		`(?i)\b\d+\s*([kmgt]i?b?|[shd])\b`, "",
+		"a number cannot have a unit; convert it to the unit of the field, which ends its name, as in _gb or _bytes",
+	},
 }
 
 // diagnoseHabit describes the first of the habits in a text that does not parse, or returns nil.

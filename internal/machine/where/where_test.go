@@ -115,6 +115,7 @@ func TestCompileRefuses(t *testing.T) {
 		{`name LIKE "web%"`, "startsWith()"},
 		{`facts.memory_gb -gt 4`, "<=, >"},
 		{`facts.memory_gb > 4G`, "cannot have a unit"},
+		{`memory > 1GB`, "did you mean: facts.memory_gb > 1"},
 		{`facts.os == “a”`, "use straight quotes"},
 		{"facts.os\u00a0== 'a'", "no-break space"},
 		{`name == "a`, "a closing quote is missing"},

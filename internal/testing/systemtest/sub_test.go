@@ -204,7 +204,7 @@ func TestFleetSubOverlordRefused(t *testing.T) {
 	// By the right token only, and never by a rule.
 	x, flags := mid.below("x", "--token-file", wrong)
 	x.launch(flags...)
-	x.overlord.awaitSaid("it enrols a minion, not a overlord")
+	x.overlord.awaitSaid("it enrols the role minion, not overlord")
 	for _, words := range [][]string{{"--name", "x*"}, {"--name", "x", "--uses", "2"}} {
 		top.root.run(append([]string{"token", "create", "--role", "overlord"}, words...)...).exits(2).silent()
 	}

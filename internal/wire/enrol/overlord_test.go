@@ -110,7 +110,7 @@ func TestOverlordByToken(t *testing.T) {
 	}
 	text := w.token(enrol.TokenSpec{Name: "DC2", Role: pki.Overlord})
 	_, err = w.ask("minion/dc2", newKey(t), text)
-	wantCode(t, err, call.Denied, "it enrols a overlord")
+	wantCode(t, err, call.Denied, "it enrols the role overlord")
 	d, err = w.Request(t.Context(), n.asks(text))
 	first := n.got(w, d, err)
 	if d.RootHost != "top" {

@@ -46,7 +46,7 @@ func TestRecoverBelow(t *testing.T) {
 	}{
 		{"without a token", "low", what(1, 9), "", n.key, call.Denied, "dominion token create --role overlord --name low"},
 		{"an unknown token", "low", what(1, 9), strings.Repeat("0", 64), n.key, call.Denied, "not known"},
-		{"a machine's token", "low", what(1, 9), top.token(enrol.TokenSpec{Name: "*"}), n.key, call.Denied, "it enrols a minion"},
+		{"a machine's token", "low", what(1, 9), top.token(enrol.TokenSpec{Name: "*"}), n.key, call.Denied, "the role minion"},
 		{"another's token", "low", what(1, 9), top.token(enrol.TokenSpec{Name: "mid", Role: pki.Overlord}), n.key, call.Denied, `it enrols "mid"`},
 		{"another's log", "low", foreign, good, n.key, call.Denied, "not belong to overlord/low"},
 		{"another key", "low", what(1, 9), good, newKey(t), call.Denied, "signature"},

@@ -445,7 +445,7 @@ func (r *Registrar) unfit(t Token, a *asking) string {
 	case why != "":
 		return why
 	case t.Role != a.Identity.Role:
-		return fmt.Sprintf("it enrols a %s, not a %s", t.Role, a.Identity.Role)
+		return fmt.Sprintf("it enrols the role %s, not %s", t.Role, a.Identity.Role)
 	case err != nil || !match(a.Identity.Name):
 		return fmt.Sprintf("it enrols %q, not %q", brief(t.Name), a.Identity.Name)
 	case !within(t.Networks, a.source):

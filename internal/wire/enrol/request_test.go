@@ -116,7 +116,7 @@ func TestToken(t *testing.T) {
 		{"unknown", "minion/web1", string(other), home, "not known"},
 		{"the last digit wrong", "minion/web1", string(flipped), home, "not known"},
 		{"another name", "minion/db1", text, home, `"web*", not "db1"`},
-		{"another role", "operator/web1", text, home, "not a operator"},
+		{"another role", "operator/web1", text, home, "role minion, not operator"},
 		{"another network", "minion/web1", text, netip.MustParseAddr("198.51.100.1"), "may not be used from"},
 		{"no address", "minion/web1", text, netip.Addr{}, "may not be used from"},
 	} {

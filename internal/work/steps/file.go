@@ -169,6 +169,8 @@ func hintAt(key string, known []string) string {
 		return "the method takes no arguments"
 	case isStep && key == "name":
 		return "describe a step in a # comment, or give it an id of one lower-case word, as in id: say_hi" + forms
+	case isStep && (key == "register" || key == "when"):
+		return input.Hint(key, known) + forms + "; after a step with id: ID, test its result with if: steps.ID.exit == 0"
 	case isStep:
 		return input.Hint(key, known) + forms
 	}
