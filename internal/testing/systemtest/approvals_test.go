@@ -64,7 +64,7 @@ func TestFleetOrderWaitsForASecondPerson(t *testing.T) {
 	s.approve(s.alice.start("script", script, "db1"), "| echo the end").exits(0)
 	s.approve(s.alice.start("copy", s.write("a", "some text"), "db1:"+s.dir+"/b"), "| some text").exits(0)
 	s.approve(s.alice.start("schedule", "set", "rare", "db*", "--every", "300d", "--", "sync"), `["sync"]`).exits(0)
-	s.loginPerson("safe").do("run db1 -- true").tells("emergencies")
+	s.loginPerson("safe").do("run db1 -- true").tells("uses the roster's emergency line")
 	s.until("the alarm comes", func() bool { return alerts.Has("safe used the roster's emergency access") })
 }
 
@@ -152,7 +152,7 @@ func TestFleetWaitingRequest(t *testing.T) {
 			s.bob.run("approve", "--yes", c.awaitRequest())
 			s.until("it is over", func() bool { return !strings.Contains(s.root.do("approve").out.String(), "alice") })
 			if tt.outcome == "stops" {
-				s.root.run("job", "show", c.word()).exits(1).tells("its request")
+				s.root.run("job", "show", c.word()).exits(1).tells("its approval request")
 				return
 			}
 			s.root.run("job", "watch", c.word()).exits(3)

@@ -234,7 +234,7 @@ func TestFleetConnectedLeavesOutEveryOfflineMachine(t *testing.T) {
 	top.root.do("call m01,m02 --connected test.ping -o json").tells("because they are offline: m02").account("m01")
 	top.root.do("call * --delegate --connected --max-machines 3 test.ping -o json").account("low", "low-1", "m01")
 	top.root.ends(4, "run m02 --connected -- true").tells("offline: m02; nothing was sent")
-	top.root.ends(2, "run m* --connected --wait-for 1h -- true").tells("cannot wait")
+	top.root.ends(2, "run m* --connected --wait-for 1h -- true").tells("cannot also wait")
 
 	low.overlord.kill()
 	top.await(1)

@@ -157,7 +157,7 @@ func TestFleetLinesAreBound(t *testing.T) {
 	s.root.run("audit", "verify").exits(1).tells("search index")
 	for _, note := range []string{`note || 'x'`, `'\x0000000000000020'`, "NULL"} {
 		server.SQL("d1", "UPDATE records SET note = "+note+" WHERE note IS NOT NULL")
-		s.root.run("audit", "verify").exits(1).tells("command line was altered")
+		s.root.run("audit", "verify").exits(1).tells("description of its order was changed or removed")
 	}
 }
 

@@ -191,7 +191,7 @@ func TestFleetModulePush(t *testing.T) {
 	s.root.run("module", "push", "m[01-03]", file).exits(0).prints("m[01-03] (3)", "changed: false")
 	s.root.run("module", "list", "m01").exits(0).prints("offered", "sha256:")
 	bad := s.write("bad.sh", "#!/bin/sh\necho oh\n")
-	s.root.run("module", "push", "m01", bad).exits(3).tells("module bad is not installed", `it begins with "oh"`)
+	s.root.run("module", "push", "m01", bad).exits(3).tells("cannot install module bad", `it begins with "oh"`)
 	s.root.run("module", "push", "m01", bad, "--name", "test").exits(3).tells("the agent already has a built-in module")
 	s.root.run("module", "push", "m01", "hello", "--dir", s.dir).exits(2).tells("hello")
 	for _, name := range []string{"m01", "m04"} {

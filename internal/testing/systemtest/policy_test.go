@@ -67,7 +67,7 @@ func TestFleetPolicyIsInForceOrStatusSaysSo(t *testing.T) {
 	alice.ends(1, "run m01 -- id")
 	s.root.do("status").prints("CONFIG", "guarrd")
 	s.write("empty.yaml", "{guard: 5, log_level: warn, backup: {keep: 3}, presence: {after: 1h}}")
-	s.root.do("reload").tells("changes of guard, presence.after are not in force")
+	s.root.do("reload").tells("changes to guard, presence.after are not in force")
 	s.root.ends(3, "status --strict").prints("restart the overlord")
 
 	// The released way to run without a policy.

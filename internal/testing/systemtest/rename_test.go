@@ -97,7 +97,7 @@ func TestFleetFollowsItsOverlordToANewAddress(t *testing.T) {
 	s.await(2)
 	alice, bob, next := s.login("alice"), s.login("bob"), freeport.Address(t, "tcp")
 	s.root.do("maintenance m01 --for 1h")
-	alice.ends(3, "move "+sub.address+" --dry-run").tells("another overlord, dc2")
+	alice.ends(3, "move "+sub.address+" --dry-run").tells("a different overlord (dc2)")
 	alice.do("move " + freeport.Address(t, "tcp")) // This address is a mistake.
 	alice.do("move "+next).prints("dc2,m01", "reached: false", old)
 	s.overlord.stop()

@@ -163,7 +163,7 @@ func TestFleetRosterCoversEveryKindOfWork(t *testing.T) {
 	s.alice.do("steps " + s.write("steps.yaml", "- call: test.ping\n- run: 'true'") + " *")
 	s.alice.onTerminal("run", "-t", "db1", "--shell", "--", "echo $((6*7))").shows("42").exits(0)
 	s.root.ends(1, "rule set * always --when true").tells("nowhere")
-	s.root.ends(1, "schedule set often db1 --every 300d -- true").tells("nowhere")
+	s.root.ends(1, "schedule set often db1 --every 300d -- true").tells("will not run anywhere")
 	s.until("status names both", func() bool { return strings.Count(s.noticesOf("unsigned"), "\n") == 2 })
 	s.alice.run("rule", "set", "*", "more", "--when", "false").exits(1).tells("rule sign")
 	s.alice.run("schedule", "sign", "often").exits(1).tells("not signed with one of your keys")

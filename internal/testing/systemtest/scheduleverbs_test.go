@@ -63,7 +63,7 @@ func TestFleetOverlordCannotWidenOrChooseASchedule(t *testing.T) {
 	s.alice.try("schedule run job --yes" + replay).exits(1).tells("replaced or stopped")
 	s.alice.try("schedule run job" + s.lieTo(s.alice, "db1", "db2")).exits(1).tells("signature of job does not cover")
 
-	s.root.ends(1, "schedule set thief db1 --every 300d -- true").tells("nowhere")
+	s.root.ends(1, "schedule set thief db1 --every 300d -- true").tells("will not run anywhere")
 	s.alice.try("schedule run thief --yes").exits(1)
 }
 
