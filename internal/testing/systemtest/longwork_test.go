@@ -112,7 +112,7 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	frozen.exits(0).tells("output may be missing")
 	cut.exits(0).tells("output may be missing").prints("bytes left out]\n", "m01: the last line\n")
 	stopped.exits(1).tells("output is missing")
-	old.exits(0).tells("will not be shown")
+	old.exits(0).tells("is not shown")
 
 	// The pager has now paused for longer than the others were silent.
 	if hasEnded("paged") {

@@ -131,7 +131,7 @@ func TestFleetStatusNamesMachinesThatRefusedTheirFiles(t *testing.T) {
 	s.await(2)
 	s.write("m01/policy.yaml", typingSlip)
 	s.write("minion.yaml", "checks: {user: nobody}")
-	s.reload(agent).exits(1).tells("allows everything", "changes of checks.user are not in force")
+	s.reload(agent).exits(1).tells("allows everything", "changes to checks.user are not in force")
 	mid.write("overlord/minion/policy.yaml", typingSlip)
 	mid.root.ends(1, "reload").tells("the overlord's own agent")
 	s.root.sees("status", "policy file of m01,mid is not in force").exits(0)

@@ -247,7 +247,10 @@ func (s *upgradedSite) listStored() map[string]bool {
 		if !strings.Contains(fmt.Sprint(values), text) {
 			s.t.Errorf("dominion %s lacks %q: %v", line, text, values)
 		}
-		maps.Copy(found, values)
+		// Releases up to 0.5.0 use another verb in the sentence that says what a request waits for.
+		for value := range values {
+			found[strings.Replace(value, " the roster wants ", " the roster requires ", 1)] = true
+		}
 	}
 	// The key may_run names the machines that have yet to report.
 	maps.DeleteFunc(found, func(value string, _ bool) bool { return strings.Contains(value, ".may_run") })

@@ -106,8 +106,9 @@ func TestFleetSettingFailsOnlyIfAllItsMachinesRefuseIt(t *testing.T) {
 	s.agents["web1"].stop()
 	s.await(1)
 	const schedule, rule = "schedule set trim * --every 300d -- true", "rule set * first --when false"
-	for _, line := range []string{schedule, rule, rule, "rule set * second --when false"} {
-		dave.ends(1, line).tells("nowhere")
+	dave.ends(1, schedule).tells("not run anywhere")
+	for _, line := range []string{rule, rule, "rule set * second --when false"} {
+		dave.ends(1, line).tells("apply nowhere")
 	}
 	dave.do("rule remove * second")
 	dave.do("schedule set later new* --every 300d -- true")

@@ -174,7 +174,7 @@ func TestFleetSignOnRefusesWrongTokens(t *testing.T) {
 		{claims{"iss": "https://login.invalid"}, "not in overlord.yaml"},
 		{claims{"groups": []string{"db", "Web", "Admins", "/Database"}}, "not in any group"},
 		{claims{"groups": nil}, "not in any group"},
-		{claims{"nonce": "other"}, "another key"},
+		{claims{"nonce": "other"}, "issued for a different key"},
 		{claims{"preferred_username": "ANN"}, "another account"},
 		{claims{"preferred_username": "only.test.ping"}, "is not a valid operator name"},
 		{claims{"preferred_username": "ci@deploy"}, "is not a valid operator name"},

@@ -65,7 +65,7 @@ func TestFleetSignOnWithClaimsOnlyAtUserInfo(t *testing.T) {
 	c.submitForms(c.signOn(ann, accept...), "ann+web").exits(1).tells("no at_hash", "userinfo_any_client")
 
 	c.changeSignOn("client_id: dominion, userinfo: true, userinfo_any_client: true")
-	c.submitForms(c.signOn(ann), "eve+canteen").exits(1).tells("of UserInfo has: canteen")
+	c.submitForms(c.signOn(ann), "eve+canteen").exits(1).tells("of UserInfo contains: canteen")
 	c.submitForms(c.signOn(ann), "ann+web").exits(0).tells("operator sso.ann (teams: web)")
 	ann.do("whoami").prints("sso.ann")
 	c.wantNoAccessTokenKept(ann, 4)

@@ -63,7 +63,7 @@ func TestFleetSubOverlords(t *testing.T) {
 	alice.run(mid.orders("call", "*", "test.ping")...).exits(0).prints("low,mid-1 (2): ok: true")
 	alice.run(low.orders("call", "*", "test.ping")...).exits(0).prints("low-1: ok: true")
 	top.root.run("minions").exits(0).prints("mid ", "overlord")
-	low.root.run("status").exits(0).prints("mid at "+mid.address+", connected", "on top:")
+	low.root.run("status").exits(0).prints("mid at "+mid.address+", connected", "on top; it is needed")
 	mid.root.run("status", "-o", "json").exits(0).prints(`"root_host": "top"`, `"connected": true`)
 	top.root.run("cert", "list", "low").exits(0).prints(" via mid", "issuing")
 	for _, s := range []*site{top, mid, low} {

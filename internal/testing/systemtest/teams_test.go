@@ -135,8 +135,8 @@ func (f *twoTeams) checkOwnPart() {
 	f.ann.run("audit", "verify").exits(1).tells(`read: "*"`)
 	clerk := f.login("clerk")
 	clerk.do("job list -o json").prints(f.mixed)
-	clerk.run("job", "watch", f.mixed).exits(1).tells("read: outputs on web1")
-	clerk.run("minions", "--where", "true").exits(1).tells("read: facts on web1")
+	clerk.run("job", "watch", f.mixed).exits(1).tells(`"read: outputs" on web1`)
+	clerk.run("minions", "--where", "true").exits(1).tells(`"read: facts" on web1`)
 }
 
 // fillRequest puts a word into the fields that choose something. With more, it also asks for all details.

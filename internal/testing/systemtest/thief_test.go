@@ -186,7 +186,7 @@ func TestFleetThiefCannotReuseSignatures(t *testing.T) {
 	// Whoever has the key of an order's certificate is at the other end of its terminal.
 	for method, args := range map[string]string{"terminal.open": "{}", "tunnel.connect": `{"port":1}`} {
 		stream := x.call(x.hers, method, args)
-		x.want("another certificate", signAgain(x.fake, stream), rt.Vouch(rt.State(v, stream), "alice").Signed)
+		x.want("a different certificate", signAgain(x.fake, stream), rt.Vouch(rt.State(v, stream), "alice").Signed)
 	}
 
 	// Alice has replaced her key, and the thief has found the old one.
@@ -233,7 +233,7 @@ func TestFleetThiefWithOnePersonsKeysGetsNoApproval(t *testing.T) {
 	mixed.Right = rt.Vouch(right, "alice", "alice").Encoded
 	x.want("1 approval", evil, mixed)
 	s.Author = "safe"
-	x.want("another certificate", evil, rt.Vouch(s, "alice").Signed)
+	x.want("a different certificate", evil, rt.Vouch(s, "alice").Signed)
 	for method, args := range map[string]string{
 		"agent.steps": `{"steps":[{"call":"test.ping"},{"call":"command.shell","with":` + string(evil.Args) + `}]}`,
 		"file.remove": `{"path":"` + x.dir + `/db1/roster"}`, "agent.rename": `{"name":"a"}`,

@@ -137,10 +137,10 @@ func TestFleetOverlordCannotHaveOldWorkSignedAgain(t *testing.T) {
 	s.alice.do("schedule stop job")
 	s.alice.try(renew + replay + " --yes").exits(1).tells("replaced or stopped")
 
-	s.root.ends(1, "schedule set thief db1 --every 300d -- true").tells("nowhere")
+	s.root.ends(1, "schedule set thief db1 --every 300d -- true").tells("not run anywhere")
 	s.alice.try("schedule sign thief" + s.hideRosterUntil(s.alice, "Modules")).exits(1).tells("nothing was signed")
 
-	s.root.ends(1, "rule set * thief --when true").tells("nowhere")
+	s.root.ends(1, "rule set * thief --when true").tells("apply nowhere")
 	s.alice.try("rule sign *").exits(2).tells(`"thief": when "true"`, "nobody in the roster", "sign --yes '*'")
 	s.alice.onTerminal("rule", "sign", "*").shows("thief").shows("[y/N]").types("y\n").exits(0)
 	s.bob.do("rule set * second --when false").tells(`by alice`, `"thief"`)

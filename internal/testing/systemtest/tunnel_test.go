@@ -122,7 +122,7 @@ func testConnectAndForward(t *testing.T, binary string) {
 	_, closed, _ := net.SplitHostPort(freeport.Address(t, "tcp"))
 	alice.run("connect", "m01:"+closed).exits(1).silent().tells("nothing listens on port " + closed)
 	alice.run("connect", "m09:"+echo).exits(1).tells("m09")
-	alice.run("connect", "m*:"+echo).exits(2).tells("one machine")
+	alice.run("connect", "m*:"+echo).exits(2).tells("a single machine")
 	alice.run("call", "m01", "tunnel.connect", "port="+echo).exits(3).tells("cannot be called directly")
 	alice.hold("m01:" + tcpServer(t, func(c *net.TCPConn) { io.WriteString(c, "hello") })).exits(0)
 	alice.run("connect", "m01:"+tcpServer(t, func(c *net.TCPConn) { io.ReadAll(c); c.SetLinger(0) })).exits(1).tells("has reset the connection")
