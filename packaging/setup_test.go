@@ -66,7 +66,7 @@ func TestMistakes(t *testing.T) {
 	server.exits(1, "tar -xf "+tarball+" --strip-components=1; bin/dominion setup overlord", "sudo dominion setup overlord")
 	server.exits(2, "sudo bin/dominion setup overlord --address https://dc1/", "HOST:PORT")
 	server.exits(1, "test ! -e /etc/dominion; sudo bin/dominion setup overlord --listen 192.0.2.99:1", "installed /usr/local/bin/dominion", "cannot assign requested address")
-	server.exits(2, "sudo dominion setup overlord --listen :8443", "overlord.yaml:", "a different listen")
+	server.exits(2, "sudo dominion setup overlord --listen :8443", "overlord.yaml:", "sets listen to a different value")
 	line := server.line("sudo rm /etc/dominion/overlord.yaml; sudo dominion setup overlord --listen :8443", ":8443/install")
 	server.exits(2, "sudo dominion setup overlord --name other", "cannot change its name")
 
@@ -88,7 +88,7 @@ func TestMistakes(t *testing.T) {
 	web.exits(3, line+" -s -- --name web1", "dominion cert pending")
 	web.run(server.line("sudo dominion token create --install --name web1 --replace"), "web1 has joined")
 	server.run("sudo dominion run web1 -- hostname", "localhost")
-	web.exits(2, "sudo dominion setup minion --pin sha256:"+strings.Repeat("0", 64), "a different pin")
+	web.exits(2, "sudo dominion setup minion --pin sha256:"+strings.Repeat("0", 64), "sets pin to a different value")
 	web.exits(1, "sudo sed -i /^pin:/d /etc/dominion/minion.yaml; sudo dominion setup minion --pin sha256:"+strings.Repeat("0", 64), "pin")
 	server.await("sudo dominion ping web1")
 	server.run("sudo dominion cert revoke web1")

@@ -523,7 +523,7 @@ func TestPostgresRollBack(t *testing.T) {
 	}
 	db = place.Open(t, opt)
 	defer db.Close()
-	if got := db.AuditProblem(); !strings.Contains(got, "has 310 records") || !strings.Contains(got, "counts 317") {
+	if got := db.AuditProblem(); !strings.Contains(got, "has 310 records") || !strings.Contains(got, "covers 317") {
 		t.Errorf("AuditProblem = %q; want it to name 310 and 317", got)
 	}
 	if _, err := db.Recover(t.Context(), "local/root", nil, root); err != nil {

@@ -339,7 +339,7 @@ got = ask(["OR", [["NOT", ["AND", [["cpumodel", "Zen"]]]], ["hardware.kernel_ver
 is_(got[0]["__fact__"][0], True); error(got[1], "exceptions.TypeError", "add() takes 2 arguments (1 given)")
 error(ask(["AND", [["runlevel", 3]]], 1, 2), "func.minion.codes.FuncException", "None existing Fact method or tag required runlevel")
 error(ask(["AND", [["os__like", 3]]], 1, 2), "func.minion.codes.FuncException", "The keyword like used in query is not a valid one")
-error(ask(["XOR", []], 1, 2), "func.minion.codes.FuncException", 'a fact query is ["AND" or "OR", items], at most 32 within each other')
+error(ask(["XOR", []], 1, 2), "func.minion.codes.FuncException", 'invalid fact query: expected ["AND" or "OR", items], nested at most 32 levels deep')
 for _ in range(3):  # no query is remembered
     is_(ask(["AND", [["os", "x"]]], 1, 2)[0]["__fact__"][0], False)
     is_(ask(["AND", [["os", "debian 13"]]], 1, 2)[1], 3)

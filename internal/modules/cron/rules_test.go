@@ -66,7 +66,7 @@ var fileCases = []struct{ file, change, debian, cronie string }{
 	{"etc/cron.d/soft", "mv $f etc; ln -s ../soft $f", "", ""},
 	{"etc/cron.d/dangling", "ln -sf nothing $f", "missing file", "missing file"},
 	{"etc/cron.d/foreign", "chown 77 $f", "wrong owner", "wrong owner"},
-	{"etc/cron.d/foreign-link", "mv $f etc; ln -s ../foreign-link $f; chown -h 77 $f", "symbolic link", "refusing to follow"}, // the agent does not read it
+	{"etc/cron.d/foreign-link", "mv $f etc; ln -s ../foreign-link $f; chown -h 77 $f", "symbolic link", "not followed"}, // the agent does not read it
 	{"var/spool/cron/crontabs/root", ":", "", ""},
 	{"var/spool/cron/crontabs/ghost", ":", "unknown user", "unknown user"},
 	{"var/spool/cron/crontabs/bin", "chmod 644 $f", "its mode", ""},

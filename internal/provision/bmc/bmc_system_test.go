@@ -8,4 +8,4 @@ import (
 	"dominion/internal/provision/bmc/bmctest"
 )
 
-func TestActionsByIPMI(t *testing.T) { checkActions(t, bmctest.IPMI(t)) }
+func TestActionsByIPMI(t *testing.T) { checkActions(t, bmctest.IPMI(t), "refuses the user") }

@@ -26,9 +26,11 @@ func controllerOf(t *testing.T, b *bmctest.BMC) Controller {
 	return Controller{Address: a, User: bmctest.User, Password: bmctest.Password, Pin: b.Pin, Pause: time.Millisecond, Timeout: wait.Patience}
 }
 
-func TestActionsByRedfish(t *testing.T) { checkActions(t, bmctest.Redfish(t, nil)) }
+func TestActionsByRedfish(t *testing.T) {
+	checkActions(t, bmctest.Redfish(t, nil), "rejected the user")
+}
 
-func checkActions(t *testing.T, b *bmctest.BMC) {
+func checkActions(t *testing.T, b *bmctest.BMC, refusal string) {
 	c := controllerOf(t, b)
 	for _, step := range []struct {
 		action  Action
@@ -48,7 +50,7 @@ func checkActions(t *testing.T, b *bmctest.BMC) {
 		}
 	}
 	c.Password = "wrong-one"
-	if _, err := c.Do(t.Context(), TurnOff); err == nil || !strings.Contains(err.Error(), "rejected the user") || strings.HasSuffix(b.Changes(), "off") {
+	if _, err := c.Do(t.Context(), TurnOff); err == nil || !strings.Contains(err.Error(), refusal) || strings.HasSuffix(b.Changes(), "off") {
 		t.Errorf("with a wrong password: %v, after the changes %q", err, b.Changes())
 	}
 }

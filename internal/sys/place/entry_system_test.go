@@ -51,7 +51,9 @@ func TestNewEntriesGetTheLabelOfTheirName(t *testing.T) {
 		must(t, fileop.File{Name: dir + name, Mode: 0o600, Label: selinux.LabelReplacement}.Write(nil))
 	}
 	var batch Batch
-	must(t, batch.Add(at("file-of-batch"), As{New: true}, func(*os.File) error { return nil }))
+	inFolder, err := openFolder(t, dir).In("file-of-batch")
+	must(t, err)
+	must(t, batch.Add(inFolder, As{New: true}, func(*os.File) error { return nil }))
 	must(t, errors.Join(batch.Commit()...))
 	must(t, MkdirAll(dir+"/dir-above/dir-below", 0o700))
 	must(t, at("link-new").Symlink("file-new"))
