@@ -109,22 +109,30 @@ func TestMemory(t *testing.T) {
 		{"recovered, and nothing since", saw(0, 60, lost), with(w.head(t, 1, 40, 40), w.recovery(t, 1, 60, lost, 40)), ""},
 		{"recovery of an earlier one", saw(0, 60, lost), with(w.head(t, 1, 40, 100), w.recovery(t, 1, 59, lost, 40)), "something else was lost"},
 		{"recovery of another one", saw(0, 60, lost), with(w.head(t, 1, 40, 100), w.recovery(t, 1, 60, audit.Hash{8}, 40)), "something else was lost"},
-		{"recovery that is not the root's",
-			saw(0, 60, lost), with(w.head(t, 1, 40, 100), []byte("x")), "not signed with the root key"},
+		{
+			"recovery that is not the root's",
+			saw(0, 60, lost), with(w.head(t, 1, 40, 100), []byte("x")), "not signed with the root key",
+		},
 		{"epoch without a statement", saw(0, 60, lost), w.head(t, 1, 40, 100), "no signed recovery statement " +
 			"explains the change"},
-		{"epoch beyond the statement",
+		{
+			"epoch beyond the statement",
 			saw(0, 60, lost), with(w.head(t, 2, 40, 100), w.recovery(t, 1, 60, lost, 40)), "no signed recovery " +
-				"statement explains the change"},
-		{"recovered to another log",
-			saw(0, 60, lost), with(w.head(t, 1, 39, 100), w.recovery(t, 1, 60, lost, 40)), "does not start with"},
+				"statement explains the change",
+		},
+		{
+			"recovered to another log",
+			saw(0, 60, lost), with(w.head(t, 1, 39, 100), w.recovery(t, 1, 60, lost, 40)), "does not start with",
+		},
 		{"recovered twice", saw(0, 60, lost), with(w.head(t, 2, 50, 100), w.recovery(t, 1, 60, lost, 40), w.recovery(t, 2, 70, lost, 50)), ""},
 		{"recovered twice, seen once", saw(1, 45, lost), with(w.head(t, 2, 50, 100), w.recovery(t, 1, 60, lost, 40), w.recovery(t, 2, 70, lost, 50)), ""},
 		{"a statement between missing", saw(0, 60, lost), with(w.head(t, 2, 50, 100), w.recovery(t, 2, 70, lost, 50)), "statements between are missing"},
 		{"malformed statement", saw(0, 60, lost), with(w.head(t, 1, 40, 100), []byte("root \x0a\x03log\x10\x01")), "malformed"},
-		{"another log's statement",
+		{
+			"another log's statement",
 			saw(0, 60, lost), with(w.head(t, 1, 40, 100), []byte("root \x0a\x03lag\x10\x01")), "no signed recovery " +
-				"statement"},
+				"statement",
+		},
 		{"too many statements", saw(0, 60, lost), tooMany, "101 recovery statements"},
 		{"another log", audit.Memory{Checkpoint: audit.Checkpoint{LogID: "other"}, Note: []byte("x")}, w.head(t, 0, 0, 10), `expects "other"`},
 	} {

@@ -220,8 +220,11 @@ func TestJobsThatDoNotAddUp(t *testing.T) {
 		{"a result twice", []*apipb.CallEvent{accepted(), group("web1", call.OK, "", "{}"), group("web1", call.OK, "",
 			"{}")}, nil, "already answered"},
 		{"a foreign machine", []*apipb.CallEvent{accepted(), group("db1", call.OK, "", "{}")}, nil, `"db1"`},
-		{"names that are none",
-			[]*apipb.CallEvent{accepted(), {Event: &apipb.CallEvent_Results{Results: &apipb.ResultGroup{Names: "web[1-"}}}}, nil, "not a list of machines"},
+		{
+			"names that are none",
+			[]*apipb.CallEvent{accepted(), {Event: &apipb.CallEvent_Results{Results: &apipb.ResultGroup{Names: "web[1-"}}}},
+			nil, "not a list of machines",
+		},
 		{"output of a machine that is none", []*apipb.CallEvent{accepted(), live("web1\x1b[2J", "stdout")}, nil, `"web1\x1b[2J"`},
 		{"output of a foreign machine", []*apipb.CallEvent{accepted(), live("db1", "stdout")}, nil, `"db1"`},
 		{"a foreign stream", []*apipb.CallEvent{accepted(), live("web1", "stdlog")}, nil, `"stdlog"`},

@@ -202,9 +202,11 @@ func TestDamagedContexts(t *testing.T) {
 		{"another root", func(t *testing.T, dir string) {
 			write(t, filepath.Join(dir, "root.crt"), pki.MarshalCerts(newFake(t).root.Cert))
 		}, "does not match the pin"},
-		{"another key",
+		{
+			"another key",
 			func(t *testing.T, dir string) { writeKey(t, filepath.Join(dir, "key.pem"), other) }, "does not match " +
-				"the private key"},
+				"the private key",
+		},
 		{"another operator", func(t *testing.T, dir string) {
 			write(t, filepath.Join(dir, "cert.pem"), pki.MarshalCerts(otherCert, f.root.Cert))
 		}, "operator/bob"},

@@ -87,8 +87,10 @@ func TestDelegateIsChecked(t *testing.T) {
 		{"a machine that the file does not know", client.Options{MapFile: good}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.Internal, `selected "web2", which is not in ` + good},
 		{"a machine too many", client.Options{}, &apipb.ResolveResponse{Names: "db1"}, call.Internal, `"db1"`},
 		{"a foreign conflict", client.Options{}, &apipb.ResolveResponse{Names: "web1", Conflicts: "db1"}, call.Internal, `"db1"`},
-		{"no list of the silent", client.Options{}, &apipb.ResolveResponse{Names: "web1",
-			Silent: "["}, call.Internal, "not a list of machines"},
+		{"no list of the silent", client.Options{}, &apipb.ResolveResponse{
+			Names:  "web1",
+			Silent: "[",
+		}, call.Internal, "not a list of machines"},
 		{"nobody", client.Options{}, &apipb.ResolveResponse{}, call.NoMatch, `no machine of the map matches "web*"`},
 		{"no map", client.Options{MapFile: file("none", "- web1\n")}, nil, call.Invalid, "line 1"},
 		{"no file", client.Options{MapFile: filepath.Join(dir, "nosuch")}, nil, call.Internal, "nosuch"},

@@ -243,13 +243,25 @@ func TestReconnectEnds(t *testing.T) {
 		code  call.Code
 		words string
 	}{
-		{"it was tried for too long",
-			func(f *fragile) { f.least = 1 }, client.Options{Reconnect: 300 * time.Millisecond}, call.Unavailable, "lost track of the job after 0 of 3 machines; it may still be running: gave up after 300ms"},
-		{"the order never arrives",
-			func(f *fragile) { f.order = func(int) string { return "lost" } }, client.Options{Reconnect: 300 * time.Millisecond}, call.Unavailable, "the overlord may or may not have received the order: gave up"},
-		{"it is not wanted",
-			func(f *fragile) { f.least = 3 }, client.Options{Reconnect: -1}, call.Unavailable, "lost track of the " +
-				"job after 1 of 3"},
+		{
+			"it was tried for too long",
+			func(f *fragile) { f.least = 1 },
+			client.Options{Reconnect: 300 * time.Millisecond},
+			call.Unavailable, "lost track of the job after 0 of 3 machines; it may still be running: gave up after 300ms",
+		},
+		{
+			"the order never arrives",
+			func(f *fragile) { f.order = func(int) string { return "lost" } },
+			client.Options{Reconnect: 300 * time.Millisecond},
+			call.Unavailable, "the overlord may or may not have received the order: gave up",
+		},
+		{
+			"it is not wanted",
+			func(f *fragile) { f.least = 3 },
+			client.Options{Reconnect: -1},
+			call.Unavailable, "lost track of the " +
+				"job after 1 of 3",
+		},
 		{"the overlord refuses", func(f *fragile) { f.least = 3; f.refuses = call.Errorf(call.Denied, "not you") }, client.Options{}, call.Denied, "not you"},
 		{"the overlord lost its store", func(f *fragile) { f.least = 3; f.refuses = call.Errorf(call.NotFound, "no such job") }, client.Options{}, call.NotFound, "no such job"},
 		{"the overlord goes down for good", func(f *fragile) { f.least = 3; f.refuses = call.Errorf(call.Unavailable, "going down") }, client.Options{Reconnect: 300 * time.Millisecond}, call.Unavailable, "going down"},

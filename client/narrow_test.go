@@ -148,8 +148,10 @@ func TestNarrowed(t *testing.T) {
 				"limit is 1",
 		},
 		{name: "a sample that is none", target: "*", opt: client.Options{Sample: client.Sample{Count: -1}}, code: call.Invalid, words: "sample"},
-		{name: "no list", target: "*", opt: client.Options{Where: "true"}, says: &apipb.ResolveResponse{Names: "web1",
-			Unjudged: "x["}, code: call.Internal, words: "not a list of machines"},
+		{name: "no list", target: "*", opt: client.Options{Where: "true"}, says: &apipb.ResolveResponse{
+			Names:    "web1",
+			Unjudged: "x[",
+		}, code: call.Internal, words: "not a list of machines"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake(t)

@@ -86,11 +86,13 @@ func TestCopyRefuses(t *testing.T) {
 		name, want string
 		change     func(t *testing.T, from file)
 	}{
-		{"a changed record", "failed verification, so nothing was copied: records 7 to 7",
+		{
+			"a changed record", "failed verification, so nothing was copied: records 7 to 7",
 			func(t *testing.T, from file) {
 				leaf, hash := forged(t)
 				exec(t, from, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 7", leaf, hash[:])
-			}},
+			},
+		},
 		{"a cut tail", "failed verification", func(t *testing.T, from file) {
 			exec(t, from, "DELETE FROM records WHERE idx >= 300")
 			exec(t, from, "DELETE FROM checkpoints WHERE size > 300")

@@ -310,12 +310,16 @@ func TestOpenReportsTheLog(t *testing.T) {
 		words   string
 		recover call.Code // of Recover
 	}{
-		{"tail cut",
+		{
+			"tail cut",
 			func(t *testing.T, path file) { exec(t, path, "DELETE FROM records WHERE idx > 3") }, nil, "the log was " +
-				"truncated: it has 4 records", call.OK},
-		{"all records gone",
+				"truncated: it has 4 records", call.OK,
+		},
+		{
+			"all records gone",
 			func(t *testing.T, path file) { exec(t, path, "DELETE FROM records") }, nil, "the log was truncated: it " +
-				"has 0 records", call.OK},
+				"has 0 records", call.OK,
+		},
 		{"newest record forged", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 309", leaf, hash[:])
 		}, nil, "the log was changed", call.OK},

@@ -230,9 +230,11 @@ func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
 		{"a checkpoint's text", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE checkpoints SET note = CAST(replace(note, 'epoch 0', 'epoch 1') AS BLOB) WHERE size = 12")
 		}, nil, -1, "the checkpoint stored after record 10"},
-		{"every checkpoint removed",
+		{
+			"every checkpoint removed",
 			func(t *testing.T, path file) { exec(t, path, "DELETE FROM checkpoints") }, nil, -1, "310 records but " +
-				"no checkpoint"},
+				"no checkpoint",
+		},
 		{"the newest checkpoint's text", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE checkpoints SET note = x'00' WHERE size = 310")
 		}, nil, -1, "the newest stored checkpoint: bad audit checkpoint"},

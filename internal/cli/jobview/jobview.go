@@ -341,8 +341,10 @@ func (v *View) show(groups []*client.Group) error {
 func (v *View) open(job *client.Job) error {
 	awaited := job.Awaited()
 	for _, n := range awaited {
-		doc := document.Result{Machine: n, Status: "awaited", Reason: "the job is still running",
-			Result: document.Raw(nil)}
+		doc := document.Result{
+			Machine: n, Status: "awaited", Reason: "the job is still running",
+			Result: document.Raw(nil),
+		}
 		doc.Recent = v.recent[n]
 		switch v.App.Output {
 		case cli.OutText:

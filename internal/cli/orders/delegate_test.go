@@ -78,8 +78,10 @@ func TestDelegate(t *testing.T) {
 		{"by the configuration", true, []string{"call", "web*", "fake.look"}, cli.ExitOK, "web[1,2] (2): ok: true\n", "", true, true, ""},
 		{"and not", true, []string{"call", "--delegate=false", "web*", "fake.look"}, cli.ExitOK, "web1: ok: true\n", "", true, false, ""},
 		{"by a file", false, []string{"call", "--map", file, "web*", "fake.look"}, cli.ExitOK, "web[1,2] (2): ok: true\n", "", true, true, text},
-		{"a file, and not", false, []string{"call", "--delegate=false", "--map", file, "web*",
-			"fake.look"}, cli.ExitUsage, "", "cannot be used with --delegate=false", false, false, ""},
+		{"a file, and not", false, []string{
+			"call", "--delegate=false", "--map", file, "web*",
+			"fake.look",
+		}, cli.ExitUsage, "", "cannot be used with --delegate=false", false, false, ""},
 		{"no file", false, []string{"call", "--map", "", "web*", "fake.look"}, cli.ExitUsage, "", "--map requires a " +
 			"file name", false, false, ""},
 		{"a file that is not there", false, []string{"call", "--map", file + "x", "web*", "fake.look"}, cli.ExitFailed, "", "no such file", false, false, ""},

@@ -301,8 +301,10 @@ func TestBrokenConnection(t *testing.T) {
 			"it gives up", taken, gone,
 			[]string{"call", "web*", "fake.look"},
 			cli.ExitFailed, "web1: ok: true\n",
-			[]string{note, "lost track of the job after 1 of 2 machines; it may still be running: gave up after 300ms",
-				"follow the job with: dominion job watch "},
+			[]string{
+				note, "lost track of the job after 1 of 2 machines; it may still be running: gave up after 300ms",
+				"follow the job with: dominion job watch ",
+			},
 		},
 		{
 			"before the order was taken", func(*apipb.CallRequest, func(*apipb.CallEvent) error) error { cut(); return nil }, rest,

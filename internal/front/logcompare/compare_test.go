@@ -141,8 +141,10 @@ func TestComparison(t *testing.T) {
 			c.told.Code = uint32(call.Unknown)
 			c.records = append(c.records, c.told)
 		}, ""},
-		{"a loss of another method",
-			func(c *fleetCase) { c.told.Code, c.told.Method = uint32(call.Unknown), "command.run" }, "has a different order for that job"},
+		{
+			"a loss of another method",
+			func(c *fleetCase) { c.told.Code, c.told.Method = uint32(call.Unknown), "command.run" }, "has a different order for that job",
+		},
 		{"a loss without an order", func(c *fleetCase) {
 			c.order, c.results, c.told.Code, c.told.Operator = nil, nil, uint32(call.Unknown), ""
 		}, "web1 ran test.ping by operator unknown in job"},
@@ -182,10 +184,14 @@ func TestComparisonOfTheFuncFace(t *testing.T) {
 		want     string
 	}{
 		{"equal", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 6, MinionLog: "a"}, 1, ""},
-		{"another call", &audit.Record{Actor: "minion/web1",
-			MinionLeaf: append(leaf[:len(leaf):len(leaf)], 0x60, 2), MinionIndex: 6, MinionLog: "a"}, 1, "web1: record 17 shows a call"},
-		{"another place", &audit.Record{Actor: "minion/web1",
-			MinionLeaf: leaf, MinionIndex: 5, MinionLog: "a"}, 1, "a different record at index 5"},
+		{"another call", &audit.Record{
+			Actor:      "minion/web1",
+			MinionLeaf: append(leaf[:len(leaf):len(leaf)], 0x60, 2), MinionIndex: 6, MinionLog: "a",
+		}, 1, "web1: record 17 shows a call"},
+		{"another place", &audit.Record{
+			Actor:      "minion/web1",
+			MinionLeaf: leaf, MinionIndex: 5, MinionLog: "a",
+		}, 1, "a different record at index 5"},
 		{"an older log", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 6, MinionLog: "b"}, 0, ""},
 		{"dropped there", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 4, MinionLog: "a"}, 0, ""},
 		{"not there yet", &audit.Record{Actor: "minion/web1", MinionLeaf: leaf, MinionIndex: 7, MinionLog: "a"}, 0, ""},
@@ -308,9 +314,11 @@ func TestMinionLog(t *testing.T) {
 			o.Records[1] = base64.StdEncoding.EncodeToString(b)
 		}, "differs from the signed hash"},
 		{"a record that is none", func(_ *minionLog, o *minion.LogOut, _ *call.Result) { o.Records[0] = "/w==" }, "record 0"},
-		{"records left out",
+		{
+			"records left out",
 			func(_ *minionLog, o *minion.LogOut, _ *call.Result) { o.Records = nil }, "but its signed checkpoint " +
-				"covers"},
+				"covers",
+		},
 		{"a gap", func(l *minionLog, _ *minion.LogOut, _ *call.Result) { l.started, l.next = true, 2 }, "lost records"},
 		{"an error", func(_ *minionLog, _ *minion.LogOut, r *call.Result) { r.Code = call.Timeout }, "time-out"},
 		{"cut", func(_ *minionLog, _ *minion.LogOut, r *call.Result) { r.Cut = 1 }, "cannot be read"},

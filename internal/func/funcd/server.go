@@ -123,8 +123,10 @@ func New(opt Options) (*Server, error) {
 		return nil, fmt.Errorf("create the Func interface: %w", err)
 	}
 	s.system["system.multicall"] = &Method{
-		Name: "multicall", Doc: "Runs several calls, one after the other.", Args: []Arg{{Name: "calls",
-			Type: "list"}}, Timeout: -1, Run: s.multicall,
+		Name: "multicall", Doc: "Runs several calls, one after the other.", Args: []Arg{{
+			Name: "calls",
+			Type: "list",
+		}}, Timeout: -1, Run: s.multicall,
 	}
 	s.http = &http.Server{
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: idleTime, MaxHeaderBytes: 16 << 10, ConnState: s.connection,

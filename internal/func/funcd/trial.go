@@ -28,23 +28,35 @@ func testModule() Module {
 	return Module{
 		Name: "test", Version: "11.11.11", APIVersion: "0.0.1", Doc: "Just a very simple example module",
 		Methods: append([]Method{
-			{Name: "add", Doc: "Adds numbers, or concatenates strings or lists.",
-				Effect: module.Read, Args: two, Run: add},
-			{Name: "ping", Doc: "Returns 1.",
-				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1, nil }},
-			{Name: "sleep", Doc: "Sleeps for the given number of seconds, and returns the time.",
-				Effect: module.Read, Args: []Arg{{Name: "t", Type: "int",
-					Min: 0, Max: 3600}}, Timeout: time.Hour + time.Minute, Run: sleep},
+			{
+				Name: "add", Doc: "Adds numbers, or concatenates strings or lists.",
+				Effect: module.Read, Args: two, Run: add,
+			},
+			{
+				Name: "ping", Doc: "Returns 1.",
+				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1, nil },
+			},
+			{
+				Name: "sleep", Doc: "Sleeps for the given number of seconds, and returns the time.",
+				Effect: module.Read, Args: []Arg{{
+					Name: "t", Type: "int",
+					Min: 0, Max: 3600,
+				}}, Timeout: time.Hour + time.Minute, Run: sleep,
+			},
 			{Name: "explode", Doc: "Raises an exception.", Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) {
 				return nil, &Exception{typeException, "khhhhhhaaaaaan!!!!!!"}
 			}},
-			{Name: "explode_no_string", Doc: "Raises an exception without a message.",
+			{
+				Name: "explode_no_string", Doc: "Raises an exception without a message.",
 				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) {
 					return nil, &Exception{typeException, ""}
-				}},
+				},
+			},
 			{Name: "echo", Doc: "Returns its argument.", Effect: module.Read, Args: []Arg{{Name: "data"}}, Run: same},
-			{Name: "bigint", Doc: "Returns a number that is too large for Func's integers.",
-				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1 << 32, nil }},
+			{
+				Name: "bigint", Doc: "Returns a number that is too large for Func's integers.",
+				Effect: module.Read, Run: func(context.Context, *Env, []any) (any, error) { return 1 << 32, nil },
+			},
 		}, testConfigMethods()...),
 	}
 }
@@ -189,13 +201,17 @@ func (s *Server) jobsModule() Module {
 	return Module{
 		Name: "jobs", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the state of background calls.",
 		Methods: []Method{
-			{Name: "job_status", Doc: "Returns [0, -1] while the job is running, [1, result] when it has finished, " +
-				"or [2, 0] if it is unknown.",
+			{
+				Name: "job_status", Doc: "Returns [0, -1] while the job is running, [1, result] when it has finished, " +
+					"or [2, 0] if it is unknown.",
 				Args: id, Run: func(_ context.Context, env *Env, args []any) (any, error) {
 					return s.jobs.status(env.Caller, text(args[0])), nil
-				}},
-			{Name: "tail_output", Doc: "Returns the last 50 lines of the job's output.",
-				Args: id, Run: log((*JobLog).tail, []any{"", "no such job\n"})},
+				},
+			},
+			{
+				Name: "tail_output", Doc: "Returns the last 50 lines of the job's output.",
+				Args: id, Run: log((*JobLog).tail, []any{"", "no such job\n"}),
+			},
 			{Name: "get_progress", Doc: "Returns [done, all], or [0, 0] if the call reports no progress.", Args: id, Run: log((*JobLog).progress, []any{0, 0})},
 		},
 	}

@@ -58,8 +58,10 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	case len(failed) == 0:
 		return Verdict{Restarted: restarted, HasBooted: hasBooted}
 	case before.Outcome != Checked:
-		return Verdict{Failure: listNames(failed) + " failed, and the state before the change is unknown",
-			Blamed: failed}
+		return Verdict{
+			Failure: listNames(failed) + " failed, and the state before the change is unknown",
+			Blamed:  failed,
+		}
 	}
 	return Verdict{Failure: "then " + listNames(failed) + " failed", Blamed: failed}
 }

@@ -91,8 +91,10 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		},
 		"silent before a failure": {
 			silent, checked(failed("a", 1)),
-			probe.Verdict{Failure: "a.service failed, and the state before the change is unknown",
-				Blamed: []string{"a.service"}},
+			probe.Verdict{
+				Failure: "a.service failed, and the state before the change is unknown",
+				Blamed:  []string{"a.service"},
+			},
 		},
 	} {
 		if got := probe.Judge(tt.before, tt.after, wait); !reflect.DeepEqual(got, tt.want) {

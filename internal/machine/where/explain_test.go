@@ -22,9 +22,11 @@ func listLanguages(t *testing.T) map[string]func(string) error {
 		{Name: "stdout", Type: "string"}, {Name: "exit", Type: "int"}, {Name: "changed", Type: "bool"},
 	}
 	step := NewFields([]module.Field{
-		{Name: "facts", Type: "object", Fields: facts.Schema()}, {Name: "name", Type: "string"},
+		{Name: "facts", Type: "object", Fields: facts.Schema()},
+		{Name: "name", Type: "string"},
 		{Name: "steps", Type: "object", Fields: []module.Field{{Name: "up", Type: "object", Fields: output}}},
-		{Name: "status", Type: "object"}, {Name: "failed", Type: "bool"},
+		{Name: "status", Type: "object"},
+		{Name: "failed", Type: "bool"},
 		{Name: "result", Type: "object", Fields: output},
 	})
 	return map[string]func(string) error{

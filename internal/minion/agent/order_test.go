@@ -57,8 +57,10 @@ func wrongOrders(t *testing.T, f *Fleet, revoked OperatorKey) []wrongOrder {
 	return []wrongOrder{
 		{name: "no order", change: func(c *fleetpb.Call) { c.Order = nil }, code: call.BadOrder},
 		{name: "garbage for an order", change: func(c *fleetpb.Call) { c.Order = []byte("garbage") }, code: call.BadOrder},
-		{name: "another method in the call",
-			change: func(c *fleetpb.Call) { c.Method = "test.fail" }, code: call.BadOrder, says: "method differs"},
+		{
+			name:   "another method in the call",
+			change: func(c *fleetpb.Call) { c.Method = "test.fail" }, code: call.BadOrder, says: "method differs",
+		},
 		{name: "no salt", change: func(c *fleetpb.Call) { c.Salt = nil }, code: call.BadOrder, says: "salt"},
 		{name: "no certificate", change: func(c *fleetpb.Call) { c.OperatorCert = nil }, code: call.BadOrder, says: "certificate"},
 		{name: "garbage for a certificate", change: func(c *fleetpb.Call) { c.OperatorCert = []byte("garbage") }, code: call.BadOrder, says: "certificate"},
@@ -73,11 +75,15 @@ func wrongOrders(t *testing.T, f *Fleet, revoked OperatorKey) []wrongOrder {
 		{name: "argument byte changed", draft: Draft{Method: "test.echo", Args: `{"text":"a"}`}, change: func(c *fleetpb.Call) { c.Args[9] ^= 1 }, code: call.BadOrder, says: "arguments"},
 		{name: "salt changed", change: func(c *fleetpb.Call) { c.Salt[0] ^= 1 }, code: call.BadOrder, says: "arguments"},
 		{name: "for other machines", draft: Draft{Names: []string{"web2", "web3"}}, code: call.BadOrder, says: `"web1" is not one of`},
-		{name: "another machine's place",
-			change: func(c *fleetpb.Call) { c.LeafIndex ^= 1 }, code: call.BadOrder, says: "not one of"},
+		{
+			name:   "another machine's place",
+			change: func(c *fleetpb.Call) { c.LeafIndex ^= 1 }, code: call.BadOrder, says: "not one of",
+		},
 		{name: "a place beyond all", change: func(c *fleetpb.Call) { c.LeafIndex = 1 << 63 }, code: call.BadOrder},
-		{name: "proof left out",
-			change: func(c *fleetpb.Call) { c.Proof = nil }, code: call.BadOrder, says: "not one of"},
+		{
+			name:   "proof left out",
+			change: func(c *fleetpb.Call) { c.Proof = nil }, code: call.BadOrder, says: "not one of",
+		},
 		{name: "not valid yet", draft: Draft{Issued: time.Now().Add(time.Hour)}, code: call.ClockSkew, says: " behind"},
 		{name: "expired", draft: Draft{Issued: time.Now().Add(-2 * time.Hour)}, code: call.Expired},
 		{name: "not allowed by this machine", draft: Draft{Method: "test.sleep"}, code: call.Denied, says: "policy"},

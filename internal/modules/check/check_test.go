@@ -97,8 +97,10 @@ func TestNoWayOut(t *testing.T) {
 			t.Errorf("Run(%q): %v", name, err)
 		}
 	}
-	for name, want := range map[string]string{"check_no": "plugin check_no not found",
-		"utils.sh": "is not an executable file"} {
+	for name, want := range map[string]string{
+		"check_no": "plugin check_no not found",
+		"utils.sh": "is not an executable file",
+	} {
 		if _, err := ask(t, p, "check.run", `{"plugin":"`+name+`"}`); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), want) {
 			t.Errorf("plugin %s: %v; want %q", name, err, want)
 		}

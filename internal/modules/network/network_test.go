@@ -133,8 +133,10 @@ func TestResolve(t *testing.T) {
 		{"address", ResolveIn{Name: "known.example.", Type: "address", Server: server, Seconds: 5}, []string{"192.0.2.9"}, ""},
 		{"no mx", ResolveIn{Name: "known.example.", Type: "mx", Server: server, Seconds: 5}, nil, ""},
 		{"unknown", ResolveIn{Name: "unknown.example.", Type: "address", Server: server, Seconds: 5}, nil, ""},
-		{"silent", ResolveIn{Name: "silent.example.", Type: "address",
-			Server: server, Seconds: 0.2}, nil, "look up silent.example.: no response within 0.2s"},
+		{"silent", ResolveIn{
+			Name: "silent.example.", Type: "address",
+			Server: server, Seconds: 0.2,
+		}, nil, "look up silent.example.: no response within 0.2s"},
 		{"hosts", ResolveIn{Name: "localhost", Type: "address", Server: server, Seconds: 5}, []string{"127.0.0.1"}, ""},
 		{"bad server", ResolveIn{Name: "x", Type: "address", Server: "nosuch", Seconds: 5}, nil, `invalid: server "nosuch"`},
 	} {

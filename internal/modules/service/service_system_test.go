@@ -122,8 +122,12 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		{"stop again", "stop", args{"name": "good"}, "", args{"changed": false, "active": "inactive"}},
 		{"waits for the end", "start", args{"name": "slow"}, "", args{"changed": true, "active": "active", "sub": "exited"}},
 		{"stop slow", "stop", args{"name": "slow"}, "", args{"changed": true}},
-		{"fails", "start", args{"name": "bad"}, "failed: start bad.service: it failed with exit-code 7",
-			args{"changed": true, "active": "failed", "result": "exit-code"}},
+		{
+			"fails", "start",
+			args{"name": "bad"},
+			"failed: start bad.service: it failed with exit-code 7",
+			args{"changed": true, "active": "failed", "result": "exit-code"},
+		},
 		{"fails at once", "start", args{"name": "notthere"}, "failed: start notthere.service: it failed with " +
 			"exit-code 203", args{"changed": true, "active": "failed"}},
 		{"status of a failure", "status", args{"name": "bad"}, "", args{"active": "failed", "result": "exit-code", "exit_status": 7.0}},

@@ -189,10 +189,14 @@ func TestDirectory(t *testing.T) {
 	}{
 		{"plain", func(*testing.T, string) {}, ""},
 		{"writable", func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777)) }, "insecure directory"},
-		{"sticky",
-			func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777|os.ModeSticky)) }, "insecure directory"},
-		{"below a writable one",
-			func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777)) }, "insecure directory"},
+		{
+			"sticky",
+			func(t *testing.T, dir string) { must(t, os.Chmod(dir, 0o777|os.ModeSticky)) }, "insecure directory",
+		},
+		{
+			"below a writable one",
+			func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777)) }, "insecure directory",
+		},
 		{"below a sticky one", func(t *testing.T, dir string) { must(t, os.Chmod(filepath.Dir(dir), 0o777|os.ModeSticky)) }, ""},
 		{"of another", func(t *testing.T, dir string) { must(t, os.Chown(dir, 65534, 65534)) }, "belongs to uid 65534"},
 	} {

@@ -88,8 +88,10 @@ func TestJoinRefused(t *testing.T) {
 		{"no token", func(c *settings.Config) { c.Token = "" }, "a token is required"},
 		{"no store", func(c *settings.Config) { c.Store = "" }, "the hosts must share one store"},
 		{"a parent", func(c *settings.Config) { c.Parent = f.Address }, "a sub-overlord cannot have standby hosts"},
-		{"a directory that was used",
-			func(c *settings.Config) { c.State = f.State + "/../used" }, "already contains an overlord"},
+		{
+			"a directory that was used",
+			func(c *settings.Config) { c.State = f.State + "/../used" }, "already contains an overlord",
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := another(t, f, "postgres://nobody@127.0.0.1:1/none")

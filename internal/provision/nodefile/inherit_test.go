@@ -67,8 +67,10 @@ var inherited = []struct{ name, files, want, notes string }{
 	{"a service processor", xcatNode + " nodetype=ppc\n hwtype=fsp\n mac=" + a, "", "or the like: n1"},
 	{"a blade", xcatNode + " nodetype=mp,osi\n ip=10.0.0.1\n mac=" + a, n1Addr, ""},
 	{"a card's host name", xcatNode + " ip=10.0.0.1\n mac=" + a + "|" + b + "!n1-s\f10.2.0.1 n1-s", n1Addr + " 0a:00:02=10.2.0.1", ""},
-	{"an unknown host name", xcatNode + " ip=10.0.0.1\n mac=" + a + "|" + b + "!n1-s", n1Addr + " 0a:00:02",
-		"/etc/hosts that lists the name: n1"},
+	{
+		"an unknown host name", xcatNode + " ip=10.0.0.1\n mac=" + a + "|" + b + "!n1-s", n1Addr + " 0a:00:02",
+		"/etc/hosts that lists the name: n1",
+	},
 	{
 		"xcat-inventory",
 		"node:\n  g:\n    obj_type: group\n    engines: {hardware_mgt_engine: {engine_type: ipmi, engine_info: {bmc: 10.9.0.1, " +

@@ -44,8 +44,10 @@ func TestTraps(t *testing.T) {
 		{"two here-documents", "cat <<A <<B\n$ONE\nA\n$TWO\nB", []string{"3 unset $ONE", "5 unset $TWO"}},
 		{"a here-document elsewhere", "cat <<EOF | tr a b\n`date`\nEOF", nil},
 		{"what every script is given", "echo $STATE $NODENAME $VNFS $ENABLED $DEBUG $GROUPNAME $NODEID $IPADDR $STATEDIR $VNFSMETHOD $VNFSMASTER $VNFSPREFIX $PATH", nil},
-		{"what is not", "cd $HOME\necho ${USER} \"${LANG%.*}\"", []string{"2 unset $HOME is not set in this script",
-			"3 unset $USER is expanded", "3 unset $LANG"}},
+		{"what is not", "cd $HOME\necho ${USER} \"${LANG%.*}\"", []string{
+			"2 unset $HOME is not set in this script",
+			"3 unset $USER is expanded", "3 unset $LANG",
+		}},
 		{"with a default", "echo ${X:-1} ${Y-2} ${Z:+3} ${Q:?no}\n: ${A:=1}; echo $A", nil},
 		{"set before export", "A=1 export B=2\necho $A$B", nil},
 		{"set in many ways", "export A=1 B; read C D; for e in a $A; do echo $A$B$C$D$e; done\nf() { local g=1; echo $g $1; }; readonly h=2; echo $h", nil},

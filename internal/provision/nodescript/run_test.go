@@ -29,26 +29,36 @@ func TestNoneIsLeft(t *testing.T) {
 	}{
 		{name: "time", script: "echo a; sleep NAP & sleep NAP", text: "a\n", problem: "the script timed out " +
 			"after 1.5s"},
-		{name: "deaf", script: "trap '' TERM INT HUP; echo a; sleep NAP & wait", text: "a\n",
-			problem: "the script timed out after 1.5s"},
-		{name: "stopped", script: "echo a; sleep NAP & kill -STOP $$; echo b", text: "a\n",
-			problem: "the script timed out after 1.5s"},
+		{
+			name: "deaf", script: "trap '' TERM INT HUP; echo a; sleep NAP & wait", text: "a\n",
+			problem: "the script timed out after 1.5s",
+		},
+		{
+			name: "stopped", script: "echo a; sleep NAP & kill -STOP $$; echo b", text: "a\n",
+			problem: "the script timed out after 1.5s",
+		},
 		{name: "too much", script: "sleep NAP & cat /dev/zero", problem: "the node's combined script would be " +
 			"larger than 1000 bytes; the output of this script is omitted"},
 		{name: "too much, and then it ends", script: "head -c 1001 /dev/zero", problem: "the node's combined script " +
 			"would be larger than 1000 bytes; the output of this script is omitted"},
-		{name: "in the background, holding the output", script: "echo a; sleep NAP &", text: "a\n",
-			problem: "a background process still had the script's output open after 1.5s"},
+		{
+			name: "in the background, holding the output", script: "echo a; sleep NAP &", text: "a\n",
+			problem: "a background process still had the script's output open after 1.5s",
+		},
 		{name: "in the background", script: "sleep NAP >/dev/null 2>&1 & echo a", text: "a\n"},
 		{name: "in the background, holding standard error", script: "sleep NAP >/dev/null & echo a", text: "a\n"},
-		{name: "standard output closed early", script: "echo a; exec >&-; sleep NAP", text: "a\n",
-			problem: "the script timed out after 1.5s"},
+		{
+			name: "standard output closed early", script: "echo a; exec >&-; sleep NAP", text: "a\n",
+			problem: "the script timed out after 1.5s",
+		},
 		{name: "Perceus left it", script: "sleep NAP >/dev/null 2>&1 & echo a", rules: nodescript.Perceus193, text: "a\n", left: 1},
 		{name: "Perceus left it, holding standard error", script: "sleep NAP >/dev/null & echo a", rules: nodescript.Perceus193, text: "a\n", left: 1},
 		{name: "Perceus waited for it", script: "(sleep 0.1; echo b) & echo a", rules: nodescript.Perceus193, text: "a\nb\n"},
 		{name: "it leaves its own group", script: `exec perl -e '$| = 1; my $c = fork; exec "sleep", "NAP" if !$c && setpgrp(0, 0); setpgrp($c, $c); setpgrp(0, $c) or die; print "a\n"; sleep 100'`, text: "a\n", problem: "the script timed out after 1.5s", left: 1},
-		{name: "a session of its own, which we cannot find", script: "setsid sleep NAP & echo a", text: "a\n",
-			problem: "a background process still had the script's output open after 1.5s", left: 1},
+		{
+			name: "a session of its own, which we cannot find", script: "setsid sleep NAP & echo a", text: "a\n",
+			problem: "a background process still had the script's output open after 1.5s", left: 1,
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()

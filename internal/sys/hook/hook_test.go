@@ -137,8 +137,10 @@ func TestCannotRun(t *testing.T) {
 	}{
 		{"no interpreter", `its interpreter "/no/such/program" is missing`, func(f string) error { return os.WriteFile(f, []byte("#!/no/such/program\n"), 0o755) }},
 		{"line ends of Windows", `its interpreter "/bin/sh\r" is missing`, func(f string) error { return os.WriteFile(f, []byte("#!/bin/sh\r\nexit 0\r\n"), 0o755) }},
-		{"no first line", "exec format error; a script must begin with #! and the path of its interpreter",
-			func(f string) error { return os.WriteFile(f, []byte("exit 0\n"), 0o755) }},
+		{
+			"no first line", "exec format error; a script must begin with #! and the path of its interpreter",
+			func(f string) error { return os.WriteFile(f, []byte("exit 0\n"), 0o755) },
+		},
 		{"writable by others", "the file is writable by others", func(f string) error { return os.Chmod(f, 0o777) }},
 		{"foreign", "belongs to uid 12345", func(f string) error { return os.Chown(f, 12345, 12345) }},
 		{"link to nowhere", "no such file", func(f string) error {

@@ -49,8 +49,10 @@ func TestFleetEveryday(t *testing.T) {
 		{"m01", "cron.list", `"jobs":[`, 0},
 		{"m01", "log.tail " + file + " lines=1", `"text":"second\n"`, 0},
 		{"m01", "time.status", `"synchronised":`, 0},
-		{"m01", "time.offset 127.0.0.1 port=9 samples=1 seconds=0.2", "query the time server 127.0.0.1 (127.0.0.1): ",
-			3},
+		{
+			"m01", "time.offset 127.0.0.1 port=9 samples=1 seconds=0.2", "query the time server 127.0.0.1 (127.0.0.1): ",
+			3,
+		},
 		{"m02", "service.status web", `"description":"The web","running":false`, 0},
 		{"m02", "service.enable web", `"enabled":"enabled"`, 0},
 		{"m02", "service.disable web now=true", `"changed":true,"enabled":"disabled"`, 0},

@@ -92,25 +92,33 @@ func testEvilOrders(t *testing.T, binary string) {
 		why          string
 		change       func(name string, c *fleetpb.Call)
 	}{
-		{"argument", "evil-*", "the arguments differ from those that operator/root signed",
+		{
+			"argument", "evil-*", "the arguments differ from those that operator/root signed",
 			func(_ string, c *fleetpb.Call) {
 				c.Args = slices.Clone(c.Args)
 				c.Args[len(c.Args)-3] ^= 1
-			}},
-		{"salt", "evil-*", "the arguments differ from those that operator/root signed",
+			},
+		},
+		{
+			"salt", "evil-*", "the arguments differ from those that operator/root signed",
 			func(_ string, c *fleetpb.Call) {
 				c.Salt = slices.Clone(c.Salt)
 				c.Salt[0] ^= 1
-			}},
-		{"method", "evil-*", "the call's method differs from the method in the signed order",
-			func(_ string, c *fleetpb.Call) { c.Method = "command.run" }},
+			},
+		},
+		{
+			"method", "evil-*", "the call's method differs from the method in the signed order",
+			func(_ string, c *fleetpb.Call) { c.Method = "command.run" },
+		},
 		{"order", "evil-*", "bad order", func(_ string, c *fleetpb.Call) {
 			c.Order = slices.Clone(c.Order)
 			c.Order[len(c.Order)-1] ^= 1
 		}},
 		{"signature", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.Signature = c.Signature[:len(c.Signature)-1] }},
-		{"certificate", "evil-*", "cannot verify the operator's certificate",
-			func(_ string, c *fleetpb.Call) { c.OperatorCert = hop.cert.Certificate[0] }},
+		{
+			"certificate", "evil-*", "cannot verify the operator's certificate",
+			func(_ string, c *fleetpb.Call) { c.OperatorCert = hop.cert.Certificate[0] },
+		},
 		{"proof", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.Proof = nil }},
 		{"place", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.LeafIndex ^= 1 }},
 	} {
@@ -266,18 +274,26 @@ func testEvilAnswers(t *testing.T, binary string) {
 			"result", 8 * time.Second},
 		{"half of the results", func(o evilOrder) { o.answer(fine("evil-1")) }, "unreachable behind evil: it " +
 			"returned no result", 8 * time.Second},
-		{"half of the results with the answer",
+		{
+			"half of the results with the answer",
 			func(o evilOrder) { o.answerWith(eventBytes(t, fine("evil-1"))) }, "unreachable behind evil: it " +
-				"returned no result", 8 * time.Second},
-		{"garbage with the answer",
+				"returned no result", 8 * time.Second,
+		},
+		{
+			"garbage with the answer",
 			func(o evilOrder) { o.answerWith([]byte("\x10what is this, an event?")) }, "unreachable behind evil: " +
-				"cannot read its response", 8 * time.Second},
-		{"less than it says with the answer",
+				"cannot read its response", 8 * time.Second,
+		},
+		{
+			"less than it says with the answer",
 			func(o evilOrder) { o.answerWith(framed(19<<20, make([]byte, 1<<10))) }, "unreachable behind evil: " +
-				"cannot read its response", 8 * time.Second},
-		{"a million names with the answer",
+				"cannot read its response", 8 * time.Second,
+		},
+		{
+			"a million names with the answer",
 			func(o evilOrder) { o.answerWith(eventBytes(t, fine("x[000000-999999]"))) }, "unreachable behind evil: " +
-				"cannot read its response", 8 * time.Second},
+				"cannot read its response", 8 * time.Second,
+		},
 		{"an empty group", func(o evilOrder) { o.answer(results(&apipb.ResultGroup{})) }, "unreachable behind evil", 8 * time.Second},
 		{"garbage", raw([]byte("\x10what is this, an event?")...), "unreachable behind evil", 8 * time.Second},
 		{"a false length", raw(framed(1<<40, []byte("x"))...), "unreachable behind evil", 8 * time.Second},

@@ -66,8 +66,10 @@ func TestNumbers(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	forms(t, input.Name, map[string][]string{"w1.example.org": {"W1.Example.org", " w1.example.org.\n"}},
-		map[string][]string{"not a valid machine name": {"", ".", "w1..",
-			"w 1"}, "U+2011": {"web\u20111"}, "invisible": {"\ufeffw1"}})
+		map[string][]string{"not a valid machine name": {
+			"", ".", "w1..",
+			"w 1",
+		}, "U+2011": {"web\u20111"}, "invisible": {"\ufeffw1"}})
 	if got := input.List(" a,b , c\td,\n"); !slices.Equal(got, []string{"a", "b", "c", "d"}) {
 		t.Errorf("List = %q", got)
 	}

@@ -243,8 +243,10 @@ func TestLoadIsNotFooled(t *testing.T) {
 		{"a link to nothing", func(p string) error { return errors.Join(os.Remove(p), os.Symlink("nowhere", p)) }, "a dangling link"},
 		{"others may write", func(p string) error { return os.Chmod(p, 0o646) }, "chmod go-w"},
 		{"the group may write", func(p string) error { return os.Chmod(p, 0o660) }, "chmod go-w"},
-		{"a pipe",
-			func(p string) error { return errors.Join(os.Remove(p), syscall.Mkfifo(p, 0o600)) }, "not a regular file"},
+		{
+			"a pipe",
+			func(p string) error { return errors.Join(os.Remove(p), syscall.Mkfifo(p, 0o600)) }, "not a regular file",
+		},
 		{"somebody else's", func(p string) error { return os.Chown(p, 12345, -1) }, "belongs to uid 12345"},
 	} {
 		if test.name == "somebody else's" && os.Geteuid() != 0 {

@@ -57,8 +57,10 @@ func TestEachFailureToFindTheKeyPointsToAnotherAgent(t *testing.T) {
 
 	private, _ := pki.NewKey()
 	public, _ := ssh.NewPublicKey(private.Public())
-	for socket, want := range map[string]string{"": "is not set", "gone": "does not answer",
-		"empty": "does not have the key"} {
+	for socket, want := range map[string]string{
+		"": "is not set", "gone": "does not answer",
+		"empty": "does not have the key",
+	} {
 		t.Setenv("SSH_AUTH_SOCK", socket)
 		got := fmt.Sprint((&Key{public}).CheckLoaded())
 		if !strings.Contains(got, want) || !strings.Contains(got, "IdentityAgent, set SSH_AUTH_SOCK") {

@@ -155,9 +155,11 @@ func TestVerifyRefuses(t *testing.T) {
 		{"an operator's certificate", by(s.operator), now, "not an overlord"},
 		{"the root itself", by(s.root.Cert), now, "the signer"},
 		{"the issuing CA", by(s.issuing.Cert), now, "the signer"},
-		{"another overlord's signature",
+		{
+			"another overlord's signature",
 			with(func(p *fleetpb.ClusterSigned, _ *in) { p.Cert = leafOf(t, s, now).Raw }), now, "the signature " +
-				"does not match"},
+				"does not match",
+		},
 		{"a certificate that expired", good, now.Add(pki.OverlordLife + 2*time.Hour), "expired"},
 		{"before its certificate", good, now.Add(-2 * pki.Backdate), "valid from"},
 		{"no cluster", field(func(h *in) { h.Cluster = "" }), now, "cluster"},
@@ -176,8 +178,10 @@ func TestVerifyRefuses(t *testing.T) {
 		{"a candidate in upper case", field(func(h *in) { h.Candidates[0] = "N1" }), now, "lower case"},
 		{"candidates out of order", field(func(h *in) { slices.Reverse(h.Candidates) }), now, "out of order"},
 		{"a candidate twice", field(func(h *in) { h.Candidates[0] = h.Candidates[1] }), now, "out of order"},
-		{"too many candidates",
-			field(func(h *in) { h.Candidates = manyNames(cluster.MaxCandidates + 1) }), now, "too many candidates"},
+		{
+			"too many candidates",
+			field(func(h *in) { h.Candidates = manyNames(cluster.MaxCandidates + 1) }), now, "too many candidates",
+		},
 		{"an unknown field", append(slices.Clone(good), protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)...), now, "canonical"},
 		{"too long", make([]byte, cluster.MaxSigned+1), now, "too large"},
 	} {

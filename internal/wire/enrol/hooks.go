@@ -151,8 +151,10 @@ func (r *Registrar) settle(ctx context.Context, a *asking) (outcome, error) {
 			return o, err
 		}
 		if a.hooks.leave == nil && !r.acquireHookSlot(a) {
-			return outcome{decision: Decision{State: StateWaiting, Detail: "the overlord's enrolment hooks are busy",
-				Retry: r.cfg.Retry}}, nil
+			return outcome{decision: Decision{
+				State: StateWaiting, Detail: "the overlord's enrolment hooks are busy",
+				Retry: r.cfg.Retry,
+			}}, nil
 		}
 		// Finish even if the client has gone, so that its retry finds the decision.
 		ctx = context.WithoutCancel(ctx)

@@ -289,8 +289,10 @@ func TestSurvive(t *testing.T) {
 				sleep(20 * time.Second)
 				o.back("m")
 			},
-			want: want{code: call.Cancelled, in: "before the machine received the call",
-				after: 22 * time.Second, sent: 1},
+			want: want{
+				code: call.Cancelled, in: "before the machine received the call",
+				after: 22 * time.Second, sent: 1,
+			},
 		},
 		{
 			name: "it is withdrawn, awaited, and does not come back", wait: true, timeout: time.Minute, before: func(m *machine) { m.runs = hour },

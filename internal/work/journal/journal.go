@@ -485,6 +485,8 @@ func (j *Journal) Close() error {
 
 // StateText describes the state of a job in a message.
 func StateText(s call.State) string {
-	return cmp.Or(map[call.State]string{call.Received: "it is pending", call.Started: "it is running",
-		call.Finished: "it has finished"}[s], "it is unknown")
+	return cmp.Or(map[call.State]string{
+		call.Received: "it is pending", call.Started: "it is running",
+		call.Finished: "it has finished",
+	}[s], "it is unknown")
 }

@@ -32,8 +32,10 @@ func hardware() funcd.Module {
 					return profile(ctx, env, funcd.Args(args).Bool(0, true))
 				},
 			},
-			{Name: "hal_info", Doc: "Describes each device in one line, by its path under /sys.",
-				Effect: module.Read, Run: halInfo},
+			{
+				Name: "hal_info", Doc: "Describes each device in one line, by its path under /sys.",
+				Effect: module.Read, Run: halInfo,
+			},
 			{
 				Name: "inventory", Doc: "Shows the hardware details that do not change over time.",
 				Effect: module.Read, Run: inventory,

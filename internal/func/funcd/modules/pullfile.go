@@ -19,8 +19,10 @@ func pullfile() funcd.Module {
 		Methods: []funcd.Method{
 			{
 				Name: "get", Doc: "Fetches a file; returns 0.", Effect: module.Change, Timeout: 30 * time.Minute,
-				Args: []funcd.Arg{{Name: "url", Type: "string", Doc: "an https or http URL"}, {Name: "outfile",
-					Type: "string", Doc: "absolute path"}},
+				Args: []funcd.Arg{{Name: "url", Type: "string", Doc: "an https or http URL"}, {
+					Name: "outfile",
+					Type: "string", Doc: "absolute path",
+				}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					a := funcd.Args(args)
 					return 0, pull(ctx, env, a.Text(0, ""), a.Text(1, ""))

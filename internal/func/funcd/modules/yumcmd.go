@@ -40,9 +40,13 @@ func yumcmd() funcd.Module {
 		},
 		funcd.Method{
 			Name: "check_update", Doc: "Lists the packages that have an update.", Effect: module.Read, Timeout: -1,
-			Args: []funcd.Arg{{Name: "filter", Type: "list",
-				Optional: true, Doc: "globs that match package names"}, {Name: "repo", Type: "string",
-				Optional: true, Doc: "only from this repository"}},
+			Args: []funcd.Arg{{
+				Name: "filter", Type: "list",
+				Optional: true, Doc: "globs that match package names",
+			}, {
+				Name: "repo", Type: "string",
+				Optional: true, Doc: "only from this repository",
+			}},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				return updates(ctx, env, true, words(args, 0), funcd.Args(args).Text(1, ""))
 			},

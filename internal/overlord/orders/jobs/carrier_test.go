@@ -71,8 +71,10 @@ func TestAnswerOfASubOverlordIsJudged(t *testing.T) {
 			cancels bool
 		}{
 			{"results in the answer", answers(call.OK, both), call.OK, "", 2, false},
-			{"a damaged answer", answers(call.OK, both+"\x01\xff"), call.NoAnswer, "cannot read its response",
-				2, false},
+			{
+				"a damaged answer", answers(call.OK, both+"\x01\xff"), call.NoAnswer, "cannot read its response",
+				2, false,
+			},
 			{"a refusal", answers(call.Denied, ""), call.Denied, "", 0, false},
 			{"an old program", answers(call.NotFound, ""), call.NotFound, "too old to forward orders", 0, false},
 			{"a code that only the link can have", answers(call.NoSession, ""), call.NoAnswer, "it answered", 0, false},

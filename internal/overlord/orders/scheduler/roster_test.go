@@ -40,8 +40,10 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 			lines: `{operators: ann, methods: '*', targets: '*', when: 'now < timestamp("1999-01-01T00:00:00Z")'}`,
 		},
 		{
-			name: "condition on the count", key: "ann", state: "blocked", says: []string{"roster line",
-				"count is not available"},
+			name: "condition on the count", key: "ann", state: "blocked", says: []string{
+				"roster line",
+				"count is not available",
+			},
 			lines: `{operators: ann, methods: '*', targets: '*', when: 'count <= 10'}`,
 		},
 		{name: "no approval", lines: guarded, key: "ann", state: "blocked", says: []string{"m[1,2]" + stopped, signAnew}},

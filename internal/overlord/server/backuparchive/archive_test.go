@@ -119,8 +119,10 @@ func TestHostileArchivesAreRefused(t *testing.T) {
 		{"write-ahead log", "outside", forge(t, nil, file("state/store.db-wal", ""))},
 		{"link as a key", "is a symbolic link", forge(t, nil, link("state/log.key"))},
 		{"link as a listed folder", "is a symbolic link", forge(t, nil, link("files/etc/hooks"))},
-		{"through a link", "as its parent directory",
-			forge(t, nil, link("files/etc/hooks/a"), file("files/etc/hooks/a/x", ""))},
+		{
+			"through a link", "as its parent directory",
+			forge(t, nil, link("files/etc/hooks/a"), file("files/etc/hooks/a/x", "")),
+		},
 		{"link over a folder", "twice", forge(t, nil, file("files/etc/hooks/a/x", ""), link("files/etc/hooks/a"))},
 		{"hard link", "unsupported file type", forge(t, nil, special("state/map", tar.TypeLink, "/x"))},
 		{"device", "unsupported file type", forge(t, nil, special("state/map", tar.TypeChar, ""))},
