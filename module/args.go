@@ -82,7 +82,7 @@ func (s *spec) positional(values []any, words []string) error {
 		}
 		for _, w := range words[:take] {
 			if isNamed(w) && !f.Secret && !s.takesWord(i, w) {
-				return s.refuseName(w)
+				return s.refuseName(w, fmt.Sprintf("; as a value of %s, expected %s", f.Name, f.wants()))
 			}
 			if err := s.addWord(values, i, w); err != nil {
 				return err
@@ -91,7 +91,7 @@ func (s *spec) positional(values []any, words []string) error {
 		words = words[take:]
 	}
 	if len(words) > 0 && isNamed(words[0]) {
-		return s.refuseName(words[0])
+		return s.refuseName(words[0], "")
 	}
 	if len(words) > 0 {
 		return s.invalid("too many arguments: no field is left for %s; %s", quote(words[0]), s.known())
@@ -122,9 +122,9 @@ func (s *spec) takesWord(i int, word string) bool {
 }
 
 // refuseName avoids the words of noField, by which commands recognise an old agent.
-func (s *spec) refuseName(word string) error {
+func (s *spec) refuseName(word, more string) error {
 	name, _, _ := strings.Cut(word, "=")
-	return s.invalid("unknown field %s; %s", quote(name), s.known())
+	return s.invalid("unknown field %s; %s%s", quote(name), s.known(), more)
 }
 
 // addWord parses one word and adds it to field i.

@@ -123,7 +123,7 @@ var subcommands = map[string][]row{
 	"policy": {
 		{"test try simulate", "policy check OPERATOR TARGET METHOD"},
 		{"set add edit", "for changes to the policy, edit policy.yaml in the overlord's state directory; " +
-			"see docs/security/policy.md; check the file with dominion config check, and apply it with dominion reload"},
+			"see docs/security/policy.md; check the file with dominion config check FILE; apply it with dominion reload"},
 	},
 	"request": {{"list ls", "approve"}, {"show", "approve ID --show"}, {"remove delete cancel", "reject ID"}},
 	"setup":   {{"server master", "setup overlord"}, {"agent machine client", "setup minion"}},

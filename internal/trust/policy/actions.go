@@ -48,7 +48,7 @@ var (
 		"stage, if its operator still has the right"}
 	RulesSet    = Action{"rules.set", "", nil, "changes or silences the events of any group; a rule cannot run a command"}
 	AlertsSet   = Action{"overlord.alerts", "", nil, "redirects alerts; the overlord posts to any host"}
-	Maintenance = Action{"overlord.maintenance", "on a machine", nil, "blocks changes to the machine, " +
+	Maintenance = Action{"overlord.maintenance", "on a machine", nil, "blocks changes to it, " +
 		"silences its alerts, and drops its waiting orders"}
 	CloseEvents = Action{"overlord.events", "on a machine", nil, "closes the machine's events about a " +
 		"missing cleanup or a repeated run"}
@@ -59,8 +59,8 @@ var (
 	ShowPolicy  = Action{"overlord.policy", "for other operators", nil, "shows and tests the whole policy"}
 	Readmit     = Action{"operator.add", "for single sign-on", nil, "readmits a revoked name, or frees it for another account"}
 	BeginRoster = Action{"overlord.roster", "", nil, "proposes the first roster; only the roster's keepers can sign later versions"}
-	AuditRedact = Action{"audit.redact", "", nil, "hides an order's arguments and output; its method, its " +
-		"digest and the redaction stay in the audit log"}
+	AuditRedact = Action{"audit.redact", "", nil, "hides an order's arguments and output; the audit log keeps its " +
+		"method, digest and the redaction"}
 	MapBuild         = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
 	ClusterSet       = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
 	ClusterImport    = Action{"cluster.import", "", nil, "the same as `cluster.set`, for all data at once"}
