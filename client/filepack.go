@@ -49,7 +49,7 @@ func (s *sender) readAhead(ctx context.Context, first int) (files [filesAhead]*w
 		readers.Go(func() {
 			for i := first + reader; i < min(first+filesAhead, len(s.paths)); i += readersAhead {
 				e := &s.m.Entries[i]
-				if e.Type != blob.File || e.Size > largestAhead {
+				if e.Type != blob.File || e.Size > largestAhead || ctx.Err() != nil {
 					continue
 				}
 				data := fileop.ReadSmall(unix.AT_FDCWD, s.paths[i], e.Size, e.Mtime, make([]byte, e.Size+1))

@@ -117,7 +117,7 @@ func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
 	case err != nil:
 		return explainHost(p, e.file, reasonOf(err))
 	case json.Unmarshal(out, &answer) != nil:
-		return fmt.Errorf("Python exited while loading %s%s", e.file, quoteStart(out))
+		return fmt.Errorf("the Python interpreter exited while loading %s%s", e.file, quoteStart(out))
 	case answer.Problem != "":
 		return errors.New(answer.Problem)
 	case answer.Helper:

@@ -20,7 +20,7 @@ func ReadSmall(dir int, name string, size, mtime int64, buf []byte) []byte {
 	if err != nil {
 		return nil
 	}
-	defer unix.Close(fd)
+	defer unix.Close(fd) //nolint:errcheck // It was only read.
 
 	isExpected := func() bool {
 		var st unix.Stat_t

@@ -37,9 +37,9 @@ func (f *Folder) In(name string) (*Place, error) {
 }
 
 // Close closes the directory.
-func (f *Folder) Close() error {
+func (f *Folder) Close() {
 	f.file.Close()
-	return f.Root.Close()
+	f.Root.Close()
 }
 
 // ReadSmall is fileop.ReadSmall for the file that Lstat has described. After nil, the caller uses File.
