@@ -75,7 +75,7 @@ func TestSharedRulesLastUntilTheirOverlordIsDismissed(t *testing.T) {
 	good := signRules(t, s.Fleet, "web", "memory.percent > 200")
 	WantNil(t, give(ToJSON(t, []rules.Signed{good})))
 	WantErrorCode(t, give([]byte("{")), call.Invalid)
-	WantError(t, give(ToJSON(t, slices.Repeat([]rules.Signed{good}, maxDocuments+1))), "the limit is 256")
+	WantError(t, give(ToJSON(t, slices.Repeat([]rules.Signed{good}, maxDocuments+1))), "at most 256")
 	if s.Restart(); rulesInForce(s) != 1 {
 		t.Fatal("the rule is lost")
 	}

@@ -37,7 +37,7 @@ func TestMethods(t *testing.T) {
 		{"add down to the edge", "add", `{"a":-9223372036854775807,"b":-1}`, `{"sum":-9223372036854775808}`, ""},
 		{"add over", "add", `{"a":9223372036854775807,"b":1}`, "", "invalid: 9223372036854775807 + 1 does not fit into 64 bits"},
 		{"add under", "add", `{"a":-9223372036854775808,"b":-1}`, "", "invalid: -9223372036854775808 + -1 does not fit into 64 bits"},
-		{"add a text", "add", `{"a":"2","b":1}`, "", `invalid: test.add: field "a": got "2"; expected a whole number`},
+		{"add a text", "add", `{"a":"2","b":1}`, "", `invalid: test.add: field "a": got the string "2"; expected a whole number`},
 		{"fail", "fail", `{"message":"no\tdisk"}`, "", "failed: no\tdisk"},
 		{"fail without a message", "fail", `{}`, "", "failed: failed as asked"},
 		{"sleep too long", "sleep", `{"seconds":3601}`, "", `invalid: test.sleep: field "seconds": got "3601"; expected a number or a duration such as 90s or 5min, 0 to 3600`},
