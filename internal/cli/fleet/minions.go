@@ -279,7 +279,8 @@ func (f stateFlag) Set(text string) error {
 }
 
 func (v *minionsView) hides(d machinelist.Machine) bool {
-	return v.away && d.Connected || v.state != "" && phrase.ForPeople.MachineState(d.State()) != v.state
+	hasOtherState := v.state != "" && phrase.ForPeople.MachineState(d.State()) != v.state
+	return hasOtherState || (v.away && d.Connected)
 }
 
 // needsGroups reports whether a field asks for the groups of machines.

@@ -10,7 +10,9 @@ import (
 func IsReworded(a, b string) bool {
 	valuesOfA, isACut := listValues(a)
 	valuesOfB, isBCut := listValues(b)
-	return (isBCut || containsAll(valuesOfB, valuesOfA)) && (isACut || containsAll(valuesOfA, valuesOfB))
+	keepsAll := isBCut || containsAll(valuesOfB, valuesOfA)
+	addsNone := isACut || containsAll(valuesOfA, valuesOfB)
+	return keepsAll && addsNone
 }
 
 // listValues returns the words with a digit or a slash: numbers, paths and most names of machines. It omits the last

@@ -119,14 +119,18 @@ func diagnoseObject(comparison ast.NavigableExpr, operand ast.Expr, o *object, k
 	}
 
 	d := &diagnosis{advice: "test the entries with exists()"}
-	owner, element, form := "each of its entries", "x", subject+".exists(x, TEST)"
+	owner := "each of its entries"
+	element := "x"
+	form := subject + ".exists(x, TEST)"
 	switch {
 	case strings.HasPrefix(kind, "list("): // Any field would be a wild guess.
 	case strings.HasPrefix(kind, "map("), skipsEntry:
 		element = subject + "[x]"
 		fields = append(fields, o.order...)
 	default:
-		owner, element, form = "it", subject, "TEST"
+		owner = "it"
+		element = subject
+		form = "TEST"
 		fields = o.order
 		d.advice = "compare one of them"
 	}
