@@ -69,6 +69,13 @@ func (s *Sender) IsSlow() bool {
 	return s.window.IsSlow()
 }
 
+// IsNear reports whether a round trip has shown that the processor limits the link.
+func (s *Sender) IsNear() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.window.baseRTT > 0 && s.window.baseRTT < nearRTT
+}
+
 // Foresee is Window.Foresee.
 func (s *Sender) Foresee() int {
 	s.mu.Lock()

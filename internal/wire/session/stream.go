@@ -466,6 +466,10 @@ func (st *Stream) sendBatch(p []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	isTunnelOpen := st.s.wire.duplexes.Load() > 0
+	if !isTunnelOpen && !st.s.pacer.Load().IsNear() { // With fewer marks, the pacer would let a longer queue form.
+		room = dataChunk
+	}
 	n = min(n, max(room, dataChunk))
 	if err := st.s.writeData(st.id, p[:n]); err != nil {
 		return 0, err
