@@ -173,7 +173,7 @@ func (a *app) checkOverlordConfig(ctx context.Context, file string) error {
 	if err := cmp.Or(cfg.Check(), cli.CheckLoginFile("parent_proxy_login_file", cfg.ParentProxyLoginFile)); err != nil {
 		return cli.BadConfig(config.Locate(file, err))
 	}
-	for _, w := range cfg.Checks.Warnings(ctx) {
+	for _, w := range append(cfg.Checks.Warnings(ctx), cfg.Retention.Warnings()...) {
 		a.Note("%s: warning: %s", file, w)
 	}
 	return a.checkOverlordPolicy(ctx, file, cfg)

@@ -31,6 +31,16 @@ func (c *RetentionConfig) ResultsFor() time.Duration {
 	return time.Duration(*c.Results)
 }
 
+// Warnings describes a period that is so short that its unit was probably forgotten.
+func (c *RetentionConfig) Warnings() []string {
+	results := c.ResultsFor()
+	if results == 0 || results >= time.Hour {
+		return nil
+	}
+	return []string{fmt.Sprintf("retention: results are deleted after %s; a number without a unit means seconds, "+
+		"and days are written as 90d", results)}
+}
+
 func (c *RetentionConfig) check() error {
 	results := c.ResultsFor()
 	for _, d := range []struct {
