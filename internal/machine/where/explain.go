@@ -47,15 +47,19 @@ func (c *compiler) explain(d *diagnosis) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")
 }
 
-// adviseOn returns the advice of d. For a variable that lacks its prefix and has a wrong field, it corrects both.
+// adviseOn returns the advice of d. It also names a wrong field or variable that would remain after the correction.
 func (c *compiler) adviseOn(d *diagnosis) string {
 	for _, guess := range d.guesses {
-		if d.variable == "" || len(guess) > maxCorrected {
+		if len(guess) > maxCorrected {
 			break
 		}
 		_, _, next := c.build(guess)
-		if next != nil && strings.HasSuffix(next.parent, "."+d.variable) {
+		switch {
+		case next == nil:
+		case d.variable != "" && strings.HasSuffix(next.parent, "."+d.variable):
 			return "use " + next.parent + ".FIELD; " + next.advice
+		case d.advice == "" && next.variable != "":
+			return "also: " + next.problem + "; " + next.advice
 		}
 	}
 	return d.advice
@@ -266,7 +270,9 @@ func (c *compiler) diagnoseVariable(name string, text splitText) *diagnosis {
 			variable, _, _ := strings.Cut(path, ".")
 			return !slices.Contains(c.words.variables, variable)
 		})
-		if isForMachines && len(near) == 0 && comparedWithString().MatchString(rest) {
+		if strings.HasPrefix(name, "ansible_") { // It is meant as a fact, though a label could have this name.
+			d.advice += "; " + c.words.showExample()
+		} else if isForMachines && len(near) == 0 && comparedWithString().MatchString(rest) {
 			meant = append(meant, "labels."+name)
 		}
 	}

@@ -83,7 +83,7 @@ var plausibleMistakes = map[string]map[string]string{
 		`pkg("a") && os == "é" && nme == "b"`: `pkg("a") && facts.os == "é" && name == "b"`,
 		"name == 'a' ||\n  os == 'b'":         `name == "a" || facts.os == "b"`,
 
-		`memory > 1073741824`: "", `memory > 90%`: "",
+		`memory > 1073741824`: "", `memory > 90%`: "", `ansible_distribution == "Debian"`: "",
 		``: "", `disk > 90`: "", `state == "lost"`: "", `facts.ram > 4`: "", `facts.memory_gb > 4G`: "", `facts.os`: "",
 		`facts.memory_gb == much`: "", `name like "web%"`: "", `name == "a" || "b"`: "", `name == "a" name == "b"`: "",
 		`name ==`: "", `(name == "a"`: "", `name == "a`: "", `name == “a”`: "", `labels > 1`: "", `labels`: "",
@@ -199,5 +199,12 @@ func TestComparedObjectHasItsFieldsNamed(t *testing.T) {
 		if err := compile(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v; want the field %s", text, err, want)
 		}
+	}
+}
+
+func TestErrorNamesTheVariableThatItsAdviceWouldLeaveUnknown(t *testing.T) {
+	err := listLanguages(t)["where"](`disk > 90%`)
+	if err == nil || !strings.Contains(err.Error(), `omit the %; also: unknown variable "disk"`) {
+		t.Errorf("the error is %v; want both problems", err)
 	}
 }
