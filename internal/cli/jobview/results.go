@@ -42,11 +42,31 @@ func ExplainIncomplete(c call.Counts, groups []*client.Group) error {
 	if more := len(reasons) - maxReasons; more > 0 {
 		reasons = append(reasons[:maxReasons], fmt.Sprintf("and %d more reasons; see them all with -o json", more))
 	}
+	if advice := adviseOnMissing(groups); advice != "" {
+		reasons[len(reasons)-1] += "; " + advice
+	}
 	joint, sep := " ", "; "
 	if len(reasons) > 3 || long {
 		joint, sep = "\n  ", "\n  "
 	}
 	return cli.ExitWith(cli.ExitIncomplete, missingWords(c, offline)+":"+joint+strings.Join(reasons, sep))
+}
+
+// adviseOnMissing returns the flag that would have let an order finish, or "".
+func adviseOnMissing(groups []*client.Group) string {
+	var isStopped, hasOffline, hasFailed bool
+	for _, g := range groups {
+		if g.Code == call.Timeout {
+			return "the time limit of a whole order is set with --timeout"
+		}
+		isStopped = isStopped || g.Code == call.Stopped
+		hasOffline = hasOffline || phrase.IsOffline(g.Code, g.Detail)
+		hasFailed = hasFailed || g.Status == call.DidFail
+	}
+	if isStopped && hasOffline && !hasFailed {
+		return "to continue past offline machines, add --ignore-unreachable"
+	}
+	return ""
 }
 
 // missingWords returns "2 of 40 machines failed", or "1 failed and 1 offline of 5 machines".

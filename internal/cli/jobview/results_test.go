@@ -1,6 +1,7 @@
 package jobview
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -26,6 +27,30 @@ func TestReasonOfSeveralLinesIsShownOnce(t *testing.T) {
 		got := viewOf(t, ViewFlags{}, "package.install", g)
 		if got += ExplainIncomplete(call.Counts{Targeted: 4, Failed: 4}, []*client.Group{g}).Error(); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
+		}
+	}
+}
+
+func TestSummaryNamesTheFlagThatWouldLetTheOrderFinish(t *testing.T) {
+	group := func(status call.Status, code call.Code, detail string) *client.Group {
+		return &client.Group{Names: []string{"web1"}, Status: status, Code: code, Detail: detail}
+	}
+	late := group(call.DidFail, call.Timeout, "not done within 1s")
+	offline := group(call.Unreachable, call.NoSession, "not connected since noon")
+	failed := group(call.DidFail, call.Failed, "exit 1")
+	stopped := group(call.Skipped, call.Stopped, "")
+	for name, tt := range map[string]struct {
+		groups []*client.Group
+		flag   string
+	}{
+		"late":                 {groups: []*client.Group{late}, flag: "--timeout"},
+		"stopped by an outage": {groups: []*client.Group{offline, stopped}, flag: "--ignore-unreachable"},
+		"stopped by a failure": {groups: []*client.Group{offline, failed, stopped}},
+		"no rollout":           {groups: []*client.Group{offline}},
+	} {
+		text := ExplainIncomplete(call.Counts{Targeted: 3, Failed: 1}, tt.groups).Error()
+		if got := regexp.MustCompile(`--\S+`).FindString(text); got != tt.flag {
+			t.Errorf("%s: %s; want the flag %q", name, text, tt.flag)
 		}
 	}
 }
