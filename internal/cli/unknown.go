@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -34,6 +35,8 @@ func unknownCommand(parent *cobra.Command, word string, topics bool) error {
 	hint := ""
 	if near := append(findSynonyms(parent, word), input.Nearest(word, names)...); len(near) > 0 {
 		hint = " (did you mean " + near[0] + "?)"
+	} else if parent.HasParent() {
+		hint = "; available: " + strings.Join(names, ", ")
 	}
 	return fmt.Errorf("unknown command %q%s; see: %s --help", word, hint, parent.CommandPath())
 }
@@ -48,6 +51,8 @@ func explainUsageError(cmd *cobra.Command, words []string, err error) string {
 		return pasted.Error() // This is the likelier cause.
 	case cmd.Root().Name() != "dominion" || text == "":
 		return text
+	case hasExpandedStar(cmd):
+		return "the shell has replaced * with the names of the files in this directory; put it in quotes: '*'"
 	case !hasRun:
 		return cmp.Or(explainGuess(cmd, words), text+adviseOnForm(cmd, text))
 	}
@@ -56,6 +61,17 @@ func explainUsageError(cmd *cobra.Command, words []string, err error) string {
 		return text + "; " + advice
 	}
 	return text
+}
+
+// hasExpandedStar reports whether all files of the working directory stand in the place of the target of cmd.
+func hasExpandedStar(cmd *cobra.Command) bool {
+	at := findTargetOperand(listOperands(cmd))
+	files, _ := filepath.Glob("[^.]*") // The pattern is valid.
+	words := cmd.Flags().Args()
+	if at < 0 || len(files) < 2 || at+len(files) > len(words) {
+		return false
+	}
+	return slices.Equal(files, slices.Sorted(slices.Values(words[at:at+len(files)])))
 }
 
 // explainGuess returns a better message for a command line that cmd has refused before it ran, or "".
@@ -129,19 +145,41 @@ func adviseOnSequence(cmd *cobra.Command) string {
 // verbChoice matches the verbs of an [Operand] in a usage line.
 var verbChoice = lazyregexp.New(`\[[a-z |]+\]`)
 
-// adviseOnTarget returns advice if the target of cmd is written as for another tool, or "".
-func adviseOnTarget(cmd *cobra.Command) string {
-	operands, words := strings.Fields(verbChoice().ReplaceAllString(cmd.Use, ""))[1:], cmd.Flags().Args()
-	at := slices.IndexFunc(operands, func(operand string) bool {
+// listOperands returns the words of the usage line of cmd after its name.
+func listOperands(cmd *cobra.Command) []string {
+	return strings.Fields(verbChoice().ReplaceAllString(cmd.Use, ""))[1:]
+}
+
+// findTargetOperand returns the index of the operand that selects machines, or -1.
+func findTargetOperand(operands []string) int {
+	return slices.IndexFunc(operands, func(operand string) bool {
 		return slices.Contains([]string{"TARGET", "MACHINE"}, strings.Trim(operand, "[]."))
 	})
+}
+
+// adviseOnTarget returns advice if the target of cmd is misplaced, or written as for another tool. Otherwise it
+// returns "".
+func adviseOnTarget(cmd *cobra.Command) string {
+	operands := listOperands(cmd)
+	words := cmd.Flags().Args()
+	at := findTargetOperand(operands)
 	if at < 0 || at >= len(words) {
 		return ""
 	}
 	if _, err := target.Parse(words[at]); err == nil {
 		return ""
 	}
+	if at+1 < min(len(operands), len(words)) && hasFormOf(words[at], operands[at+1]) {
+		return "the target comes first: " + cmd.Parent().CommandPath() + " " + cmd.Use
+	}
 	return guess.Target(words[at])
+}
+
+// hasFormOf reports whether a word has the form of a label or a path, if an operand of a usage line takes one.
+func hasFormOf(word, operand string) bool {
+	isLabel := strings.Contains(operand, "=") && strings.Contains(word, "=")
+	isPath := strings.Contains(operand, "FILE") && strings.Contains(word, "/")
+	return isLabel || isPath
 }
 
 // explainFlagError adds the next step to the parser's words for an unknown flag.
@@ -154,11 +192,15 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 	if unknown && strings.IndexAny(missing.GetSpecifiedShortnames(), ".0123456789") == 0 {
 		err = fmt.Errorf("-%s was read as a flag", missing.GetSpecifiedShortnames())
 	}
-	if advice == "" && takesArguments(cmd) {
+	isLongFlag := unknown && missing.GetSpecifiedShortnames() == ""
+	if advice == "" && takesArguments(cmd) && !isLongFlag {
 		advice = "; if it is a value, put -- before it, after all flags"
 	}
 	return fmt.Errorf("%w%s; see: %s --help", err, advice, cmd.CommandPath())
 }
+
+// falseFriends has words that resemble a global flag and never mean it.
+var falseFriends = map[string]string{"status": "state", "over": "overlord"}
 
 // SuggestFlag returns the words that name this command's flag for a mistyped one, or for one of other tools, or "".
 func SuggestFlag(cmd *cobra.Command, err error) string {
@@ -177,19 +219,24 @@ func SuggestFlag(cmd *cobra.Command, err error) string {
 			names = append(names, f.Name)
 		}
 	})
+	near := slices.DeleteFunc(input.Nearest(missing.GetSpecifiedName(), names), func(name string) bool {
+		return falseFriends[missing.GetSpecifiedName()] == name
+	})
 
 	typed, isLong := "-"+missing.GetSpecifiedName(), missing.GetSpecifiedShortnames() == ""
 	if isLong {
 		typed = "-" + typed
 	}
 	advice, ok := guess.Flag(typed, func(name string) bool { return slices.Contains(names, name) })
-	switch near := input.Nearest(missing.GetSpecifiedName(), names); {
+	switch {
 	case ok && advice.Text != "":
 		return "; " + advice.Text
 	case ok:
 		return " (did you mean --" + advice.Flag + "?)"
 	case isLong && len(near) > 0:
 		return " (did you mean --" + near[0] + "?)"
+	case isLong && strings.Contains(cmd.Use, "name=value"):
+		return "; if it is an argument of the method, write " + missing.GetSpecifiedName() + "=VALUE"
 	}
 	return ""
 }

@@ -94,7 +94,11 @@ var subcommands = map[string][]row{
 	},
 	"cluster candidate": {{"list ls show", "cluster show"}},
 	"cluster node":      {{"list ls show", "cluster show"}},
-	"config":            {{"validate test verify lint", "config check"}, {"reload", "reload"}},
+	"config": {
+		{"validate test verify lint", "config check"},
+		{"reload", "reload"},
+		{"set edit", "for a change, edit overlord.yaml or minion.yaml in /etc/dominion; then run: dominion config check"},
+	},
 	"group": {
 		{"rm del", "for the whole group: dominion group delete NAME; " +
 			"for some of its machines: dominion group remove NAME MEMBERS"},

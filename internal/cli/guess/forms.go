@@ -11,7 +11,7 @@ var forms = map[string]string{
 		"for a condition: dominion group set NAME TARGET --dynamic --where CONDITION",
 	"operator add": "for the login: dominion operator add NAME; " +
 		"its rights are set in the policy, see docs/security/policy.md",
-	"schedule set": "for a command: dominion schedule set NAME TARGET --cron SPEC -- COMMAND; " +
+	"schedule set": "for a command: dominion schedule set NAME TARGET --cron '0 3 * * *' -- COMMAND; " +
 		"for a local script: dominion schedule set NAME TARGET --cron SPEC --stdin FILE -- sh",
 }
 

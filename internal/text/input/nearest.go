@@ -25,7 +25,7 @@ func Nearest(name string, names []string) []string {
 	for _, n := range names {
 		d := distance(low, n)
 		switch {
-		case strings.Contains(n, low) && len(low) > 1, strings.Contains(low, n):
+		case strings.Contains(n, low) && len(low) > 1, strings.Contains(low, n) && len(n) > 2, strings.HasPrefix(low, n):
 			d = min(d, 1+abs(len(n)-len(low))/4)
 		case commonPrefix(low, n) >= 4:
 			d = min(d, 3)
