@@ -25,7 +25,7 @@ func measureWholeTree(t *testing.T, each int) {
 	for _, c := range []struct {
 		words  string
 		status int // It is the exit status in the tree.
-	}{{"minions", 0}, {"ping *", 3}, {"status", 0}} {
+	}{{"machines", 0}, {"ping *", 3}, {"status", 0}} {
 		var direct, delegated []time.Duration
 		for range budget.Rounds(7) {
 			_, took := runAtTop(t, flat, 0, c.words)

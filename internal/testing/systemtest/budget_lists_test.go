@@ -39,6 +39,7 @@ func TestDistantLists(t *testing.T) {
 	}
 
 	for i, line := range lines {
+		line = strings.Replace(line, "minions", "machines", 1) // Version 0.3.0 knows only the older name.
 		work := fmt.Sprintf("`%s`, from a site of %s", line, budget.FormatCount(machines))
 		reportTraffic(t, work, bytes[0][i], 10e3, bytes[1][i], "none", "")
 	}
