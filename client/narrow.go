@@ -209,8 +209,8 @@ func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	}
 	part := strings.ToLower(word)
 	if len(part) < leastID || strings.Trim(part, "0123456789abcdef-") != "" {
-		return JobInfo{}, call.Errorf(call.Invalid, "%q is not a job ID, or at least %d characters of one; list the "+
-			"jobs with: dominion job list", word, leastID)
+		return JobInfo{}, call.Errorf(call.Invalid, "%q is not a job ID; give a whole ID or its last %d characters; list "+
+			"the jobs with: dominion job list", word, leastID)
 	}
 	var found []call.JobID
 	for f, more := (JobFilter{Limit: recentJobs}), true; more && len(found) == 0; {

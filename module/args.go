@@ -82,7 +82,8 @@ func (s *spec) positional(values []any, words []string) error {
 		}
 		for _, w := range words[:take] {
 			if isNamed(w) && !f.Secret && !s.takesWord(i, w) {
-				return s.refuseName(w, fmt.Sprintf("; as a value of %s, expected %s", f.Name, f.wants()))
+				const text = "; nor is the word a value for the next field, %s, which takes %s"
+				return s.refuseName(w, fmt.Sprintf(text, f.Name, f.wants()))
 			}
 			if err := s.addWord(values, i, w); err != nil {
 				return err

@@ -46,7 +46,7 @@ func TestParseArgs(t *testing.T) {
 		{"not UTF-8", []string{"\xff"}, `m.all: field "name": got`, true},
 		{"unknown name", []string{"unit=too long"}, `m.all: unknown field "unit"; known fields: name, `, true},
 		{"list element", []string{"x", "words=d"}, `m.all: field "words"`, true},
-		{"secret", []string{"x", "secret=hunter2"}, `m.all: field "secret": got a secret value; expected a string, at most 3 bytes`, true},
+		{"secret", []string{"x", "secret=hunter2"}, `m.all: field "secret": got an invalid value, which is not shown; expected a string, at most 3 bytes`, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got, err := ParseArgs(schema, test.words)

@@ -200,7 +200,7 @@ func TestValidateRefuses(t *testing.T) {
 		{"list of null", `{"name":"x","words":[null]}`, `field "words"`},
 		{"list enum", `{"name":"x","words":["a","d"]}`, `field "words"`},
 		{"pattern", `{"name":"x","dir":"etc/"}`, `expected a string, matching the pattern /.*`},
-		{"secret", `{"name":"x","secret":"hunter2"}`, `field "secret": got a secret value; expected a string, at most 3 bytes`},
+		{"secret", `{"name":"x","secret":"hunter2"}`, `field "secret": got an invalid value, which is not shown; expected a string, at most 3 bytes`},
 		{"not UTF-8", "{\"name\":\"\xff\"}", `arguments: not valid UTF-8`},
 		{"lone high", `{"name":"\ud83d"}`, `unpaired UTF-16 surrogate`},
 		{"lone low", `{"name":"\ude00"}`, `unpaired UTF-16 surrogate`},

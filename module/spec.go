@@ -195,7 +195,7 @@ func within[T int64 | float64 | time.Duration](v T, low, high any) bool {
 }
 
 // maxShownPattern is the length above which a field's description tells a reader more than its pattern.
-const maxShownPattern = 60
+const maxShownPattern = 30
 
 // wants describes the values that the field accepts.
 func (f *fieldSpec) wants() string {
@@ -234,7 +234,7 @@ func (f *fieldSpec) wants() string {
 // refuse returns the error for a field's invalid value, given as JSON or as a word.
 func (s *spec) refuse(f *fieldSpec, given string) error {
 	if f.Secret {
-		given = "a secret value"
+		given = "an invalid value, which is not shown"
 	} else if what := input.Pasted(given); what != "" && f.Type != "bytes" {
 		given = quote(given) + ", which contains " + what
 	} else {

@@ -130,7 +130,8 @@ that apply to you.`,
 			case a.Output != cli.OutText:
 				return a.Document(d)
 			case d.All && d.Unlimited:
-				a.Note("dominion policy show: there is no policy, so every operator may do everything")
+				a.Note("dominion policy show: there is no policy, so every operator may do everything; to set one, " +
+					"write policy.yaml in the overlord's state directory, and run: dominion reload")
 			case d.All && len(d.Lines) == 0:
 				a.Note("dominion policy show: no policy lines are in effect, so only root has access; see: " +
 					"dominion status")

@@ -201,7 +201,7 @@ func (a *app) askInventory(
 		r.Sections = words[1:2]
 	}
 	if err := inventory.CheckSections(r.Sections...); err != nil {
-		advice := "the target comes first, as in: " + cmd.CommandPath() + " '*' packages openssl"
+		advice := "specify a target, a section and a name, as in: " + cmd.CommandPath() + " '*' packages openssl"
 		return cli.Usagef("%v; %s", err, cmp.Or(guess.InventorySection(words[1]), advice))
 	}
 	if err := which.settle(a, cmd); err != nil {

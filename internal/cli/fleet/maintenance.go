@@ -76,7 +76,7 @@ func (a *app) maintenanceCmd() *cobra.Command {
   dominion maintenance list
   # Block changes to the machine that you are logged in to
   sudo dominion maintenance set --here --for 30m --reason debugging`,
-		Args: cli.Args(0, 1, "at most one target"), ValidArgsFunction: a.CompleteTarget,
+		Args: cli.Args(0, 1, "at most one target, after set, list, remove or cancel"), ValidArgsFunction: a.CompleteTarget,
 		SuggestFor: []string{"silence", "downtime", "blackout", "cordon"},
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
@@ -117,9 +117,10 @@ func (m *maintaining) settle(cmd *cobra.Command, words []string) error {
 		}
 	}
 	switch {
-	case actions != 1:
-		return cli.Usagef("to start a maintenance period, specify either --for 2h or --until 18:00; list, remove " +
-			"and cancel do not accept these flags")
+	case actions == 0:
+		return cli.Usagef("to start a maintenance period, specify either --for 2h or --until 18:00")
+	case actions > 1:
+		return cli.Usagef("specify only one of --for and --until, and neither with list, remove or cancel")
 	case given("reason") && (m.end || m.cancel || m.list):
 		return cli.Usagef("--reason needs --for or --until")
 	case given("at") && (m.end || m.list):

@@ -206,7 +206,7 @@ func (r *rerun) check(info *client.JobInfo) error {
 		return cli.Usagef("the overlord says that the job used a shell, but with a roster you must ask for a shell "+
 			"yourself; if that is right, run: %s", hint)
 	case !hasWords && isRun:
-		return cli.Usagef("the command of a job is not stored; specify it again: %s", hint)
+		return cli.Usagef("the overlord does not keep the exact command of a job; specify it again: %s", hint)
 	case !hasWords && len(hint.terms.Arguments) > 0 && !r.terms.AsGiven:
 		return cli.Usagef("the arguments of a job are not stored; specify them again: %s", hint)
 	case r.mixed:

@@ -266,9 +266,8 @@ func (f *scheduleFlags) readWork(
 
 	switch {
 	case (f.file == "") == (len(words) == 0), dash >= 0 && dash != 2:
-		return nil, cli.Usagef("after the name and one target, specify either -- COMMAND, a method, or --steps "+
-			"FILE; %s",
-			guess.Form("schedule set"))
+		return nil, cli.Usagef("specify a name, one target, the times in a flag such as --cron, and then "+
+			"-- COMMAND, a method or --steps FILE; %s", guess.Form("schedule set"))
 	case dash < 0 && hasCommandFlag:
 		return nil, cli.Usagef("--shell, --user, --dir, --env, --login and --stdin require a command after --")
 	case cmd.Flags().Changed("timeout") && (f.file != "" || f.timeout <= 0):
@@ -286,7 +285,7 @@ func (f *scheduleFlags) readWork(
 	method := input.Lower(words[0])
 	versions, err := conn.Versions(ctx, method)
 	if err != nil {
-		return nil, cli.Usagef("%s; to run a command, put -- before it", call.DetailOf(err))
+		return nil, cli.Usagef("%s; put -- before a command, and --steps before a file of steps", call.DetailOf(err))
 	}
 	args, err := cli.ParseWords(a.Stdin, versions, words[1:])
 	if err != nil {

@@ -109,8 +109,7 @@ func parseMachine(word string) (string, error) {
 	case err == nil:
 		return name, nil
 	case strings.Contains(word, "@") && !strings.HasPrefix(word, "@"):
-		return "", cli.Usagef("%q: specify only the machine name; with dominion shell, use --user to choose the user",
-			word)
+		return "", cli.Usagef("%q: specify only the machine name", word)
 	}
 	return "", cli.Usagef("specify a single machine by name: %v", err)
 }

@@ -91,7 +91,7 @@ func TestAnswers(t *testing.T) {
 		{"a line in quotes", "run", args{"argv": []string{"ls -l"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls -l": not found in /bin; remove the quotes, or add --shell`},
 		{"with a path", "run", args{"argv": []string{"/bin/ls -l"}}, "", "failed: /bin/ls -l: no such file or " +
 			"directory; remove the quotes, or add --shell"},
-		{"a pipe", "run", args{"argv": []string{"ls|wc"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls|wc": not found in /bin; this needs a shell: add --shell`},
+		{"a pipe", "run", args{"argv": []string{"ls|wc"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls|wc": not found in /bin; this needs a shell: add --shell before --`},
 		{"empty name", "run", args{"argv": []string{""}}, "", `failed: ""`},
 		{"no such file", "run", args{"argv": []string{"/nosuch/x"}}, "", "failed: /nosuch/x: no such file or directory"},
 		{"not executable", "run", args{"argv": []string{"./data"}, "dir": dir}, "", "failed: " + dir + "/data: is not an executable file"},

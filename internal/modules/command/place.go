@@ -178,7 +178,7 @@ func shellHint(name string) string {
 	first, _, _ := strings.Cut(name, " ")
 	switch {
 	case strings.ContainsAny(name, "|&;<>$*`\n") || strings.Contains(first, "=") || slices.Contains([]string{"cd", "export", "source", "ulimit", "umask"}, first):
-		return "; this needs a shell: add --shell"
+		return "; this needs a shell: add --shell before --"
 	case strings.ContainsAny(name, " \t"):
 		return "; remove the quotes, or add --shell"
 	}

@@ -88,7 +88,8 @@ func (p *putter) put() (err error) {
 	}
 	at, err := follow(p.in.Path, p.in.Escaped)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w; create the directory first: dominion call TARGET file.mkdir DIR parents=true", err)
+		return fmt.Errorf("%w; create the destination's directory first: dominion call TARGET file.mkdir DIR "+
+			"parents=true", err)
 	}
 	if err != nil {
 		return err

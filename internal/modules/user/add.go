@@ -26,7 +26,7 @@ type AddIn struct {
 	Shell   string   `json:"shell" doc:"login shell; default: the machine's default" max:"1024" pattern:"/[^:\\n]*"`
 	System  bool     `json:"system" doc:"create a system account, without a home"`
 	NoHome  bool     `json:"no_home" doc:"do not create the home directory"`
-	Hash    string   `json:"hash" doc:"hash of the password for a new account; without one, password login is disabled" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
+	Hash    string   `json:"hash" doc:"hash of the password for a new account, as from openssl passwd -6; without one, password login is disabled" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
 	DryRun  bool     `json:"dry_run" doc:"only show what would change"`
 }
 

@@ -296,7 +296,7 @@ func (m machine) secret(name string) (account.User, account.Secret, error) {
 // PasswordIn is the input of password.
 type PasswordIn struct {
 	Which
-	Hash   string `json:"hash" doc:"a crypt(5) hash: SHA-256, SHA-512, bcrypt, scrypt or yescrypt" required:"true" secret:"true" max:"512" pattern:"[$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,}"`
+	Hash   string `json:"hash" doc:"a crypt(5) hash, as from openssl passwd -6: SHA-256, SHA-512, bcrypt, scrypt or yescrypt" required:"true" secret:"true" max:"512" pattern:"[$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,}"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 

@@ -73,7 +73,7 @@ func TestFleetUser(t *testing.T) {
 		{"again", "add", args{"name": "alice", "comment": "Alice A", "shell": "/bin/sh", "groups": []string{"staff"}}, `{"name":"alice","changed":false,"uid":1000}`, "", "etc/group", "staff:x:50:alice"},
 		{"bad name", "add", args{"name": "-x"}, "", "invalid: ", "", ""},
 		{"bad comment", "add", args{"name": "x", "comment": "a:b"}, "", "invalid: ", "", ""},
-		{"bad hash", "add", args{"name": "x", "hash": "plain"}, "", `invalid: add: field "hash": got a secret value`, "", ""},
+		{"bad hash", "add", args{"name": "x", "hash": "plain"}, "", `invalid: add: field "hash": got an invalid value, which is not shown`, "", ""},
 		{"system", "add", args{"name": "daemon7", "system": true, "home": "/var/lib/d7", "shell": "/usr/sbin/nologin"}, `"changed":true`, "", "etc/passwd", "daemon7:"},
 		{"list", "list", args{"people": true}, `"name":"alice","uid":1000,"gid":1000,"group":"alice","groups":["staff"],"comment":"Alice A","home":"/home/alice","shell":"/bin/sh","password":"set","locked":false`, "", "", ""},
 		{"list by number", "list", args{"uid": 1}, `{"users":[{"name":"daemon","uid":1,`, "", "", ""},

@@ -92,7 +92,8 @@ func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, 
 	case p.Conflict != "" && a.Identity.Role != pki.Operator && a.taken == "" && len(membershipCerts(a.certs)) == 0:
 		detail = "the name was removed or revoked; " + detail + " --replace"
 	case p.Conflict != "" && a.Identity.Role != pki.Operator:
-		detail = "waiting for an operator: the name is in use by another key"
+		detail = "waiting for an operator: the name is in use by another key; to replace that key, run on the " +
+			"overlord: dominion cert sign " + a.Identity.Name + " --replace"
 	}
 	return Decision{State: StateWaiting, Detail: detail, Retry: r.cfg.Retry}, nil
 }

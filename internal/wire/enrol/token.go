@@ -237,7 +237,7 @@ func (r *Registrar) spent(t Token) string {
 	case t.Created.Sub(now) > time.Hour: // it would be valid for too long
 		return fmt.Sprintf("it was made at %s, which is in the future by the overlord's clock (%s); make another token", t.Created.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case t.Used >= t.Uses:
-		return fmt.Sprintf("it is used up (%d of %d)", t.Used, t.Uses)
+		return fmt.Sprintf("it is used up (%d of %d); get a new token from an administrator", t.Used, t.Uses)
 	}
 	return ""
 }

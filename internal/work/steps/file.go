@@ -163,7 +163,11 @@ func hintAt(key string, known []string) string {
 	switch {
 	case key == "<<":
 		return "YAML merge keys are not supported; list the keys explicitly"
-	case isStep && slices.Contains([]string{"delegate_to", "local_action", "on", "hosts"}, key):
+	case isStep && (key == "hosts" || key == "tasks"):
+		return "Ansible playbooks are not supported; the file is a list of steps, and the order names the machines" + forms
+	case isStep && (key == "loop" || key == "with_items"):
+		return "steps have no loops; repeat the step, or use a loop of the shell in run" + forms
+	case isStep && slices.Contains([]string{"delegate_to", "local_action", "on"}, key):
 		return "all steps run on the machines of the order's target; for another machine, use a separate order" + forms
 	case len(known) == 0:
 		return "the method takes no arguments"

@@ -170,7 +170,8 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 		return nil, err
 	}
 	if !loaded && !r.Msg.Pause {
-		return nil, call.Errorf(call.NotFound, "no job %s is running", id)
+		return nil, call.Errorf(call.NotFound, "no job %s is running; to repeat a job that has ended, use: "+
+			"dominion job rerun", id)
 	}
 	action := policy.JobResume
 	if r.Msg.Pause {

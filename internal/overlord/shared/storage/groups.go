@@ -47,7 +47,8 @@ func ErrLive(g store.Group) error {
 	if g.Where != "" {
 		flags += " --where " + shellword.Quote(g.Where)
 	}
-	const text = "group %s is dynamic (%s); change its target with: dominion group set %[1]s %[3]s %s"
+	const text = "group %s is dynamic (%s); to change its members, edit the target in this command: " +
+		"dominion group set %[1]s %[3]s %s"
 	return call.Errorf(call.Invalid, text, g.Name, g.Live, shellword.Quote(g.Live), flags)
 }
 
