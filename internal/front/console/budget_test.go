@@ -110,7 +110,7 @@ func measureConsole(t *testing.T, machines int) {
 		b.await("#steering", fmt.Sprint("Resume with stage ", stage))
 		runProgram(t, state, "job", "resume", job)
 	}
-	b.await("main", fmt.Sprintf("all %d stages are over", stages), count+" of "+count)
+	b.await("main", fmt.Sprintf("all %d stages are over", stages), count+" machines: "+count+" ok")
 	longest := evaluateTime(b, "Math.max(...slow, ...gaps)")
 	budget.Console.Time(t, "longest frame while a job reaches all machines", longest, 100*time.Millisecond)
 }
