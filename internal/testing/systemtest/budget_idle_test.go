@@ -43,7 +43,7 @@ func TestBenchIdleAgent(t *testing.T) {
 	budget.Agent.Bytes(t, "private memory when idle", memory(t, usual.pid(), "RssAnon"), 12e6)
 	budget.Agent.Time(t, "CPU in 15 idle seconds (once)", used, 15*time.Millisecond)
 	budget.Agent.ExtraTime(t, "extra CPU in that time for 20 schedules", with, without, 2500*time.Microsecond)
-	budget.Agent.Bytes(t, "extra private memory for them", extraMemory(scheduled), 1e6)
+	budget.Agent.Bytes(t, "extra private memory for 20 schedules", extraMemory(scheduled), 1e6)
 
 	s.root.do("run m01,m02 -- true") // It brings two scans.
 	budget.Agent.Bytes(t, "extra private memory for the inventory, just after an order", extraMemory(usual), 2e6)

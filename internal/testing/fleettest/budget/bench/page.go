@@ -150,7 +150,7 @@ func writePage(path, report string) error {
 		return fmt.Errorf("it needs the lines %q and %q", beginMark, endMark)
 	}
 
-	text := before + beginMark + "\n" + report + "\n" + endMark + after
+	text := before + beginMark + "\n" + strings.TrimPrefix(report, "\n") + "\n" + endMark + after
 	if err := os.WriteFile(path+".new", []byte(text), 0o644); err != nil {
 		return err
 	}
