@@ -43,7 +43,7 @@ func ExplainIncomplete(c call.Counts, groups []*client.Group) error {
 		reasons = append(reasons[:maxReasons], fmt.Sprintf("and %d more reasons; see them all with -o json", more))
 	}
 	if advice := adviseOnMissing(groups); advice != "" {
-		reasons[len(reasons)-1] += "; " + advice
+		reasons = append(reasons, advice)
 	}
 	joint, sep := " ", "; "
 	if len(reasons) > 3 || long {

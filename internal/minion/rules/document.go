@@ -146,8 +146,8 @@ func OpenDraft(body []byte, signer pki.Verified) (o Opened, _ error) {
 		return o, fmt.Errorf("read the rules: %w", err)
 	}
 	if name, err := target.GroupName(o.Group); o.Group != Everybody && (err != nil || name != o.Group) {
-		return o, fmt.Errorf("%.80q is not a valid group name; a rule applies to one group, or to '*'; see: dominion group list",
-			o.Group)
+		return o, fmt.Errorf("%.80q is not a valid group name; a rule applies to one group, or to '*'; see: "+
+			"dominion group list", o.Group)
 	}
 	o.Signed.Body, o.Signer = body, signer
 	return o, nil

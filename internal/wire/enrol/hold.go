@@ -76,10 +76,11 @@ func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, 
 	if p.Rejected {
 		return Decision{State: StateRejected, Detail: "an operator rejected this request"}, nil
 	}
-	detail := "waiting for an operator: dominion cert sign " + a.Identity.Name
+	sign := "dominion cert sign " + a.Identity.Name
 	if a.Identity.Role != pki.Minion {
-		detail = "waiting for an operator: dominion cert sign " + a.Identity.String() + " --fingerprint " + a.fingerprint
+		sign = "dominion cert sign " + a.Identity.String() + " --fingerprint " + a.fingerprint
 	}
+	detail := "waiting for an operator: " + sign
 	switch {
 	case strings.HasPrefix(p.Conflict, errtext.Vetoed):
 		detail = "a hook on the overlord refused this request; to see why, run there: dominion cert pending"
@@ -92,8 +93,8 @@ func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, 
 	case p.Conflict != "" && a.Identity.Role != pki.Operator && a.taken == "" && len(membershipCerts(a.certs)) == 0:
 		detail = "the name was removed or revoked; " + detail + " --replace"
 	case p.Conflict != "" && a.Identity.Role != pki.Operator:
-		detail = "waiting for an operator: the name is in use by another key; to replace that key, run on the " +
-			"overlord: dominion cert sign " + a.Identity.Name + " --replace"
+		detail = "waiting for an operator: the name is in use by another key; to replace that key: " +
+			sign + " --replace"
 	}
 	return Decision{State: StateWaiting, Detail: detail, Retry: r.cfg.Retry}, nil
 }
