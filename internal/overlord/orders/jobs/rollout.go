@@ -170,8 +170,8 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 		return nil, err
 	}
 	if !loaded && !r.Msg.Pause {
-		return nil, call.Errorf(call.NotFound, "no job %s is running; to repeat a job that has ended, use: "+
-			"dominion job rerun", id)
+		return nil, call.Errorf(call.NotFound, "job %s is open, but the overlord has not loaded its jobs yet; "+
+			"resume it later", id)
 	}
 	action := policy.JobResume
 	if r.Msg.Pause {

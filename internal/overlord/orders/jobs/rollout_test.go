@@ -114,7 +114,7 @@ func TestRolloutThatIsNotLoadedCanOnlyBePaused(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		id := g.stored(order{to: "m[1,2]", rules: "--batch 1"}).ID
 		g.must(g.steer("alice", id, true, 0))
-		g.wantError("a resume", g.steer("alice", id, false, 0), call.NotFound, "is running")
+		g.wantError("a resume", g.steer("alice", id, false, 0), call.NotFound, "is open, but")
 		if now := g.show(id).Rollout.Now; now.PausedBy != "alice" {
 			t.Errorf("the rollout is at %v; want it paused", now)
 		}
