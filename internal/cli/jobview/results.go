@@ -54,16 +54,20 @@ func ExplainIncomplete(c call.Counts, groups []*client.Group) error {
 
 // adviseOnMissing returns the flag that would have let an order finish, or "".
 func adviseOnMissing(groups []*client.Group) string {
-	var isStopped, hasOffline, hasFailed bool
+	var isStopped, hasOffline, mayHaveFailed bool
 	for _, g := range groups {
-		if g.Code == call.Timeout {
+		switch {
+		case g.Code == call.Timeout:
 			return "the time limit of a whole order is set with --timeout"
+		case g.Code == call.Stopped:
+			isStopped = true
+		case phrase.IsOffline(g.Code, g.Detail):
+			hasOffline = true
+		case g.Status == call.DidFail, g.Status == call.Unreachable: // The order may have silenced the machine.
+			mayHaveFailed = true
 		}
-		isStopped = isStopped || g.Code == call.Stopped
-		hasOffline = hasOffline || phrase.IsOffline(g.Code, g.Detail)
-		hasFailed = hasFailed || g.Status == call.DidFail
 	}
-	if isStopped && hasOffline && !hasFailed {
+	if isStopped && hasOffline && !mayHaveFailed {
 		return "to continue past offline machines, add --ignore-unreachable"
 	}
 	return ""

@@ -38,6 +38,7 @@ func TestSummaryNamesTheFlagThatWouldLetTheOrderFinish(t *testing.T) {
 	late := group(call.DidFail, call.Timeout, "not done within 1s")
 	offline := group(call.Unreachable, call.NoSession, "not connected since noon")
 	failed := group(call.DidFail, call.Failed, "exit 1")
+	silent := group(call.Unreachable, call.NoAnswer, "")
 	stopped := group(call.Skipped, call.Stopped, "")
 	for name, tt := range map[string]struct {
 		groups []*client.Group
@@ -46,6 +47,7 @@ func TestSummaryNamesTheFlagThatWouldLetTheOrderFinish(t *testing.T) {
 		"late":                 {groups: []*client.Group{late}, flag: "--timeout"},
 		"stopped by an outage": {groups: []*client.Group{offline, stopped}, flag: "--ignore-unreachable"},
 		"stopped by a failure": {groups: []*client.Group{offline, failed, stopped}},
+		"stopped by a silence": {groups: []*client.Group{offline, silent, stopped}},
 		"no rollout":           {groups: []*client.Group{offline}},
 	} {
 		text := ExplainIncomplete(call.Counts{Targeted: 3, Failed: 1}, tt.groups).Error()
