@@ -118,10 +118,11 @@ func findLongestPauses(calls []busyCall) map[methodRow]time.Duration {
 	return longest
 }
 
-// isAwaited reports whether the peer has yet to repeat the call. A query about a job needs no repetition if the result
-// arrives meanwhile.
+// isAwaited reports whether the peer has yet to repeat the call. A query about a job or its recent output needs no
+// repetition if the result arrives meanwhile; the scenes check that users get the answers.
 func (c busyCall) isAwaited() bool {
-	return c.state == "refused" && c.row.name != session.MethodJob && fleettest.Exists(fmt.Sprint("/proc/", c.process))
+	isAboutJob := slices.Contains([]string{session.MethodJob, session.MethodOutput, session.MethodOutputs}, c.row.name)
+	return c.state == "refused" && !isAboutJob && fleettest.Exists(fmt.Sprint("/proc/", c.process))
 }
 
 // busyTree is an overlord, its sub-overlord low, and the machine low-1 below that.
