@@ -11,6 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
@@ -67,8 +68,11 @@ func (jm *Manager) findToStop(ctx context.Context, id call.JobID) (r *Running, l
 		return r, true, nil
 	}
 	if !jm.resumed.Load() {
-		j, err := jm.Storage.DB.Job(ctx, id)
-		if err == nil && j.Closed.IsZero() {
+		j, isKnown, err := storage.Found(jm.Storage.DB.Job(ctx, id))
+		if err != nil {
+			return nil, false, err
+		}
+		if isKnown && j.Closed.IsZero() {
 			if r, err = jm.resume(ctx, j); err == nil {
 				r.copied.End()
 			}

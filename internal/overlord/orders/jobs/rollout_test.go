@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/work/job"
@@ -115,6 +116,25 @@ func TestRolloutThatIsNotLoadedCanOnlyBePaused(t *testing.T) {
 		id := g.stored(order{to: "m[1,2]", rules: "--batch 1"}).ID
 		g.must(g.steer("alice", id, true, 0))
 		g.wantError("a resume", g.steer("alice", id, false, 0), call.NotFound, "is open, but")
+		if now := g.show(id).Rollout.Now; now.PausedBy != "alice" {
+			t.Errorf("the rollout is at %v; want it paused", now)
+		}
+	})
+}
+
+func TestJobThatCannotBeReadIsNotTakenForClosed(t *testing.T) {
+	onRig(t, func(t *testing.T, g *rig) {
+		id := g.stored(order{to: "m[1,2]", rules: "--batch 1"}).ID
+		pause := &unstoredstops.Note{Kind: unstoredstops.JobPause, Object: id.String()}
+
+		g.faults.FailAll("findToStop")
+		g.wantError("a pause", g.steer("alice", id, true, 0), call.Unavailable, faulttest.Text)
+		g.wantNoCancel("alice", id, call.Unavailable, faulttest.Text)
+		g.wantError("a pause from before the restart", g.RedoStop(g.as("alice"), pause), call.Unavailable, faulttest.Text)
+
+		g.faults.Mend()
+		g.wantError("a pause of an unknown job", g.steer("alice", call.JobID{1}, true, 0), call.NotFound, "no job")
+		g.must(g.RedoStop(g.as("alice"), pause))
 		if now := g.show(id).Rollout.Now; now.PausedBy != "alice" {
 			t.Errorf("the rollout is at %v; want it paused", now)
 		}
