@@ -389,6 +389,23 @@ func TestMkdir(t *testing.T) {
 	)
 }
 
+// Machines that share a file system get one order at the same moment.
+func TestMkdirAcceptsADirectoryThatAppearsMeanwhile(t *testing.T) {
+	dir := tree(t)
+	for round := range 50 {
+		var machines sync.WaitGroup
+		for range 4 {
+			machines.Go(func() {
+				if _, err := parents(t.Context(), fmt.Sprintf("%s/%d/a/b/c", dir, round), false); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		machines.Wait()
+		steps(t, dir, step{"stat", fmt.Sprintf(`{"path":"$D/%d/a/b/c"}`, round), `"mode":"0755"`, ""})
+	}
+}
+
 // A file that anybody may have given a second name to is not changed by it.
 func TestForeignHardLinks(t *testing.T) {
 	dir := tree(t)

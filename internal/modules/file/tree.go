@@ -232,16 +232,23 @@ func directory(name string, d resolvedAccess, dry bool) (changed bool, err error
 		d.mode = new(*d.mode | inherited.Setgid)
 	}
 
-	switch {
-	case missing(err):
+	if missing(err) {
 		if dry {
 			return true, nil
 		}
 		// Mode 0700 keeps other users out until the directory has its owner and mode.
-		if err := p.Mkdir(0o700); err != nil {
+		if err = p.Mkdir(0o700); err == nil {
+			return true, finishDirectory(p, d, 0o755&^inherited.Denied|inherited.Setgid)
+		}
+		if errors.Is(err, fs.ErrExist) { // Another machine on a shared file system was first.
+			info, err = p.Lstat()
+		}
+		if err != nil {
 			return false, fmt.Errorf("create %s: %w", p.Path(), fileop.Cause(err))
 		}
-		return true, finishDirectory(p, d, 0o755&^inherited.Denied|inherited.Setgid)
+	}
+
+	switch {
 	case err != nil:
 		return false, err
 	case !info.IsDir():
