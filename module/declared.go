@@ -139,7 +139,12 @@ func answerObject(out *bytes.Buffer, fields []Field, raw json.RawMessage) error 
 }
 
 func answerValue(out *bytes.Buffer, typ string, fields []Field, raw json.RawMessage) error {
-	wrong := func() error { return fmt.Errorf("got %s; expected %s", quote(string(raw)), typ) }
+	wrong := func() error {
+		if kindOf(raw) == '"' {
+			return fmt.Errorf("got the string %s; expected %s", quote(unquote(raw)), typ)
+		}
+		return fmt.Errorf("got %s; expected %s", quote(string(raw)), typ)
+	}
 	if of, ok := strings.CutPrefix(typ, "[]"); ok {
 		var list []json.RawMessage
 		if kindOf(raw) != '[' || json.Unmarshal(raw, &list) != nil {

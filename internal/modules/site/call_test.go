@@ -78,7 +78,7 @@ func TestBrokenCalls(t *testing.T) {
 		{"two", "echo '{}{}'", "not JSON", call.Failed, 0},
 		{"field unknown", `echo '{"texts":"a"}'`, `field "texts" is not in the schema's output`, call.Failed, 0},
 		{"field twice", `echo '{"n":1,"n":2}'`, `"n" appears twice`, call.Failed, 0},
-		{"type", `echo '{"n":"1"}'`, `field n: got "\"1\""; expected int`, call.Failed, 0},
+		{"type", `echo '{"n":"1"}'`, `field n: got the string "1"; expected int`, call.Failed, 0},
 		{"fails", `echo '{}'; echo one >&2; echo 'no disk' >&2; exit 7`, "exit 7: no disk", call.Failed, 0},
 		{"fails silently", `exit 1`, "exit 1", call.Failed, 0},
 		{"vanishes", `sleep NAP & kill -9 $$`, "killed by SIGKILL", call.Failed, 0},
