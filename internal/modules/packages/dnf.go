@@ -87,7 +87,8 @@ func (d *dnfManager) query(ctx context.Context, words ...string) (string, error)
 }
 
 func (d *dnfManager) refresh(ctx context.Context) error {
-	words := []string{"--assumeyes", "--refresh", "makecache"} // --quiet would hide the mirror's address
+	// With dnf5, --refresh misses a cache that is not in the default directory. --quiet would hide the mirror's address.
+	words := []string{"--assumeyes", "--refresh", "--setopt=*.metadata_expire=0", "makecache"}
 	_, err := d.output(ctx, d.dnf, d.args(true, words...)...)
 	if err != nil && d.m.skipUnavailable && !d.locked(err) {
 		_, _ = d.output(ctx, d.dnf, d.args(false, words...)...) // dnf stopped at the first repository that failed

@@ -117,6 +117,7 @@ func TestFleetDnfSkips(t *testing.T) {
 	t.Parallel()
 	night.Only(t) // dnf starts a dozen times
 	r := dnfRepo(t)
+	appendTo(t, r.dir+"/dnf.conf", "metadata_expire=6h\n") // Only a refresh finds the packages that are added below.
 	for _, name := range []string{"broken", "excluded", "python3.12", "old.tool"} {
 		r.add(t, pkg{name, "1", ""})
 	}
