@@ -33,7 +33,7 @@ func TestInventoryOfRealMachines(t *testing.T) {
 	web2.Kill()
 
 	const outdated = ` --where 'pkg("openssl") < version("3.99-1")'`
-	server.run("sudo dominion machines"+outdated, "web2", "lack inventory data that --where needs: old")
+	server.run("sudo dominion machines"+outdated, "web2", "not have the inventory data that --where needs: old")
 	web1.run(`sudo dpkg -i tool2.deb; sudo useradd -m -G sudo eve; sudo systemctl mask rsync
 		sudo touch /run/reboot-required; sudo mkdir ~eve/.ssh
 		echo 'command="login hunter2" ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI` + strings.Repeat("A", 43) + ` eve@home' |
