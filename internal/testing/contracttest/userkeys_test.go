@@ -1,6 +1,9 @@
 package contracttest
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 func keyAddRows() []row {
 	return []row{
@@ -394,6 +397,10 @@ func keyOptionRows() (rows []row) {
 			`from="127.0/8,!10.0.0.0/8,::1/128,*.example,a/b,10.0.0.1/255.0.0.0",permitlisten="80",` +
 			`permitlisten="a:*",permitopen="[::1]:ssh",permitopen="a/1",permitopen=":+1"`
 	)
+	reasons := map[string]string{
+		`from="*",from="*"`: "only once",
+		`principals="ann"`:  "only together with cert-authority",
+	}
 	for _, options := range []string{
 		`expiry-time="2099-01-01"`, `expiry-time="20991301"`, `from="127.0.0.1/24"`, `from="*,10.0.0.0/33"`,
 		`from="*,10/8"`, `from="*,"`, `from="*",from="*"`, `permitopen="db1"`, `permitopen="::1:22"`,
@@ -405,7 +412,7 @@ func keyOptionRows() (rows []row) {
 			given:   listen + `echo ` + line + ` >$KEYS; not ` + login + `give_key a $KEYS`,
 			call:    `user.key_add ann key=` + line,
 			want:    refused,
-			says:    "sshd does not accept",
+			says:    cmp.Or(reasons[options], "sshd does not accept"),
 			witness: login,
 			undo:    stop,
 		})
