@@ -1,6 +1,7 @@
 package session
 
 import (
+	"container/list"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -125,7 +127,12 @@ func TestStormComputesNothingInVain(t *testing.T) {
 	ca := newAuthority(t)
 	opt, busy := ca.options(t, "overlord/main", pki.Minion), make(chan struct{})
 	certificate := opt.Certificate
-	opt.Certificate = func() (*tls.Certificate, error) { <-busy; return certificate() }
+	var isBlocked atomic.Bool
+	opt.Certificate = func() (*tls.Certificate, error) {
+		isBlocked.Store(true)
+		<-busy
+		return certificate()
+	}
 	p := listen(t, ListenOptions{Fleet: opt, Pending: 4, Slots: 1, Expected: func() int { return machines }})
 	cfg := ClientTLS(ca.options(t, "minion/web1", pki.Overlord))
 	impatient, giveUp := context.WithCancel(t.Context())
@@ -138,23 +145,25 @@ func TestStormComputesNothingInVain(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	awaitQueue := func(free, waiting int) {
+	awaitQueue := func(waiting, gone int) {
 		wait.Until(t, "the handshakes have queued", func() bool {
 			p.queue.mu.Lock()
 			defer p.queue.mu.Unlock()
-			return p.queue.free == free && p.queue.starting.Len() == waiting
+			return p.queue.free == 0 && p.queue.starting.Len() == waiting && countHungUp(&p.queue.starting) == gone
 		})
 	}
 	for range machines / 2 {
 		stayed.Go(func() { dial(t.Context()) })
 	}
-	awaitQueue(0, machines/2-1)
+	wait.Until(t, "a machine that stays keeps the slot", isBlocked.Load)
+	awaitQueue(machines/2-1, 0)
 	for range machines / 2 {
 		left.Go(func() { dial(impatient) })
 	}
-	awaitQueue(0, machines-1)
+	awaitQueue(machines-1, 0)
 	giveUp()
 	left.Wait()
+	awaitQueue(machines-1, machines/2) // A cancelled Dial can return before its socket is closed.
 	close(busy)
 	stayed.Wait()
 	wait.Until(t, "all have ended", func() bool { return p.stats.Handshakes.Load()+p.stats.Refused.Load() == machines })
@@ -162,6 +171,15 @@ func TestStormComputesNothingInVain(t *testing.T) {
 		t.Errorf("%d were answered, %d completed and %d dropped; want %d, the same and 0",
 			s.Answered.Load(), s.Handshakes.Load(), s.Dropped.Load(), machines/2)
 	}
+}
+
+func countHungUp(handshakes *list.List) (n int) {
+	for e := handshakes.Front(); e != nil; e = e.Next() {
+		if hasHungUp(e.Value.(*handshake).conn) {
+			n++
+		}
+	}
+	return n
 }
 
 func TestHandshakeReadsALimitedNumberOfBytes(t *testing.T) {
