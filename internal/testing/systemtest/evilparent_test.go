@@ -272,7 +272,7 @@ func testEvilParent(t *testing.T, binary string) {
 		return strings.Count(mid.root.run("job", "list", "--open", "-o", "jsonl").out.String(), `"targeted":1,`) >= 2
 	})
 	for n := range uint64(3000) {
-		_ = evil.peer("mid").Cancel(n, "withdrawn")
+		_ = evil.peer("mid").Cancel(n+1, "withdrawn") // The id 0 would end the session.
 	}
 	own.Reach, own.Via = &fleetpb.Branch{Name: "mid", Machines: "mid-1"}, []string{"top"}
 	for _, cancel := range []bool{false, true} {
