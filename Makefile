@@ -2,8 +2,9 @@
 GO ?= go
 VERSION ?= $(shell tools/version.sh --dirty 2>/dev/null || echo unknown)
 
-# The commits that count as released, the oldest first. The tests read this line too.
-RELEASES = ae6d57e 428b84a 77fadbc 8543cf8 d4904436
+# The commit of the last release, and the version that its program reports. The tests read these lines too.
+LAST_RELEASE = 4938506c
+LAST_RELEASE_VERSION = 0.5.0+373.g4938506
 
 # With the same settings everywhere, programs, tests, linters and other checkouts share what Go
 # has compiled. Without cgo the program is static, and runs with any C library.
@@ -24,10 +25,8 @@ LIST_TESTS = $(GO) run ./internal/testing/repotest/runner list
 # Unit tests often wait for a timer, so more of them run at once than there are cores.
 UNIT_FLAGS = -p $$((2 * $(CORES))) -parallel $$((2 * $(CORES)))
 
-RELEASED = $(RELEASES:%=bin/dominion-%)
-# Only the night and the benchmarks build the releases between the oldest and the newest; see program.Releases.
-PROGRAMS = $(addprefix bin/,dominion provisiond dominion-clock) \
-  $(if $(DOMINION_NIGHT),$(RELEASED),$(firstword $(RELEASED)) $(lastword $(RELEASED)))
+RELEASED = bin/dominion-$(LAST_RELEASE)
+PROGRAMS = $(addprefix bin/,dominion provisiond dominion-clock) $(RELEASED)
 
 # $(call tagged,TAG) lists the packages that have tests with a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^//go:build (.* )?$(1)\b' .)))
@@ -46,15 +45,15 @@ bin/THIRD-PARTY-LICENCES: bin/dominion
 	@tools/licences.sh >$@.new && mv $@.new $@
 
 # Go knows when a program is out of date. Package internal/testing/fleettest/program describes the builds.
-.PHONY: $(PROGRAMS) $(RELEASED)
+.PHONY: $(PROGRAMS)
 bin/dominion bin/provisiond: check-go
 	$(BUILD) -o $@ ./cmd/$(@F)
 bin/dominion-clock:
 	GOROOT=$$(tools/overlay-goroot.sh $(GO)) && export GOROOT && \
 	  overlay=$$("$$GOROOT/bin/go" run ./internal/testing/fleettest/clock/overlay .test/clock) && \
 	  "$$GOROOT/bin/go" build $(BUILD_FLAGS) -tags faults -overlay "$$overlay" -o $@ ./cmd/dominion
-$(RELEASED): bin/dominion-%:
-	tools/build-released.sh $* $(abspath $@)
+$(RELEASED):
+	tools/build-released.sh $(LAST_RELEASE) $(abspath $@) $(LAST_RELEASE_VERSION)
 
 .PHONY: check-go
 check-go:
@@ -176,7 +175,7 @@ night-parts:
 	@printf '%s\n' $(NIGHT)
 
 $(NIGHT_TESTS:%=night-%): export DOMINION_NIGHT = 1
-$(NIGHT_TESTS:%=night-%): check-root setup $(PROGRAMS) $(RELEASED)
+$(NIGHT_TESTS:%=night-%): check-root setup $(PROGRAMS)
 	@$(RUN_WITH) $(RUN)
 night-boot night-reimage night-patching night-distributions night-manual: setup-boot
 night-distributions night-packages night-manual: test-packages
@@ -194,7 +193,7 @@ night-checks: vulncheck bin/darwin-amd64
 	@export GOOS=darwin && $(GO) vet $$(GO='$(GO)' tools/portable.sh)
 
 # The records of the first two tiers name the tests that promise a time.
-night-promises: check-root $(PROGRAMS) $(RELEASED)
+night-promises: check-root $(PROGRAMS)
 	@DOMINION_PROGRAMS='$(abspath bin)' tools/promises.sh .test/test.json .test/test-system.json
 
 night-benchmarks:

@@ -1,12 +1,8 @@
 package program
 
 import (
-	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"dominion/internal/testing/fleettest/night"
@@ -21,15 +17,9 @@ const (
 	Release050 = "d4904436"
 )
 
-// AllReleases returns the commits that count as released, the oldest first: RELEASES of the Makefile.
-func AllReleases(t testing.TB) []string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(Source(t), "Makefile"))
-	line := regexp.MustCompile(`(?m)^RELEASES = (\w.*)`).FindSubmatch(text)
-	if line == nil {
-		t.Fatalf("the Makefile has no line RELEASES (%v)", err)
-	}
-	return strings.Fields(string(line[1]))
+// AllReleases returns the commits that count as released, the oldest first.
+func AllReleases(testing.TB) []string {
+	return []string{Release010, Release020, Release030, Release040, Release050}
 }
 
 // Releases returns the releases that a test may use, the oldest first. Each one takes minutes to build, so only the
@@ -122,16 +112,4 @@ func ReleaseSource(t testing.TB, commit string) string {
 	t.Helper()
 	Release(t, commit)
 	return filepath.Join(Source(t), ".test", "released-"+commit)
-}
-
-func findRelease(t testing.TB, commit string) string {
-	t.Helper()
-	path := find(t, "dominion-"+commit)
-	if _, err := os.Stat(path); err != nil {
-		if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() == nil {
-			t.Fatalf("%v; make bin/dominion-%s builds it", err, commit)
-		}
-		t.Skipf("SKIPPED: this checkout lacks the released commit %s; git fetch --unshallow brings it", commit)
-	}
-	return path
 }
