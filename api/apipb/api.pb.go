@@ -472,13 +472,12 @@ type StatusResponse struct {
 	// names whose key is used by several machines, as after cloning (folded, as in web[1-3])
 	ClonedNames string    `protobuf:"bytes,46,opt,name=cloned_names,json=clonedNames,proto3" json:"cloned_names,omitempty"`
 	Notices     []*Notice `protobuf:"bytes,47,rep,name=notices,proto3" json:"notices,omitempty"`
-	// the configuration key delegate_views: by default, the commands machines, ping and status include the machines below
-	// sub-overlords
+	// by default, the commands machines, ping and status include the machines below sub-overlords
 	DelegateViews bool   `protobuf:"varint,60,opt,name=delegate_views,json=delegateViews,proto3" json:"delegate_views,omitempty"`
 	SubOverlords  uint64 `protobuf:"varint,61,opt,name=sub_overlords,json=subOverlords,proto3" json:"sub_overlords,omitempty"` // the number of sub-overlords directly below this overlord
-	// the configuration key strict_orders: clients refuse a change with a likely mistake, unless the operator forces it
+	// always true: clients refuse a change with a likely mistake, unless the operator forces it
 	StrictOrders bool     `protobuf:"varint,62,opt,name=strict_orders,json=strictOrders,proto3" json:"strict_orders,omitempty"`
-	OneFleet     bool     `protobuf:"varint,64,opt,name=one_fleet,json=oneFleet,proto3" json:"one_fleet,omitempty"`       // the configuration key one_fleet: a tree of overlords behaves as one fleet
+	OneFleet     bool     `protobuf:"varint,64,opt,name=one_fleet,json=oneFleet,proto3" json:"one_fleet,omitempty"`       // always true: a tree of overlords behaves as one fleet
 	StoreBytes   uint64   `protobuf:"varint,65,opt,name=store_bytes,json=storeBytes,proto3" json:"store_bytes,omitempty"` // the size of the data in the store; 0 if it is not known
 	Hosts        []string `protobuf:"bytes,70,rep,name=hosts,proto3" json:"hosts,omitempty"`                              // HOST:PORT of each host of this overlord, if it has standby hosts
 	// The answer to StatusRequest.census. It is absent if the API level is below 4, if the caller may not list machines,
@@ -780,7 +779,7 @@ func (x *StatusResponse) GetCensus() *Census {
 
 type CensusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// also count the machines below sub-overlords; if absent, the configuration key delegate_views decides
+	// also count the machines below sub-overlords; if absent, they are counted
 	Delegate      *bool `protobuf:"varint,1,opt,name=delegate,proto3,oneof" json:"delegate,omitempty"`
 	Groups        bool  `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"` // also return the groups of the machines, and the keys of labels
 	unknownFields protoimpl.UnknownFields
@@ -1114,11 +1113,11 @@ type TreeOverlord struct {
 	Machines  uint64 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"`
 	Connected uint64 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
 	Problem   string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why the machines of this sub-overlord are unreachable; empty if it answered
-	// true if the sub-overlord reported only names and states, because it or an overlord above it has an older version,
-	// or was restored from a backup
+	// true if the sub-overlord reported only names and states, because it or an overlord above it was restored from a
+	// backup
 	Brief bool `protobuf:"varint,5,opt,name=brief,proto3" json:"brief,omitempty"`
 	// the number of requests for a certificate that wait at this sub-overlord; absent if that is unknown, because it is
-	// silent, because it or an overlord above it has an older version, or because the caller may not read all machines
+	// silent, or because the caller may not read all machines
 	PendingRequests *uint64 `protobuf:"varint,6,opt,name=pending_requests,json=pendingRequests,proto3,oneof" json:"pending_requests,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -3302,7 +3301,7 @@ type Job struct {
 	// true if the job was closed before the overlord's last restore, which may have lost a rerun of it
 	ClosedBeforeRestore bool `protobuf:"varint,29,opt,name=closed_before_restore,json=closedBeforeRestore,proto3" json:"closed_before_restore,omitempty"`
 	// The job's outcome on one machine: ok, failed, unreachable, skipped, pending or unknown. It is set only in a list
-	// whose search.machine is a single name. An older overlord leaves it empty, which means unknown.
+	// whose search.machine is a single name.
 	Outcome       string    `protobuf:"bytes,30,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	Notes         *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
 	unknownFields protoimpl.UnknownFields
@@ -7279,9 +7278,7 @@ type RevokeCertRequest struct {
 	Role   string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`     // empty means minion
 	Serial string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"` // empty means every certificate of the name
 	Reason string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// For a dry run, give the name here instead of in name: the response then only says what would be revoked. This is
-	// not a boolean flag because an older overlord would ignore the flag and revoke. With this field, it finds no name
-	// and refuses the request.
+	// For a dry run, give the name here instead of in name: the response then only says what would be revoked.
 	DryRunName    string `protobuf:"bytes,5,opt,name=dry_run_name,json=dryRunName,proto3" json:"dry_run_name,omitempty"`
 	Forget        bool   `protobuf:"varint,6,opt,name=forget,proto3" json:"forget,omitempty"` // also delete the machine's facts and address
 	unknownFields protoimpl.UnknownFields
