@@ -7,4 +7,4 @@ trap 'rm -rf "$bin"' EXIT
 go build -modfile=tools/go.mod -o "$bin/" google.golang.org/protobuf/cmd/protoc-gen-go connectrpc.com/connect/cmd/protoc-gen-connect-go
 cd api
 PATH="$bin:$PATH" protoc --go_out=. --go_opt=paths=source_relative \
-	--connect-go_out=. --connect-go_opt=paths=source_relative ./*/*.proto
+	--connect-go_out=. --connect-go_opt=paths=source_relative,simple ./*/*.proto

@@ -41,11 +41,11 @@ func TestInvalidRowIsLeftOutAndReported(t *testing.T) {
 	sent := &apipb.MinionsResponse{Minions: []*apipb.Minion{{Name: hostileName}, {Name: "web2", Problem: "{{text}}"}}}
 	conn, notices := dialLiar(t, answerWith[apipb.MinionsRequest](apipbconnect.FleetServiceMinionsProcedure, sent))
 
-	resp, err := conn.Fleet.Minions(t.Context(), connect.NewRequest(new(apipb.MinionsRequest)))
+	resp, err := conn.Fleet.Minions(t.Context(), new(apipb.MinionsRequest))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := resp.Msg.Minions; len(got) != 1 || got[0].Name != "web2" || got[0].Problem != "{{text}}" {
+	if got := resp.Minions; len(got) != 1 || got[0].Name != "web2" || got[0].Problem != "{{text}}" {
 		t.Errorf("Minions = %v; want only web2, with its text", got)
 	}
 	if len(*notices) != 1 || !strings.Contains((*notices)[0], hostileName) {
@@ -63,7 +63,7 @@ func TestInvalidMessageFailsItsStream(t *testing.T) {
 			return out.Send(&apipb.EventsResponse{Unknown: hostileName})
 		}))
 
-	stream, err := conn.Events.Events(t.Context(), connect.NewRequest(new(apipb.EventsRequest)))
+	stream, err := conn.Events.Events(t.Context(), new(apipb.EventsRequest))
 	if err != nil {
 		t.Fatal(err)
 	}

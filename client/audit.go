@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/audit"
@@ -61,17 +59,16 @@ func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Ch
 	if err != nil {
 		return head, before, err
 	}
-	status, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	status, err := c.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return head, before, fmt.Errorf("get the audit log's ID: %w", err)
 	}
-	logID := status.Msg.GetLogId()
+	logID := status.GetLogId()
 	before = memories[logID].Checkpoint
-	resp, err := c.Audit.Head(ctx, connect.NewRequest(&apipb.AuditHeadRequest{Remembered: memories[logID].Note}))
+	m, err := c.Audit.Head(ctx, &apipb.AuditHeadRequest{Remembered: memories[logID].Note})
 	if err != nil {
 		return head, before, fmt.Errorf("get the audit log's latest checkpoint: %w", err)
 	}
-	m := resp.Msg
 	memory, err := memories.Accept(&fleetpb.LogHead{
 		Checkpoint: m.GetCheckpoint(), LogKey: m.GetLogKey(), Proof: m.GetProof(), Recovery: m.GetRecovery(),
 		RecoveriesBefore: m.GetRecoveriesBefore(),

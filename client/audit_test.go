@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -74,8 +72,8 @@ func TestAuditHead(t *testing.T) {
 	if _, _, err := f.Conn.AuditHead(t.Context(), dir); call.CodeOf(err) != call.AuditRefused {
 		t.Errorf("after a roll-back: %v; want audit refused", err)
 	}
-	resp, err := f.Conn.Audit.Recover(t.Context(), connect.NewRequest(&apipb.AuditRecoverRequest{Confirm: true}))
-	if err != nil || !resp.Msg.GetDone() {
+	resp, err := f.Conn.Audit.Recover(t.Context(), &apipb.AuditRecoverRequest{Confirm: true})
+	if err != nil || !resp.GetDone() {
 		t.Fatalf("Recover = %v, %v", resp, err)
 	}
 	third, before, err := f.Conn.AuditHead(t.Context(), dir)

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/nameset"
@@ -168,26 +166,26 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 		return Resolved{}, err
 	}
 	req := c.resolveRequest(p, n)
-	var resp *connect.Response[apipb.ResolveResponse]
+	var resp *apipb.ResolveResponse
 	if p.live {
-		resp, err = c.conn.Tree.Resolve(ctx, connect.NewRequest(req))
+		resp, err = c.conn.Tree.Resolve(ctx, req)
 	} else if resp = c.conn.takePrefetched(req); resp == nil {
-		resp, err = c.conn.Fleet.Resolve(ctx, connect.NewRequest(req))
+		resp, err = c.conn.Fleet.Resolve(ctx, req)
 	}
 	if err != nil {
 		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
 	}
-	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), Hints: resp.Msg.GetHints(), plan: p}
-	r.LabelHints = c.checkWhere(ctx, resp.Msg)
+	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp), Hints: resp.GetHints(), plan: p}
+	r.LabelHints = c.checkWhere(ctx, resp)
 	for _, list := range []struct {
 		folded string
 		to     *[]string
 	}{
-		{resp.Msg.GetNames(), &r.Names},
-		{resp.Msg.GetUnknown(), &r.Unknown},
-		{resp.Msg.GetConflicts(), &r.Conflicts},
-		{resp.Msg.GetSilent(), &r.Silent},
-		{resp.Msg.GetUnjudged(), &r.Unjudged},
+		{resp.GetNames(), &r.Names},
+		{resp.GetUnknown(), &r.Unknown},
+		{resp.GetConflicts(), &r.Conflicts},
+		{resp.GetSilent(), &r.Silent},
+		{resp.GetUnjudged(), &r.Unjudged},
 	} {
 		if *list.to, err = expand(list.folded); err != nil {
 			return Resolved{}, err
@@ -201,10 +199,10 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if err := c.checkMapped(r); err != nil {
 		return Resolved{}, err
 	}
-	if err := c.leaveOutOffline(&r, method, resp.Msg); err != nil {
+	if err := c.leaveOutOffline(&r, method, resp); err != nil {
 		return Resolved{}, err
 	}
-	if err := c.leaveOutMaintained(ctx, &r, method, resp.Msg.GetMaintenance()); err != nil {
+	if err := c.leaveOutMaintained(ctx, &r, method, resp.GetMaintenance()); err != nil {
 		return Resolved{}, err
 	}
 	checkStages(ctx, c.opt.Rollout)
@@ -352,9 +350,9 @@ func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, r
 	job.line.recent, job.onScreen = c.opt.Recent || method == MethodSteps, c.opt.OnScreen
 	job.line.order = func() (eventStream, error) {
 		if c.opt.Rollout.On() {
-			return c.conn.Fleet.RollOut(ctx, connect.NewRequest(&apipb.RollOutRequest{Call: req, Rules: c.opt.Rollout.String()}))
+			return c.conn.Fleet.RollOut(ctx, &apipb.RollOutRequest{Call: req, Rules: c.opt.Rollout.String()})
 		}
-		return c.conn.Fleet.Call(ctx, connect.NewRequest(req))
+		return c.conn.Fleet.Call(ctx, req)
 	}
 	if c.onSigned != nil {
 		c.onSigned(job)

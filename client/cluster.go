@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 )
@@ -44,21 +42,20 @@ func (c *Conn) ImportCluster(ctx context.Context, config []byte, opt ImportOptio
 	if err := z.Close(); err != nil {
 		return ClusterVersion{}, fmt.Errorf("compress the configuration: %w", err)
 	}
-	resp, err := c.Cluster.Import(ctx, connect.NewRequest(&apipb.ClusterImportRequest{Data: b.Bytes(), Replace: opt.Replace, Key: opt.Key}))
+	m, err := c.Cluster.Import(ctx, &apipb.ClusterImportRequest{Data: b.Bytes(), Replace: opt.Replace, Key: opt.Key})
 	if err != nil {
 		return ClusterVersion{}, fmt.Errorf("import the cluster: %w", err)
 	}
-	m := resp.Msg
 	return ClusterVersion{Serial: m.GetSerial(), Changed: m.GetChanged(), Note: m.GetNote()}, nil
 }
 
 // ExportCluster returns the cluster data as a Ganeti config.data, including DRBD secrets, and its serial.
 func (c *Conn) ExportCluster(ctx context.Context) (config []byte, serial uint64, err error) {
-	resp, err := c.Cluster.Export(ctx, connect.NewRequest(&apipb.ClusterExportRequest{}))
+	resp, err := c.Cluster.Export(ctx, &apipb.ClusterExportRequest{})
 	if err != nil {
 		return nil, 0, fmt.Errorf("export the cluster: %w", err)
 	}
-	z, err := gzip.NewReader(bytes.NewReader(resp.Msg.GetData()))
+	z, err := gzip.NewReader(bytes.NewReader(resp.GetData()))
 	if err != nil {
 		return nil, 0, fmt.Errorf("unpack the configuration: %w", err)
 	}
@@ -69,14 +66,14 @@ func (c *Conn) ExportCluster(ctx context.Context) (config []byte, serial uint64,
 	if len(config) > maxClusterFile {
 		return nil, 0, call.Errorf(call.Internal, "the overlord sent a configuration of more than %d bytes", maxClusterFile)
 	}
-	return config, resp.Msg.GetSerial(), nil
+	return config, resp.GetSerial(), nil
 }
 
 // ClusterKey returns confd's HMAC key; do not trim it. Anyone with the key can query and forge answers.
 func (c *Conn) ClusterKey(ctx context.Context) ([]byte, error) {
-	resp, err := c.Cluster.ShowKey(ctx, connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
+	resp, err := c.Cluster.ShowKey(ctx, &apipb.ClusterShowKeyRequest{})
 	if err != nil {
 		return nil, fmt.Errorf("get the cluster key: %w", err)
 	}
-	return resp.Msg.GetKey(), nil
+	return resp.GetKey(), nil
 }

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
@@ -21,20 +19,20 @@ type fakeCluster struct {
 	given *apipb.ClusterImportRequest
 }
 
-func (f *fakeCluster) Import(_ context.Context, r *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	if f.given != nil && !r.Msg.Replace {
+func (f *fakeCluster) Import(_ context.Context, r *apipb.ClusterImportRequest) (*apipb.ClusterChanged, error) {
+	if f.given != nil && !r.Replace {
 		return nil, call.Errorf(call.Conflict, "a cluster")
 	}
-	f.given = r.Msg
-	return connect.NewResponse(&apipb.ClusterChanged{Serial: 43, Changed: true, Note: "note"}), nil
+	f.given = r
+	return &apipb.ClusterChanged{Serial: 43, Changed: true, Note: "note"}, nil
 }
 
-func (f *fakeCluster) Export(context.Context, *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error) {
-	return connect.NewResponse(&apipb.ClusterExportResponse{Data: f.given.GetData(), Serial: 43}), nil
+func (f *fakeCluster) Export(context.Context, *apipb.ClusterExportRequest) (*apipb.ClusterExportResponse, error) {
+	return &apipb.ClusterExportResponse{Data: f.given.GetData(), Serial: 43}, nil
 }
 
-func (f *fakeCluster) ShowKey(context.Context, *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error) {
-	return connect.NewResponse(&apipb.ClusterKeyResponse{Key: f.given.GetKey()}), nil
+func (f *fakeCluster) ShowKey(context.Context, *apipb.ClusterShowKeyRequest) (*apipb.ClusterKeyResponse, error) {
+	return &apipb.ClusterKeyResponse{Key: f.given.GetKey()}, nil
 }
 
 func TestCluster(t *testing.T) {

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -25,7 +23,7 @@ func status(t *testing.T, e client.Endpoint) error {
 		return err
 	}
 	defer conn.Close()
-	_, err = conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	_, err = conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	return err
 }
 

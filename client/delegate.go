@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
@@ -153,17 +151,17 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	p := c.prefetched
 	isUnread := p != nil && !p.isRead
 	c.mu.Unlock()
-	if isUnread && p.resp.Msg.Modules != nil {
-		return p.resp.Msg.Delegate, nil
+	if isUnread && p.resp.Modules != nil {
+		return p.resp.Delegate, nil
 	}
-	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
-	if err == nil && resp.Msg.GetName() == "" { // Up to 0.4.0, only the whole status has these fields.
-		resp, err = c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := c.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
+	if err == nil && resp.GetName() == "" { // Up to 0.4.0, only the whole status has these fields.
+		resp, err = c.Fleet.Status(ctx, &apipb.StatusRequest{})
 	}
 	if err != nil {
 		return false, fmt.Errorf("get the overlord's status: %w", err)
 	}
-	return resp.Msg.GetDelegate(), nil
+	return resp.GetDelegate(), nil
 }
 
 // WithDelegate returns a client for the same target whose Options.Delegate is set to on. It shares c's connection, and

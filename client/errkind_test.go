@@ -24,8 +24,8 @@ func askServer(ctx context.Context, t *testing.T, handler http.HandlerFunc) []er
 	conn := newConn(new(http.Transport), server.URL, errorMapper{where: "test"}, func(*Conn) {})
 	defer conn.Close()
 
-	_, unary := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
-	_, _, streamed := firstMessage(conn.Fleet.Watch(ctx, connect.NewRequest(&apipb.WatchRequest{})))
+	_, unary := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
+	_, _, streamed := firstMessage(conn.Fleet.Watch(ctx, &apipb.WatchRequest{}))
 	return []error{unary, streamed}
 }
 

@@ -69,22 +69,22 @@ type fakeOverlord struct {
 // mapService is the fake's MapService.
 type mapService struct{ f *fakeOverlord }
 
-func (m mapService) Build(_ context.Context, req *connect.Request[apipb.BuildMapRequest], s *connect.ServerStream[apipb.BuildMapEvent]) error {
-	return m.f.build(req.Msg, s.Send)
+func (m mapService) Build(_ context.Context, req *apipb.BuildMapRequest, s *connect.ServerStream[apipb.BuildMapEvent]) error {
+	return m.f.build(req, s.Send)
 }
 
-func (m mapService) Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error) {
+func (m mapService) Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse, error) {
 	if m.f.fleet == nil {
 		return nil, call.Errorf(call.NotFound, "no map")
 	}
-	return connect.NewResponse(m.f.fleet), nil
+	return m.f.fleet, nil
 }
 
-func (f *fakeOverlord) Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
-	return connect.NewResponse(&apipb.StatusResponse{Name: "test", Pin: pki.Pin(f.root.Cert), Delegate: f.delegate}), nil
+func (f *fakeOverlord) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
+	return &apipb.StatusResponse{Name: "test", Pin: pki.Pin(f.root.Cert), Delegate: f.delegate}, nil
 }
 
-func (f *fakeOverlord) Modules(context.Context, *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error) {
+func (f *fakeOverlord) Modules(context.Context, *apipb.ModulesRequest) (*apipb.ModulesResponse, error) {
 	methods := f.methods
 	if methods == nil {
 		methods = []module.Module{modtest.Module}
@@ -97,22 +97,22 @@ func (f *fakeOverlord) Modules(context.Context, *connect.Request[apipb.ModulesRe
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ModulesResponse{Modules: b}), nil
+	return &apipb.ModulesResponse{Modules: b}, nil
 }
 
-func (f *fakeOverlord) Resolve(_ context.Context, req *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
+func (f *fakeOverlord) Resolve(_ context.Context, req *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	if f.resolve != nil {
-		m, err := f.resolve(req.Msg)
+		m, err := f.resolve(req)
 		if err != nil {
 			return nil, err
 		}
-		return connect.NewResponse(m), nil
+		return m, nil
 	}
-	e, err := target.Parse(req.Msg.GetTarget())
+	e, err := target.Parse(req.GetTarget())
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	if x := req.Msg.GetExclude(); x != "" {
+	if x := req.GetExclude(); x != "" {
 		ex, err := target.Parse(x)
 		if err != nil {
 			return nil, call.Errorf(call.Invalid, "%v", err)
@@ -123,30 +123,30 @@ func (f *fakeOverlord) Resolve(_ context.Context, req *connect.Request[apipb.Res
 	if err != nil {
 		return nil, call.Errorf(call.NotFound, "%v", err)
 	}
-	return connect.NewResponse(&apipb.ResolveResponse{
+	return &apipb.ResolveResponse{
 		Names: target.Fold(r.Names), Count: uint64(len(r.Names)), Unknown: target.Fold(r.Unknown), UnknownCount: uint64(len(r.Unknown)),
 		UsesGroups: r.UsedGroups, TimeMs: time.Now().UnixMilli(),
-	}), nil
+	}, nil
 }
 
-func (f *fakeOverlord) Call(_ context.Context, req *connect.Request[apipb.CallRequest], s *connect.ServerStream[apipb.CallEvent]) error {
+func (f *fakeOverlord) Call(_ context.Context, req *apipb.CallRequest, s *connect.ServerStream[apipb.CallEvent]) error {
 	f.mu.Lock()
-	f.calls = append(f.calls, req.Msg)
+	f.calls = append(f.calls, req)
 	f.mu.Unlock()
 	if f.events != nil {
-		return f.events(req.Msg, s.Send)
+		return f.events(req, s.Send)
 	}
 	if err := s.Send(accepted()); err != nil {
 		return err
 	}
-	if err := s.Send(group(req.Msg.GetNames(), call.OK, "", `{"ok":true}`)); err != nil {
+	if err := s.Send(group(req.GetNames(), call.OK, "", `{"ok":true}`)); err != nil {
 		return err
 	}
-	n := count(req.Msg.GetNames())
+	n := count(req.GetNames())
 	c := &apipb.Counts{Targeted: n, Answered: n}
-	if u := count(req.Msg.GetUnknown()); u > 0 {
+	if u := count(req.GetUnknown()); u > 0 {
 		c.Targeted, c.Unreachable = n+u, u
-		if err := s.Send(group(req.Msg.GetUnknown(), call.UnknownName, "", "")); err != nil {
+		if err := s.Send(group(req.GetUnknown(), call.UnknownName, "", "")); err != nil {
 			return err
 		}
 	}
@@ -180,46 +180,46 @@ func count(folded string) uint64 {
 	return uint64(len(names))
 }
 
-func (f *fakeOverlord) Ping(_ context.Context, req *connect.Request[apipb.PingRequest], s *connect.ServerStream[apipb.PingEvent]) error {
-	return f.ping(req.Msg, s.Send)
+func (f *fakeOverlord) Ping(_ context.Context, req *apipb.PingRequest, s *connect.ServerStream[apipb.PingEvent]) error {
+	return f.ping(req, s.Send)
 }
 
-func (f *fakeOverlord) Watch(_ context.Context, req *connect.Request[apipb.WatchRequest], s *connect.ServerStream[apipb.CallEvent]) error {
-	return f.watch(req.Msg, s.Send)
+func (f *fakeOverlord) Watch(_ context.Context, req *apipb.WatchRequest, s *connect.ServerStream[apipb.CallEvent]) error {
+	return f.watch(req, s.Send)
 }
 
-func (f *fakeOverlord) Jobs(_ context.Context, req *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error) {
-	jobs, err := f.jobs(req.Msg)
+func (f *fakeOverlord) Jobs(_ context.Context, req *apipb.JobsRequest) (*apipb.JobsResponse, error) {
+	jobs, err := f.jobs(req)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.JobsResponse{Jobs: jobs}), nil
+	return &apipb.JobsResponse{Jobs: jobs}, nil
 }
 
-func (f *fakeOverlord) Cancel(_ context.Context, req *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error) {
-	m, err := f.cancel(req.Msg.GetJob())
+func (f *fakeOverlord) Cancel(_ context.Context, req *apipb.CancelRequest) (*apipb.CancelResponse, error) {
+	m, err := f.cancel(req.GetJob())
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(m), nil
+	return m, nil
 }
 
-func (f *fakeOverlord) List(_ context.Context, _ *connect.Request[apipb.AuditListRequest], s *connect.ServerStream[apipb.AuditRecord]) error {
+func (f *fakeOverlord) List(_ context.Context, _ *apipb.AuditListRequest, s *connect.ServerStream[apipb.AuditRecord]) error {
 	return f.list(s.Send)
 }
 
-func (f *fakeOverlord) Verify(_ context.Context, _ *connect.Request[apipb.AuditVerifyRequest], s *connect.ServerStream[apipb.AuditVerifyEvent]) error {
+func (f *fakeOverlord) Verify(_ context.Context, _ *apipb.AuditVerifyRequest, s *connect.ServerStream[apipb.AuditVerifyEvent]) error {
 	return f.verify(s.Send)
 }
 
-func (f *fakeOverlord) RenewOperator(_ context.Context, req *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error) {
+func (f *fakeOverlord) RenewOperator(_ context.Context, req *apipb.RenewOperatorRequest) (*apipb.RenewOperatorResponse, error) {
 	if f.renewing != nil {
 		f.renewing()
 	}
 	if f.now.IsZero() {
 		return nil, call.Errorf(call.Unavailable, "the root key is away")
 	}
-	r, err := pki.ParseRequest(req.Msg.GetCsr())
+	r, err := pki.ParseRequest(req.GetCsr())
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func (f *fakeOverlord) RenewOperator(_ context.Context, req *connect.Request[api
 	f.mu.Lock()
 	f.renewed++
 	f.mu.Unlock()
-	return connect.NewResponse(&apipb.RenewOperatorResponse{Chain: [][]byte{cert.Raw, f.root.Cert.Raw}}), nil
+	return &apipb.RenewOperatorResponse{Chain: [][]byte{cert.Raw, f.root.Cert.Raw}}, nil
 }
 
 func (f *fakeOverlord) handler() http.Handler {

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
@@ -19,15 +17,13 @@ type jobPages struct {
 	jobs []*apipb.Job
 }
 
-func (p jobPages) Jobs(
-	_ context.Context, r *connect.Request[apipb.JobsRequest],
-) (*connect.Response[apipb.JobsResponse], error) {
+func (p jobPages) Jobs(_ context.Context, r *apipb.JobsRequest) (*apipb.JobsResponse, error) {
 	at := func(id string) int { return slices.IndexFunc(p.jobs, func(j *apipb.Job) bool { return j.Job == id }) }
-	page := p.jobs[at(r.Msg.Before)+1:]
-	if page = page[:min(len(page), int(r.Msg.Limit))]; r.Msg.Job != "" {
-		page = p.jobs[at(r.Msg.Job):][:1]
+	page := p.jobs[at(r.Before)+1:]
+	if page = page[:min(len(page), int(r.Limit))]; r.Job != "" {
+		page = p.jobs[at(r.Job):][:1]
 	}
-	return connect.NewResponse(&apipb.JobsResponse{Jobs: page}), nil
+	return &apipb.JobsResponse{Jobs: page}, nil
 }
 
 func TestShortIDFindsOldJob(t *testing.T) {

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/sys/await"
@@ -25,7 +23,7 @@ func (c *Conn) startHeartbeat(ctx context.Context, id call.JobID, every time.Dur
 			}
 			// On a slow line the answer waits behind the output. The next heartbeat must not wait for it.
 			one, end := context.WithTimeout(ctx, every)
-			_, err := c.watchers.Heartbeat(one, connect.NewRequest(&apipb.HeartbeatRequest{Job: id.String()}))
+			_, err := c.watchers.Heartbeat(one, &apipb.HeartbeatRequest{Job: id.String()})
 			end()
 			if call.CodeOf(err) == call.NotFound {
 				return

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 )
@@ -33,8 +31,8 @@ func (c *Conn) CanSearch(ctx context.Context, s *apipb.Search) error {
 }
 
 func (c *Conn) needsLevel(ctx context.Context, level uint32, what string) error {
-	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
-	if err == nil && resp.Msg.GetLevel() < level {
+	resp, err := c.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
+	if err == nil && resp.GetLevel() < level {
 		err = call.Errorf(call.Unavailable, "the overlord's program is too old for %s; upgrade it first", what)
 	}
 	return err
@@ -48,7 +46,7 @@ func (c *Conn) LateResults(ctx context.Context, info *JobInfo) (late []*Group, e
 	if info.Late == 0 && (!info.Delegate || info.Counts.Unreachable == 0 || info.Digest == "") {
 		return nil, nil
 	}
-	stream, err := c.History.LateResults(ctx, connect.NewRequest(&apipb.LateResultsRequest{Job: info.ID.String()}))
+	stream, err := c.History.LateResults(ctx, &apipb.LateResultsRequest{Job: info.ID.String()})
 	if err != nil {
 		return nil, err
 	}

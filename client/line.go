@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/sys/await"
@@ -53,7 +51,7 @@ func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, 
 	return reconnector{
 		open: func(seen uint64, recent bool) (eventStream, error) {
 			req := &apipb.WatchRequest{Job: id.String(), Seen: seen, Now: now, Recent: recent}
-			return c.Fleet.Watch(ctx, connect.NewRequest(req))
+			return c.Fleet.Watch(ctx, req)
 		},
 		heartbeat: func(every time.Duration, alive func() bool) func() {
 			return c.startHeartbeat(ctx, id, every, alive)

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/nameset"
@@ -96,13 +94,13 @@ func (c *Client) listPlanned(ctx context.Context, names []string) ([]*apipb.Main
 	if c.opt.At.IsZero() || len(names) == 0 {
 		return nil, nil
 	}
-	status, err := c.conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
-	if err != nil || status.Msg.GetLevel() < maintenance.TableLevel {
+	status, err := c.conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
+	if err != nil || status.GetLevel() < maintenance.TableLevel {
 		return nil, err
 	}
 
-	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(names), All: true, Delegate: status.Msg.GetOneFleet()}
-	resp, err := c.conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(ask))
+	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(names), All: true, Delegate: status.GetOneFleet()}
+	resp, err := c.conn.Maintenance.ListMaintenance(ctx, ask)
 	if call.CodeOf(err) == call.Denied { // A limited login may not ask. The overlord still spares the machines.
 		return nil, nil
 	}
@@ -110,5 +108,5 @@ func (c *Client) listPlanned(ctx context.Context, names []string) ([]*apipb.Main
 		return nil, err
 	}
 	isLater := func(m *apipb.Maintenance) bool { return timeOf(m.GetSinceMs()).After(c.opt.At) }
-	return slices.DeleteFunc(resp.Msg.GetPlanned(), isLater), nil
+	return slices.DeleteFunc(resp.GetPlanned(), isLater), nil
 }

@@ -7,8 +7,6 @@ import (
 	"io/fs"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apimap"
 	"dominion/api/apipb"
 	"dominion/call"
@@ -61,12 +59,12 @@ func fleetMapOf(pb *apipb.FleetMap) (FleetMap, error) {
 
 // Map returns the overlord's map. If there is none, the error has the code NotFound.
 func (c *Conn) Map(ctx context.Context) (FleetMap, error) {
-	resp, err := c.Maps.Map(ctx, connect.NewRequest(&apipb.MapRequest{}))
+	resp, err := c.Maps.Map(ctx, &apipb.MapRequest{})
 	if err != nil {
 		return FleetMap{}, fmt.Errorf("get the map: %w", err)
 	}
-	m, err := fleetMapOf(resp.Msg.GetMap())
-	if t := resp.Msg.GetBuiltMs(); t != 0 {
+	m, err := fleetMapOf(resp.GetMap())
+	if t := resp.GetBuiltMs(); t != 0 {
 		m.Built = time.UnixMilli(t)
 	}
 	return m, err
@@ -130,7 +128,7 @@ func (c *Conn) BuildMap(ctx context.Context, opt MapOptions) (FleetMap, error) {
 
 // buildMap reads the progress lines of a build, and then the map.
 func (c *Conn) buildMap(ctx context.Context, req *apipb.BuildMapRequest, opt *MapOptions) (FleetMap, error) {
-	stream, err := c.Maps.Build(ctx, connect.NewRequest(req))
+	stream, err := c.Maps.Build(ctx, req)
 	if err != nil {
 		return FleetMap{}, fmt.Errorf("build the map: %w", err)
 	}

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/module"
@@ -43,11 +41,11 @@ type DisabledModule struct {
 
 // Catalogue fetches the catalogue. name is a module, a module.method, or empty for all.
 func (c *Conn) Catalogue(ctx context.Context, name string) (Catalogue, error) {
-	resp, err := c.Fleet.Modules(ctx, connect.NewRequest(&apipb.ModulesRequest{Name: name}))
+	resp, err := c.Fleet.Modules(ctx, &apipb.ModulesRequest{Name: name})
 	if err != nil {
 		return Catalogue{}, fmt.Errorf("get the list of modules: %w", err)
 	}
-	return c.readCatalogue(resp.Msg)
+	return c.readCatalogue(resp)
 }
 
 func catalogueOf(m *apipb.ModulesResponse) (out Catalogue, err error) {

@@ -61,7 +61,7 @@ func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 		req.Narrow = true
 		req.Among = nameset.Of(r.Names...).With(r.unreached()...).Without(undecided).String()
 	}
-	stream, err := ping(ctx, connect.NewRequest(req))
+	stream, err := ping(ctx, req)
 	if err != nil {
 		return nil, fmt.Errorf("ping %q: %w", c.target, err)
 	}

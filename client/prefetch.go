@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -21,7 +20,7 @@ const prefetchLife = 2 * time.Second
 type prefetched struct {
 	req    *apipb.ResolveRequest
 	method string
-	resp   *connect.Response[apipb.ResolveResponse]
+	resp   *apipb.ResolveResponse
 	at     time.Time
 	isRead bool // isRead reports whether a Resolve has had it. Only another Prefetch makes it usable again.
 }
@@ -48,7 +47,7 @@ func (c *Client) Prefetch(ctx context.Context, method string) error {
 		return nil
 	}
 	req.Method = method
-	resp, err := c.conn.Fleet.Resolve(ctx, connect.NewRequest(req))
+	resp, err := c.conn.Fleet.Resolve(ctx, req)
 	switch call.CodeOf(err) {
 	case call.OK:
 	case call.Invalid, call.NotFound, call.NoMatch, call.TooMany, call.Failed:
@@ -60,10 +59,10 @@ func (c *Client) Prefetch(ctx context.Context, method string) error {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
 	c.conn.prefetched = &prefetched{req: req, method: method, resp: resp, at: time.Now()}
-	if resp.Msg.Modules == nil { // the first release sends none
+	if resp.Modules == nil { // the first release sends none
 		return nil
 	}
-	cat, err := c.conn.readCatalogue(resp.Msg.Modules)
+	cat, err := c.conn.readCatalogue(resp.Modules)
 	if err == nil {
 		c.conn.remember(method, cat)
 	}
@@ -71,7 +70,7 @@ func (c *Client) Prefetch(ctx context.Context, method string) error {
 }
 
 // takePrefetched returns the prefetched answer to a request, once; nil if there is none.
-func (c *Conn) takePrefetched(req *apipb.ResolveRequest) *connect.Response[apipb.ResolveResponse] {
+func (c *Conn) takePrefetched(req *apipb.ResolveRequest) *apipb.ResolveResponse {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.prefetched

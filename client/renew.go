@@ -13,8 +13,6 @@ import (
 	"time"
 	"weak"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/trust/pki"
@@ -167,11 +165,11 @@ func (c *Conn) renewNow(ctx context.Context, limit time.Duration) error {
 		defer at.Close()
 		at.transports.fresh = nil
 	}
-	resp, err := at.Admin.RenewOperator(ctx, connect.NewRequest(&apipb.RenewOperatorRequest{Csr: csr}))
+	resp, err := at.Admin.RenewOperator(ctx, &apipb.RenewOperatorRequest{Csr: csr})
 	if err != nil {
 		return err
 	}
-	chain, err := pki.ParseChain(resp.Msg.GetChain())
+	chain, err := pki.ParseChain(resp.GetChain())
 	if err != nil {
 		return err
 	}

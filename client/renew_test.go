@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -77,7 +75,7 @@ func (a *aged) dial() *client.Conn {
 
 func (a *aged) ask(conn *client.Conn) {
 	a.t.Helper()
-	if _, err := conn.Fleet.Status(a.t.Context(), connect.NewRequest(&apipb.StatusRequest{})); err != nil {
+	if _, err := conn.Fleet.Status(a.t.Context(), &apipb.StatusRequest{}); err != nil {
 		a.t.Fatal(err)
 	}
 }
@@ -92,7 +90,7 @@ func (a *aged) follow(conn *client.Conn) {
 		<-a.t.Context().Done()
 		return nil
 	}
-	stream, err := conn.Fleet.Ping(a.t.Context(), connect.NewRequest(&apipb.PingRequest{}))
+	stream, err := conn.Fleet.Ping(a.t.Context(), &apipb.PingRequest{})
 	if err != nil || !stream.Receive() {
 		a.t.Fatal("no stream", err)
 	}
@@ -197,7 +195,7 @@ func TestRenewalTooLate(t *testing.T) {
 	a := newAged(t)
 	conn := a.dial()
 	a.pass(31 * day)
-	_, err := conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	_, err := conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if call.CodeOf(err) != call.Denied || !strings.Contains(err.Error(), "dominion operator add alice") {
 		t.Errorf("asked with a certificate that ended: %v", err)
 	}

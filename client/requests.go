@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/sys/await"
@@ -100,12 +98,12 @@ func (c *Conn) AwaitJob(ctx context.Context, word string) (JobInfo, error) {
 
 // Requests lists this operator's requests of the last two days, and those that she may answer, the oldest first.
 func (c *Conn) Requests(ctx context.Context) ([]Request, error) {
-	resp, err := c.Rosters.ListRequests(ctx, connect.NewRequest(new(apipb.ListRequestsRequest)))
+	resp, err := c.Rosters.ListRequests(ctx, new(apipb.ListRequestsRequest))
 	if err != nil {
 		return nil, cmp.Or(c.needsLevel(ctx, 3, "approvals"), err)
 	}
-	all := make([]Request, len(resp.Msg.Requests))
-	for i, m := range resp.Msg.Requests {
+	all := make([]Request, len(resp.Requests))
+	for i, m := range resp.Requests {
 		if all[i], err = requestOf(m); err != nil {
 			return nil, err
 		}
@@ -114,11 +112,11 @@ func (c *Conn) Requests(ctx context.Context) ([]Request, error) {
 }
 
 func (c *Conn) readRequest(ctx context.Context, id string, whole bool) (Request, *apipb.ApprovalRequest, error) {
-	resp, err := c.Rosters.ListRequests(ctx, connect.NewRequest(&apipb.ListRequestsRequest{Id: id, Whole: whole}))
+	resp, err := c.Rosters.ListRequests(ctx, &apipb.ListRequestsRequest{Id: id, Whole: whole})
 	if err != nil {
 		return Request{}, nil, err
 	}
-	m := cmp.Or(resp.Msg.Requests...)
+	m := cmp.Or(resp.Requests...)
 	r, err := requestOf(m)
 	return r, m, err
 }
@@ -128,9 +126,9 @@ func (c *Conn) obtainApproval(
 	ctx context.Context, e *roster.Evidence, m *apipb.ApprovalRequest, how Approval,
 ) (r Request, err error) {
 	m.Evidence = e.Encoded
-	resp, err := c.Rosters.AskApproval(ctx, connect.NewRequest(m))
+	resp, err := c.Rosters.AskApproval(ctx, m)
 	if err == nil {
-		r, err = requestOf(resp.Msg)
+		r, err = requestOf(resp)
 	}
 	if err == nil && r.State == roster.Waiting {
 		c.notify("%s; waiting until %s for: dominion approve %s%s",
@@ -153,8 +151,8 @@ func (c *Conn) obtainApproval(
 
 // findFlagForSub returns the flag that leads another person's command to this overlord, if it is a sub-overlord.
 func (c *Conn) findFlagForSub(ctx context.Context) string {
-	resp, err := c.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
-	if err != nil || resp.Msg.GetParent() == nil { // The request is filed, and only the hint is poorer.
+	resp, err := c.Fleet.Status(ctx, new(apipb.StatusRequest))
+	if err != nil || resp.GetParent() == nil { // The request is filed, and only the hint is poorer.
 		return ""
 	}
 	return " --overlord " + shellword.Quote(c.where)
@@ -200,11 +198,11 @@ func (c *Conn) Reject(ctx context.Context, id, reason string) (Request, error) {
 }
 
 func (c *Conn) answerRequest(ctx context.Context, answer *apipb.AnswerRequestRequest) (Request, error) {
-	resp, err := c.Rosters.AnswerRequest(ctx, connect.NewRequest(answer))
+	resp, err := c.Rosters.AnswerRequest(ctx, answer)
 	if err != nil {
 		return Request{}, err
 	}
-	return requestOf(resp.Msg)
+	return requestOf(resp)
 }
 
 // RequestRight asks for some methods on the target, from now on. Later orders use the right by themselves. Of the

@@ -12,8 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/blob"
 	"dominion/call"
@@ -69,16 +67,16 @@ func (c *Conn) Review(ctx context.Context, word string) (*Review, error) {
 func (c *Conn) fetchRequestFile(ctx context.Context, id string, d blob.Digest, size int64, to io.Writer) error {
 	sum, ask := sha256.New(), &apipb.ReadRequestFileRequest{Id: id, Digest: d.String()}
 	for ask.Offset < size {
-		resp, err := c.Rosters.ReadRequestFile(ctx, connect.NewRequest(ask))
+		resp, err := c.Rosters.ReadRequestFile(ctx, ask)
 		if err != nil {
 			return err
-		} else if len(resp.Msg.Data) == 0 {
+		} else if len(resp.Data) == 0 {
 			break
 		}
-		if _, err := io.MultiWriter(sum, to).Write(resp.Msg.Data); err != nil {
+		if _, err := io.MultiWriter(sum, to).Write(resp.Data); err != nil {
 			return err
 		}
-		ask.Offset += int64(len(resp.Msg.Data))
+		ask.Offset += int64(len(resp.Data))
 	}
 	if ask.Offset != size || blob.Digest(sum.Sum(nil)) != d {
 		return call.Errorf(call.Denied, "the overlord's copy of the file does not match the signature (expected "+

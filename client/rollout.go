@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/rollout"
@@ -42,11 +40,11 @@ func (c *Conn) ResumeJob(ctx context.Context, id call.JobID, stage int) (rollout
 }
 
 func (c *Conn) steer(ctx context.Context, req *apipb.SteerRequest) (rollout.Progress, error) {
-	resp, err := c.Fleet.Steer(ctx, connect.NewRequest(req))
+	resp, err := c.Fleet.Steer(ctx, req)
 	if err != nil {
 		return rollout.Progress{}, err
 	}
-	if now := rollingOf(resp.Msg.GetNow()); now != nil {
+	if now := rollingOf(resp.GetNow()); now != nil {
 		return *now, nil
 	}
 	return rollout.Progress{}, nil

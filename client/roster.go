@@ -12,8 +12,6 @@ import (
 	"strings"
 	"sync"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/trust/roster"
@@ -40,7 +38,7 @@ func (c *Conn) shelveRosters(oc *Context) {
 // overlord's socket nothing is remembered.
 func (c *Conn) Roster(ctx context.Context) (*Roster, error) {
 	if c.transports.roster.Load() == nil {
-		if _, err := c.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest))); err != nil {
+		if _, err := c.Fleet.Status(ctx, new(apipb.StatusRequest)); err != nil {
 			return nil, err
 		}
 	}
@@ -74,11 +72,11 @@ func (c *Conn) catchUp(ctx context.Context, v *Roster) (*Roster, error) {
 	serial, digest := c.ServedRoster()
 	shelf := c.known.shelf
 	for v.Number() < serial {
-		resp, err := c.Rosters.ReadRoster(ctx, connect.NewRequest(&apipb.ReadRosterRequest{Serial: v.Number() + 1}))
+		resp, err := c.Rosters.ReadRoster(ctx, &apipb.ReadRosterRequest{Serial: v.Number() + 1})
 		if err != nil {
 			return nil, err
 		}
-		next, err := roster.Follow(v, resp.Msg.Version)
+		next, err := roster.Follow(v, resp.Version)
 		if err != nil {
 			return nil, distrustRoster(err)
 		}
@@ -101,9 +99,9 @@ func (c *Conn) mendShelf(ctx context.Context, v *Roster) {
 	for shelf := c.known.shelf; v.Number() > 1 && !c.Local(); {
 		older, damage := shelf.read(v.Fleet, v.Serial-1)
 		if damage != nil {
-			resp, err := c.Rosters.ReadRoster(ctx, connect.NewRequest(&apipb.ReadRosterRequest{Serial: v.Serial - 1}))
+			resp, err := c.Rosters.ReadRoster(ctx, &apipb.ReadRosterRequest{Serial: v.Serial - 1})
 			if err == nil {
-				older, err = roster.OpenTrusted(resp.Msg.Version)
+				older, err = roster.OpenTrusted(resp.Version)
 			}
 			if err != nil || older.Digest != v.Previous ||
 				writeFile(shelf.dir, versionFile(v.Fleet, older.Serial), older.Encode()) != nil {
@@ -128,7 +126,7 @@ func (c *Conn) publishAfter(ctx context.Context, newest *Roster, serial uint64) 
 	for serial++; serial <= newest.Serial; serial++ {
 		v, err := c.known.shelf.read(newest.Fleet, serial)
 		if err == nil {
-			_, err = c.Rosters.ProposeRoster(ctx, connect.NewRequest(&apipb.SignedRoster{Version: v.Encode()}))
+			_, err = c.Rosters.ProposeRoster(ctx, &apipb.SignedRoster{Version: v.Encode()})
 		}
 		if err != nil {
 			return err
@@ -167,11 +165,11 @@ func (c *Conn) RosterDraft(ctx context.Context) (inForce, draft *Roster, err err
 		return nil, nil, err
 	}
 	c.mendShelf(ctx, inForce)
-	resp, err := c.Rosters.ReadRoster(ctx, connect.NewRequest(new(apipb.ReadRosterRequest)))
-	if err != nil || len(resp.Msg.Version) == 0 {
+	resp, err := c.Rosters.ReadRoster(ctx, new(apipb.ReadRosterRequest))
+	if err != nil || len(resp.Version) == 0 {
 		return inForce, nil, err
 	}
-	if draft, err = roster.Open(resp.Msg.Version); err == nil {
+	if draft, err = roster.Open(resp.Version); err == nil {
 		err = draft.CheckPlace(inForce)
 	}
 	if err != nil {
@@ -182,11 +180,11 @@ func (c *Conn) RosterDraft(ctx context.Context) (inForce, draft *Roster, err err
 
 // ProposeRoster sends the version after previous, and returns it with all its signatures so far.
 func (c *Conn) ProposeRoster(ctx context.Context, previous, v *Roster) (*Roster, error) {
-	resp, err := c.Rosters.ProposeRoster(ctx, connect.NewRequest(&apipb.SignedRoster{Version: v.Encode()}))
+	resp, err := c.Rosters.ProposeRoster(ctx, &apipb.SignedRoster{Version: v.Encode()})
 	if err != nil {
 		return nil, err
 	}
-	theirs, err := roster.Open(resp.Msg.Version)
+	theirs, err := roster.Open(resp.Version)
 	if err == nil {
 		v, err = v.With(theirs.Signatures()...)
 	}
@@ -199,7 +197,7 @@ func (c *Conn) ProposeRoster(ctx context.Context, previous, v *Roster) (*Roster,
 // ForgetRoster removes the roster from the overlord on its socket, and otherwise from this user's memory.
 func (c *Conn) ForgetRoster(ctx context.Context) error {
 	if c.Local() {
-		_, err := c.Rosters.ForgetRoster(ctx, connect.NewRequest(new(apipb.RosterEmpty)))
+		_, err := c.Rosters.ForgetRoster(ctx, new(apipb.RosterEmpty))
 		return err
 	}
 	return c.known.shelf.forget()

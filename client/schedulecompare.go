@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/phrase"
@@ -63,14 +61,14 @@ func (c *Client) PreviewSchedule(
 
 // PreviewStopSchedule says what StopSchedule would remove, and fails if that would be refused.
 func (c *Conn) PreviewStopSchedule(ctx context.Context, name string) (*apipb.Preview, error) {
-	resp, err := c.Previews.PreviewStopSchedule(ctx, connect.NewRequest(&apipb.StopScheduleRequest{Name: name}))
+	resp, err := c.Previews.PreviewStopSchedule(ctx, &apipb.StopScheduleRequest{Name: name})
 	if err != nil {
 		return nil, err
-	} else if resp.Msg.GetCurrent() == nil {
+	} else if resp.GetCurrent() == nil {
 		return preview.Compare(nil, nil), nil
 	}
 
-	s, err := c.scheduleOf(ctx, resp.Msg.GetCurrent())
+	s, err := c.scheduleOf(ctx, resp.GetCurrent())
 	if err != nil {
 		return nil, err
 	}
@@ -119,13 +117,13 @@ func (c *Client) compareWithCurrent(
 	ctx context.Context, next scheduleVersion, names []string,
 ) (current Schedule, _ *apipb.Preview, _ error) {
 	isPrivate := call.Private(next.signed.Salt)
-	resp, err := c.conn.Previews.PreviewSetSchedule(ctx, connect.NewRequest(&apipb.PreviewScheduleRequest{
+	resp, err := c.conn.Previews.PreviewSetSchedule(ctx, &apipb.PreviewScheduleRequest{
 		Body: next.signed.Body, Args: next.signed.Args, Private: isPrivate,
-	}))
+	})
 	if err != nil {
 		return current, nil, err
 	}
-	m := resp.Msg.GetCurrent()
+	m := resp.GetCurrent()
 	if m == nil {
 		return current, preview.Compare(nil, c.conn.listScheduleFields(ctx, next, isPrivate)), nil
 	}
@@ -139,7 +137,7 @@ func (c *Client) compareWithCurrent(
 	}
 	p := c.conn.compareVersions(ctx, old, next, current.Private || isPrivate)
 
-	stale := resp.Msg.GetStale()
+	stale := resp.GetStale()
 	if stale == "" && old.doc.Operator() == next.doc.Operator() {
 		if stale, err = c.conn.explainUnusable(ctx, old, next); err != nil {
 			return current, nil, err

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/work/schedules"
@@ -19,11 +17,11 @@ func (c *Conn) PauseSchedule(ctx context.Context, name, reason string) (Schedule
 		return Schedule{}, err
 	}
 	req := &apipb.PauseScheduleRequest{Name: name, Reason: reason}
-	resp, err := c.ScheduleControl.PauseSchedule(ctx, connect.NewRequest(req))
+	resp, err := c.ScheduleControl.PauseSchedule(ctx, req)
 	if err != nil {
 		return Schedule{}, err
 	}
-	return c.scheduleOf(ctx, resp.Msg)
+	return c.scheduleOf(ctx, resp)
 }
 
 // ResumeSchedule lets a paused schedule run again from its next time on.
@@ -31,11 +29,11 @@ func (c *Conn) ResumeSchedule(ctx context.Context, name string) (Schedule, error
 	if err := c.needsLevel(ctx, 4, "resuming a schedule"); err != nil {
 		return Schedule{}, err
 	}
-	resp, err := c.ScheduleControl.ResumeSchedule(ctx, connect.NewRequest(&apipb.ResumeScheduleRequest{Name: name}))
+	resp, err := c.ScheduleControl.ResumeSchedule(ctx, &apipb.ResumeScheduleRequest{Name: name})
 	if err != nil {
 		return Schedule{}, err
 	}
-	return c.scheduleOf(ctx, resp.Msg)
+	return c.scheduleOf(ctx, resp)
 }
 
 // WithScheduleSteps verifies an active or paused schedule as SignSchedule does, and calls order with the arguments of

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/phrase"
@@ -125,12 +123,12 @@ func (c *Conn) listSchedules(ctx context.Context, req *apipb.ListSchedulesReques
 	if err := c.needsLevel(ctx, 3, "schedules"); err != nil {
 		return nil, err
 	}
-	resp, err := c.scheduler.ListSchedules(ctx, connect.NewRequest(req))
+	resp, err := c.scheduler.ListSchedules(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	list := make([]Schedule, len(resp.Msg.GetSchedules()))
-	for i, m := range resp.Msg.GetSchedules() {
+	list := make([]Schedule, len(resp.GetSchedules()))
+	for i, m := range resp.GetSchedules() {
 		if list[i], err = c.scheduleOf(ctx, m); err != nil {
 			return nil, err
 		}
@@ -162,11 +160,11 @@ func (c *Conn) StopSchedule(ctx context.Context, name string) (Schedule, error) 
 	if err := c.needsLevel(ctx, 3, "schedules"); err != nil {
 		return Schedule{}, err
 	}
-	resp, err := c.scheduler.StopSchedule(ctx, connect.NewRequest(&apipb.StopScheduleRequest{Name: name}))
+	resp, err := c.scheduler.StopSchedule(ctx, &apipb.StopScheduleRequest{Name: name})
 	if err != nil {
 		return Schedule{}, err
 	}
-	stopped, err := c.scheduleOf(ctx, resp.Msg)
+	stopped, err := c.scheduleOf(ctx, resp)
 	c.rememberStop(name, stopped.serial)
 	return stopped, err
 }
@@ -286,11 +284,11 @@ func (c *Client) draftSchedule(
 		return nil, err
 	}
 
-	status, err := c.conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	status, err := c.conn.Fleet.Status(ctx, new(apipb.StatusRequest))
 	if err != nil {
 		return nil, err
 	}
-	d.doc.Overlord = status.Msg.GetName()
+	d.doc.Overlord = status.GetName()
 	return d, nil
 }
 
@@ -337,7 +335,7 @@ func (c *Conn) sendSchedule(ctx context.Context, signed schedules.Signed, commen
 	}
 
 	req := &apipb.SetScheduleRequest{Document: text, Comment: comment}
-	resp, err := c.scheduler.SetSchedule(ctx, connect.NewRequest(req))
+	resp, err := c.scheduler.SetSchedule(ctx, req)
 	if call.CodeOf(err) == call.Conflict {
 		s, unknown := c.Schedule(ctx, doc.Name)
 		if unknown == nil && bytes.Equal(s.signed.Body, signed.Body) && s.State != "stopped" {
@@ -349,7 +347,7 @@ func (c *Conn) sendSchedule(ctx context.Context, signed schedules.Signed, commen
 		return Schedule{}, err
 	}
 	c.rememberSchedule(doc, signed)
-	return c.scheduleOf(ctx, resp.Msg)
+	return c.scheduleOf(ctx, resp)
 }
 
 // hasSlotsOf reports whether a schedule is in force with the target and times of a new version.

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -65,9 +63,9 @@ func TestSilentToQuestions(t *testing.T) {
 	}
 	defer ln.Close()
 	conn := impatient(t, dir, ages, ages, 50*time.Millisecond)
-	_, err = conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	_, err = conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	wantSilent(t, err, filepath.Join(dir, client.Socket), "50ms")
-	_, err = conn.Audit.Recover(t.Context(), connect.NewRequest(&apipb.AuditRecoverRequest{}))
+	_, err = conn.Audit.Recover(t.Context(), &apipb.AuditRecoverRequest{})
 	wantSilent(t, err)
 
 	// Who has a deadline is told of that.
@@ -75,7 +73,7 @@ func TestSilentToQuestions(t *testing.T) {
 	mine := errors.New("mine")
 	ctx, stop := context.WithTimeoutCause(t.Context(), 50*time.Millisecond, mine)
 	defer stop()
-	if _, err = conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{})); !errors.Is(err, mine) {
+	if _, err = conn.Fleet.Status(ctx, &apipb.StatusRequest{}); !errors.Is(err, mine) {
 		t.Errorf("Status = %v; want the cause of the context", err)
 	}
 }
@@ -177,7 +175,7 @@ func TestSilentAudit(t *testing.T) {
 	f.list = func(send func(*apipb.AuditRecord) error) error {
 		return errors.Join(send(&apipb.AuditRecord{}), send(&apipb.AuditRecord{Index: 7, LeafHash: []byte{1}}), send(&apipb.AuditRecord{}), wait())
 	}
-	v, err := conn.Audit.Verify(t.Context(), connect.NewRequest(&apipb.AuditVerifyRequest{}))
+	v, err := conn.Audit.Verify(t.Context(), &apipb.AuditVerifyRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +184,7 @@ func TestSilentAudit(t *testing.T) {
 	}
 	wantSilent(t, v.Err())
 
-	l, err := conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{}))
+	l, err := conn.Audit.List(t.Context(), &apipb.AuditListRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

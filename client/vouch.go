@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/nameset"
@@ -137,11 +135,11 @@ type RosterState = roster.Holders
 
 // RosterStates asks the whole tree.
 func (c *Conn) RosterStates(ctx context.Context) ([]RosterState, error) {
-	resp, err := c.Rosters.RosterStates(ctx, connect.NewRequest(new(apipb.RosterEmpty)))
+	resp, err := c.Rosters.RosterStates(ctx, new(apipb.RosterEmpty))
 	if err != nil {
 		return nil, err
 	}
-	return answer.ParseRosterStates(resp.Msg.States)
+	return answer.ParseRosterStates(resp.States)
 }
 
 // findRight returns the longest of this operator's rights that allows some work, or nil.

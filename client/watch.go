@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/input"
@@ -37,14 +35,14 @@ func (c *Conn) Jobs(ctx context.Context, f JobFilter) ([]JobInfo, error) {
 }
 
 func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, error) {
-	resp, err := c.Fleet.Jobs(ctx, connect.NewRequest(req))
+	resp, err := c.Fleet.Jobs(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	_, err = input.Name(req.GetSearch().GetMachine())
 	isOneMachine := err == nil
-	out := make([]JobInfo, 0, len(resp.Msg.GetJobs()))
-	for _, j := range resp.Msg.GetJobs() {
+	out := make([]JobInfo, 0, len(resp.GetJobs()))
+	for _, j := range resp.GetJobs() {
 		info, err := jobInfoOf(j)
 		if err != nil {
 			return nil, err
@@ -116,15 +114,15 @@ func (c *Conn) Watch(ctx context.Context, id call.JobID, opt WatchOptions) (*Job
 // CancelJob withdraws a job's calls that have not started and asks the running ones to stop. It may return
 // before they do.
 func (c *Conn) CancelJob(ctx context.Context, id call.JobID) (Cancelled, error) {
-	resp, err := c.Fleet.Cancel(ctx, connect.NewRequest(&apipb.CancelRequest{Job: id.String()}))
+	resp, err := c.Fleet.Cancel(ctx, &apipb.CancelRequest{Job: id.String()})
 	if err != nil {
 		return Cancelled{}, &JobError{ID: id, What: "cancel", Err: err}
 	}
 	var out Cancelled
-	if out.Running, err = expand(resp.Msg.GetRunning()); err != nil {
+	if out.Running, err = expand(resp.GetRunning()); err != nil {
 		return Cancelled{}, err
 	}
-	if out.Skipped, err = expand(resp.Msg.GetSkipped()); err != nil {
+	if out.Skipped, err = expand(resp.GetSkipped()); err != nil {
 		return Cancelled{}, err
 	}
 	return out, nil

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/shared/settings"
@@ -31,7 +29,7 @@ func completionFleet(t *testing.T) (bin string, f *fleettest.Fleet) {
 	}
 	f.Await(3)
 	for group, members := range map[string]string{"web": "web1,web12", "mixed": "web1,db1"} {
-		if _, err := f.Conn.Fleet.SetGroup(t.Context(), connect.NewRequest(&apipb.SetGroupRequest{Name: group, Members: members})); err != nil {
+		if _, err := f.Conn.Fleet.SetGroup(t.Context(), &apipb.SetGroupRequest{Name: group, Members: members}); err != nil {
 			t.Fatal(err)
 		}
 	}

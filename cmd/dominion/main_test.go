@@ -16,7 +16,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
 
@@ -245,10 +244,10 @@ func cmdSub(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: sub NAME MINION…")
 	}
 	f := ts.Value(fleetKey{}).(*scriptFleet)
-	resp, err := f.Conn.Admin.CreateToken(f.T.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: args[0], Role: "overlord"}))
+	resp, err := f.Conn.Admin.CreateToken(f.T.Context(), &apipb.CreateTokenRequest{Name: args[0], Role: "overlord"})
 	ts.Check(err)
 	sub := fleettest.Start(f.T, settings.Config{
-		State: filepath.Join(f.T.TempDir(), args[0]), Name: args[0], Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
+		State: filepath.Join(f.T.TempDir(), args[0]), Name: args[0], Parent: f.Address, Pin: f.Pin, Token: resp.Token,
 		Autosign: []settings.AutosignRule{{Names: "*"}},
 	})
 	f.subs[args[0]] = sub
@@ -349,8 +348,8 @@ func cmdAwait(ts *testscript.TestScript, neg bool, args []string) {
 		f.Until("the audit log has "+args[1]+" records of "+args[2], func() bool { return strconv.Itoa(f.records(args[2])) == args[1] })
 	case len(args) == 2 && args[0] == "pending":
 		f.Until(args[1]+" has asked", func() bool {
-			resp, err := f.Conn.Admin.Certs(f.T.Context(), connect.NewRequest(&apipb.CertsRequest{PendingOnly: true, Name: args[1]}))
-			return err == nil && len(resp.Msg.GetPending()) > 0
+			resp, err := f.Conn.Admin.Certs(f.T.Context(), &apipb.CertsRequest{PendingOnly: true, Name: args[1]})
+			return err == nil && len(resp.GetPending()) > 0
 		})
 	default:
 		ts.Fatalf("usage: await FILE | await output FILE | await pending|connected|method NAME | await results JOB NAME | await records N ACTION")
@@ -359,7 +358,7 @@ func cmdAwait(ts *testscript.TestScript, neg bool, args []string) {
 
 // records counts those of an action on the audit log.
 func (f *scriptFleet) records(action string) int {
-	stream, err := f.Conn.Audit.List(f.T.Context(), connect.NewRequest(&apipb.AuditListRequest{Action: action}))
+	stream, err := f.Conn.Audit.List(f.T.Context(), &apipb.AuditListRequest{Action: action})
 	if err != nil {
 		f.T.Fatal(err)
 	}
@@ -390,11 +389,11 @@ func (f *scriptFleet) answered(id call.JobID, name string) bool {
 
 // minion returns what the overlord knows of a machine; nil: nothing.
 func (f *scriptFleet) minion(name string) *apipb.Minion {
-	resp, err := f.Conn.Fleet.Minions(f.T.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
-	if err != nil || len(resp.Msg.GetMinions()) != 1 {
+	resp, err := f.Conn.Fleet.Minions(f.T.Context(), &apipb.MinionsRequest{Target: name})
+	if err != nil || len(resp.GetMinions()) != 1 {
 		return nil
 	}
-	return resp.Msg.GetMinions()[0]
+	return resp.GetMinions()[0]
 }
 
 // Every command says what it does, shows an example, and checks its words.

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"dominion/api/apipb"
@@ -30,12 +29,12 @@ func cmdWatched(ts *testscript.TestScript, neg bool, args []string) {
 	f := ts.Value(fleetKey{}).(*scriptFleet)
 	cfg, err := minion.LoadConfig(ts.MkAbs(args[1]))
 	ts.Check(err)
-	resp, err := f.Conn.Admin.CreateToken(f.T.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: args[0]}))
+	resp, err := f.Conn.Admin.CreateToken(f.T.Context(), &apipb.CreateTokenRequest{Name: args[0]})
 	ts.Check(err)
-	cfg.Token = resp.Msg.Token
+	cfg.Token = resp.Token
 	f.minions[args[0]] = f.Enrol(args[0], cfg)
 	f.Until("the overlord has events of "+args[0], func() bool {
-		stream, err := f.Conn.Events.Events(f.T.Context(), connect.NewRequest(&apipb.EventsRequest{Open: true}))
+		stream, err := f.Conn.Events.Events(f.T.Context(), &apipb.EventsRequest{Open: true})
 		ts.Check(err)
 		defer stream.Close()
 		found := false
@@ -50,11 +49,11 @@ func cmdWatched(ts *testscript.TestScript, neg bool, args []string) {
 
 // running returns how many jobs run.
 func (f *scriptFleet) running() string {
-	resp, err := f.Conn.Fleet.Status(f.T.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := f.Conn.Fleet.Status(f.T.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		f.T.Fatal(err)
 	}
-	return strconv.FormatUint(resp.Msg.GetRunningJobs(), 10)
+	return strconv.FormatUint(resp.GetRunningJobs(), 10)
 }
 
 // cmdSite runs "site FILE": an overlord that provisions as the YAML in FILE says,

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/shared/settings"
@@ -73,12 +71,12 @@ func pageFleet(t *testing.T, page string) *fleettest.Fleet {
 		minions = append(minions, f.Enrol(r[0], minion.Config{}))
 	}
 	f.Until("all machines have sent their facts", func() bool {
-		resp, err := f.Conn.Fleet.Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{Facts: true}))
+		resp, err := f.Conn.Fleet.Minions(t.Context(), &apipb.MinionsRequest{Facts: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		n := 0
-		for _, m := range resp.Msg.Minions {
+		for _, m := range resp.Minions {
 			if len(m.Facts) > 0 {
 				n++
 			}
@@ -92,7 +90,7 @@ func pageFleet(t *testing.T, page string) *fleettest.Fleet {
 	}
 	for _, r := range rows {
 		for _, g := range strings.Fields(r[3]) {
-			_, err := f.Conn.Fleet.SetGroup(t.Context(), connect.NewRequest(&apipb.SetGroupRequest{Name: g, Members: r[0], Mode: apipb.SetGroupRequest_ADD}))
+			_, err := f.Conn.Fleet.SetGroup(t.Context(), &apipb.SetGroupRequest{Name: g, Members: r[0], Mode: apipb.SetGroupRequest_ADD})
 			if err != nil {
 				t.Fatal(err)
 			}

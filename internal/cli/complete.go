@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -85,12 +84,12 @@ func (a *App) CompleteGroup(cmd *cobra.Command, words []string, _ string) ([]str
 
 // GroupNames returns the overlord's group names, each with prefix in front.
 func GroupNames(ctx context.Context, conn *client.Conn, prefix string) ([]string, error) {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{})
 	if err != nil {
 		return nil, err
 	}
 	var out []string
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		out = append(out, prefix+g.GetName())
 	}
 	return out, nil
@@ -126,12 +125,12 @@ func (a *App) CompleteFlag(cmd *cobra.Command, flag string, f func(context.Conte
 
 // OperatorNames returns the overlord's operators, sorted.
 func OperatorNames(ctx context.Context, conn *client.Conn) ([]string, error) {
-	resp, err := conn.Admin.Operators(ctx, connect.NewRequest(&apipb.OperatorsRequest{}))
+	resp, err := conn.Admin.Operators(ctx, &apipb.OperatorsRequest{})
 	if err != nil {
 		return nil, err
 	}
 	var out []string
-	for _, o := range resp.Msg.GetOperators() {
+	for _, o := range resp.GetOperators() {
 		out = append(out, o.GetName())
 	}
 	slices.Sort(out)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -57,12 +56,12 @@ func WithPrefix(words []string, head, typed string) []string {
 }
 
 func membersOf(ctx context.Context, conn *client.Conn, group string) ([]string, error) {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: group}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{Name: group})
 	if err != nil {
 		return nil, err
 	}
 	var out []string
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		names, err := GroupMembers(g)
 		if err != nil {
 			return nil, err
@@ -76,12 +75,12 @@ func membersOf(ctx context.Context, conn *client.Conn, group string) ([]string, 
 func sourceGroups(ctx context.Context, conn *client.Conn) []string {
 	ctx, cancel := context.WithTimeout(ctx, CompletionWait/2)
 	defer cancel()
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Sources: true}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{Sources: true})
 	if err != nil {
 		return nil
 	}
 	var out []string
-	for _, s := range resp.Msg.GetSources() {
+	for _, s := range resp.GetSources() {
 		for _, g := range s.GetGroups() {
 			out = append(out, "@"+s.GetName()+"/"+g)
 		}

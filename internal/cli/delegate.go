@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -58,11 +57,11 @@ func TargetNames(ctx context.Context, conn *client.Conn, cmd *cobra.Command) ([]
 		return m.Index().Names(), nil
 	}
 	all := func(byMap bool) ([]string, error) {
-		resp, err := conn.Fleet.Resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: "*", Delegate: byMap}))
+		resp, err := conn.Fleet.Resolve(ctx, &apipb.ResolveRequest{Target: "*", Delegate: byMap})
 		if err != nil {
 			return nil, err
 		}
-		return target.Unfold(resp.Msg.GetNames())
+		return target.Unfold(resp.GetNames())
 	}
 	names, err := all(false)
 	if f := cmd.Flags().Lookup("delegate"); err != nil || f == nil || f.Changed && f.Value.String() == "false" {

@@ -3,7 +3,6 @@ package cli
 import (
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -56,11 +55,11 @@ func (a *App) ShowPreview(s Setting, p *apipb.Preview, err error) error {
 }
 
 // ShowPreviewAnswer is ShowPreview for the results of an RPC.
-func (a *App) ShowPreviewAnswer(s Setting, resp *connect.Response[apipb.Preview], err error) error {
+func (a *App) ShowPreviewAnswer(s Setting, resp *apipb.Preview, err error) error {
 	if err != nil {
 		return a.ShowPreview(s, nil, err)
 	}
-	return a.ShowPreview(s, resp.Msg, nil)
+	return a.ShowPreview(s, resp, nil)
 }
 
 // ShowDifferences prints a heading and the lines of a preview as text. p may be nil.

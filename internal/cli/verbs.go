@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -141,17 +140,17 @@ func isMachine(a *App, cmd *cobra.Command, word string) (bool, error) {
 	}
 	defer conn.Close()
 
-	resp, err := conn.Fleet.Resolve(cmd.Context(), connect.NewRequest(&apipb.ResolveRequest{Target: word}))
+	resp, err := conn.Fleet.Resolve(cmd.Context(), &apipb.ResolveRequest{Target: word})
 	switch {
-	case err == nil && resp.Msg.GetCount() > 0:
+	case err == nil && resp.GetCount() > 0:
 		return true, nil
 	case err != nil && call.CodeOf(err) != call.NoMatch:
 		return false, err
 	}
 
 	byMap := &apipb.ResolveRequest{Target: word, Delegate: true}
-	resp, err = conn.Fleet.Resolve(cmd.Context(), connect.NewRequest(byMap))
-	return err == nil && resp.Msg.GetCount() > 0, nil // Many fleets have no map.
+	resp, err = conn.Fleet.Resolve(cmd.Context(), byMap)
+	return err == nil && resp.GetCount() > 0, nil // Many fleets have no map.
 }
 
 // IsListVerb reports whether people guess a word as the subcommand that lists.

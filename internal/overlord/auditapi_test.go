@@ -6,8 +6,6 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -34,7 +32,7 @@ func TestUnreadableLogIsNotCalledSound(t *testing.T) {
 	o.record(t, "a")
 	conn := o.socket(t)
 	verify := func() error {
-		_, err := received(conn.Audit.Verify(t.Context(), connect.NewRequest(&apipb.AuditVerifyRequest{})))
+		_, err := received(conn.Audit.Verify(t.Context(), &apipb.AuditVerifyRequest{}))
 		return err
 	}
 	o.faults.FailAll("auditlog.(*Service).Verify")

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/shared/settings"
@@ -22,7 +20,7 @@ import (
 func endsAt(t *testing.T, o *Overlord, now time.Time) (s *apipb.StatusResponse, open []string) {
 	t.Helper()
 	o.certs.CheckExpiries(t.Context(), now)
-	resp, err := o.status.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := o.status.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +32,7 @@ func endsAt(t *testing.T, o *Overlord, now time.Time) (s *apipb.StatusResponse, 
 		open = append(open, r.Name+" "+event.Level(r.Level).String())
 	}
 	slices.Sort(open)
-	return resp.Msg, open
+	return resp, open
 }
 
 func kinds(s *apipb.StatusResponse) (out []string) {

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/server/overview"
@@ -38,7 +36,7 @@ func TestStatusReportsAStoreThatIsDown(t *testing.T) {
 	o.faults.Mend()
 	gone, leave := context.WithCancel(t.Context())
 	leave()
-	_, err := o.status.Status(gone, connect.NewRequest(&apipb.StatusRequest{}))
+	_, err := o.status.Status(gone, &apipb.StatusRequest{})
 	wantError(t, err, "cancel")
 }
 
@@ -73,7 +71,7 @@ func TestDialAddressIsCheckedAndKept(t *testing.T) {
 
 	coretest.WriteFile(t, o.Core, statedir.Policy, `[{operators: ann, methods: "*", targets: "*"}]`)
 	must(t, o.access.LoadPolicy())
-	_, err := api.SetMinion(asOperator(t.Context(), "eve"), connect.NewRequest(&apipb.SetMinionRequest{Name: "web1"}))
+	_, err := api.SetMinion(asOperator(t.Context(), "eve"), &apipb.SetMinionRequest{Name: "web1"})
 	wantRefusal(t, err, call.Denied, "")
 	must(t, o.loadFleet(t.Context()))
 	if st, _ := o.Fleet.State("web1"); st.DialAddress != "web1:7" {
@@ -87,7 +85,7 @@ func TestQuestionsAboutMachinesFailOrAnswerWhole(t *testing.T) {
 	o.Fleet.Enrolled("web1")
 	api, conn := o.fleetAPI, o.socket(t)
 	ping := func(target string) ([]*apipb.PingEvent, error) {
-		return received(conn.Fleet.Ping(t.Context(), connect.NewRequest(&apipb.PingRequest{Target: target})))
+		return received(conn.Fleet.Ping(t.Context(), &apipb.PingRequest{Target: target}))
 	}
 	events, err := ping("web1,web2")
 	must(t, err)
@@ -112,9 +110,9 @@ func TestStatusCountsMachinesOnlyForThoseWhoMayListThem(t *testing.T) {
 	o.Fleet.Enrolled("web1")
 	hasCensus := func(c caller.Caller, isBrief bool) bool {
 		request := &apipb.StatusRequest{Brief: isBrief, Census: new(apipb.CensusRequest)}
-		resp, err := o.status.Status(caller.With(t.Context(), c), connect.NewRequest(request))
+		resp, err := o.status.Status(caller.With(t.Context(), c), request)
 		must(t, err)
-		return len(resp.Msg.GetCensus().GetClasses()) > 0
+		return len(resp.GetCensus().GetClasses()) > 0
 	}
 	wantCensus := func(when, name string, isLocal, want bool) {
 		c := caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: name}, Local: isLocal}

@@ -111,20 +111,20 @@ func asOperator(ctx context.Context, name string) context.Context {
 	return caller.With(ctx, caller.Caller{Identity: id, Local: name == caller.Root})
 }
 
-type procedure[In, Out any] = func(context.Context, *connect.Request[In]) (*connect.Response[Out], error)
+type procedure[In, Out any] = func(context.Context, *In) (*Out, error)
 
 // try calls a procedure as root, and returns only its error.
 func try[In, Out any](t *testing.T, p procedure[In, Out], in *In) error {
-	_, err := p(asOperator(t.Context(), caller.Root), connect.NewRequest(in))
+	_, err := p(asOperator(t.Context(), caller.Root), in)
 	return err
 }
 
 // ask calls a procedure as root. It must succeed.
 func ask[In, Out any](t *testing.T, p procedure[In, Out], in *In) *Out {
 	t.Helper()
-	out, err := p(asOperator(t.Context(), caller.Root), connect.NewRequest(in))
+	out, err := p(asOperator(t.Context(), caller.Root), in)
 	must(t, err)
-	return out.Msg
+	return out
 }
 
 // certOf returns a certificate that o has signed.

@@ -66,12 +66,12 @@ func TestJobKeepsItsFieldsOnEveryWay(t *testing.T) {
 	// The machine never connects, so both jobs stay open. They are two because a rollout cannot wait.
 	waiting, waitingID := fullRequest(t, conn, 0)
 	waiting.Map = []byte("sub: {m1: {}}")
-	events, err := conn.Fleet.Call(t.Context(), connect.NewRequest(waiting))
+	events, err := conn.Fleet.Call(t.Context(), waiting)
 	awaitAccepted(t, events, err)
 	staged, stagedID := fullRequest(t, conn, time.Hour)
 	staged.Wait, staged.Delegate, staged.Map, staged.Unknown = false, false, nil, ""
 	rollOut := &apipb.RollOutRequest{Call: staged, Rules: "--batch 1"}
-	events, err = conn.Fleet.RollOut(t.Context(), connect.NewRequest(rollOut))
+	events, err = conn.Fleet.RollOut(t.Context(), rollOut)
 	awaitAccepted(t, events, err)
 
 	above, direct, below := requestAt(t, top, waitingID), requestAt(t, top, stagedID), requestAt(t, sub, waitingID)
@@ -119,11 +119,11 @@ func compareRequests(t *testing.T, way string, excused map[string]string, before
 // compareSummary checks the fields that a job's summary and its request have in common.
 func compareSummary(t *testing.T, conn *client.Conn, id call.JobID, req *apipb.CallRequest) {
 	t.Helper()
-	resp, err := conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Job: id.String()}))
+	resp, err := conn.Fleet.Jobs(t.Context(), &apipb.JobsRequest{Job: id.String()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	summary := resp.Msg.Jobs[0].ProtoReflect()
+	summary := resp.Jobs[0].ProtoReflect()
 	for f, want := range req.ProtoReflect().Range {
 		if shown := summary.Descriptor().Fields().ByName(f.Name()); shown != nil && !summary.Get(shown).Equal(want) {
 			t.Errorf("the summary has %s = %v; want %v", f.Name(), summary.Get(shown), want)

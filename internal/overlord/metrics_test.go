@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/blob"
 	"dominion/client"
@@ -115,7 +113,7 @@ func TestMetrics(t *testing.T) {
 		return true
 	})
 	hook := &apipb.SetDestinationRequest{Name: "picky", Settings: &apipb.DestinationSettings{Url: picky.URL}}
-	if _, err := conn.Alerts.SetDestination(t.Context(), connect.NewRequest(hook)); err != nil {
+	if _, err := conn.Alerts.SetDestination(t.Context(), hook); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range [][2]string{{"alerts_waiting", "refused"}, {"alerts_dropped_total", "taken"}} {

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -51,20 +49,20 @@ func TestNodesAndPolicy(t *testing.T) {
 		return caller.With(t.Context(), caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: name}})
 	}
 	add := func(ctx context.Context) error {
-		_, err := api.AddNode(ctx, connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: "52:54:00:00:00:01", Name: "web1"}))
+		_, err := api.AddNode(ctx, &apipb.AddNodeRequest{Hwaddr: "52:54:00:00:00:01", Name: "web1"})
 		return err
 	}
 	other := map[string]func(context.Context) error{
 		"set": func(ctx context.Context) error {
-			_, err := api.SetNodes(ctx, connect.NewRequest(&apipb.SetNodesRequest{Target: "web1", Debug: new(uint32(1))}))
+			_, err := api.SetNodes(ctx, &apipb.SetNodesRequest{Target: "web1", Debug: new(uint32(1))})
 			return err
 		},
 		"approve": func(ctx context.Context) error {
-			_, err := api.ApproveNodes(ctx, connect.NewRequest(&apipb.ApproveNodesRequest{Target: "web1"}))
+			_, err := api.ApproveNodes(ctx, &apipb.ApproveNodesRequest{Target: "web1"})
 			return err
 		},
 		"replace": func(ctx context.Context) error {
-			_, err := api.ReplaceNode(ctx, connect.NewRequest(&apipb.ReplaceNodeRequest{Name: "web1", By: "52:54:00:00:00:02"}))
+			_, err := api.ReplaceNode(ctx, &apipb.ReplaceNodeRequest{Name: "web1", By: "52:54:00:00:00:02"})
 			return err
 		},
 	}
@@ -86,10 +84,10 @@ func TestNodesAndPolicy(t *testing.T) {
 			}
 		}
 	}
-	if _, err := api.DeleteNodes(as("nobody"), connect.NewRequest(&apipb.DeleteNodesRequest{Target: "*"})); call.CodeOf(err) != call.Denied {
+	if _, err := api.DeleteNodes(as("nobody"), &apipb.DeleteNodesRequest{Target: "*"}); call.CodeOf(err) != call.Denied {
 		t.Errorf("nobody deletes: %v", err)
 	}
-	if r, err := api.Nodes(as("nobody"), connect.NewRequest(&apipb.NodesRequest{})); err != nil || len(r.Msg.Nodes) != 1 {
+	if r, err := api.Nodes(as("nobody"), &apipb.NodesRequest{}); err != nil || len(r.Nodes) != 1 {
 		t.Errorf("an operator reads: %v, %v", r, err)
 	}
 }
@@ -118,8 +116,8 @@ func TestNodeNamesAreNobodysElse(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx := caller.With(t.Context(), caller.Caller{Local: true})
-	r, err := o.nodes.AddNode(ctx, connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: "52:54:00:00:00:01"}))
-	if err != nil || r.Msg.Node.Name != "n0002" {
+	r, err := o.nodes.AddNode(ctx, &apipb.AddNodeRequest{Hwaddr: "52:54:00:00:00:01"})
+	if err != nil || r.Node.Name != "n0002" {
 		t.Errorf("the first node is %v, %v", r, err)
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -20,11 +18,11 @@ import (
 
 func resolved(ctx context.Context, o *Overlord, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	r.Delegate = true
-	resp, err := o.fleetAPI.Resolve(ctx, connect.NewRequest(r))
+	resp, err := o.fleetAPI.Resolve(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 func TestResolveTellsOfUnknownAndUnjudgedMachines(t *testing.T) {
@@ -33,12 +31,12 @@ func TestResolveTellsOfUnknownAndUnjudgedMachines(t *testing.T) {
 	coretest.AddMachine(t, o.Core, "web1", `{"os":"debian"}`)
 	coretest.AddMachine(t, o.Core, "new1", "")
 	req := &apipb.ResolveRequest{Target: "*,nosuch", Where: `facts.os == "debian"`}
-	resp, err := o.fleetAPI.Resolve(t.Context(), connect.NewRequest(req))
-	if err != nil || resp.Msg.Names != "web1" || resp.Msg.Unknown != "nosuch" || resp.Msg.Unjudged != "new1" {
+	resp, err := o.fleetAPI.Resolve(t.Context(), req)
+	if err != nil || resp.Names != "web1" || resp.Unknown != "nosuch" || resp.Unjudged != "new1" {
 		t.Errorf("Resolve = %v, %v; want web1, unknown nosuch, unjudged new1", resp, err)
 	}
 	req.Where = "facts.nosuch"
-	if _, err := o.fleetAPI.Resolve(t.Context(), connect.NewRequest(req)); err == nil {
+	if _, err := o.fleetAPI.Resolve(t.Context(), req); err == nil {
 		t.Error("Resolve accepts a condition on a fact that does not exist")
 	}
 }
@@ -58,8 +56,8 @@ func TestDelegateByDefault(t *testing.T) {
 		cfg.Delegate = cfg.Delegate && want
 		o := opened(t)
 		o.Config.Delegate = cfg.Delegate
-		st, err := o.status.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
-		if err != nil || st.Msg.Delegate != want {
+		st, err := o.status.Status(t.Context(), &apipb.StatusRequest{})
+		if err != nil || st.Delegate != want {
 			t.Errorf("Status = %v, %v; want delegate %v", st, err, want)
 		}
 	}

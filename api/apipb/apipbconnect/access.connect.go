@@ -53,12 +53,12 @@ const (
 type AccessServiceClient interface {
 	// ShowPolicy returns an operator's teams, and the policy lines that apply to the operator. To ask about another
 	// operator, the caller needs the right overlord.policy.
-	ShowPolicy(context.Context, *connect.Request[apipb.ShowPolicyRequest]) (*connect.Response[apipb.ShowPolicyResponse], error)
+	ShowPolicy(context.Context, *apipb.ShowPolicyRequest) (*apipb.ShowPolicyResponse, error)
 	// CheckPolicy says whether the policy would allow a call, without making the call. To ask about another operator, the
 	// caller needs the right overlord.policy.
-	CheckPolicy(context.Context, *connect.Request[apipb.CheckPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error)
+	CheckPolicy(context.Context, *apipb.CheckPolicyRequest) (*apipb.CheckPolicyResponse, error)
 	// Readmit lets a revoked name use single sign-on again. It needs the right operator.add.
-	Readmit(context.Context, *connect.Request[apipb.ReadmitRequest]) (*connect.Response[apipb.ReadmitResponse], error)
+	Readmit(context.Context, *apipb.ReadmitRequest) (*apipb.ReadmitResponse, error)
 }
 
 // NewAccessServiceClient constructs a client for the dominion.v1.AccessService service. By default,
@@ -102,30 +102,42 @@ type accessServiceClient struct {
 }
 
 // ShowPolicy calls dominion.v1.AccessService.ShowPolicy.
-func (c *accessServiceClient) ShowPolicy(ctx context.Context, req *connect.Request[apipb.ShowPolicyRequest]) (*connect.Response[apipb.ShowPolicyResponse], error) {
-	return c.showPolicy.CallUnary(ctx, req)
+func (c *accessServiceClient) ShowPolicy(ctx context.Context, req *apipb.ShowPolicyRequest) (*apipb.ShowPolicyResponse, error) {
+	response, err := c.showPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // CheckPolicy calls dominion.v1.AccessService.CheckPolicy.
-func (c *accessServiceClient) CheckPolicy(ctx context.Context, req *connect.Request[apipb.CheckPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error) {
-	return c.checkPolicy.CallUnary(ctx, req)
+func (c *accessServiceClient) CheckPolicy(ctx context.Context, req *apipb.CheckPolicyRequest) (*apipb.CheckPolicyResponse, error) {
+	response, err := c.checkPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Readmit calls dominion.v1.AccessService.Readmit.
-func (c *accessServiceClient) Readmit(ctx context.Context, req *connect.Request[apipb.ReadmitRequest]) (*connect.Response[apipb.ReadmitResponse], error) {
-	return c.readmit.CallUnary(ctx, req)
+func (c *accessServiceClient) Readmit(ctx context.Context, req *apipb.ReadmitRequest) (*apipb.ReadmitResponse, error) {
+	response, err := c.readmit.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AccessServiceHandler is an implementation of the dominion.v1.AccessService service.
 type AccessServiceHandler interface {
 	// ShowPolicy returns an operator's teams, and the policy lines that apply to the operator. To ask about another
 	// operator, the caller needs the right overlord.policy.
-	ShowPolicy(context.Context, *connect.Request[apipb.ShowPolicyRequest]) (*connect.Response[apipb.ShowPolicyResponse], error)
+	ShowPolicy(context.Context, *apipb.ShowPolicyRequest) (*apipb.ShowPolicyResponse, error)
 	// CheckPolicy says whether the policy would allow a call, without making the call. To ask about another operator, the
 	// caller needs the right overlord.policy.
-	CheckPolicy(context.Context, *connect.Request[apipb.CheckPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error)
+	CheckPolicy(context.Context, *apipb.CheckPolicyRequest) (*apipb.CheckPolicyResponse, error)
 	// Readmit lets a revoked name use single sign-on again. It needs the right operator.add.
-	Readmit(context.Context, *connect.Request[apipb.ReadmitRequest]) (*connect.Response[apipb.ReadmitResponse], error)
+	Readmit(context.Context, *apipb.ReadmitRequest) (*apipb.ReadmitResponse, error)
 }
 
 // NewAccessServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -135,20 +147,20 @@ type AccessServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewAccessServiceHandler(svc AccessServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	accessServiceMethods := apipb.File_apipb_access_proto.Services().ByName("AccessService").Methods()
-	accessServiceShowPolicyHandler := connect.NewUnaryHandler(
+	accessServiceShowPolicyHandler := connect.NewUnaryHandlerSimple(
 		AccessServiceShowPolicyProcedure,
 		svc.ShowPolicy,
 		connect.WithSchema(accessServiceMethods.ByName("ShowPolicy")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	accessServiceCheckPolicyHandler := connect.NewUnaryHandler(
+	accessServiceCheckPolicyHandler := connect.NewUnaryHandlerSimple(
 		AccessServiceCheckPolicyProcedure,
 		svc.CheckPolicy,
 		connect.WithSchema(accessServiceMethods.ByName("CheckPolicy")),
 		connect.WithHandlerOptions(opts...),
 	)
-	accessServiceReadmitHandler := connect.NewUnaryHandler(
+	accessServiceReadmitHandler := connect.NewUnaryHandlerSimple(
 		AccessServiceReadmitProcedure,
 		svc.Readmit,
 		connect.WithSchema(accessServiceMethods.ByName("Readmit")),
@@ -171,26 +183,26 @@ func NewAccessServiceHandler(svc AccessServiceHandler, opts ...connect.HandlerOp
 // UnimplementedAccessServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedAccessServiceHandler struct{}
 
-func (UnimplementedAccessServiceHandler) ShowPolicy(context.Context, *connect.Request[apipb.ShowPolicyRequest]) (*connect.Response[apipb.ShowPolicyResponse], error) {
+func (UnimplementedAccessServiceHandler) ShowPolicy(context.Context, *apipb.ShowPolicyRequest) (*apipb.ShowPolicyResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AccessService.ShowPolicy is not implemented"))
 }
 
-func (UnimplementedAccessServiceHandler) CheckPolicy(context.Context, *connect.Request[apipb.CheckPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error) {
+func (UnimplementedAccessServiceHandler) CheckPolicy(context.Context, *apipb.CheckPolicyRequest) (*apipb.CheckPolicyResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AccessService.CheckPolicy is not implemented"))
 }
 
-func (UnimplementedAccessServiceHandler) Readmit(context.Context, *connect.Request[apipb.ReadmitRequest]) (*connect.Response[apipb.ReadmitResponse], error) {
+func (UnimplementedAccessServiceHandler) Readmit(context.Context, *apipb.ReadmitRequest) (*apipb.ReadmitResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AccessService.Readmit is not implemented"))
 }
 
 // SignOnServiceClient is a client for the dominion.v1.SignOnService service.
 type SignOnServiceClient interface {
 	// Provider returns the OpenID Connect provider at which people log in.
-	Provider(context.Context, *connect.Request[apipb.ProviderRequest]) (*connect.Response[apipb.ProviderResponse], error)
+	Provider(context.Context, *apipb.ProviderRequest) (*apipb.ProviderResponse, error)
 	// SignOn exchanges an ID token for a certificate. It accepts each token only once. If the token has a nonce, the
 	// nonce must be the SHA-256 of csr, in base64url without padding, optionally followed by a dot and the challenge that
 	// Provider returned.
-	SignOn(context.Context, *connect.Request[apipb.SignOnRequest]) (*connect.Response[apipb.EnrolResponse], error)
+	SignOn(context.Context, *apipb.SignOnRequest) (*apipb.EnrolResponse, error)
 }
 
 // NewSignOnServiceClient constructs a client for the dominion.v1.SignOnService service. By default,
@@ -226,23 +238,31 @@ type signOnServiceClient struct {
 }
 
 // Provider calls dominion.v1.SignOnService.Provider.
-func (c *signOnServiceClient) Provider(ctx context.Context, req *connect.Request[apipb.ProviderRequest]) (*connect.Response[apipb.ProviderResponse], error) {
-	return c.provider.CallUnary(ctx, req)
+func (c *signOnServiceClient) Provider(ctx context.Context, req *apipb.ProviderRequest) (*apipb.ProviderResponse, error) {
+	response, err := c.provider.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SignOn calls dominion.v1.SignOnService.SignOn.
-func (c *signOnServiceClient) SignOn(ctx context.Context, req *connect.Request[apipb.SignOnRequest]) (*connect.Response[apipb.EnrolResponse], error) {
-	return c.signOn.CallUnary(ctx, req)
+func (c *signOnServiceClient) SignOn(ctx context.Context, req *apipb.SignOnRequest) (*apipb.EnrolResponse, error) {
+	response, err := c.signOn.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SignOnServiceHandler is an implementation of the dominion.v1.SignOnService service.
 type SignOnServiceHandler interface {
 	// Provider returns the OpenID Connect provider at which people log in.
-	Provider(context.Context, *connect.Request[apipb.ProviderRequest]) (*connect.Response[apipb.ProviderResponse], error)
+	Provider(context.Context, *apipb.ProviderRequest) (*apipb.ProviderResponse, error)
 	// SignOn exchanges an ID token for a certificate. It accepts each token only once. If the token has a nonce, the
 	// nonce must be the SHA-256 of csr, in base64url without padding, optionally followed by a dot and the challenge that
 	// Provider returned.
-	SignOn(context.Context, *connect.Request[apipb.SignOnRequest]) (*connect.Response[apipb.EnrolResponse], error)
+	SignOn(context.Context, *apipb.SignOnRequest) (*apipb.EnrolResponse, error)
 }
 
 // NewSignOnServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -252,13 +272,13 @@ type SignOnServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewSignOnServiceHandler(svc SignOnServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	signOnServiceMethods := apipb.File_apipb_access_proto.Services().ByName("SignOnService").Methods()
-	signOnServiceProviderHandler := connect.NewUnaryHandler(
+	signOnServiceProviderHandler := connect.NewUnaryHandlerSimple(
 		SignOnServiceProviderProcedure,
 		svc.Provider,
 		connect.WithSchema(signOnServiceMethods.ByName("Provider")),
 		connect.WithHandlerOptions(opts...),
 	)
-	signOnServiceSignOnHandler := connect.NewUnaryHandler(
+	signOnServiceSignOnHandler := connect.NewUnaryHandlerSimple(
 		SignOnServiceSignOnProcedure,
 		svc.SignOn,
 		connect.WithSchema(signOnServiceMethods.ByName("SignOn")),
@@ -279,10 +299,10 @@ func NewSignOnServiceHandler(svc SignOnServiceHandler, opts ...connect.HandlerOp
 // UnimplementedSignOnServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedSignOnServiceHandler struct{}
 
-func (UnimplementedSignOnServiceHandler) Provider(context.Context, *connect.Request[apipb.ProviderRequest]) (*connect.Response[apipb.ProviderResponse], error) {
+func (UnimplementedSignOnServiceHandler) Provider(context.Context, *apipb.ProviderRequest) (*apipb.ProviderResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.SignOnService.Provider is not implemented"))
 }
 
-func (UnimplementedSignOnServiceHandler) SignOn(context.Context, *connect.Request[apipb.SignOnRequest]) (*connect.Response[apipb.EnrolResponse], error) {
+func (UnimplementedSignOnServiceHandler) SignOn(context.Context, *apipb.SignOnRequest) (*apipb.EnrolResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.SignOnService.SignOn is not implemented"))
 }

@@ -51,14 +51,14 @@ const (
 type AlertServiceClient interface {
 	// Destinations lists the alert destinations in the database, and the event hooks (programs) on the active host. It
 	// returns no secrets.
-	Destinations(context.Context, *connect.Request[apipb.DestinationsRequest]) (*connect.Response[apipb.DestinationsResponse], error)
+	Destinations(context.Context, *apipb.DestinationsRequest) (*apipb.DestinationsResponse, error)
 	// SetDestination adds, replaces or changes an alert destination. Alerts that are queued for the destination are kept.
-	SetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.SetDestinationResponse], error)
+	SetDestination(context.Context, *apipb.SetDestinationRequest) (*apipb.SetDestinationResponse, error)
 	// RemoveDestination removes an alert destination, and the alerts that are queued for it.
-	RemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.RemoveDestinationResponse], error)
+	RemoveDestination(context.Context, *apipb.RemoveDestinationRequest) (*apipb.RemoveDestinationResponse, error)
 	// TestDestination sends a test alert from the overlord, and fails unless the destination accepts it. Empty messages
 	// in the stream are heartbeats.
-	TestDestination(context.Context, *connect.Request[apipb.TestDestinationRequest]) (*connect.ServerStreamForClient[apipb.TestDestinationResponse], error)
+	TestDestination(context.Context, *apipb.TestDestinationRequest) (*connect.ServerStreamForClient[apipb.TestDestinationResponse], error)
 }
 
 // NewAlertServiceClient constructs a client for the dominion.v1.AlertService service. By default,
@@ -109,37 +109,49 @@ type alertServiceClient struct {
 }
 
 // Destinations calls dominion.v1.AlertService.Destinations.
-func (c *alertServiceClient) Destinations(ctx context.Context, req *connect.Request[apipb.DestinationsRequest]) (*connect.Response[apipb.DestinationsResponse], error) {
-	return c.destinations.CallUnary(ctx, req)
+func (c *alertServiceClient) Destinations(ctx context.Context, req *apipb.DestinationsRequest) (*apipb.DestinationsResponse, error) {
+	response, err := c.destinations.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetDestination calls dominion.v1.AlertService.SetDestination.
-func (c *alertServiceClient) SetDestination(ctx context.Context, req *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.SetDestinationResponse], error) {
-	return c.setDestination.CallUnary(ctx, req)
+func (c *alertServiceClient) SetDestination(ctx context.Context, req *apipb.SetDestinationRequest) (*apipb.SetDestinationResponse, error) {
+	response, err := c.setDestination.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RemoveDestination calls dominion.v1.AlertService.RemoveDestination.
-func (c *alertServiceClient) RemoveDestination(ctx context.Context, req *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.RemoveDestinationResponse], error) {
-	return c.removeDestination.CallUnary(ctx, req)
+func (c *alertServiceClient) RemoveDestination(ctx context.Context, req *apipb.RemoveDestinationRequest) (*apipb.RemoveDestinationResponse, error) {
+	response, err := c.removeDestination.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // TestDestination calls dominion.v1.AlertService.TestDestination.
-func (c *alertServiceClient) TestDestination(ctx context.Context, req *connect.Request[apipb.TestDestinationRequest]) (*connect.ServerStreamForClient[apipb.TestDestinationResponse], error) {
-	return c.testDestination.CallServerStream(ctx, req)
+func (c *alertServiceClient) TestDestination(ctx context.Context, req *apipb.TestDestinationRequest) (*connect.ServerStreamForClient[apipb.TestDestinationResponse], error) {
+	return c.testDestination.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // AlertServiceHandler is an implementation of the dominion.v1.AlertService service.
 type AlertServiceHandler interface {
 	// Destinations lists the alert destinations in the database, and the event hooks (programs) on the active host. It
 	// returns no secrets.
-	Destinations(context.Context, *connect.Request[apipb.DestinationsRequest]) (*connect.Response[apipb.DestinationsResponse], error)
+	Destinations(context.Context, *apipb.DestinationsRequest) (*apipb.DestinationsResponse, error)
 	// SetDestination adds, replaces or changes an alert destination. Alerts that are queued for the destination are kept.
-	SetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.SetDestinationResponse], error)
+	SetDestination(context.Context, *apipb.SetDestinationRequest) (*apipb.SetDestinationResponse, error)
 	// RemoveDestination removes an alert destination, and the alerts that are queued for it.
-	RemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.RemoveDestinationResponse], error)
+	RemoveDestination(context.Context, *apipb.RemoveDestinationRequest) (*apipb.RemoveDestinationResponse, error)
 	// TestDestination sends a test alert from the overlord, and fails unless the destination accepts it. Empty messages
 	// in the stream are heartbeats.
-	TestDestination(context.Context, *connect.Request[apipb.TestDestinationRequest], *connect.ServerStream[apipb.TestDestinationResponse]) error
+	TestDestination(context.Context, *apipb.TestDestinationRequest, *connect.ServerStream[apipb.TestDestinationResponse]) error
 }
 
 // NewAlertServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -149,26 +161,26 @@ type AlertServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewAlertServiceHandler(svc AlertServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	alertServiceMethods := apipb.File_apipb_alert_proto.Services().ByName("AlertService").Methods()
-	alertServiceDestinationsHandler := connect.NewUnaryHandler(
+	alertServiceDestinationsHandler := connect.NewUnaryHandlerSimple(
 		AlertServiceDestinationsProcedure,
 		svc.Destinations,
 		connect.WithSchema(alertServiceMethods.ByName("Destinations")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	alertServiceSetDestinationHandler := connect.NewUnaryHandler(
+	alertServiceSetDestinationHandler := connect.NewUnaryHandlerSimple(
 		AlertServiceSetDestinationProcedure,
 		svc.SetDestination,
 		connect.WithSchema(alertServiceMethods.ByName("SetDestination")),
 		connect.WithHandlerOptions(opts...),
 	)
-	alertServiceRemoveDestinationHandler := connect.NewUnaryHandler(
+	alertServiceRemoveDestinationHandler := connect.NewUnaryHandlerSimple(
 		AlertServiceRemoveDestinationProcedure,
 		svc.RemoveDestination,
 		connect.WithSchema(alertServiceMethods.ByName("RemoveDestination")),
 		connect.WithHandlerOptions(opts...),
 	)
-	alertServiceTestDestinationHandler := connect.NewServerStreamHandler(
+	alertServiceTestDestinationHandler := connect.NewServerStreamHandlerSimple(
 		AlertServiceTestDestinationProcedure,
 		svc.TestDestination,
 		connect.WithSchema(alertServiceMethods.ByName("TestDestination")),
@@ -193,18 +205,18 @@ func NewAlertServiceHandler(svc AlertServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedAlertServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedAlertServiceHandler struct{}
 
-func (UnimplementedAlertServiceHandler) Destinations(context.Context, *connect.Request[apipb.DestinationsRequest]) (*connect.Response[apipb.DestinationsResponse], error) {
+func (UnimplementedAlertServiceHandler) Destinations(context.Context, *apipb.DestinationsRequest) (*apipb.DestinationsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AlertService.Destinations is not implemented"))
 }
 
-func (UnimplementedAlertServiceHandler) SetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.SetDestinationResponse], error) {
+func (UnimplementedAlertServiceHandler) SetDestination(context.Context, *apipb.SetDestinationRequest) (*apipb.SetDestinationResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AlertService.SetDestination is not implemented"))
 }
 
-func (UnimplementedAlertServiceHandler) RemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.RemoveDestinationResponse], error) {
+func (UnimplementedAlertServiceHandler) RemoveDestination(context.Context, *apipb.RemoveDestinationRequest) (*apipb.RemoveDestinationResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AlertService.RemoveDestination is not implemented"))
 }
 
-func (UnimplementedAlertServiceHandler) TestDestination(context.Context, *connect.Request[apipb.TestDestinationRequest], *connect.ServerStream[apipb.TestDestinationResponse]) error {
+func (UnimplementedAlertServiceHandler) TestDestination(context.Context, *apipb.TestDestinationRequest, *connect.ServerStream[apipb.TestDestinationResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AlertService.TestDestination is not implemented"))
 }

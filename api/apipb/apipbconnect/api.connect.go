@@ -162,7 +162,7 @@ const (
 type EnrolServiceClient interface {
 	// Request asks for a certificate, or for the state of an earlier request. A caller may repeat the request with the
 	// same key and name any number of times.
-	Request(context.Context, *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error)
+	Request(context.Context, *apipb.EnrolRequest) (*apipb.EnrolResponse, error)
 }
 
 // NewEnrolServiceClient constructs a client for the dominion.v1.EnrolService service. By default,
@@ -191,15 +191,19 @@ type enrolServiceClient struct {
 }
 
 // Request calls dominion.v1.EnrolService.Request.
-func (c *enrolServiceClient) Request(ctx context.Context, req *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error) {
-	return c.request.CallUnary(ctx, req)
+func (c *enrolServiceClient) Request(ctx context.Context, req *apipb.EnrolRequest) (*apipb.EnrolResponse, error) {
+	response, err := c.request.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // EnrolServiceHandler is an implementation of the dominion.v1.EnrolService service.
 type EnrolServiceHandler interface {
 	// Request asks for a certificate, or for the state of an earlier request. A caller may repeat the request with the
 	// same key and name any number of times.
-	Request(context.Context, *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error)
+	Request(context.Context, *apipb.EnrolRequest) (*apipb.EnrolResponse, error)
 }
 
 // NewEnrolServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -209,7 +213,7 @@ type EnrolServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewEnrolServiceHandler(svc EnrolServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	enrolServiceMethods := apipb.File_apipb_api_proto.Services().ByName("EnrolService").Methods()
-	enrolServiceRequestHandler := connect.NewUnaryHandler(
+	enrolServiceRequestHandler := connect.NewUnaryHandlerSimple(
 		EnrolServiceRequestProcedure,
 		svc.Request,
 		connect.WithSchema(enrolServiceMethods.ByName("Request")),
@@ -228,44 +232,44 @@ func NewEnrolServiceHandler(svc EnrolServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedEnrolServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedEnrolServiceHandler struct{}
 
-func (UnimplementedEnrolServiceHandler) Request(context.Context, *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error) {
+func (UnimplementedEnrolServiceHandler) Request(context.Context, *apipb.EnrolRequest) (*apipb.EnrolResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.EnrolService.Request is not implemented"))
 }
 
 // FleetServiceClient is a client for the dominion.v1.FleetService service.
 type FleetServiceClient interface {
 	// Status reports the overlord's health, its counts and its notices.
-	Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error)
+	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
 	// Resolve returns the machines that a target expression matches now.
-	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
+	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions lists the machines that a target matches, with the state of their connections.
-	Minions(context.Context, *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error)
+	Minions(context.Context, *apipb.MinionsRequest) (*apipb.MinionsResponse, error)
 	// SetMinion sets the address at which the overlord connects to a machine.
-	SetMinion(context.Context, *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error)
+	SetMinion(context.Context, *apipb.SetMinionRequest) (*apipb.SetMinionResponse, error)
 	// Modules returns the schemas of the methods that machines offer.
-	Modules(context.Context, *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error)
+	Modules(context.Context, *apipb.ModulesRequest) (*apipb.ModulesResponse, error)
 	// Ping checks that each machine answers on its connection. It sends a PING message, so it needs no signed order and
 	// creates no job.
-	Ping(context.Context, *connect.Request[apipb.PingRequest]) (*connect.ServerStreamForClient[apipb.PingEvent], error)
+	Ping(context.Context, *apipb.PingRequest) (*connect.ServerStreamForClient[apipb.PingEvent], error)
 	// Call runs a signed order, and streams its progress and results. If the caller disconnects, the job continues.
-	Call(context.Context, *connect.Request[apipb.CallRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error)
+	Call(context.Context, *apipb.CallRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error)
 	// RollOut is like Call, but runs the order on its machines in stages. It is a separate call so that an old overlord,
 	// which does not know stages, refuses the order instead of running it on all machines at once.
-	RollOut(context.Context, *connect.Request[apipb.RollOutRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error)
+	RollOut(context.Context, *apipb.RollOutRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error)
 	// Steer pauses a rollout between two stages, or lets it continue.
-	Steer(context.Context, *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error)
+	Steer(context.Context, *apipb.SteerRequest) (*apipb.SteerResponse, error)
 	// Watch streams the results that a job has so far, and then follows the job until it is closed.
-	Watch(context.Context, *connect.Request[apipb.WatchRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error)
+	Watch(context.Context, *apipb.WatchRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error)
 	// Jobs lists jobs, the newest first.
-	Jobs(context.Context, *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error)
+	Jobs(context.Context, *apipb.JobsRequest) (*apipb.JobsResponse, error)
 	// Cancel cancels a job. Calls that have not started are skipped, and running calls are asked to stop.
-	Cancel(context.Context, *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error)
+	Cancel(context.Context, *apipb.CancelRequest) (*apipb.CancelResponse, error)
 	// Groups lists the groups and their members.
-	Groups(context.Context, *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error)
+	Groups(context.Context, *apipb.GroupsRequest) (*apipb.GroupsResponse, error)
 	// SetGroup creates a group, or changes its members.
-	SetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error)
+	SetGroup(context.Context, *apipb.SetGroupRequest) (*apipb.SetGroupResponse, error)
 	// DeleteGroup removes a group.
-	DeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error)
+	DeleteGroup(context.Context, *apipb.DeleteGroupRequest) (*apipb.DeleteGroupResponse, error)
 }
 
 // NewFleetServiceClient constructs a client for the dominion.v1.FleetService service. By default,
@@ -399,114 +403,158 @@ type fleetServiceClient struct {
 }
 
 // Status calls dominion.v1.FleetService.Status.
-func (c *fleetServiceClient) Status(ctx context.Context, req *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
-	return c.status.CallUnary(ctx, req)
+func (c *fleetServiceClient) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb.StatusResponse, error) {
+	response, err := c.status.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Resolve calls dominion.v1.FleetService.Resolve.
-func (c *fleetServiceClient) Resolve(ctx context.Context, req *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
-	return c.resolve.CallUnary(ctx, req)
+func (c *fleetServiceClient) Resolve(ctx context.Context, req *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
+	response, err := c.resolve.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Minions calls dominion.v1.FleetService.Minions.
-func (c *fleetServiceClient) Minions(ctx context.Context, req *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error) {
-	return c.minions.CallUnary(ctx, req)
+func (c *fleetServiceClient) Minions(ctx context.Context, req *apipb.MinionsRequest) (*apipb.MinionsResponse, error) {
+	response, err := c.minions.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetMinion calls dominion.v1.FleetService.SetMinion.
-func (c *fleetServiceClient) SetMinion(ctx context.Context, req *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error) {
-	return c.setMinion.CallUnary(ctx, req)
+func (c *fleetServiceClient) SetMinion(ctx context.Context, req *apipb.SetMinionRequest) (*apipb.SetMinionResponse, error) {
+	response, err := c.setMinion.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Modules calls dominion.v1.FleetService.Modules.
-func (c *fleetServiceClient) Modules(ctx context.Context, req *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error) {
-	return c.modules.CallUnary(ctx, req)
+func (c *fleetServiceClient) Modules(ctx context.Context, req *apipb.ModulesRequest) (*apipb.ModulesResponse, error) {
+	response, err := c.modules.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Ping calls dominion.v1.FleetService.Ping.
-func (c *fleetServiceClient) Ping(ctx context.Context, req *connect.Request[apipb.PingRequest]) (*connect.ServerStreamForClient[apipb.PingEvent], error) {
-	return c.ping.CallServerStream(ctx, req)
+func (c *fleetServiceClient) Ping(ctx context.Context, req *apipb.PingRequest) (*connect.ServerStreamForClient[apipb.PingEvent], error) {
+	return c.ping.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Call calls dominion.v1.FleetService.Call.
-func (c *fleetServiceClient) Call(ctx context.Context, req *connect.Request[apipb.CallRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error) {
-	return c.call.CallServerStream(ctx, req)
+func (c *fleetServiceClient) Call(ctx context.Context, req *apipb.CallRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error) {
+	return c.call.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // RollOut calls dominion.v1.FleetService.RollOut.
-func (c *fleetServiceClient) RollOut(ctx context.Context, req *connect.Request[apipb.RollOutRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error) {
-	return c.rollOut.CallServerStream(ctx, req)
+func (c *fleetServiceClient) RollOut(ctx context.Context, req *apipb.RollOutRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error) {
+	return c.rollOut.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Steer calls dominion.v1.FleetService.Steer.
-func (c *fleetServiceClient) Steer(ctx context.Context, req *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error) {
-	return c.steer.CallUnary(ctx, req)
+func (c *fleetServiceClient) Steer(ctx context.Context, req *apipb.SteerRequest) (*apipb.SteerResponse, error) {
+	response, err := c.steer.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Watch calls dominion.v1.FleetService.Watch.
-func (c *fleetServiceClient) Watch(ctx context.Context, req *connect.Request[apipb.WatchRequest]) (*connect.ServerStreamForClient[apipb.CallEvent], error) {
-	return c.watch.CallServerStream(ctx, req)
+func (c *fleetServiceClient) Watch(ctx context.Context, req *apipb.WatchRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error) {
+	return c.watch.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Jobs calls dominion.v1.FleetService.Jobs.
-func (c *fleetServiceClient) Jobs(ctx context.Context, req *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error) {
-	return c.jobs.CallUnary(ctx, req)
+func (c *fleetServiceClient) Jobs(ctx context.Context, req *apipb.JobsRequest) (*apipb.JobsResponse, error) {
+	response, err := c.jobs.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Cancel calls dominion.v1.FleetService.Cancel.
-func (c *fleetServiceClient) Cancel(ctx context.Context, req *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error) {
-	return c.cancel.CallUnary(ctx, req)
+func (c *fleetServiceClient) Cancel(ctx context.Context, req *apipb.CancelRequest) (*apipb.CancelResponse, error) {
+	response, err := c.cancel.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Groups calls dominion.v1.FleetService.Groups.
-func (c *fleetServiceClient) Groups(ctx context.Context, req *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error) {
-	return c.groups.CallUnary(ctx, req)
+func (c *fleetServiceClient) Groups(ctx context.Context, req *apipb.GroupsRequest) (*apipb.GroupsResponse, error) {
+	response, err := c.groups.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetGroup calls dominion.v1.FleetService.SetGroup.
-func (c *fleetServiceClient) SetGroup(ctx context.Context, req *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error) {
-	return c.setGroup.CallUnary(ctx, req)
+func (c *fleetServiceClient) SetGroup(ctx context.Context, req *apipb.SetGroupRequest) (*apipb.SetGroupResponse, error) {
+	response, err := c.setGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // DeleteGroup calls dominion.v1.FleetService.DeleteGroup.
-func (c *fleetServiceClient) DeleteGroup(ctx context.Context, req *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error) {
-	return c.deleteGroup.CallUnary(ctx, req)
+func (c *fleetServiceClient) DeleteGroup(ctx context.Context, req *apipb.DeleteGroupRequest) (*apipb.DeleteGroupResponse, error) {
+	response, err := c.deleteGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // FleetServiceHandler is an implementation of the dominion.v1.FleetService service.
 type FleetServiceHandler interface {
 	// Status reports the overlord's health, its counts and its notices.
-	Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error)
+	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
 	// Resolve returns the machines that a target expression matches now.
-	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
+	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions lists the machines that a target matches, with the state of their connections.
-	Minions(context.Context, *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error)
+	Minions(context.Context, *apipb.MinionsRequest) (*apipb.MinionsResponse, error)
 	// SetMinion sets the address at which the overlord connects to a machine.
-	SetMinion(context.Context, *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error)
+	SetMinion(context.Context, *apipb.SetMinionRequest) (*apipb.SetMinionResponse, error)
 	// Modules returns the schemas of the methods that machines offer.
-	Modules(context.Context, *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error)
+	Modules(context.Context, *apipb.ModulesRequest) (*apipb.ModulesResponse, error)
 	// Ping checks that each machine answers on its connection. It sends a PING message, so it needs no signed order and
 	// creates no job.
-	Ping(context.Context, *connect.Request[apipb.PingRequest], *connect.ServerStream[apipb.PingEvent]) error
+	Ping(context.Context, *apipb.PingRequest, *connect.ServerStream[apipb.PingEvent]) error
 	// Call runs a signed order, and streams its progress and results. If the caller disconnects, the job continues.
-	Call(context.Context, *connect.Request[apipb.CallRequest], *connect.ServerStream[apipb.CallEvent]) error
+	Call(context.Context, *apipb.CallRequest, *connect.ServerStream[apipb.CallEvent]) error
 	// RollOut is like Call, but runs the order on its machines in stages. It is a separate call so that an old overlord,
 	// which does not know stages, refuses the order instead of running it on all machines at once.
-	RollOut(context.Context, *connect.Request[apipb.RollOutRequest], *connect.ServerStream[apipb.CallEvent]) error
+	RollOut(context.Context, *apipb.RollOutRequest, *connect.ServerStream[apipb.CallEvent]) error
 	// Steer pauses a rollout between two stages, or lets it continue.
-	Steer(context.Context, *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error)
+	Steer(context.Context, *apipb.SteerRequest) (*apipb.SteerResponse, error)
 	// Watch streams the results that a job has so far, and then follows the job until it is closed.
-	Watch(context.Context, *connect.Request[apipb.WatchRequest], *connect.ServerStream[apipb.CallEvent]) error
+	Watch(context.Context, *apipb.WatchRequest, *connect.ServerStream[apipb.CallEvent]) error
 	// Jobs lists jobs, the newest first.
-	Jobs(context.Context, *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error)
+	Jobs(context.Context, *apipb.JobsRequest) (*apipb.JobsResponse, error)
 	// Cancel cancels a job. Calls that have not started are skipped, and running calls are asked to stop.
-	Cancel(context.Context, *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error)
+	Cancel(context.Context, *apipb.CancelRequest) (*apipb.CancelResponse, error)
 	// Groups lists the groups and their members.
-	Groups(context.Context, *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error)
+	Groups(context.Context, *apipb.GroupsRequest) (*apipb.GroupsResponse, error)
 	// SetGroup creates a group, or changes its members.
-	SetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error)
+	SetGroup(context.Context, *apipb.SetGroupRequest) (*apipb.SetGroupResponse, error)
 	// DeleteGroup removes a group.
-	DeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error)
+	DeleteGroup(context.Context, *apipb.DeleteGroupRequest) (*apipb.DeleteGroupResponse, error)
 }
 
 // NewFleetServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -516,98 +564,98 @@ type FleetServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewFleetServiceHandler(svc FleetServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	fleetServiceMethods := apipb.File_apipb_api_proto.Services().ByName("FleetService").Methods()
-	fleetServiceStatusHandler := connect.NewUnaryHandler(
+	fleetServiceStatusHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceStatusProcedure,
 		svc.Status,
 		connect.WithSchema(fleetServiceMethods.ByName("Status")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceResolveHandler := connect.NewUnaryHandler(
+	fleetServiceResolveHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceResolveProcedure,
 		svc.Resolve,
 		connect.WithSchema(fleetServiceMethods.ByName("Resolve")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceMinionsHandler := connect.NewUnaryHandler(
+	fleetServiceMinionsHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceMinionsProcedure,
 		svc.Minions,
 		connect.WithSchema(fleetServiceMethods.ByName("Minions")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceSetMinionHandler := connect.NewUnaryHandler(
+	fleetServiceSetMinionHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceSetMinionProcedure,
 		svc.SetMinion,
 		connect.WithSchema(fleetServiceMethods.ByName("SetMinion")),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceModulesHandler := connect.NewUnaryHandler(
+	fleetServiceModulesHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceModulesProcedure,
 		svc.Modules,
 		connect.WithSchema(fleetServiceMethods.ByName("Modules")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServicePingHandler := connect.NewServerStreamHandler(
+	fleetServicePingHandler := connect.NewServerStreamHandlerSimple(
 		FleetServicePingProcedure,
 		svc.Ping,
 		connect.WithSchema(fleetServiceMethods.ByName("Ping")),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceCallHandler := connect.NewServerStreamHandler(
+	fleetServiceCallHandler := connect.NewServerStreamHandlerSimple(
 		FleetServiceCallProcedure,
 		svc.Call,
 		connect.WithSchema(fleetServiceMethods.ByName("Call")),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceRollOutHandler := connect.NewServerStreamHandler(
+	fleetServiceRollOutHandler := connect.NewServerStreamHandlerSimple(
 		FleetServiceRollOutProcedure,
 		svc.RollOut,
 		connect.WithSchema(fleetServiceMethods.ByName("RollOut")),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceSteerHandler := connect.NewUnaryHandler(
+	fleetServiceSteerHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceSteerProcedure,
 		svc.Steer,
 		connect.WithSchema(fleetServiceMethods.ByName("Steer")),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceWatchHandler := connect.NewServerStreamHandler(
+	fleetServiceWatchHandler := connect.NewServerStreamHandlerSimple(
 		FleetServiceWatchProcedure,
 		svc.Watch,
 		connect.WithSchema(fleetServiceMethods.ByName("Watch")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceJobsHandler := connect.NewUnaryHandler(
+	fleetServiceJobsHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceJobsProcedure,
 		svc.Jobs,
 		connect.WithSchema(fleetServiceMethods.ByName("Jobs")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceCancelHandler := connect.NewUnaryHandler(
+	fleetServiceCancelHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceCancelProcedure,
 		svc.Cancel,
 		connect.WithSchema(fleetServiceMethods.ByName("Cancel")),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceGroupsHandler := connect.NewUnaryHandler(
+	fleetServiceGroupsHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceGroupsProcedure,
 		svc.Groups,
 		connect.WithSchema(fleetServiceMethods.ByName("Groups")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceSetGroupHandler := connect.NewUnaryHandler(
+	fleetServiceSetGroupHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceSetGroupProcedure,
 		svc.SetGroup,
 		connect.WithSchema(fleetServiceMethods.ByName("SetGroup")),
 		connect.WithHandlerOptions(opts...),
 	)
-	fleetServiceDeleteGroupHandler := connect.NewUnaryHandler(
+	fleetServiceDeleteGroupHandler := connect.NewUnaryHandlerSimple(
 		FleetServiceDeleteGroupProcedure,
 		svc.DeleteGroup,
 		connect.WithSchema(fleetServiceMethods.ByName("DeleteGroup")),
@@ -654,72 +702,72 @@ func NewFleetServiceHandler(svc FleetServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedFleetServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedFleetServiceHandler struct{}
 
-func (UnimplementedFleetServiceHandler) Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
+func (UnimplementedFleetServiceHandler) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Status is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
+func (UnimplementedFleetServiceHandler) Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Resolve is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Minions(context.Context, *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error) {
+func (UnimplementedFleetServiceHandler) Minions(context.Context, *apipb.MinionsRequest) (*apipb.MinionsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Minions is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) SetMinion(context.Context, *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error) {
+func (UnimplementedFleetServiceHandler) SetMinion(context.Context, *apipb.SetMinionRequest) (*apipb.SetMinionResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.SetMinion is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Modules(context.Context, *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error) {
+func (UnimplementedFleetServiceHandler) Modules(context.Context, *apipb.ModulesRequest) (*apipb.ModulesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Modules is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Ping(context.Context, *connect.Request[apipb.PingRequest], *connect.ServerStream[apipb.PingEvent]) error {
+func (UnimplementedFleetServiceHandler) Ping(context.Context, *apipb.PingRequest, *connect.ServerStream[apipb.PingEvent]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Ping is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Call(context.Context, *connect.Request[apipb.CallRequest], *connect.ServerStream[apipb.CallEvent]) error {
+func (UnimplementedFleetServiceHandler) Call(context.Context, *apipb.CallRequest, *connect.ServerStream[apipb.CallEvent]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Call is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) RollOut(context.Context, *connect.Request[apipb.RollOutRequest], *connect.ServerStream[apipb.CallEvent]) error {
+func (UnimplementedFleetServiceHandler) RollOut(context.Context, *apipb.RollOutRequest, *connect.ServerStream[apipb.CallEvent]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.RollOut is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Steer(context.Context, *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error) {
+func (UnimplementedFleetServiceHandler) Steer(context.Context, *apipb.SteerRequest) (*apipb.SteerResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Steer is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Watch(context.Context, *connect.Request[apipb.WatchRequest], *connect.ServerStream[apipb.CallEvent]) error {
+func (UnimplementedFleetServiceHandler) Watch(context.Context, *apipb.WatchRequest, *connect.ServerStream[apipb.CallEvent]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Watch is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Jobs(context.Context, *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error) {
+func (UnimplementedFleetServiceHandler) Jobs(context.Context, *apipb.JobsRequest) (*apipb.JobsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Jobs is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Cancel(context.Context, *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error) {
+func (UnimplementedFleetServiceHandler) Cancel(context.Context, *apipb.CancelRequest) (*apipb.CancelResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Cancel is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) Groups(context.Context, *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error) {
+func (UnimplementedFleetServiceHandler) Groups(context.Context, *apipb.GroupsRequest) (*apipb.GroupsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Groups is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) SetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error) {
+func (UnimplementedFleetServiceHandler) SetGroup(context.Context, *apipb.SetGroupRequest) (*apipb.SetGroupResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.SetGroup is not implemented"))
 }
 
-func (UnimplementedFleetServiceHandler) DeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error) {
+func (UnimplementedFleetServiceHandler) DeleteGroup(context.Context, *apipb.DeleteGroupRequest) (*apipb.DeleteGroupResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.DeleteGroup is not implemented"))
 }
 
 // MapServiceClient is a client for the dominion.v1.MapService service.
 type MapServiceClient interface {
 	// Build asks every sub-overlord for the machines below it, and saves the result as the map.
-	Build(context.Context, *connect.Request[apipb.BuildMapRequest]) (*connect.ServerStreamForClient[apipb.BuildMapEvent], error)
+	Build(context.Context, *apipb.BuildMapRequest) (*connect.ServerStreamForClient[apipb.BuildMapEvent], error)
 	// Map returns the map as it was last saved, with the problems that were found when it was built.
-	Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error)
+	Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse, error)
 }
 
 // NewMapServiceClient constructs a client for the dominion.v1.MapService service. By default, it
@@ -756,21 +804,25 @@ type mapServiceClient struct {
 }
 
 // Build calls dominion.v1.MapService.Build.
-func (c *mapServiceClient) Build(ctx context.Context, req *connect.Request[apipb.BuildMapRequest]) (*connect.ServerStreamForClient[apipb.BuildMapEvent], error) {
-	return c.build.CallServerStream(ctx, req)
+func (c *mapServiceClient) Build(ctx context.Context, req *apipb.BuildMapRequest) (*connect.ServerStreamForClient[apipb.BuildMapEvent], error) {
+	return c.build.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Map calls dominion.v1.MapService.Map.
-func (c *mapServiceClient) Map(ctx context.Context, req *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error) {
-	return c._map.CallUnary(ctx, req)
+func (c *mapServiceClient) Map(ctx context.Context, req *apipb.MapRequest) (*apipb.MapResponse, error) {
+	response, err := c._map.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // MapServiceHandler is an implementation of the dominion.v1.MapService service.
 type MapServiceHandler interface {
 	// Build asks every sub-overlord for the machines below it, and saves the result as the map.
-	Build(context.Context, *connect.Request[apipb.BuildMapRequest], *connect.ServerStream[apipb.BuildMapEvent]) error
+	Build(context.Context, *apipb.BuildMapRequest, *connect.ServerStream[apipb.BuildMapEvent]) error
 	// Map returns the map as it was last saved, with the problems that were found when it was built.
-	Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error)
+	Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse, error)
 }
 
 // NewMapServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -780,13 +832,13 @@ type MapServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewMapServiceHandler(svc MapServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	mapServiceMethods := apipb.File_apipb_api_proto.Services().ByName("MapService").Methods()
-	mapServiceBuildHandler := connect.NewServerStreamHandler(
+	mapServiceBuildHandler := connect.NewServerStreamHandlerSimple(
 		MapServiceBuildProcedure,
 		svc.Build,
 		connect.WithSchema(mapServiceMethods.ByName("Build")),
 		connect.WithHandlerOptions(opts...),
 	)
-	mapServiceMapHandler := connect.NewUnaryHandler(
+	mapServiceMapHandler := connect.NewUnaryHandlerSimple(
 		MapServiceMapProcedure,
 		svc.Map,
 		connect.WithSchema(mapServiceMethods.ByName("Map")),
@@ -808,43 +860,43 @@ func NewMapServiceHandler(svc MapServiceHandler, opts ...connect.HandlerOption) 
 // UnimplementedMapServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedMapServiceHandler struct{}
 
-func (UnimplementedMapServiceHandler) Build(context.Context, *connect.Request[apipb.BuildMapRequest], *connect.ServerStream[apipb.BuildMapEvent]) error {
+func (UnimplementedMapServiceHandler) Build(context.Context, *apipb.BuildMapRequest, *connect.ServerStream[apipb.BuildMapEvent]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MapService.Build is not implemented"))
 }
 
-func (UnimplementedMapServiceHandler) Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error) {
+func (UnimplementedMapServiceHandler) Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MapService.Map is not implemented"))
 }
 
 // ClusterServiceClient is a client for the dominion.v1.ClusterService service.
 type ClusterServiceClient interface {
 	// Show returns the cluster's nodes and the state of its candidates.
-	Show(context.Context, *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error)
+	Show(context.Context, *apipb.ClusterShowRequest) (*apipb.ClusterShowResponse, error)
 	// Instances lists the cluster's instances.
-	Instances(context.Context, *connect.Request[apipb.ClusterInstancesRequest]) (*connect.Response[apipb.ClusterInstancesResponse], error)
+	Instances(context.Context, *apipb.ClusterInstancesRequest) (*apipb.ClusterInstancesResponse, error)
 	// SetMaster makes a node the master of the cluster. Like every call of this service that changes the cluster data, it
 	// creates a new version of the data, unless nothing would change.
-	SetMaster(context.Context, *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetMaster(context.Context, *apipb.ClusterSetMasterRequest) (*apipb.ClusterChanged, error)
 	// SetCandidates chooses the machines that answer confd queries.
-	SetCandidates(context.Context, *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetCandidates(context.Context, *apipb.ClusterSetCandidatesRequest) (*apipb.ClusterChanged, error)
 	// SetNode changes the addresses or the role of a node of the cluster.
-	SetNode(context.Context, *connect.Request[apipb.ClusterSetNodeRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetNode(context.Context, *apipb.ClusterSetNodeRequest) (*apipb.ClusterChanged, error)
 	// RemoveNode removes a node from the cluster.
-	RemoveNode(context.Context, *connect.Request[apipb.ClusterRemoveNodeRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	RemoveNode(context.Context, *apipb.ClusterRemoveNodeRequest) (*apipb.ClusterChanged, error)
 	// AddInstance adds an instance to the cluster.
-	AddInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	AddInstance(context.Context, *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error)
 	// SetInstance changes an instance.
-	SetInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetInstance(context.Context, *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error)
 	// RemoveInstance removes an instance.
-	RemoveInstance(context.Context, *connect.Request[apipb.ClusterRemoveInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	RemoveInstance(context.Context, *apipb.ClusterRemoveInstanceRequest) (*apipb.ClusterChanged, error)
 	// Import replaces the cluster data with the content of a Ganeti config.data.
-	Import(context.Context, *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	Import(context.Context, *apipb.ClusterImportRequest) (*apipb.ClusterChanged, error)
 	// Export returns the cluster's data in Ganeti's format.
-	Export(context.Context, *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error)
+	Export(context.Context, *apipb.ClusterExportRequest) (*apipb.ClusterExportResponse, error)
 	// ShowKey returns the key of confd.
-	ShowKey(context.Context, *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error)
+	ShowKey(context.Context, *apipb.ClusterShowKeyRequest) (*apipb.ClusterKeyResponse, error)
 	// RotateKey replaces the key of confd.
-	RotateKey(context.Context, *connect.Request[apipb.ClusterRotateKeyRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	RotateKey(context.Context, *apipb.ClusterRotateKeyRequest) (*apipb.ClusterChanged, error)
 }
 
 // NewClusterServiceClient constructs a client for the dominion.v1.ClusterService service. By
@@ -959,99 +1011,151 @@ type clusterServiceClient struct {
 }
 
 // Show calls dominion.v1.ClusterService.Show.
-func (c *clusterServiceClient) Show(ctx context.Context, req *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error) {
-	return c.show.CallUnary(ctx, req)
+func (c *clusterServiceClient) Show(ctx context.Context, req *apipb.ClusterShowRequest) (*apipb.ClusterShowResponse, error) {
+	response, err := c.show.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Instances calls dominion.v1.ClusterService.Instances.
-func (c *clusterServiceClient) Instances(ctx context.Context, req *connect.Request[apipb.ClusterInstancesRequest]) (*connect.Response[apipb.ClusterInstancesResponse], error) {
-	return c.instances.CallUnary(ctx, req)
+func (c *clusterServiceClient) Instances(ctx context.Context, req *apipb.ClusterInstancesRequest) (*apipb.ClusterInstancesResponse, error) {
+	response, err := c.instances.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetMaster calls dominion.v1.ClusterService.SetMaster.
-func (c *clusterServiceClient) SetMaster(ctx context.Context, req *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.setMaster.CallUnary(ctx, req)
+func (c *clusterServiceClient) SetMaster(ctx context.Context, req *apipb.ClusterSetMasterRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.setMaster.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetCandidates calls dominion.v1.ClusterService.SetCandidates.
-func (c *clusterServiceClient) SetCandidates(ctx context.Context, req *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.setCandidates.CallUnary(ctx, req)
+func (c *clusterServiceClient) SetCandidates(ctx context.Context, req *apipb.ClusterSetCandidatesRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.setCandidates.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetNode calls dominion.v1.ClusterService.SetNode.
-func (c *clusterServiceClient) SetNode(ctx context.Context, req *connect.Request[apipb.ClusterSetNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.setNode.CallUnary(ctx, req)
+func (c *clusterServiceClient) SetNode(ctx context.Context, req *apipb.ClusterSetNodeRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.setNode.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RemoveNode calls dominion.v1.ClusterService.RemoveNode.
-func (c *clusterServiceClient) RemoveNode(ctx context.Context, req *connect.Request[apipb.ClusterRemoveNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.removeNode.CallUnary(ctx, req)
+func (c *clusterServiceClient) RemoveNode(ctx context.Context, req *apipb.ClusterRemoveNodeRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.removeNode.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AddInstance calls dominion.v1.ClusterService.AddInstance.
-func (c *clusterServiceClient) AddInstance(ctx context.Context, req *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.addInstance.CallUnary(ctx, req)
+func (c *clusterServiceClient) AddInstance(ctx context.Context, req *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.addInstance.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetInstance calls dominion.v1.ClusterService.SetInstance.
-func (c *clusterServiceClient) SetInstance(ctx context.Context, req *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.setInstance.CallUnary(ctx, req)
+func (c *clusterServiceClient) SetInstance(ctx context.Context, req *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.setInstance.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RemoveInstance calls dominion.v1.ClusterService.RemoveInstance.
-func (c *clusterServiceClient) RemoveInstance(ctx context.Context, req *connect.Request[apipb.ClusterRemoveInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.removeInstance.CallUnary(ctx, req)
+func (c *clusterServiceClient) RemoveInstance(ctx context.Context, req *apipb.ClusterRemoveInstanceRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.removeInstance.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Import calls dominion.v1.ClusterService.Import.
-func (c *clusterServiceClient) Import(ctx context.Context, req *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c._import.CallUnary(ctx, req)
+func (c *clusterServiceClient) Import(ctx context.Context, req *apipb.ClusterImportRequest) (*apipb.ClusterChanged, error) {
+	response, err := c._import.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Export calls dominion.v1.ClusterService.Export.
-func (c *clusterServiceClient) Export(ctx context.Context, req *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error) {
-	return c.export.CallUnary(ctx, req)
+func (c *clusterServiceClient) Export(ctx context.Context, req *apipb.ClusterExportRequest) (*apipb.ClusterExportResponse, error) {
+	response, err := c.export.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ShowKey calls dominion.v1.ClusterService.ShowKey.
-func (c *clusterServiceClient) ShowKey(ctx context.Context, req *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error) {
-	return c.showKey.CallUnary(ctx, req)
+func (c *clusterServiceClient) ShowKey(ctx context.Context, req *apipb.ClusterShowKeyRequest) (*apipb.ClusterKeyResponse, error) {
+	response, err := c.showKey.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RotateKey calls dominion.v1.ClusterService.RotateKey.
-func (c *clusterServiceClient) RotateKey(ctx context.Context, req *connect.Request[apipb.ClusterRotateKeyRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return c.rotateKey.CallUnary(ctx, req)
+func (c *clusterServiceClient) RotateKey(ctx context.Context, req *apipb.ClusterRotateKeyRequest) (*apipb.ClusterChanged, error) {
+	response, err := c.rotateKey.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ClusterServiceHandler is an implementation of the dominion.v1.ClusterService service.
 type ClusterServiceHandler interface {
 	// Show returns the cluster's nodes and the state of its candidates.
-	Show(context.Context, *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error)
+	Show(context.Context, *apipb.ClusterShowRequest) (*apipb.ClusterShowResponse, error)
 	// Instances lists the cluster's instances.
-	Instances(context.Context, *connect.Request[apipb.ClusterInstancesRequest]) (*connect.Response[apipb.ClusterInstancesResponse], error)
+	Instances(context.Context, *apipb.ClusterInstancesRequest) (*apipb.ClusterInstancesResponse, error)
 	// SetMaster makes a node the master of the cluster. Like every call of this service that changes the cluster data, it
 	// creates a new version of the data, unless nothing would change.
-	SetMaster(context.Context, *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetMaster(context.Context, *apipb.ClusterSetMasterRequest) (*apipb.ClusterChanged, error)
 	// SetCandidates chooses the machines that answer confd queries.
-	SetCandidates(context.Context, *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetCandidates(context.Context, *apipb.ClusterSetCandidatesRequest) (*apipb.ClusterChanged, error)
 	// SetNode changes the addresses or the role of a node of the cluster.
-	SetNode(context.Context, *connect.Request[apipb.ClusterSetNodeRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetNode(context.Context, *apipb.ClusterSetNodeRequest) (*apipb.ClusterChanged, error)
 	// RemoveNode removes a node from the cluster.
-	RemoveNode(context.Context, *connect.Request[apipb.ClusterRemoveNodeRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	RemoveNode(context.Context, *apipb.ClusterRemoveNodeRequest) (*apipb.ClusterChanged, error)
 	// AddInstance adds an instance to the cluster.
-	AddInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	AddInstance(context.Context, *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error)
 	// SetInstance changes an instance.
-	SetInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	SetInstance(context.Context, *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error)
 	// RemoveInstance removes an instance.
-	RemoveInstance(context.Context, *connect.Request[apipb.ClusterRemoveInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	RemoveInstance(context.Context, *apipb.ClusterRemoveInstanceRequest) (*apipb.ClusterChanged, error)
 	// Import replaces the cluster data with the content of a Ganeti config.data.
-	Import(context.Context, *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	Import(context.Context, *apipb.ClusterImportRequest) (*apipb.ClusterChanged, error)
 	// Export returns the cluster's data in Ganeti's format.
-	Export(context.Context, *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error)
+	Export(context.Context, *apipb.ClusterExportRequest) (*apipb.ClusterExportResponse, error)
 	// ShowKey returns the key of confd.
-	ShowKey(context.Context, *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error)
+	ShowKey(context.Context, *apipb.ClusterShowKeyRequest) (*apipb.ClusterKeyResponse, error)
 	// RotateKey replaces the key of confd.
-	RotateKey(context.Context, *connect.Request[apipb.ClusterRotateKeyRequest]) (*connect.Response[apipb.ClusterChanged], error)
+	RotateKey(context.Context, *apipb.ClusterRotateKeyRequest) (*apipb.ClusterChanged, error)
 }
 
 // NewClusterServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -1061,81 +1165,81 @@ type ClusterServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewClusterServiceHandler(svc ClusterServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	clusterServiceMethods := apipb.File_apipb_api_proto.Services().ByName("ClusterService").Methods()
-	clusterServiceShowHandler := connect.NewUnaryHandler(
+	clusterServiceShowHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceShowProcedure,
 		svc.Show,
 		connect.WithSchema(clusterServiceMethods.ByName("Show")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceInstancesHandler := connect.NewUnaryHandler(
+	clusterServiceInstancesHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceInstancesProcedure,
 		svc.Instances,
 		connect.WithSchema(clusterServiceMethods.ByName("Instances")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceSetMasterHandler := connect.NewUnaryHandler(
+	clusterServiceSetMasterHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceSetMasterProcedure,
 		svc.SetMaster,
 		connect.WithSchema(clusterServiceMethods.ByName("SetMaster")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceSetCandidatesHandler := connect.NewUnaryHandler(
+	clusterServiceSetCandidatesHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceSetCandidatesProcedure,
 		svc.SetCandidates,
 		connect.WithSchema(clusterServiceMethods.ByName("SetCandidates")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceSetNodeHandler := connect.NewUnaryHandler(
+	clusterServiceSetNodeHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceSetNodeProcedure,
 		svc.SetNode,
 		connect.WithSchema(clusterServiceMethods.ByName("SetNode")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceRemoveNodeHandler := connect.NewUnaryHandler(
+	clusterServiceRemoveNodeHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceRemoveNodeProcedure,
 		svc.RemoveNode,
 		connect.WithSchema(clusterServiceMethods.ByName("RemoveNode")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceAddInstanceHandler := connect.NewUnaryHandler(
+	clusterServiceAddInstanceHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceAddInstanceProcedure,
 		svc.AddInstance,
 		connect.WithSchema(clusterServiceMethods.ByName("AddInstance")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceSetInstanceHandler := connect.NewUnaryHandler(
+	clusterServiceSetInstanceHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceSetInstanceProcedure,
 		svc.SetInstance,
 		connect.WithSchema(clusterServiceMethods.ByName("SetInstance")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceRemoveInstanceHandler := connect.NewUnaryHandler(
+	clusterServiceRemoveInstanceHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceRemoveInstanceProcedure,
 		svc.RemoveInstance,
 		connect.WithSchema(clusterServiceMethods.ByName("RemoveInstance")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceImportHandler := connect.NewUnaryHandler(
+	clusterServiceImportHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceImportProcedure,
 		svc.Import,
 		connect.WithSchema(clusterServiceMethods.ByName("Import")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceExportHandler := connect.NewUnaryHandler(
+	clusterServiceExportHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceExportProcedure,
 		svc.Export,
 		connect.WithSchema(clusterServiceMethods.ByName("Export")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceShowKeyHandler := connect.NewUnaryHandler(
+	clusterServiceShowKeyHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceShowKeyProcedure,
 		svc.ShowKey,
 		connect.WithSchema(clusterServiceMethods.ByName("ShowKey")),
 		connect.WithHandlerOptions(opts...),
 	)
-	clusterServiceRotateKeyHandler := connect.NewUnaryHandler(
+	clusterServiceRotateKeyHandler := connect.NewUnaryHandlerSimple(
 		ClusterServiceRotateKeyProcedure,
 		svc.RotateKey,
 		connect.WithSchema(clusterServiceMethods.ByName("RotateKey")),
@@ -1178,80 +1282,80 @@ func NewClusterServiceHandler(svc ClusterServiceHandler, opts ...connect.Handler
 // UnimplementedClusterServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedClusterServiceHandler struct{}
 
-func (UnimplementedClusterServiceHandler) Show(context.Context, *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error) {
+func (UnimplementedClusterServiceHandler) Show(context.Context, *apipb.ClusterShowRequest) (*apipb.ClusterShowResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.Show is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) Instances(context.Context, *connect.Request[apipb.ClusterInstancesRequest]) (*connect.Response[apipb.ClusterInstancesResponse], error) {
+func (UnimplementedClusterServiceHandler) Instances(context.Context, *apipb.ClusterInstancesRequest) (*apipb.ClusterInstancesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.Instances is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) SetMaster(context.Context, *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) SetMaster(context.Context, *apipb.ClusterSetMasterRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.SetMaster is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) SetCandidates(context.Context, *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) SetCandidates(context.Context, *apipb.ClusterSetCandidatesRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.SetCandidates is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) SetNode(context.Context, *connect.Request[apipb.ClusterSetNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) SetNode(context.Context, *apipb.ClusterSetNodeRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.SetNode is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) RemoveNode(context.Context, *connect.Request[apipb.ClusterRemoveNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) RemoveNode(context.Context, *apipb.ClusterRemoveNodeRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.RemoveNode is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) AddInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) AddInstance(context.Context, *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.AddInstance is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) SetInstance(context.Context, *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) SetInstance(context.Context, *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.SetInstance is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) RemoveInstance(context.Context, *connect.Request[apipb.ClusterRemoveInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) RemoveInstance(context.Context, *apipb.ClusterRemoveInstanceRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.RemoveInstance is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) Import(context.Context, *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) Import(context.Context, *apipb.ClusterImportRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.Import is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) Export(context.Context, *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error) {
+func (UnimplementedClusterServiceHandler) Export(context.Context, *apipb.ClusterExportRequest) (*apipb.ClusterExportResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.Export is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) ShowKey(context.Context, *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error) {
+func (UnimplementedClusterServiceHandler) ShowKey(context.Context, *apipb.ClusterShowKeyRequest) (*apipb.ClusterKeyResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.ShowKey is not implemented"))
 }
 
-func (UnimplementedClusterServiceHandler) RotateKey(context.Context, *connect.Request[apipb.ClusterRotateKeyRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (UnimplementedClusterServiceHandler) RotateKey(context.Context, *apipb.ClusterRotateKeyRequest) (*apipb.ClusterChanged, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ClusterService.RotateKey is not implemented"))
 }
 
 // AdminServiceClient is a client for the dominion.v1.AdminService service.
 type AdminServiceClient interface {
 	// Certs lists certificates, or the pending certificate requests.
-	Certs(context.Context, *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error)
+	Certs(context.Context, *apipb.CertsRequest) (*apipb.CertsResponse, error)
 	// SignCert signs the pending certificate request of a machine, an operator or an overlord.
-	SignCert(context.Context, *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error)
+	SignCert(context.Context, *apipb.SignCertRequest) (*apipb.SignCertResponse, error)
 	// RejectCert rejects a pending certificate request.
-	RejectCert(context.Context, *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error)
+	RejectCert(context.Context, *apipb.RejectCertRequest) (*apipb.RejectCertResponse, error)
 	// RevokeCert revokes all certificates of a name, or locks out one key.
-	RevokeCert(context.Context, *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error)
+	RevokeCert(context.Context, *apipb.RevokeCertRequest) (*apipb.RevokeCertResponse, error)
 	// CreateToken makes a token for enrolment.
-	CreateToken(context.Context, *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error)
+	CreateToken(context.Context, *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error)
 	// Tokens lists the tokens, without their secrets.
-	Tokens(context.Context, *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error)
+	Tokens(context.Context, *apipb.TokensRequest) (*apipb.TokensResponse, error)
 	// RevokeToken revokes a token.
-	RevokeToken(context.Context, *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error)
+	RevokeToken(context.Context, *apipb.RevokeTokenRequest) (*apipb.RevokeTokenResponse, error)
 	// AddOperator makes an enrolment token for an operator.
-	AddOperator(context.Context, *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error)
+	AddOperator(context.Context, *apipb.AddOperatorRequest) (*apipb.AddOperatorResponse, error)
 	// Operators lists the operators.
-	Operators(context.Context, *connect.Request[apipb.OperatorsRequest]) (*connect.Response[apipb.OperatorsResponse], error)
+	Operators(context.Context, *apipb.OperatorsRequest) (*apipb.OperatorsResponse, error)
 	// RenewOperator gives a connected operator a fresh certificate for a new CSR.
-	RenewOperator(context.Context, *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error)
+	RenewOperator(context.Context, *apipb.RenewOperatorRequest) (*apipb.RenewOperatorResponse, error)
 }
 
 // NewAdminServiceClient constructs a client for the dominion.v1.AdminService service. By default,
@@ -1346,77 +1450,117 @@ type adminServiceClient struct {
 }
 
 // Certs calls dominion.v1.AdminService.Certs.
-func (c *adminServiceClient) Certs(ctx context.Context, req *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error) {
-	return c.certs.CallUnary(ctx, req)
+func (c *adminServiceClient) Certs(ctx context.Context, req *apipb.CertsRequest) (*apipb.CertsResponse, error) {
+	response, err := c.certs.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SignCert calls dominion.v1.AdminService.SignCert.
-func (c *adminServiceClient) SignCert(ctx context.Context, req *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error) {
-	return c.signCert.CallUnary(ctx, req)
+func (c *adminServiceClient) SignCert(ctx context.Context, req *apipb.SignCertRequest) (*apipb.SignCertResponse, error) {
+	response, err := c.signCert.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RejectCert calls dominion.v1.AdminService.RejectCert.
-func (c *adminServiceClient) RejectCert(ctx context.Context, req *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error) {
-	return c.rejectCert.CallUnary(ctx, req)
+func (c *adminServiceClient) RejectCert(ctx context.Context, req *apipb.RejectCertRequest) (*apipb.RejectCertResponse, error) {
+	response, err := c.rejectCert.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RevokeCert calls dominion.v1.AdminService.RevokeCert.
-func (c *adminServiceClient) RevokeCert(ctx context.Context, req *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error) {
-	return c.revokeCert.CallUnary(ctx, req)
+func (c *adminServiceClient) RevokeCert(ctx context.Context, req *apipb.RevokeCertRequest) (*apipb.RevokeCertResponse, error) {
+	response, err := c.revokeCert.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // CreateToken calls dominion.v1.AdminService.CreateToken.
-func (c *adminServiceClient) CreateToken(ctx context.Context, req *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error) {
-	return c.createToken.CallUnary(ctx, req)
+func (c *adminServiceClient) CreateToken(ctx context.Context, req *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error) {
+	response, err := c.createToken.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Tokens calls dominion.v1.AdminService.Tokens.
-func (c *adminServiceClient) Tokens(ctx context.Context, req *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error) {
-	return c.tokens.CallUnary(ctx, req)
+func (c *adminServiceClient) Tokens(ctx context.Context, req *apipb.TokensRequest) (*apipb.TokensResponse, error) {
+	response, err := c.tokens.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RevokeToken calls dominion.v1.AdminService.RevokeToken.
-func (c *adminServiceClient) RevokeToken(ctx context.Context, req *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error) {
-	return c.revokeToken.CallUnary(ctx, req)
+func (c *adminServiceClient) RevokeToken(ctx context.Context, req *apipb.RevokeTokenRequest) (*apipb.RevokeTokenResponse, error) {
+	response, err := c.revokeToken.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AddOperator calls dominion.v1.AdminService.AddOperator.
-func (c *adminServiceClient) AddOperator(ctx context.Context, req *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error) {
-	return c.addOperator.CallUnary(ctx, req)
+func (c *adminServiceClient) AddOperator(ctx context.Context, req *apipb.AddOperatorRequest) (*apipb.AddOperatorResponse, error) {
+	response, err := c.addOperator.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Operators calls dominion.v1.AdminService.Operators.
-func (c *adminServiceClient) Operators(ctx context.Context, req *connect.Request[apipb.OperatorsRequest]) (*connect.Response[apipb.OperatorsResponse], error) {
-	return c.operators.CallUnary(ctx, req)
+func (c *adminServiceClient) Operators(ctx context.Context, req *apipb.OperatorsRequest) (*apipb.OperatorsResponse, error) {
+	response, err := c.operators.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RenewOperator calls dominion.v1.AdminService.RenewOperator.
-func (c *adminServiceClient) RenewOperator(ctx context.Context, req *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error) {
-	return c.renewOperator.CallUnary(ctx, req)
+func (c *adminServiceClient) RenewOperator(ctx context.Context, req *apipb.RenewOperatorRequest) (*apipb.RenewOperatorResponse, error) {
+	response, err := c.renewOperator.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AdminServiceHandler is an implementation of the dominion.v1.AdminService service.
 type AdminServiceHandler interface {
 	// Certs lists certificates, or the pending certificate requests.
-	Certs(context.Context, *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error)
+	Certs(context.Context, *apipb.CertsRequest) (*apipb.CertsResponse, error)
 	// SignCert signs the pending certificate request of a machine, an operator or an overlord.
-	SignCert(context.Context, *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error)
+	SignCert(context.Context, *apipb.SignCertRequest) (*apipb.SignCertResponse, error)
 	// RejectCert rejects a pending certificate request.
-	RejectCert(context.Context, *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error)
+	RejectCert(context.Context, *apipb.RejectCertRequest) (*apipb.RejectCertResponse, error)
 	// RevokeCert revokes all certificates of a name, or locks out one key.
-	RevokeCert(context.Context, *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error)
+	RevokeCert(context.Context, *apipb.RevokeCertRequest) (*apipb.RevokeCertResponse, error)
 	// CreateToken makes a token for enrolment.
-	CreateToken(context.Context, *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error)
+	CreateToken(context.Context, *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error)
 	// Tokens lists the tokens, without their secrets.
-	Tokens(context.Context, *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error)
+	Tokens(context.Context, *apipb.TokensRequest) (*apipb.TokensResponse, error)
 	// RevokeToken revokes a token.
-	RevokeToken(context.Context, *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error)
+	RevokeToken(context.Context, *apipb.RevokeTokenRequest) (*apipb.RevokeTokenResponse, error)
 	// AddOperator makes an enrolment token for an operator.
-	AddOperator(context.Context, *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error)
+	AddOperator(context.Context, *apipb.AddOperatorRequest) (*apipb.AddOperatorResponse, error)
 	// Operators lists the operators.
-	Operators(context.Context, *connect.Request[apipb.OperatorsRequest]) (*connect.Response[apipb.OperatorsResponse], error)
+	Operators(context.Context, *apipb.OperatorsRequest) (*apipb.OperatorsResponse, error)
 	// RenewOperator gives a connected operator a fresh certificate for a new CSR.
-	RenewOperator(context.Context, *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error)
+	RenewOperator(context.Context, *apipb.RenewOperatorRequest) (*apipb.RenewOperatorResponse, error)
 }
 
 // NewAdminServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -1426,64 +1570,64 @@ type AdminServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	adminServiceMethods := apipb.File_apipb_api_proto.Services().ByName("AdminService").Methods()
-	adminServiceCertsHandler := connect.NewUnaryHandler(
+	adminServiceCertsHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceCertsProcedure,
 		svc.Certs,
 		connect.WithSchema(adminServiceMethods.ByName("Certs")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceSignCertHandler := connect.NewUnaryHandler(
+	adminServiceSignCertHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceSignCertProcedure,
 		svc.SignCert,
 		connect.WithSchema(adminServiceMethods.ByName("SignCert")),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceRejectCertHandler := connect.NewUnaryHandler(
+	adminServiceRejectCertHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceRejectCertProcedure,
 		svc.RejectCert,
 		connect.WithSchema(adminServiceMethods.ByName("RejectCert")),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceRevokeCertHandler := connect.NewUnaryHandler(
+	adminServiceRevokeCertHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceRevokeCertProcedure,
 		svc.RevokeCert,
 		connect.WithSchema(adminServiceMethods.ByName("RevokeCert")),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceCreateTokenHandler := connect.NewUnaryHandler(
+	adminServiceCreateTokenHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceCreateTokenProcedure,
 		svc.CreateToken,
 		connect.WithSchema(adminServiceMethods.ByName("CreateToken")),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceTokensHandler := connect.NewUnaryHandler(
+	adminServiceTokensHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceTokensProcedure,
 		svc.Tokens,
 		connect.WithSchema(adminServiceMethods.ByName("Tokens")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceRevokeTokenHandler := connect.NewUnaryHandler(
+	adminServiceRevokeTokenHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceRevokeTokenProcedure,
 		svc.RevokeToken,
 		connect.WithSchema(adminServiceMethods.ByName("RevokeToken")),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceAddOperatorHandler := connect.NewUnaryHandler(
+	adminServiceAddOperatorHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceAddOperatorProcedure,
 		svc.AddOperator,
 		connect.WithSchema(adminServiceMethods.ByName("AddOperator")),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceOperatorsHandler := connect.NewUnaryHandler(
+	adminServiceOperatorsHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceOperatorsProcedure,
 		svc.Operators,
 		connect.WithSchema(adminServiceMethods.ByName("Operators")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	adminServiceRenewOperatorHandler := connect.NewUnaryHandler(
+	adminServiceRenewOperatorHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceRenewOperatorProcedure,
 		svc.RenewOperator,
 		connect.WithSchema(adminServiceMethods.ByName("RenewOperator")),
@@ -1520,43 +1664,43 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedAdminServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedAdminServiceHandler struct{}
 
-func (UnimplementedAdminServiceHandler) Certs(context.Context, *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error) {
+func (UnimplementedAdminServiceHandler) Certs(context.Context, *apipb.CertsRequest) (*apipb.CertsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.Certs is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) SignCert(context.Context, *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error) {
+func (UnimplementedAdminServiceHandler) SignCert(context.Context, *apipb.SignCertRequest) (*apipb.SignCertResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.SignCert is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) RejectCert(context.Context, *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error) {
+func (UnimplementedAdminServiceHandler) RejectCert(context.Context, *apipb.RejectCertRequest) (*apipb.RejectCertResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.RejectCert is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) RevokeCert(context.Context, *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error) {
+func (UnimplementedAdminServiceHandler) RevokeCert(context.Context, *apipb.RevokeCertRequest) (*apipb.RevokeCertResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.RevokeCert is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) CreateToken(context.Context, *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error) {
+func (UnimplementedAdminServiceHandler) CreateToken(context.Context, *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.CreateToken is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) Tokens(context.Context, *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error) {
+func (UnimplementedAdminServiceHandler) Tokens(context.Context, *apipb.TokensRequest) (*apipb.TokensResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.Tokens is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) RevokeToken(context.Context, *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error) {
+func (UnimplementedAdminServiceHandler) RevokeToken(context.Context, *apipb.RevokeTokenRequest) (*apipb.RevokeTokenResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.RevokeToken is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) AddOperator(context.Context, *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error) {
+func (UnimplementedAdminServiceHandler) AddOperator(context.Context, *apipb.AddOperatorRequest) (*apipb.AddOperatorResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.AddOperator is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) Operators(context.Context, *connect.Request[apipb.OperatorsRequest]) (*connect.Response[apipb.OperatorsResponse], error) {
+func (UnimplementedAdminServiceHandler) Operators(context.Context, *apipb.OperatorsRequest) (*apipb.OperatorsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.Operators is not implemented"))
 }
 
-func (UnimplementedAdminServiceHandler) RenewOperator(context.Context, *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error) {
+func (UnimplementedAdminServiceHandler) RenewOperator(context.Context, *apipb.RenewOperatorRequest) (*apipb.RenewOperatorResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AdminService.RenewOperator is not implemented"))
 }
 
@@ -1564,14 +1708,14 @@ func (UnimplementedAdminServiceHandler) RenewOperator(context.Context, *connect.
 type AuditServiceClient interface {
 	// List streams the audit records that match the request. While no record matches, it sends a heartbeat every few
 	// seconds: an empty AuditRecord, without leaf_hash.
-	List(context.Context, *connect.Request[apipb.AuditListRequest]) (*connect.ServerStreamForClient[apipb.AuditRecord], error)
+	List(context.Context, *apipb.AuditListRequest) (*connect.ServerStreamForClient[apipb.AuditRecord], error)
 	// Verify checks every record, stored result and checkpoint.
-	Verify(context.Context, *connect.Request[apipb.AuditVerifyRequest]) (*connect.ServerStreamForClient[apipb.AuditVerifyEvent], error)
+	Verify(context.Context, *apipb.AuditVerifyRequest) (*connect.ServerStreamForClient[apipb.AuditVerifyEvent], error)
 	// Head returns the newest checkpoint of the audit log, with a proof that it continues an older checkpoint.
-	Head(context.Context, *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error)
+	Head(context.Context, *apipb.AuditHeadRequest) (*apipb.AuditHeadResponse, error)
 	// Recover accepts an audit log that was restored from a backup, and records that decision permanently. Only root on
 	// the overlord's host may call it.
-	Recover(context.Context, *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error)
+	Recover(context.Context, *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error)
 }
 
 // NewAuditServiceClient constructs a client for the dominion.v1.AuditService service. By default,
@@ -1624,37 +1768,45 @@ type auditServiceClient struct {
 }
 
 // List calls dominion.v1.AuditService.List.
-func (c *auditServiceClient) List(ctx context.Context, req *connect.Request[apipb.AuditListRequest]) (*connect.ServerStreamForClient[apipb.AuditRecord], error) {
-	return c.list.CallServerStream(ctx, req)
+func (c *auditServiceClient) List(ctx context.Context, req *apipb.AuditListRequest) (*connect.ServerStreamForClient[apipb.AuditRecord], error) {
+	return c.list.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Verify calls dominion.v1.AuditService.Verify.
-func (c *auditServiceClient) Verify(ctx context.Context, req *connect.Request[apipb.AuditVerifyRequest]) (*connect.ServerStreamForClient[apipb.AuditVerifyEvent], error) {
-	return c.verify.CallServerStream(ctx, req)
+func (c *auditServiceClient) Verify(ctx context.Context, req *apipb.AuditVerifyRequest) (*connect.ServerStreamForClient[apipb.AuditVerifyEvent], error) {
+	return c.verify.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Head calls dominion.v1.AuditService.Head.
-func (c *auditServiceClient) Head(ctx context.Context, req *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error) {
-	return c.head.CallUnary(ctx, req)
+func (c *auditServiceClient) Head(ctx context.Context, req *apipb.AuditHeadRequest) (*apipb.AuditHeadResponse, error) {
+	response, err := c.head.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Recover calls dominion.v1.AuditService.Recover.
-func (c *auditServiceClient) Recover(ctx context.Context, req *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
-	return c.recover.CallUnary(ctx, req)
+func (c *auditServiceClient) Recover(ctx context.Context, req *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error) {
+	response, err := c.recover.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AuditServiceHandler is an implementation of the dominion.v1.AuditService service.
 type AuditServiceHandler interface {
 	// List streams the audit records that match the request. While no record matches, it sends a heartbeat every few
 	// seconds: an empty AuditRecord, without leaf_hash.
-	List(context.Context, *connect.Request[apipb.AuditListRequest], *connect.ServerStream[apipb.AuditRecord]) error
+	List(context.Context, *apipb.AuditListRequest, *connect.ServerStream[apipb.AuditRecord]) error
 	// Verify checks every record, stored result and checkpoint.
-	Verify(context.Context, *connect.Request[apipb.AuditVerifyRequest], *connect.ServerStream[apipb.AuditVerifyEvent]) error
+	Verify(context.Context, *apipb.AuditVerifyRequest, *connect.ServerStream[apipb.AuditVerifyEvent]) error
 	// Head returns the newest checkpoint of the audit log, with a proof that it continues an older checkpoint.
-	Head(context.Context, *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error)
+	Head(context.Context, *apipb.AuditHeadRequest) (*apipb.AuditHeadResponse, error)
 	// Recover accepts an audit log that was restored from a backup, and records that decision permanently. Only root on
 	// the overlord's host may call it.
-	Recover(context.Context, *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error)
+	Recover(context.Context, *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error)
 }
 
 // NewAuditServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -1664,28 +1816,28 @@ type AuditServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewAuditServiceHandler(svc AuditServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	auditServiceMethods := apipb.File_apipb_api_proto.Services().ByName("AuditService").Methods()
-	auditServiceListHandler := connect.NewServerStreamHandler(
+	auditServiceListHandler := connect.NewServerStreamHandlerSimple(
 		AuditServiceListProcedure,
 		svc.List,
 		connect.WithSchema(auditServiceMethods.ByName("List")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	auditServiceVerifyHandler := connect.NewServerStreamHandler(
+	auditServiceVerifyHandler := connect.NewServerStreamHandlerSimple(
 		AuditServiceVerifyProcedure,
 		svc.Verify,
 		connect.WithSchema(auditServiceMethods.ByName("Verify")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	auditServiceHeadHandler := connect.NewUnaryHandler(
+	auditServiceHeadHandler := connect.NewUnaryHandlerSimple(
 		AuditServiceHeadProcedure,
 		svc.Head,
 		connect.WithSchema(auditServiceMethods.ByName("Head")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	auditServiceRecoverHandler := connect.NewUnaryHandler(
+	auditServiceRecoverHandler := connect.NewUnaryHandlerSimple(
 		AuditServiceRecoverProcedure,
 		svc.Recover,
 		connect.WithSchema(auditServiceMethods.ByName("Recover")),
@@ -1710,29 +1862,29 @@ func NewAuditServiceHandler(svc AuditServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedAuditServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedAuditServiceHandler struct{}
 
-func (UnimplementedAuditServiceHandler) List(context.Context, *connect.Request[apipb.AuditListRequest], *connect.ServerStream[apipb.AuditRecord]) error {
+func (UnimplementedAuditServiceHandler) List(context.Context, *apipb.AuditListRequest, *connect.ServerStream[apipb.AuditRecord]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AuditService.List is not implemented"))
 }
 
-func (UnimplementedAuditServiceHandler) Verify(context.Context, *connect.Request[apipb.AuditVerifyRequest], *connect.ServerStream[apipb.AuditVerifyEvent]) error {
+func (UnimplementedAuditServiceHandler) Verify(context.Context, *apipb.AuditVerifyRequest, *connect.ServerStream[apipb.AuditVerifyEvent]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AuditService.Verify is not implemented"))
 }
 
-func (UnimplementedAuditServiceHandler) Head(context.Context, *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error) {
+func (UnimplementedAuditServiceHandler) Head(context.Context, *apipb.AuditHeadRequest) (*apipb.AuditHeadResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AuditService.Head is not implemented"))
 }
 
-func (UnimplementedAuditServiceHandler) Recover(context.Context, *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
+func (UnimplementedAuditServiceHandler) Recover(context.Context, *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AuditService.Recover is not implemented"))
 }
 
 // HistoryServiceClient is a client for the dominion.v1.HistoryService service.
 type HistoryServiceClient interface {
 	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
-	LateResults(context.Context, *connect.Request[apipb.LateResultsRequest]) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
+	LateResults(context.Context, *apipb.LateResultsRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
 	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
 	// log records the redaction.
-	Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error)
+	Redact(context.Context, *apipb.RedactRequest) (*apipb.RedactResponse, error)
 }
 
 // NewHistoryServiceClient constructs a client for the dominion.v1.HistoryService service. By
@@ -1768,22 +1920,26 @@ type historyServiceClient struct {
 }
 
 // LateResults calls dominion.v1.HistoryService.LateResults.
-func (c *historyServiceClient) LateResults(ctx context.Context, req *connect.Request[apipb.LateResultsRequest]) (*connect.ServerStreamForClient[apipb.ResultGroup], error) {
-	return c.lateResults.CallServerStream(ctx, req)
+func (c *historyServiceClient) LateResults(ctx context.Context, req *apipb.LateResultsRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error) {
+	return c.lateResults.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Redact calls dominion.v1.HistoryService.Redact.
-func (c *historyServiceClient) Redact(ctx context.Context, req *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error) {
-	return c.redact.CallUnary(ctx, req)
+func (c *historyServiceClient) Redact(ctx context.Context, req *apipb.RedactRequest) (*apipb.RedactResponse, error) {
+	response, err := c.redact.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // HistoryServiceHandler is an implementation of the dominion.v1.HistoryService service.
 type HistoryServiceHandler interface {
 	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
-	LateResults(context.Context, *connect.Request[apipb.LateResultsRequest], *connect.ServerStream[apipb.ResultGroup]) error
+	LateResults(context.Context, *apipb.LateResultsRequest, *connect.ServerStream[apipb.ResultGroup]) error
 	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
 	// log records the redaction.
-	Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error)
+	Redact(context.Context, *apipb.RedactRequest) (*apipb.RedactResponse, error)
 }
 
 // NewHistoryServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -1793,13 +1949,13 @@ type HistoryServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewHistoryServiceHandler(svc HistoryServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	historyServiceMethods := apipb.File_apipb_api_proto.Services().ByName("HistoryService").Methods()
-	historyServiceLateResultsHandler := connect.NewServerStreamHandler(
+	historyServiceLateResultsHandler := connect.NewServerStreamHandlerSimple(
 		HistoryServiceLateResultsProcedure,
 		svc.LateResults,
 		connect.WithSchema(historyServiceMethods.ByName("LateResults")),
 		connect.WithHandlerOptions(opts...),
 	)
-	historyServiceRedactHandler := connect.NewUnaryHandler(
+	historyServiceRedactHandler := connect.NewUnaryHandlerSimple(
 		HistoryServiceRedactProcedure,
 		svc.Redact,
 		connect.WithSchema(historyServiceMethods.ByName("Redact")),
@@ -1820,10 +1976,10 @@ func NewHistoryServiceHandler(svc HistoryServiceHandler, opts ...connect.Handler
 // UnimplementedHistoryServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedHistoryServiceHandler struct{}
 
-func (UnimplementedHistoryServiceHandler) LateResults(context.Context, *connect.Request[apipb.LateResultsRequest], *connect.ServerStream[apipb.ResultGroup]) error {
+func (UnimplementedHistoryServiceHandler) LateResults(context.Context, *apipb.LateResultsRequest, *connect.ServerStream[apipb.ResultGroup]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.LateResults is not implemented"))
 }
 
-func (UnimplementedHistoryServiceHandler) Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error) {
+func (UnimplementedHistoryServiceHandler) Redact(context.Context, *apipb.RedactRequest) (*apipb.RedactResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.Redact is not implemented"))
 }

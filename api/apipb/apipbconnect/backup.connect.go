@@ -41,7 +41,7 @@ const (
 // BackupServiceClient is a client for the dominion.v1.BackupService service.
 type BackupServiceClient interface {
 	// RecordBackup records a finished backup in the audit log.
-	RecordBackup(context.Context, *connect.Request[apipb.RecordBackupRequest]) (*connect.Response[apipb.RecordBackupResponse], error)
+	RecordBackup(context.Context, *apipb.RecordBackupRequest) (*apipb.RecordBackupResponse, error)
 }
 
 // NewBackupServiceClient constructs a client for the dominion.v1.BackupService service. By default,
@@ -70,14 +70,18 @@ type backupServiceClient struct {
 }
 
 // RecordBackup calls dominion.v1.BackupService.RecordBackup.
-func (c *backupServiceClient) RecordBackup(ctx context.Context, req *connect.Request[apipb.RecordBackupRequest]) (*connect.Response[apipb.RecordBackupResponse], error) {
-	return c.recordBackup.CallUnary(ctx, req)
+func (c *backupServiceClient) RecordBackup(ctx context.Context, req *apipb.RecordBackupRequest) (*apipb.RecordBackupResponse, error) {
+	response, err := c.recordBackup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // BackupServiceHandler is an implementation of the dominion.v1.BackupService service.
 type BackupServiceHandler interface {
 	// RecordBackup records a finished backup in the audit log.
-	RecordBackup(context.Context, *connect.Request[apipb.RecordBackupRequest]) (*connect.Response[apipb.RecordBackupResponse], error)
+	RecordBackup(context.Context, *apipb.RecordBackupRequest) (*apipb.RecordBackupResponse, error)
 }
 
 // NewBackupServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -87,7 +91,7 @@ type BackupServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewBackupServiceHandler(svc BackupServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	backupServiceMethods := apipb.File_apipb_backup_proto.Services().ByName("BackupService").Methods()
-	backupServiceRecordBackupHandler := connect.NewUnaryHandler(
+	backupServiceRecordBackupHandler := connect.NewUnaryHandlerSimple(
 		BackupServiceRecordBackupProcedure,
 		svc.RecordBackup,
 		connect.WithSchema(backupServiceMethods.ByName("RecordBackup")),
@@ -106,6 +110,6 @@ func NewBackupServiceHandler(svc BackupServiceHandler, opts ...connect.HandlerOp
 // UnimplementedBackupServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedBackupServiceHandler struct{}
 
-func (UnimplementedBackupServiceHandler) RecordBackup(context.Context, *connect.Request[apipb.RecordBackupRequest]) (*connect.Response[apipb.RecordBackupResponse], error) {
+func (UnimplementedBackupServiceHandler) RecordBackup(context.Context, *apipb.RecordBackupRequest) (*apipb.RecordBackupResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.BackupService.RecordBackup is not implemented"))
 }

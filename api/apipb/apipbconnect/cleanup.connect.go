@@ -44,10 +44,10 @@ const (
 // CleanupServiceClient is a client for the dominion.v1.CleanupService service.
 type CleanupServiceClient interface {
 	// ListRunningSteps lists the jobs and scheduled runs whose steps may have begun, and have no result yet.
-	ListRunningSteps(context.Context, *connect.Request[apipb.ListRunningStepsRequest]) (*connect.Response[apipb.ListRunningStepsResponse], error)
+	ListRunningSteps(context.Context, *apipb.ListRunningStepsRequest) (*apipb.ListRunningStepsResponse, error)
 	// CloseEvents closes events that stay open until an operator closes them, such as the event about cleanup steps that
 	// did not run. It needs the right overlord.events on each machine.
-	CloseEvents(context.Context, *connect.Request[apipb.CloseEventsRequest]) (*connect.Response[apipb.CloseEventsResponse], error)
+	CloseEvents(context.Context, *apipb.CloseEventsRequest) (*apipb.CloseEventsResponse, error)
 }
 
 // NewCleanupServiceClient constructs a client for the dominion.v1.CleanupService service. By
@@ -84,22 +84,30 @@ type cleanupServiceClient struct {
 }
 
 // ListRunningSteps calls dominion.v1.CleanupService.ListRunningSteps.
-func (c *cleanupServiceClient) ListRunningSteps(ctx context.Context, req *connect.Request[apipb.ListRunningStepsRequest]) (*connect.Response[apipb.ListRunningStepsResponse], error) {
-	return c.listRunningSteps.CallUnary(ctx, req)
+func (c *cleanupServiceClient) ListRunningSteps(ctx context.Context, req *apipb.ListRunningStepsRequest) (*apipb.ListRunningStepsResponse, error) {
+	response, err := c.listRunningSteps.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // CloseEvents calls dominion.v1.CleanupService.CloseEvents.
-func (c *cleanupServiceClient) CloseEvents(ctx context.Context, req *connect.Request[apipb.CloseEventsRequest]) (*connect.Response[apipb.CloseEventsResponse], error) {
-	return c.closeEvents.CallUnary(ctx, req)
+func (c *cleanupServiceClient) CloseEvents(ctx context.Context, req *apipb.CloseEventsRequest) (*apipb.CloseEventsResponse, error) {
+	response, err := c.closeEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // CleanupServiceHandler is an implementation of the dominion.v1.CleanupService service.
 type CleanupServiceHandler interface {
 	// ListRunningSteps lists the jobs and scheduled runs whose steps may have begun, and have no result yet.
-	ListRunningSteps(context.Context, *connect.Request[apipb.ListRunningStepsRequest]) (*connect.Response[apipb.ListRunningStepsResponse], error)
+	ListRunningSteps(context.Context, *apipb.ListRunningStepsRequest) (*apipb.ListRunningStepsResponse, error)
 	// CloseEvents closes events that stay open until an operator closes them, such as the event about cleanup steps that
 	// did not run. It needs the right overlord.events on each machine.
-	CloseEvents(context.Context, *connect.Request[apipb.CloseEventsRequest]) (*connect.Response[apipb.CloseEventsResponse], error)
+	CloseEvents(context.Context, *apipb.CloseEventsRequest) (*apipb.CloseEventsResponse, error)
 }
 
 // NewCleanupServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -109,14 +117,14 @@ type CleanupServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewCleanupServiceHandler(svc CleanupServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	cleanupServiceMethods := apipb.File_apipb_cleanup_proto.Services().ByName("CleanupService").Methods()
-	cleanupServiceListRunningStepsHandler := connect.NewUnaryHandler(
+	cleanupServiceListRunningStepsHandler := connect.NewUnaryHandlerSimple(
 		CleanupServiceListRunningStepsProcedure,
 		svc.ListRunningSteps,
 		connect.WithSchema(cleanupServiceMethods.ByName("ListRunningSteps")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	cleanupServiceCloseEventsHandler := connect.NewUnaryHandler(
+	cleanupServiceCloseEventsHandler := connect.NewUnaryHandlerSimple(
 		CleanupServiceCloseEventsProcedure,
 		svc.CloseEvents,
 		connect.WithSchema(cleanupServiceMethods.ByName("CloseEvents")),
@@ -137,10 +145,10 @@ func NewCleanupServiceHandler(svc CleanupServiceHandler, opts ...connect.Handler
 // UnimplementedCleanupServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedCleanupServiceHandler struct{}
 
-func (UnimplementedCleanupServiceHandler) ListRunningSteps(context.Context, *connect.Request[apipb.ListRunningStepsRequest]) (*connect.Response[apipb.ListRunningStepsResponse], error) {
+func (UnimplementedCleanupServiceHandler) ListRunningSteps(context.Context, *apipb.ListRunningStepsRequest) (*apipb.ListRunningStepsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.CleanupService.ListRunningSteps is not implemented"))
 }
 
-func (UnimplementedCleanupServiceHandler) CloseEvents(context.Context, *connect.Request[apipb.CloseEventsRequest]) (*connect.Response[apipb.CloseEventsResponse], error) {
+func (UnimplementedCleanupServiceHandler) CloseEvents(context.Context, *apipb.CloseEventsRequest) (*apipb.CloseEventsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.CleanupService.CloseEvents is not implemented"))
 }

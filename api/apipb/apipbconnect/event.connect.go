@@ -49,7 +49,7 @@ const (
 type EventServiceClient interface {
 	// Events streams past events, the oldest first. With follow, it then streams new events. When there is nothing to
 	// send, it sends an empty message every few seconds as a heartbeat.
-	Events(context.Context, *connect.Request[apipb.EventsRequest]) (*connect.ServerStreamForClient[apipb.EventsResponse], error)
+	Events(context.Context, *apipb.EventsRequest) (*connect.ServerStreamForClient[apipb.EventsResponse], error)
 }
 
 // NewEventServiceClient constructs a client for the dominion.v1.EventService service. By default,
@@ -79,15 +79,15 @@ type eventServiceClient struct {
 }
 
 // Events calls dominion.v1.EventService.Events.
-func (c *eventServiceClient) Events(ctx context.Context, req *connect.Request[apipb.EventsRequest]) (*connect.ServerStreamForClient[apipb.EventsResponse], error) {
-	return c.events.CallServerStream(ctx, req)
+func (c *eventServiceClient) Events(ctx context.Context, req *apipb.EventsRequest) (*connect.ServerStreamForClient[apipb.EventsResponse], error) {
+	return c.events.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // EventServiceHandler is an implementation of the dominion.v1.EventService service.
 type EventServiceHandler interface {
 	// Events streams past events, the oldest first. With follow, it then streams new events. When there is nothing to
 	// send, it sends an empty message every few seconds as a heartbeat.
-	Events(context.Context, *connect.Request[apipb.EventsRequest], *connect.ServerStream[apipb.EventsResponse]) error
+	Events(context.Context, *apipb.EventsRequest, *connect.ServerStream[apipb.EventsResponse]) error
 }
 
 // NewEventServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -97,7 +97,7 @@ type EventServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewEventServiceHandler(svc EventServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	eventServiceMethods := apipb.File_apipb_event_proto.Services().ByName("EventService").Methods()
-	eventServiceEventsHandler := connect.NewServerStreamHandler(
+	eventServiceEventsHandler := connect.NewServerStreamHandlerSimple(
 		EventServiceEventsProcedure,
 		svc.Events,
 		connect.WithSchema(eventServiceMethods.ByName("Events")),
@@ -117,17 +117,17 @@ func NewEventServiceHandler(svc EventServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedEventServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedEventServiceHandler struct{}
 
-func (UnimplementedEventServiceHandler) Events(context.Context, *connect.Request[apipb.EventsRequest], *connect.ServerStream[apipb.EventsResponse]) error {
+func (UnimplementedEventServiceHandler) Events(context.Context, *apipb.EventsRequest, *connect.ServerStream[apipb.EventsResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.EventService.Events is not implemented"))
 }
 
 // RuleServiceClient is a client for the dominion.v1.RuleService service.
 type RuleServiceClient interface {
 	// Rules lists the shared rules.
-	Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error)
+	Rules(context.Context, *apipb.RulesRequest) (*apipb.RulesResponse, error)
 	// SetRules replaces the rules of a group. The signed document must name the serial number of the rules that it
 	// replaces.
-	SetRules(context.Context, *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error)
+	SetRules(context.Context, *apipb.SignedRules) (*apipb.SetRulesResponse, error)
 }
 
 // NewRuleServiceClient constructs a client for the dominion.v1.RuleService service. By default, it
@@ -164,22 +164,30 @@ type ruleServiceClient struct {
 }
 
 // Rules calls dominion.v1.RuleService.Rules.
-func (c *ruleServiceClient) Rules(ctx context.Context, req *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error) {
-	return c.rules.CallUnary(ctx, req)
+func (c *ruleServiceClient) Rules(ctx context.Context, req *apipb.RulesRequest) (*apipb.RulesResponse, error) {
+	response, err := c.rules.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetRules calls dominion.v1.RuleService.SetRules.
-func (c *ruleServiceClient) SetRules(ctx context.Context, req *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error) {
-	return c.setRules.CallUnary(ctx, req)
+func (c *ruleServiceClient) SetRules(ctx context.Context, req *apipb.SignedRules) (*apipb.SetRulesResponse, error) {
+	response, err := c.setRules.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RuleServiceHandler is an implementation of the dominion.v1.RuleService service.
 type RuleServiceHandler interface {
 	// Rules lists the shared rules.
-	Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error)
+	Rules(context.Context, *apipb.RulesRequest) (*apipb.RulesResponse, error)
 	// SetRules replaces the rules of a group. The signed document must name the serial number of the rules that it
 	// replaces.
-	SetRules(context.Context, *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error)
+	SetRules(context.Context, *apipb.SignedRules) (*apipb.SetRulesResponse, error)
 }
 
 // NewRuleServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -189,14 +197,14 @@ type RuleServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewRuleServiceHandler(svc RuleServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	ruleServiceMethods := apipb.File_apipb_event_proto.Services().ByName("RuleService").Methods()
-	ruleServiceRulesHandler := connect.NewUnaryHandler(
+	ruleServiceRulesHandler := connect.NewUnaryHandlerSimple(
 		RuleServiceRulesProcedure,
 		svc.Rules,
 		connect.WithSchema(ruleServiceMethods.ByName("Rules")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	ruleServiceSetRulesHandler := connect.NewUnaryHandler(
+	ruleServiceSetRulesHandler := connect.NewUnaryHandlerSimple(
 		RuleServiceSetRulesProcedure,
 		svc.SetRules,
 		connect.WithSchema(ruleServiceMethods.ByName("SetRules")),
@@ -217,10 +225,10 @@ func NewRuleServiceHandler(svc RuleServiceHandler, opts ...connect.HandlerOption
 // UnimplementedRuleServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedRuleServiceHandler struct{}
 
-func (UnimplementedRuleServiceHandler) Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error) {
+func (UnimplementedRuleServiceHandler) Rules(context.Context, *apipb.RulesRequest) (*apipb.RulesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RuleService.Rules is not implemented"))
 }
 
-func (UnimplementedRuleServiceHandler) SetRules(context.Context, *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error) {
+func (UnimplementedRuleServiceHandler) SetRules(context.Context, *apipb.SignedRules) (*apipb.SetRulesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RuleService.SetRules is not implemented"))
 }

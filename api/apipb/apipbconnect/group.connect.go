@@ -40,7 +40,7 @@ const (
 // GroupServiceClient is a client for the dominion.v1.GroupService service.
 type GroupServiceClient interface {
 	// SetGroups is like FleetService.SetGroup, for several static groups. It changes all of them or none.
-	SetGroups(context.Context, *connect.Request[apipb.SetGroupsRequest]) (*connect.Response[apipb.SetGroupsResponse], error)
+	SetGroups(context.Context, *apipb.SetGroupsRequest) (*apipb.SetGroupsResponse, error)
 }
 
 // NewGroupServiceClient constructs a client for the dominion.v1.GroupService service. By default,
@@ -69,14 +69,18 @@ type groupServiceClient struct {
 }
 
 // SetGroups calls dominion.v1.GroupService.SetGroups.
-func (c *groupServiceClient) SetGroups(ctx context.Context, req *connect.Request[apipb.SetGroupsRequest]) (*connect.Response[apipb.SetGroupsResponse], error) {
-	return c.setGroups.CallUnary(ctx, req)
+func (c *groupServiceClient) SetGroups(ctx context.Context, req *apipb.SetGroupsRequest) (*apipb.SetGroupsResponse, error) {
+	response, err := c.setGroups.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // GroupServiceHandler is an implementation of the dominion.v1.GroupService service.
 type GroupServiceHandler interface {
 	// SetGroups is like FleetService.SetGroup, for several static groups. It changes all of them or none.
-	SetGroups(context.Context, *connect.Request[apipb.SetGroupsRequest]) (*connect.Response[apipb.SetGroupsResponse], error)
+	SetGroups(context.Context, *apipb.SetGroupsRequest) (*apipb.SetGroupsResponse, error)
 }
 
 // NewGroupServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -86,7 +90,7 @@ type GroupServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewGroupServiceHandler(svc GroupServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	groupServiceMethods := apipb.File_apipb_group_proto.Services().ByName("GroupService").Methods()
-	groupServiceSetGroupsHandler := connect.NewUnaryHandler(
+	groupServiceSetGroupsHandler := connect.NewUnaryHandlerSimple(
 		GroupServiceSetGroupsProcedure,
 		svc.SetGroups,
 		connect.WithSchema(groupServiceMethods.ByName("SetGroups")),
@@ -105,6 +109,6 @@ func NewGroupServiceHandler(svc GroupServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedGroupServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedGroupServiceHandler struct{}
 
-func (UnimplementedGroupServiceHandler) SetGroups(context.Context, *connect.Request[apipb.SetGroupsRequest]) (*connect.Response[apipb.SetGroupsResponse], error) {
+func (UnimplementedGroupServiceHandler) SetGroups(context.Context, *apipb.SetGroupsRequest) (*apipb.SetGroupsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.GroupService.SetGroups is not implemented"))
 }

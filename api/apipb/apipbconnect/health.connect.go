@@ -45,10 +45,10 @@ const (
 type HealthServiceClient interface {
 	// ProbeServices asks a machine which of its services are in trouble. It gives no order, and writes no audit record.
 	// The caller needs the right read: facts on the machine.
-	ProbeServices(context.Context, *connect.Request[apipb.ProbeServicesRequest]) (*connect.Response[apipb.ProbeServicesResponse], error)
+	ProbeServices(context.Context, *apipb.ProbeServicesRequest) (*apipb.ProbeServicesResponse, error)
 	// ShowReadRights says what the caller may read of a machine. Lists leave out the rest silently, so an empty list
 	// proves nothing without the right.
-	ShowReadRights(context.Context, *connect.Request[apipb.ShowReadRightsRequest]) (*connect.Response[apipb.ShowReadRightsResponse], error)
+	ShowReadRights(context.Context, *apipb.ShowReadRightsRequest) (*apipb.ShowReadRightsResponse, error)
 }
 
 // NewHealthServiceClient constructs a client for the dominion.v1.HealthService service. By default,
@@ -86,23 +86,31 @@ type healthServiceClient struct {
 }
 
 // ProbeServices calls dominion.v1.HealthService.ProbeServices.
-func (c *healthServiceClient) ProbeServices(ctx context.Context, req *connect.Request[apipb.ProbeServicesRequest]) (*connect.Response[apipb.ProbeServicesResponse], error) {
-	return c.probeServices.CallUnary(ctx, req)
+func (c *healthServiceClient) ProbeServices(ctx context.Context, req *apipb.ProbeServicesRequest) (*apipb.ProbeServicesResponse, error) {
+	response, err := c.probeServices.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ShowReadRights calls dominion.v1.HealthService.ShowReadRights.
-func (c *healthServiceClient) ShowReadRights(ctx context.Context, req *connect.Request[apipb.ShowReadRightsRequest]) (*connect.Response[apipb.ShowReadRightsResponse], error) {
-	return c.showReadRights.CallUnary(ctx, req)
+func (c *healthServiceClient) ShowReadRights(ctx context.Context, req *apipb.ShowReadRightsRequest) (*apipb.ShowReadRightsResponse, error) {
+	response, err := c.showReadRights.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // HealthServiceHandler is an implementation of the dominion.v1.HealthService service.
 type HealthServiceHandler interface {
 	// ProbeServices asks a machine which of its services are in trouble. It gives no order, and writes no audit record.
 	// The caller needs the right read: facts on the machine.
-	ProbeServices(context.Context, *connect.Request[apipb.ProbeServicesRequest]) (*connect.Response[apipb.ProbeServicesResponse], error)
+	ProbeServices(context.Context, *apipb.ProbeServicesRequest) (*apipb.ProbeServicesResponse, error)
 	// ShowReadRights says what the caller may read of a machine. Lists leave out the rest silently, so an empty list
 	// proves nothing without the right.
-	ShowReadRights(context.Context, *connect.Request[apipb.ShowReadRightsRequest]) (*connect.Response[apipb.ShowReadRightsResponse], error)
+	ShowReadRights(context.Context, *apipb.ShowReadRightsRequest) (*apipb.ShowReadRightsResponse, error)
 }
 
 // NewHealthServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -112,14 +120,14 @@ type HealthServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewHealthServiceHandler(svc HealthServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	healthServiceMethods := apipb.File_apipb_health_proto.Services().ByName("HealthService").Methods()
-	healthServiceProbeServicesHandler := connect.NewUnaryHandler(
+	healthServiceProbeServicesHandler := connect.NewUnaryHandlerSimple(
 		HealthServiceProbeServicesProcedure,
 		svc.ProbeServices,
 		connect.WithSchema(healthServiceMethods.ByName("ProbeServices")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	healthServiceShowReadRightsHandler := connect.NewUnaryHandler(
+	healthServiceShowReadRightsHandler := connect.NewUnaryHandlerSimple(
 		HealthServiceShowReadRightsProcedure,
 		svc.ShowReadRights,
 		connect.WithSchema(healthServiceMethods.ByName("ShowReadRights")),
@@ -141,10 +149,10 @@ func NewHealthServiceHandler(svc HealthServiceHandler, opts ...connect.HandlerOp
 // UnimplementedHealthServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedHealthServiceHandler struct{}
 
-func (UnimplementedHealthServiceHandler) ProbeServices(context.Context, *connect.Request[apipb.ProbeServicesRequest]) (*connect.Response[apipb.ProbeServicesResponse], error) {
+func (UnimplementedHealthServiceHandler) ProbeServices(context.Context, *apipb.ProbeServicesRequest) (*apipb.ProbeServicesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HealthService.ProbeServices is not implemented"))
 }
 
-func (UnimplementedHealthServiceHandler) ShowReadRights(context.Context, *connect.Request[apipb.ShowReadRightsRequest]) (*connect.Response[apipb.ShowReadRightsResponse], error) {
+func (UnimplementedHealthServiceHandler) ShowReadRights(context.Context, *apipb.ShowReadRightsRequest) (*apipb.ShowReadRightsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HealthService.ShowReadRights is not implemented"))
 }

@@ -45,9 +45,9 @@ const (
 type InventoryServiceClient interface {
 	// Inventory returns the items of one section, such as packages. Each item appears once, with the machines that have
 	// it.
-	Inventory(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
+	Inventory(context.Context, *apipb.InventoryRequest) (*apipb.InventoryResponse, error)
 	// Changes returns the most recent changes of the inventory, in order of time.
-	Changes(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
+	Changes(context.Context, *apipb.InventoryRequest) (*apipb.InventoryResponse, error)
 }
 
 // NewInventoryServiceClient constructs a client for the dominion.v1.InventoryService service. By
@@ -85,22 +85,30 @@ type inventoryServiceClient struct {
 }
 
 // Inventory calls dominion.v1.InventoryService.Inventory.
-func (c *inventoryServiceClient) Inventory(ctx context.Context, req *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error) {
-	return c.inventory.CallUnary(ctx, req)
+func (c *inventoryServiceClient) Inventory(ctx context.Context, req *apipb.InventoryRequest) (*apipb.InventoryResponse, error) {
+	response, err := c.inventory.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Changes calls dominion.v1.InventoryService.Changes.
-func (c *inventoryServiceClient) Changes(ctx context.Context, req *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error) {
-	return c.changes.CallUnary(ctx, req)
+func (c *inventoryServiceClient) Changes(ctx context.Context, req *apipb.InventoryRequest) (*apipb.InventoryResponse, error) {
+	response, err := c.changes.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // InventoryServiceHandler is an implementation of the dominion.v1.InventoryService service.
 type InventoryServiceHandler interface {
 	// Inventory returns the items of one section, such as packages. Each item appears once, with the machines that have
 	// it.
-	Inventory(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
+	Inventory(context.Context, *apipb.InventoryRequest) (*apipb.InventoryResponse, error)
 	// Changes returns the most recent changes of the inventory, in order of time.
-	Changes(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error)
+	Changes(context.Context, *apipb.InventoryRequest) (*apipb.InventoryResponse, error)
 }
 
 // NewInventoryServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -110,14 +118,14 @@ type InventoryServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewInventoryServiceHandler(svc InventoryServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	inventoryServiceMethods := apipb.File_apipb_inventory_proto.Services().ByName("InventoryService").Methods()
-	inventoryServiceInventoryHandler := connect.NewUnaryHandler(
+	inventoryServiceInventoryHandler := connect.NewUnaryHandlerSimple(
 		InventoryServiceInventoryProcedure,
 		svc.Inventory,
 		connect.WithSchema(inventoryServiceMethods.ByName("Inventory")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	inventoryServiceChangesHandler := connect.NewUnaryHandler(
+	inventoryServiceChangesHandler := connect.NewUnaryHandlerSimple(
 		InventoryServiceChangesProcedure,
 		svc.Changes,
 		connect.WithSchema(inventoryServiceMethods.ByName("Changes")),
@@ -139,10 +147,10 @@ func NewInventoryServiceHandler(svc InventoryServiceHandler, opts ...connect.Han
 // UnimplementedInventoryServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedInventoryServiceHandler struct{}
 
-func (UnimplementedInventoryServiceHandler) Inventory(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error) {
+func (UnimplementedInventoryServiceHandler) Inventory(context.Context, *apipb.InventoryRequest) (*apipb.InventoryResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.InventoryService.Inventory is not implemented"))
 }
 
-func (UnimplementedInventoryServiceHandler) Changes(context.Context, *connect.Request[apipb.InventoryRequest]) (*connect.Response[apipb.InventoryResponse], error) {
+func (UnimplementedInventoryServiceHandler) Changes(context.Context, *apipb.InventoryRequest) (*apipb.InventoryResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.InventoryService.Changes is not implemented"))
 }

@@ -42,9 +42,9 @@ const (
 // LabelServiceClient is a client for the dominion.v1.LabelService service.
 type LabelServiceClient interface {
 	// Labels lists the labels that were set at this overlord.
-	Labels(context.Context, *connect.Request[apipb.LabelsRequest]) (*connect.Response[apipb.LabelsResponse], error)
+	Labels(context.Context, *apipb.LabelsRequest) (*apipb.LabelsResponse, error)
 	// SetLabels sets and removes labels. It makes all of the requested changes or none, and needs the right groups.set.
-	SetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.SetLabelsResponse], error)
+	SetLabels(context.Context, *apipb.SetLabelsRequest) (*apipb.SetLabelsResponse, error)
 }
 
 // NewLabelServiceClient constructs a client for the dominion.v1.LabelService service. By default,
@@ -81,21 +81,29 @@ type labelServiceClient struct {
 }
 
 // Labels calls dominion.v1.LabelService.Labels.
-func (c *labelServiceClient) Labels(ctx context.Context, req *connect.Request[apipb.LabelsRequest]) (*connect.Response[apipb.LabelsResponse], error) {
-	return c.labels.CallUnary(ctx, req)
+func (c *labelServiceClient) Labels(ctx context.Context, req *apipb.LabelsRequest) (*apipb.LabelsResponse, error) {
+	response, err := c.labels.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetLabels calls dominion.v1.LabelService.SetLabels.
-func (c *labelServiceClient) SetLabels(ctx context.Context, req *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.SetLabelsResponse], error) {
-	return c.setLabels.CallUnary(ctx, req)
+func (c *labelServiceClient) SetLabels(ctx context.Context, req *apipb.SetLabelsRequest) (*apipb.SetLabelsResponse, error) {
+	response, err := c.setLabels.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // LabelServiceHandler is an implementation of the dominion.v1.LabelService service.
 type LabelServiceHandler interface {
 	// Labels lists the labels that were set at this overlord.
-	Labels(context.Context, *connect.Request[apipb.LabelsRequest]) (*connect.Response[apipb.LabelsResponse], error)
+	Labels(context.Context, *apipb.LabelsRequest) (*apipb.LabelsResponse, error)
 	// SetLabels sets and removes labels. It makes all of the requested changes or none, and needs the right groups.set.
-	SetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.SetLabelsResponse], error)
+	SetLabels(context.Context, *apipb.SetLabelsRequest) (*apipb.SetLabelsResponse, error)
 }
 
 // NewLabelServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -105,14 +113,14 @@ type LabelServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewLabelServiceHandler(svc LabelServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	labelServiceMethods := apipb.File_apipb_label_proto.Services().ByName("LabelService").Methods()
-	labelServiceLabelsHandler := connect.NewUnaryHandler(
+	labelServiceLabelsHandler := connect.NewUnaryHandlerSimple(
 		LabelServiceLabelsProcedure,
 		svc.Labels,
 		connect.WithSchema(labelServiceMethods.ByName("Labels")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	labelServiceSetLabelsHandler := connect.NewUnaryHandler(
+	labelServiceSetLabelsHandler := connect.NewUnaryHandlerSimple(
 		LabelServiceSetLabelsProcedure,
 		svc.SetLabels,
 		connect.WithSchema(labelServiceMethods.ByName("SetLabels")),
@@ -133,10 +141,10 @@ func NewLabelServiceHandler(svc LabelServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedLabelServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedLabelServiceHandler struct{}
 
-func (UnimplementedLabelServiceHandler) Labels(context.Context, *connect.Request[apipb.LabelsRequest]) (*connect.Response[apipb.LabelsResponse], error) {
+func (UnimplementedLabelServiceHandler) Labels(context.Context, *apipb.LabelsRequest) (*apipb.LabelsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.LabelService.Labels is not implemented"))
 }
 
-func (UnimplementedLabelServiceHandler) SetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.SetLabelsResponse], error) {
+func (UnimplementedLabelServiceHandler) SetLabels(context.Context, *apipb.SetLabelsRequest) (*apipb.SetLabelsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.LabelService.SetLabels is not implemented"))
 }

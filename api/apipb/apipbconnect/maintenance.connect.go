@@ -47,16 +47,16 @@ const (
 // MaintenanceServiceClient is a client for the dominion.v1.MaintenanceService service.
 type MaintenanceServiceClient interface {
 	// ListMaintenance lists the maintenance that is in force at this overlord.
-	ListMaintenance(context.Context, *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
+	ListMaintenance(context.Context, *apipb.ListMaintenanceRequest) (*apipb.MaintenanceList, error)
 	// BeginMaintenance puts machines into maintenance. It needs the right overlord.maintenance on each machine. The new
 	// maintenance replaces one that the caller has set for the same machines. Any other maintenance stays in force as
 	// well; below API level 4, it is replaced too.
-	BeginMaintenance(context.Context, *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error)
+	BeginMaintenance(context.Context, *apipb.BeginMaintenanceRequest) (*apipb.BeginMaintenanceResponse, error)
 	// EndMaintenance takes machines out of maintenance, and returns the maintenance that it removed. It needs the right
 	// overlord.maintenance on each machine. From API level 4 on, a machine can have several periods of maintenance. The
 	// call then prefers to remove one that covers all the given machines, and one that the caller has set. The other
 	// periods stay in force.
-	EndMaintenance(context.Context, *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
+	EndMaintenance(context.Context, *apipb.EndMaintenanceRequest) (*apipb.MaintenanceList, error)
 }
 
 // NewMaintenanceServiceClient constructs a client for the dominion.v1.MaintenanceService service.
@@ -100,33 +100,45 @@ type maintenanceServiceClient struct {
 }
 
 // ListMaintenance calls dominion.v1.MaintenanceService.ListMaintenance.
-func (c *maintenanceServiceClient) ListMaintenance(ctx context.Context, req *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error) {
-	return c.listMaintenance.CallUnary(ctx, req)
+func (c *maintenanceServiceClient) ListMaintenance(ctx context.Context, req *apipb.ListMaintenanceRequest) (*apipb.MaintenanceList, error) {
+	response, err := c.listMaintenance.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // BeginMaintenance calls dominion.v1.MaintenanceService.BeginMaintenance.
-func (c *maintenanceServiceClient) BeginMaintenance(ctx context.Context, req *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error) {
-	return c.beginMaintenance.CallUnary(ctx, req)
+func (c *maintenanceServiceClient) BeginMaintenance(ctx context.Context, req *apipb.BeginMaintenanceRequest) (*apipb.BeginMaintenanceResponse, error) {
+	response, err := c.beginMaintenance.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // EndMaintenance calls dominion.v1.MaintenanceService.EndMaintenance.
-func (c *maintenanceServiceClient) EndMaintenance(ctx context.Context, req *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error) {
-	return c.endMaintenance.CallUnary(ctx, req)
+func (c *maintenanceServiceClient) EndMaintenance(ctx context.Context, req *apipb.EndMaintenanceRequest) (*apipb.MaintenanceList, error) {
+	response, err := c.endMaintenance.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // MaintenanceServiceHandler is an implementation of the dominion.v1.MaintenanceService service.
 type MaintenanceServiceHandler interface {
 	// ListMaintenance lists the maintenance that is in force at this overlord.
-	ListMaintenance(context.Context, *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
+	ListMaintenance(context.Context, *apipb.ListMaintenanceRequest) (*apipb.MaintenanceList, error)
 	// BeginMaintenance puts machines into maintenance. It needs the right overlord.maintenance on each machine. The new
 	// maintenance replaces one that the caller has set for the same machines. Any other maintenance stays in force as
 	// well; below API level 4, it is replaced too.
-	BeginMaintenance(context.Context, *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error)
+	BeginMaintenance(context.Context, *apipb.BeginMaintenanceRequest) (*apipb.BeginMaintenanceResponse, error)
 	// EndMaintenance takes machines out of maintenance, and returns the maintenance that it removed. It needs the right
 	// overlord.maintenance on each machine. From API level 4 on, a machine can have several periods of maintenance. The
 	// call then prefers to remove one that covers all the given machines, and one that the caller has set. The other
 	// periods stay in force.
-	EndMaintenance(context.Context, *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error)
+	EndMaintenance(context.Context, *apipb.EndMaintenanceRequest) (*apipb.MaintenanceList, error)
 }
 
 // NewMaintenanceServiceHandler builds an HTTP handler from the service implementation. It returns
@@ -136,20 +148,20 @@ type MaintenanceServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewMaintenanceServiceHandler(svc MaintenanceServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	maintenanceServiceMethods := apipb.File_apipb_maintenance_proto.Services().ByName("MaintenanceService").Methods()
-	maintenanceServiceListMaintenanceHandler := connect.NewUnaryHandler(
+	maintenanceServiceListMaintenanceHandler := connect.NewUnaryHandlerSimple(
 		MaintenanceServiceListMaintenanceProcedure,
 		svc.ListMaintenance,
 		connect.WithSchema(maintenanceServiceMethods.ByName("ListMaintenance")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	maintenanceServiceBeginMaintenanceHandler := connect.NewUnaryHandler(
+	maintenanceServiceBeginMaintenanceHandler := connect.NewUnaryHandlerSimple(
 		MaintenanceServiceBeginMaintenanceProcedure,
 		svc.BeginMaintenance,
 		connect.WithSchema(maintenanceServiceMethods.ByName("BeginMaintenance")),
 		connect.WithHandlerOptions(opts...),
 	)
-	maintenanceServiceEndMaintenanceHandler := connect.NewUnaryHandler(
+	maintenanceServiceEndMaintenanceHandler := connect.NewUnaryHandlerSimple(
 		MaintenanceServiceEndMaintenanceProcedure,
 		svc.EndMaintenance,
 		connect.WithSchema(maintenanceServiceMethods.ByName("EndMaintenance")),
@@ -172,14 +184,14 @@ func NewMaintenanceServiceHandler(svc MaintenanceServiceHandler, opts ...connect
 // UnimplementedMaintenanceServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedMaintenanceServiceHandler struct{}
 
-func (UnimplementedMaintenanceServiceHandler) ListMaintenance(context.Context, *connect.Request[apipb.ListMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error) {
+func (UnimplementedMaintenanceServiceHandler) ListMaintenance(context.Context, *apipb.ListMaintenanceRequest) (*apipb.MaintenanceList, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MaintenanceService.ListMaintenance is not implemented"))
 }
 
-func (UnimplementedMaintenanceServiceHandler) BeginMaintenance(context.Context, *connect.Request[apipb.BeginMaintenanceRequest]) (*connect.Response[apipb.BeginMaintenanceResponse], error) {
+func (UnimplementedMaintenanceServiceHandler) BeginMaintenance(context.Context, *apipb.BeginMaintenanceRequest) (*apipb.BeginMaintenanceResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MaintenanceService.BeginMaintenance is not implemented"))
 }
 
-func (UnimplementedMaintenanceServiceHandler) EndMaintenance(context.Context, *connect.Request[apipb.EndMaintenanceRequest]) (*connect.Response[apipb.MaintenanceList], error) {
+func (UnimplementedMaintenanceServiceHandler) EndMaintenance(context.Context, *apipb.EndMaintenanceRequest) (*apipb.MaintenanceList, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MaintenanceService.EndMaintenance is not implemented"))
 }

@@ -41,7 +41,7 @@ const (
 // MoveServiceClient is a client for the dominion.v1.MoveService service.
 type MoveServiceClient interface {
 	// AnnounceAddress puts an address into the header Dominion-Address of every later response, and into install lines.
-	AnnounceAddress(context.Context, *connect.Request[apipb.AnnounceAddressRequest]) (*connect.Response[apipb.AnnounceAddressResponse], error)
+	AnnounceAddress(context.Context, *apipb.AnnounceAddressRequest) (*apipb.AnnounceAddressResponse, error)
 }
 
 // NewMoveServiceClient constructs a client for the dominion.v1.MoveService service. By default, it
@@ -70,14 +70,18 @@ type moveServiceClient struct {
 }
 
 // AnnounceAddress calls dominion.v1.MoveService.AnnounceAddress.
-func (c *moveServiceClient) AnnounceAddress(ctx context.Context, req *connect.Request[apipb.AnnounceAddressRequest]) (*connect.Response[apipb.AnnounceAddressResponse], error) {
-	return c.announceAddress.CallUnary(ctx, req)
+func (c *moveServiceClient) AnnounceAddress(ctx context.Context, req *apipb.AnnounceAddressRequest) (*apipb.AnnounceAddressResponse, error) {
+	response, err := c.announceAddress.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // MoveServiceHandler is an implementation of the dominion.v1.MoveService service.
 type MoveServiceHandler interface {
 	// AnnounceAddress puts an address into the header Dominion-Address of every later response, and into install lines.
-	AnnounceAddress(context.Context, *connect.Request[apipb.AnnounceAddressRequest]) (*connect.Response[apipb.AnnounceAddressResponse], error)
+	AnnounceAddress(context.Context, *apipb.AnnounceAddressRequest) (*apipb.AnnounceAddressResponse, error)
 }
 
 // NewMoveServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -87,7 +91,7 @@ type MoveServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewMoveServiceHandler(svc MoveServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	moveServiceMethods := apipb.File_apipb_move_proto.Services().ByName("MoveService").Methods()
-	moveServiceAnnounceAddressHandler := connect.NewUnaryHandler(
+	moveServiceAnnounceAddressHandler := connect.NewUnaryHandlerSimple(
 		MoveServiceAnnounceAddressProcedure,
 		svc.AnnounceAddress,
 		connect.WithSchema(moveServiceMethods.ByName("AnnounceAddress")),
@@ -106,6 +110,6 @@ func NewMoveServiceHandler(svc MoveServiceHandler, opts ...connect.HandlerOption
 // UnimplementedMoveServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedMoveServiceHandler struct{}
 
-func (UnimplementedMoveServiceHandler) AnnounceAddress(context.Context, *connect.Request[apipb.AnnounceAddressRequest]) (*connect.Response[apipb.AnnounceAddressResponse], error) {
+func (UnimplementedMoveServiceHandler) AnnounceAddress(context.Context, *apipb.AnnounceAddressRequest) (*apipb.AnnounceAddressResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MoveService.AnnounceAddress is not implemented"))
 }

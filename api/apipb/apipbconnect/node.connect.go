@@ -64,17 +64,17 @@ const (
 // NodeServiceClient is a client for the dominion.v1.NodeService service.
 type NodeServiceClient interface {
 	// Nodes lists the nodes that boot by network.
-	Nodes(context.Context, *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error)
+	Nodes(context.Context, *apipb.NodesRequest) (*apipb.NodesResponse, error)
 	// AddNode adds a node before its first boot.
-	AddNode(context.Context, *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error)
+	AddNode(context.Context, *apipb.AddNodeRequest) (*apipb.AddNodeResponse, error)
 	// SetNodes changes the settings of nodes.
-	SetNodes(context.Context, *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error)
+	SetNodes(context.Context, *apipb.SetNodesRequest) (*apipb.SetNodesResponse, error)
 	// ApproveNodes approves nodes that wait for approval, so that they can be provisioned.
-	ApproveNodes(context.Context, *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error)
+	ApproveNodes(context.Context, *apipb.ApproveNodesRequest) (*apipb.ApproveNodesResponse, error)
 	// DeleteNodes removes nodes.
-	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
+	DeleteNodes(context.Context, *apipb.DeleteNodesRequest) (*apipb.DeleteNodesResponse, error)
 	// ReplaceNode moves a node to other hardware.
-	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
+	ReplaceNode(context.Context, *apipb.ReplaceNodeRequest) (*apipb.ReplaceNodeResponse, error)
 }
 
 // NewNodeServiceClient constructs a client for the dominion.v1.NodeService service. By default, it
@@ -139,49 +139,73 @@ type nodeServiceClient struct {
 }
 
 // Nodes calls dominion.v1.NodeService.Nodes.
-func (c *nodeServiceClient) Nodes(ctx context.Context, req *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error) {
-	return c.nodes.CallUnary(ctx, req)
+func (c *nodeServiceClient) Nodes(ctx context.Context, req *apipb.NodesRequest) (*apipb.NodesResponse, error) {
+	response, err := c.nodes.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AddNode calls dominion.v1.NodeService.AddNode.
-func (c *nodeServiceClient) AddNode(ctx context.Context, req *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error) {
-	return c.addNode.CallUnary(ctx, req)
+func (c *nodeServiceClient) AddNode(ctx context.Context, req *apipb.AddNodeRequest) (*apipb.AddNodeResponse, error) {
+	response, err := c.addNode.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetNodes calls dominion.v1.NodeService.SetNodes.
-func (c *nodeServiceClient) SetNodes(ctx context.Context, req *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error) {
-	return c.setNodes.CallUnary(ctx, req)
+func (c *nodeServiceClient) SetNodes(ctx context.Context, req *apipb.SetNodesRequest) (*apipb.SetNodesResponse, error) {
+	response, err := c.setNodes.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ApproveNodes calls dominion.v1.NodeService.ApproveNodes.
-func (c *nodeServiceClient) ApproveNodes(ctx context.Context, req *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error) {
-	return c.approveNodes.CallUnary(ctx, req)
+func (c *nodeServiceClient) ApproveNodes(ctx context.Context, req *apipb.ApproveNodesRequest) (*apipb.ApproveNodesResponse, error) {
+	response, err := c.approveNodes.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // DeleteNodes calls dominion.v1.NodeService.DeleteNodes.
-func (c *nodeServiceClient) DeleteNodes(ctx context.Context, req *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error) {
-	return c.deleteNodes.CallUnary(ctx, req)
+func (c *nodeServiceClient) DeleteNodes(ctx context.Context, req *apipb.DeleteNodesRequest) (*apipb.DeleteNodesResponse, error) {
+	response, err := c.deleteNodes.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ReplaceNode calls dominion.v1.NodeService.ReplaceNode.
-func (c *nodeServiceClient) ReplaceNode(ctx context.Context, req *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error) {
-	return c.replaceNode.CallUnary(ctx, req)
+func (c *nodeServiceClient) ReplaceNode(ctx context.Context, req *apipb.ReplaceNodeRequest) (*apipb.ReplaceNodeResponse, error) {
+	response, err := c.replaceNode.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // NodeServiceHandler is an implementation of the dominion.v1.NodeService service.
 type NodeServiceHandler interface {
 	// Nodes lists the nodes that boot by network.
-	Nodes(context.Context, *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error)
+	Nodes(context.Context, *apipb.NodesRequest) (*apipb.NodesResponse, error)
 	// AddNode adds a node before its first boot.
-	AddNode(context.Context, *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error)
+	AddNode(context.Context, *apipb.AddNodeRequest) (*apipb.AddNodeResponse, error)
 	// SetNodes changes the settings of nodes.
-	SetNodes(context.Context, *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error)
+	SetNodes(context.Context, *apipb.SetNodesRequest) (*apipb.SetNodesResponse, error)
 	// ApproveNodes approves nodes that wait for approval, so that they can be provisioned.
-	ApproveNodes(context.Context, *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error)
+	ApproveNodes(context.Context, *apipb.ApproveNodesRequest) (*apipb.ApproveNodesResponse, error)
 	// DeleteNodes removes nodes.
-	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
+	DeleteNodes(context.Context, *apipb.DeleteNodesRequest) (*apipb.DeleteNodesResponse, error)
 	// ReplaceNode moves a node to other hardware.
-	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
+	ReplaceNode(context.Context, *apipb.ReplaceNodeRequest) (*apipb.ReplaceNodeResponse, error)
 }
 
 // NewNodeServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -191,38 +215,38 @@ type NodeServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewNodeServiceHandler(svc NodeServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	nodeServiceMethods := apipb.File_apipb_node_proto.Services().ByName("NodeService").Methods()
-	nodeServiceNodesHandler := connect.NewUnaryHandler(
+	nodeServiceNodesHandler := connect.NewUnaryHandlerSimple(
 		NodeServiceNodesProcedure,
 		svc.Nodes,
 		connect.WithSchema(nodeServiceMethods.ByName("Nodes")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeServiceAddNodeHandler := connect.NewUnaryHandler(
+	nodeServiceAddNodeHandler := connect.NewUnaryHandlerSimple(
 		NodeServiceAddNodeProcedure,
 		svc.AddNode,
 		connect.WithSchema(nodeServiceMethods.ByName("AddNode")),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeServiceSetNodesHandler := connect.NewUnaryHandler(
+	nodeServiceSetNodesHandler := connect.NewUnaryHandlerSimple(
 		NodeServiceSetNodesProcedure,
 		svc.SetNodes,
 		connect.WithSchema(nodeServiceMethods.ByName("SetNodes")),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeServiceApproveNodesHandler := connect.NewUnaryHandler(
+	nodeServiceApproveNodesHandler := connect.NewUnaryHandlerSimple(
 		NodeServiceApproveNodesProcedure,
 		svc.ApproveNodes,
 		connect.WithSchema(nodeServiceMethods.ByName("ApproveNodes")),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeServiceDeleteNodesHandler := connect.NewUnaryHandler(
+	nodeServiceDeleteNodesHandler := connect.NewUnaryHandlerSimple(
 		NodeServiceDeleteNodesProcedure,
 		svc.DeleteNodes,
 		connect.WithSchema(nodeServiceMethods.ByName("DeleteNodes")),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeServiceReplaceNodeHandler := connect.NewUnaryHandler(
+	nodeServiceReplaceNodeHandler := connect.NewUnaryHandlerSimple(
 		NodeServiceReplaceNodeProcedure,
 		svc.ReplaceNode,
 		connect.WithSchema(nodeServiceMethods.ByName("ReplaceNode")),
@@ -251,27 +275,27 @@ func NewNodeServiceHandler(svc NodeServiceHandler, opts ...connect.HandlerOption
 // UnimplementedNodeServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedNodeServiceHandler struct{}
 
-func (UnimplementedNodeServiceHandler) Nodes(context.Context, *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error) {
+func (UnimplementedNodeServiceHandler) Nodes(context.Context, *apipb.NodesRequest) (*apipb.NodesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.Nodes is not implemented"))
 }
 
-func (UnimplementedNodeServiceHandler) AddNode(context.Context, *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error) {
+func (UnimplementedNodeServiceHandler) AddNode(context.Context, *apipb.AddNodeRequest) (*apipb.AddNodeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.AddNode is not implemented"))
 }
 
-func (UnimplementedNodeServiceHandler) SetNodes(context.Context, *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error) {
+func (UnimplementedNodeServiceHandler) SetNodes(context.Context, *apipb.SetNodesRequest) (*apipb.SetNodesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.SetNodes is not implemented"))
 }
 
-func (UnimplementedNodeServiceHandler) ApproveNodes(context.Context, *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error) {
+func (UnimplementedNodeServiceHandler) ApproveNodes(context.Context, *apipb.ApproveNodesRequest) (*apipb.ApproveNodesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.ApproveNodes is not implemented"))
 }
 
-func (UnimplementedNodeServiceHandler) DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error) {
+func (UnimplementedNodeServiceHandler) DeleteNodes(context.Context, *apipb.DeleteNodesRequest) (*apipb.DeleteNodesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.DeleteNodes is not implemented"))
 }
 
-func (UnimplementedNodeServiceHandler) ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error) {
+func (UnimplementedNodeServiceHandler) ReplaceNode(context.Context, *apipb.ReplaceNodeRequest) (*apipb.ReplaceNodeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.ReplaceNode is not implemented"))
 }
 
@@ -279,11 +303,11 @@ func (UnimplementedNodeServiceHandler) ReplaceNode(context.Context, *connect.Req
 type NodeControlServiceClient interface {
 	// ImportNodes adds and updates many nodes in one transaction. If any node is refused, the call changes nothing, and
 	// the error lists the first ten problems.
-	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
+	ImportNodes(context.Context, *apipb.ImportNodesRequest) (*apipb.ImportNodesResponse, error)
 	// Power asks the BMCs of nodes for their power state, or changes it.
-	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
+	Power(context.Context, *apipb.PowerRequest) (*apipb.PowerResponse, error)
 	// Boots returns the progress of network boots that are running or have just finished.
-	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
+	Boots(context.Context, *apipb.BootsRequest) (*apipb.BootsResponse, error)
 }
 
 // NewNodeControlServiceClient constructs a client for the dominion.v1.NodeControlService service.
@@ -327,29 +351,41 @@ type nodeControlServiceClient struct {
 }
 
 // ImportNodes calls dominion.v1.NodeControlService.ImportNodes.
-func (c *nodeControlServiceClient) ImportNodes(ctx context.Context, req *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
-	return c.importNodes.CallUnary(ctx, req)
+func (c *nodeControlServiceClient) ImportNodes(ctx context.Context, req *apipb.ImportNodesRequest) (*apipb.ImportNodesResponse, error) {
+	response, err := c.importNodes.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Power calls dominion.v1.NodeControlService.Power.
-func (c *nodeControlServiceClient) Power(ctx context.Context, req *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
-	return c.power.CallUnary(ctx, req)
+func (c *nodeControlServiceClient) Power(ctx context.Context, req *apipb.PowerRequest) (*apipb.PowerResponse, error) {
+	response, err := c.power.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Boots calls dominion.v1.NodeControlService.Boots.
-func (c *nodeControlServiceClient) Boots(ctx context.Context, req *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
-	return c.boots.CallUnary(ctx, req)
+func (c *nodeControlServiceClient) Boots(ctx context.Context, req *apipb.BootsRequest) (*apipb.BootsResponse, error) {
+	response, err := c.boots.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // NodeControlServiceHandler is an implementation of the dominion.v1.NodeControlService service.
 type NodeControlServiceHandler interface {
 	// ImportNodes adds and updates many nodes in one transaction. If any node is refused, the call changes nothing, and
 	// the error lists the first ten problems.
-	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
+	ImportNodes(context.Context, *apipb.ImportNodesRequest) (*apipb.ImportNodesResponse, error)
 	// Power asks the BMCs of nodes for their power state, or changes it.
-	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
+	Power(context.Context, *apipb.PowerRequest) (*apipb.PowerResponse, error)
 	// Boots returns the progress of network boots that are running or have just finished.
-	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
+	Boots(context.Context, *apipb.BootsRequest) (*apipb.BootsResponse, error)
 }
 
 // NewNodeControlServiceHandler builds an HTTP handler from the service implementation. It returns
@@ -359,19 +395,19 @@ type NodeControlServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewNodeControlServiceHandler(svc NodeControlServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	nodeControlServiceMethods := apipb.File_apipb_node_proto.Services().ByName("NodeControlService").Methods()
-	nodeControlServiceImportNodesHandler := connect.NewUnaryHandler(
+	nodeControlServiceImportNodesHandler := connect.NewUnaryHandlerSimple(
 		NodeControlServiceImportNodesProcedure,
 		svc.ImportNodes,
 		connect.WithSchema(nodeControlServiceMethods.ByName("ImportNodes")),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeControlServicePowerHandler := connect.NewUnaryHandler(
+	nodeControlServicePowerHandler := connect.NewUnaryHandlerSimple(
 		NodeControlServicePowerProcedure,
 		svc.Power,
 		connect.WithSchema(nodeControlServiceMethods.ByName("Power")),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeControlServiceBootsHandler := connect.NewUnaryHandler(
+	nodeControlServiceBootsHandler := connect.NewUnaryHandlerSimple(
 		NodeControlServiceBootsProcedure,
 		svc.Boots,
 		connect.WithSchema(nodeControlServiceMethods.ByName("Boots")),
@@ -395,14 +431,14 @@ func NewNodeControlServiceHandler(svc NodeControlServiceHandler, opts ...connect
 // UnimplementedNodeControlServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedNodeControlServiceHandler struct{}
 
-func (UnimplementedNodeControlServiceHandler) ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
+func (UnimplementedNodeControlServiceHandler) ImportNodes(context.Context, *apipb.ImportNodesRequest) (*apipb.ImportNodesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeControlService.ImportNodes is not implemented"))
 }
 
-func (UnimplementedNodeControlServiceHandler) Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
+func (UnimplementedNodeControlServiceHandler) Power(context.Context, *apipb.PowerRequest) (*apipb.PowerResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeControlService.Power is not implemented"))
 }
 
-func (UnimplementedNodeControlServiceHandler) Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
+func (UnimplementedNodeControlServiceHandler) Boots(context.Context, *apipb.BootsRequest) (*apipb.BootsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeControlService.Boots is not implemented"))
 }

@@ -40,7 +40,7 @@ const (
 // OwnerServiceClient is a client for the dominion.v1.OwnerService service.
 type OwnerServiceClient interface {
 	// FindOwners divides a target between this overlord and those below it.
-	FindOwners(context.Context, *connect.Request[apipb.FindOwnersRequest]) (*connect.Response[apipb.FindOwnersResponse], error)
+	FindOwners(context.Context, *apipb.FindOwnersRequest) (*apipb.FindOwnersResponse, error)
 }
 
 // NewOwnerServiceClient constructs a client for the dominion.v1.OwnerService service. By default,
@@ -70,14 +70,18 @@ type ownerServiceClient struct {
 }
 
 // FindOwners calls dominion.v1.OwnerService.FindOwners.
-func (c *ownerServiceClient) FindOwners(ctx context.Context, req *connect.Request[apipb.FindOwnersRequest]) (*connect.Response[apipb.FindOwnersResponse], error) {
-	return c.findOwners.CallUnary(ctx, req)
+func (c *ownerServiceClient) FindOwners(ctx context.Context, req *apipb.FindOwnersRequest) (*apipb.FindOwnersResponse, error) {
+	response, err := c.findOwners.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // OwnerServiceHandler is an implementation of the dominion.v1.OwnerService service.
 type OwnerServiceHandler interface {
 	// FindOwners divides a target between this overlord and those below it.
-	FindOwners(context.Context, *connect.Request[apipb.FindOwnersRequest]) (*connect.Response[apipb.FindOwnersResponse], error)
+	FindOwners(context.Context, *apipb.FindOwnersRequest) (*apipb.FindOwnersResponse, error)
 }
 
 // NewOwnerServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -87,7 +91,7 @@ type OwnerServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewOwnerServiceHandler(svc OwnerServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	ownerServiceMethods := apipb.File_apipb_owner_proto.Services().ByName("OwnerService").Methods()
-	ownerServiceFindOwnersHandler := connect.NewUnaryHandler(
+	ownerServiceFindOwnersHandler := connect.NewUnaryHandlerSimple(
 		OwnerServiceFindOwnersProcedure,
 		svc.FindOwners,
 		connect.WithSchema(ownerServiceMethods.ByName("FindOwners")),
@@ -107,6 +111,6 @@ func NewOwnerServiceHandler(svc OwnerServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedOwnerServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedOwnerServiceHandler struct{}
 
-func (UnimplementedOwnerServiceHandler) FindOwners(context.Context, *connect.Request[apipb.FindOwnersRequest]) (*connect.Response[apipb.FindOwnersResponse], error) {
+func (UnimplementedOwnerServiceHandler) FindOwners(context.Context, *apipb.FindOwnersRequest) (*apipb.FindOwnersResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.OwnerService.FindOwners is not implemented"))
 }

@@ -45,7 +45,7 @@ type PowerServiceClient interface {
 	// StreamPower is like NodeControlService.Power, but sends the result of each node as soon as its BMC has finished.
 	// The first message confirms that the action has begun, and at least one message follows each second. If the caller
 	// disconnects, the overlord finishes the action on the nodes where it has begun, and skips the others.
-	StreamPower(context.Context, *connect.Request[apipb.StreamPowerRequest]) (*connect.ServerStreamForClient[apipb.StreamPowerResponse], error)
+	StreamPower(context.Context, *apipb.StreamPowerRequest) (*connect.ServerStreamForClient[apipb.StreamPowerResponse], error)
 }
 
 // NewPowerServiceClient constructs a client for the dominion.v1.PowerService service. By default,
@@ -74,8 +74,8 @@ type powerServiceClient struct {
 }
 
 // StreamPower calls dominion.v1.PowerService.StreamPower.
-func (c *powerServiceClient) StreamPower(ctx context.Context, req *connect.Request[apipb.StreamPowerRequest]) (*connect.ServerStreamForClient[apipb.StreamPowerResponse], error) {
-	return c.streamPower.CallServerStream(ctx, req)
+func (c *powerServiceClient) StreamPower(ctx context.Context, req *apipb.StreamPowerRequest) (*connect.ServerStreamForClient[apipb.StreamPowerResponse], error) {
+	return c.streamPower.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // PowerServiceHandler is an implementation of the dominion.v1.PowerService service.
@@ -83,7 +83,7 @@ type PowerServiceHandler interface {
 	// StreamPower is like NodeControlService.Power, but sends the result of each node as soon as its BMC has finished.
 	// The first message confirms that the action has begun, and at least one message follows each second. If the caller
 	// disconnects, the overlord finishes the action on the nodes where it has begun, and skips the others.
-	StreamPower(context.Context, *connect.Request[apipb.StreamPowerRequest], *connect.ServerStream[apipb.StreamPowerResponse]) error
+	StreamPower(context.Context, *apipb.StreamPowerRequest, *connect.ServerStream[apipb.StreamPowerResponse]) error
 }
 
 // NewPowerServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -93,7 +93,7 @@ type PowerServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewPowerServiceHandler(svc PowerServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	powerServiceMethods := apipb.File_apipb_power_proto.Services().ByName("PowerService").Methods()
-	powerServiceStreamPowerHandler := connect.NewServerStreamHandler(
+	powerServiceStreamPowerHandler := connect.NewServerStreamHandlerSimple(
 		PowerServiceStreamPowerProcedure,
 		svc.StreamPower,
 		connect.WithSchema(powerServiceMethods.ByName("StreamPower")),
@@ -112,6 +112,6 @@ func NewPowerServiceHandler(svc PowerServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedPowerServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedPowerServiceHandler struct{}
 
-func (UnimplementedPowerServiceHandler) StreamPower(context.Context, *connect.Request[apipb.StreamPowerRequest], *connect.ServerStream[apipb.StreamPowerResponse]) error {
+func (UnimplementedPowerServiceHandler) StreamPower(context.Context, *apipb.StreamPowerRequest, *connect.ServerStream[apipb.StreamPowerResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PowerService.StreamPower is not implemented"))
 }

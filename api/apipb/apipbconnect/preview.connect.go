@@ -65,27 +65,27 @@ const (
 // PreviewServiceClient is a client for the dominion.v1.PreviewService service.
 type PreviewServiceClient interface {
 	// PreviewSetGroup previews FleetService.SetGroup.
-	PreviewSetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.PreviewGroupResponse], error)
+	PreviewSetGroup(context.Context, *apipb.SetGroupRequest) (*apipb.PreviewGroupResponse, error)
 	// PreviewDeleteGroup previews FleetService.DeleteGroup.
-	PreviewDeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.Preview], error)
+	PreviewDeleteGroup(context.Context, *apipb.DeleteGroupRequest) (*apipb.Preview, error)
 	// PreviewSetLabels previews LabelService.SetLabels. It ignores dry_run.
-	PreviewSetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.PreviewLabelsResponse], error)
+	PreviewSetLabels(context.Context, *apipb.SetLabelsRequest) (*apipb.PreviewLabelsResponse, error)
 	// PreviewSetRules checks rules that are not signed yet, as RuleService.SetRules would. The client compares the rules
 	// itself, because only the client can tell its own signature.
-	PreviewSetRules(context.Context, *connect.Request[apipb.PreviewRulesRequest]) (*connect.Response[apipb.PreviewRulesResponse], error)
+	PreviewSetRules(context.Context, *apipb.PreviewRulesRequest) (*apipb.PreviewRulesResponse, error)
 	// PreviewSetSchedule checks a schedule that is not signed yet, as ScheduleService.SetSchedule would. It returns the
 	// version that would be replaced, which the client verifies and compares.
-	PreviewSetSchedule(context.Context, *connect.Request[apipb.PreviewScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error)
+	PreviewSetSchedule(context.Context, *apipb.PreviewScheduleRequest) (*apipb.PreviewScheduleResponse, error)
 	// PreviewStopSchedule returns the version that ScheduleService.StopSchedule would stop.
-	PreviewStopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error)
+	PreviewStopSchedule(context.Context, *apipb.StopScheduleRequest) (*apipb.PreviewScheduleResponse, error)
 	// PreviewSetDestination previews AlertService.SetDestination. It says whether a secret would change, but returns no
 	// secret. After 100 calls in quick succession, the overlord answers one call a second.
-	PreviewSetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.Preview], error)
+	PreviewSetDestination(context.Context, *apipb.SetDestinationRequest) (*apipb.Preview, error)
 	// PreviewRemoveDestination previews AlertService.RemoveDestination.
-	PreviewRemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.Preview], error)
+	PreviewRemoveDestination(context.Context, *apipb.RemoveDestinationRequest) (*apipb.Preview, error)
 	// PreviewPolicy is like AccessService.CheckPolicy, with a draft in place of the policy in force. The caller needs the
 	// right overlord.policy, and must be allowed to read the facts of all machines.
-	PreviewPolicy(context.Context, *connect.Request[apipb.PreviewPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error)
+	PreviewPolicy(context.Context, *apipb.PreviewPolicyRequest) (*apipb.CheckPolicyResponse, error)
 }
 
 // NewPreviewServiceClient constructs a client for the dominion.v1.PreviewService service. By
@@ -170,74 +170,110 @@ type previewServiceClient struct {
 }
 
 // PreviewSetGroup calls dominion.v1.PreviewService.PreviewSetGroup.
-func (c *previewServiceClient) PreviewSetGroup(ctx context.Context, req *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.PreviewGroupResponse], error) {
-	return c.previewSetGroup.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewSetGroup(ctx context.Context, req *apipb.SetGroupRequest) (*apipb.PreviewGroupResponse, error) {
+	response, err := c.previewSetGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewDeleteGroup calls dominion.v1.PreviewService.PreviewDeleteGroup.
-func (c *previewServiceClient) PreviewDeleteGroup(ctx context.Context, req *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.Preview], error) {
-	return c.previewDeleteGroup.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewDeleteGroup(ctx context.Context, req *apipb.DeleteGroupRequest) (*apipb.Preview, error) {
+	response, err := c.previewDeleteGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewSetLabels calls dominion.v1.PreviewService.PreviewSetLabels.
-func (c *previewServiceClient) PreviewSetLabels(ctx context.Context, req *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.PreviewLabelsResponse], error) {
-	return c.previewSetLabels.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewSetLabels(ctx context.Context, req *apipb.SetLabelsRequest) (*apipb.PreviewLabelsResponse, error) {
+	response, err := c.previewSetLabels.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewSetRules calls dominion.v1.PreviewService.PreviewSetRules.
-func (c *previewServiceClient) PreviewSetRules(ctx context.Context, req *connect.Request[apipb.PreviewRulesRequest]) (*connect.Response[apipb.PreviewRulesResponse], error) {
-	return c.previewSetRules.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewSetRules(ctx context.Context, req *apipb.PreviewRulesRequest) (*apipb.PreviewRulesResponse, error) {
+	response, err := c.previewSetRules.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewSetSchedule calls dominion.v1.PreviewService.PreviewSetSchedule.
-func (c *previewServiceClient) PreviewSetSchedule(ctx context.Context, req *connect.Request[apipb.PreviewScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error) {
-	return c.previewSetSchedule.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewSetSchedule(ctx context.Context, req *apipb.PreviewScheduleRequest) (*apipb.PreviewScheduleResponse, error) {
+	response, err := c.previewSetSchedule.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewStopSchedule calls dominion.v1.PreviewService.PreviewStopSchedule.
-func (c *previewServiceClient) PreviewStopSchedule(ctx context.Context, req *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error) {
-	return c.previewStopSchedule.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewStopSchedule(ctx context.Context, req *apipb.StopScheduleRequest) (*apipb.PreviewScheduleResponse, error) {
+	response, err := c.previewStopSchedule.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewSetDestination calls dominion.v1.PreviewService.PreviewSetDestination.
-func (c *previewServiceClient) PreviewSetDestination(ctx context.Context, req *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.Preview], error) {
-	return c.previewSetDestination.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewSetDestination(ctx context.Context, req *apipb.SetDestinationRequest) (*apipb.Preview, error) {
+	response, err := c.previewSetDestination.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewRemoveDestination calls dominion.v1.PreviewService.PreviewRemoveDestination.
-func (c *previewServiceClient) PreviewRemoveDestination(ctx context.Context, req *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.Preview], error) {
-	return c.previewRemoveDestination.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewRemoveDestination(ctx context.Context, req *apipb.RemoveDestinationRequest) (*apipb.Preview, error) {
+	response, err := c.previewRemoveDestination.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewPolicy calls dominion.v1.PreviewService.PreviewPolicy.
-func (c *previewServiceClient) PreviewPolicy(ctx context.Context, req *connect.Request[apipb.PreviewPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error) {
-	return c.previewPolicy.CallUnary(ctx, req)
+func (c *previewServiceClient) PreviewPolicy(ctx context.Context, req *apipb.PreviewPolicyRequest) (*apipb.CheckPolicyResponse, error) {
+	response, err := c.previewPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewServiceHandler is an implementation of the dominion.v1.PreviewService service.
 type PreviewServiceHandler interface {
 	// PreviewSetGroup previews FleetService.SetGroup.
-	PreviewSetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.PreviewGroupResponse], error)
+	PreviewSetGroup(context.Context, *apipb.SetGroupRequest) (*apipb.PreviewGroupResponse, error)
 	// PreviewDeleteGroup previews FleetService.DeleteGroup.
-	PreviewDeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.Preview], error)
+	PreviewDeleteGroup(context.Context, *apipb.DeleteGroupRequest) (*apipb.Preview, error)
 	// PreviewSetLabels previews LabelService.SetLabels. It ignores dry_run.
-	PreviewSetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.PreviewLabelsResponse], error)
+	PreviewSetLabels(context.Context, *apipb.SetLabelsRequest) (*apipb.PreviewLabelsResponse, error)
 	// PreviewSetRules checks rules that are not signed yet, as RuleService.SetRules would. The client compares the rules
 	// itself, because only the client can tell its own signature.
-	PreviewSetRules(context.Context, *connect.Request[apipb.PreviewRulesRequest]) (*connect.Response[apipb.PreviewRulesResponse], error)
+	PreviewSetRules(context.Context, *apipb.PreviewRulesRequest) (*apipb.PreviewRulesResponse, error)
 	// PreviewSetSchedule checks a schedule that is not signed yet, as ScheduleService.SetSchedule would. It returns the
 	// version that would be replaced, which the client verifies and compares.
-	PreviewSetSchedule(context.Context, *connect.Request[apipb.PreviewScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error)
+	PreviewSetSchedule(context.Context, *apipb.PreviewScheduleRequest) (*apipb.PreviewScheduleResponse, error)
 	// PreviewStopSchedule returns the version that ScheduleService.StopSchedule would stop.
-	PreviewStopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error)
+	PreviewStopSchedule(context.Context, *apipb.StopScheduleRequest) (*apipb.PreviewScheduleResponse, error)
 	// PreviewSetDestination previews AlertService.SetDestination. It says whether a secret would change, but returns no
 	// secret. After 100 calls in quick succession, the overlord answers one call a second.
-	PreviewSetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.Preview], error)
+	PreviewSetDestination(context.Context, *apipb.SetDestinationRequest) (*apipb.Preview, error)
 	// PreviewRemoveDestination previews AlertService.RemoveDestination.
-	PreviewRemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.Preview], error)
+	PreviewRemoveDestination(context.Context, *apipb.RemoveDestinationRequest) (*apipb.Preview, error)
 	// PreviewPolicy is like AccessService.CheckPolicy, with a draft in place of the policy in force. The caller needs the
 	// right overlord.policy, and must be allowed to read the facts of all machines.
-	PreviewPolicy(context.Context, *connect.Request[apipb.PreviewPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error)
+	PreviewPolicy(context.Context, *apipb.PreviewPolicyRequest) (*apipb.CheckPolicyResponse, error)
 }
 
 // NewPreviewServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -247,55 +283,55 @@ type PreviewServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewPreviewServiceHandler(svc PreviewServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	previewServiceMethods := apipb.File_apipb_preview_proto.Services().ByName("PreviewService").Methods()
-	previewServicePreviewSetGroupHandler := connect.NewUnaryHandler(
+	previewServicePreviewSetGroupHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewSetGroupProcedure,
 		svc.PreviewSetGroup,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewSetGroup")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewDeleteGroupHandler := connect.NewUnaryHandler(
+	previewServicePreviewDeleteGroupHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewDeleteGroupProcedure,
 		svc.PreviewDeleteGroup,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewDeleteGroup")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewSetLabelsHandler := connect.NewUnaryHandler(
+	previewServicePreviewSetLabelsHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewSetLabelsProcedure,
 		svc.PreviewSetLabels,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewSetLabels")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewSetRulesHandler := connect.NewUnaryHandler(
+	previewServicePreviewSetRulesHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewSetRulesProcedure,
 		svc.PreviewSetRules,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewSetRules")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewSetScheduleHandler := connect.NewUnaryHandler(
+	previewServicePreviewSetScheduleHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewSetScheduleProcedure,
 		svc.PreviewSetSchedule,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewSetSchedule")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewStopScheduleHandler := connect.NewUnaryHandler(
+	previewServicePreviewStopScheduleHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewStopScheduleProcedure,
 		svc.PreviewStopSchedule,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewStopSchedule")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewSetDestinationHandler := connect.NewUnaryHandler(
+	previewServicePreviewSetDestinationHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewSetDestinationProcedure,
 		svc.PreviewSetDestination,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewSetDestination")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewRemoveDestinationHandler := connect.NewUnaryHandler(
+	previewServicePreviewRemoveDestinationHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewRemoveDestinationProcedure,
 		svc.PreviewRemoveDestination,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewRemoveDestination")),
 		connect.WithHandlerOptions(opts...),
 	)
-	previewServicePreviewPolicyHandler := connect.NewUnaryHandler(
+	previewServicePreviewPolicyHandler := connect.NewUnaryHandlerSimple(
 		PreviewServicePreviewPolicyProcedure,
 		svc.PreviewPolicy,
 		connect.WithSchema(previewServiceMethods.ByName("PreviewPolicy")),
@@ -330,38 +366,38 @@ func NewPreviewServiceHandler(svc PreviewServiceHandler, opts ...connect.Handler
 // UnimplementedPreviewServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedPreviewServiceHandler struct{}
 
-func (UnimplementedPreviewServiceHandler) PreviewSetGroup(context.Context, *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.PreviewGroupResponse], error) {
+func (UnimplementedPreviewServiceHandler) PreviewSetGroup(context.Context, *apipb.SetGroupRequest) (*apipb.PreviewGroupResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewSetGroup is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewDeleteGroup(context.Context, *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.Preview], error) {
+func (UnimplementedPreviewServiceHandler) PreviewDeleteGroup(context.Context, *apipb.DeleteGroupRequest) (*apipb.Preview, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewDeleteGroup is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewSetLabels(context.Context, *connect.Request[apipb.SetLabelsRequest]) (*connect.Response[apipb.PreviewLabelsResponse], error) {
+func (UnimplementedPreviewServiceHandler) PreviewSetLabels(context.Context, *apipb.SetLabelsRequest) (*apipb.PreviewLabelsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewSetLabels is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewSetRules(context.Context, *connect.Request[apipb.PreviewRulesRequest]) (*connect.Response[apipb.PreviewRulesResponse], error) {
+func (UnimplementedPreviewServiceHandler) PreviewSetRules(context.Context, *apipb.PreviewRulesRequest) (*apipb.PreviewRulesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewSetRules is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewSetSchedule(context.Context, *connect.Request[apipb.PreviewScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error) {
+func (UnimplementedPreviewServiceHandler) PreviewSetSchedule(context.Context, *apipb.PreviewScheduleRequest) (*apipb.PreviewScheduleResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewSetSchedule is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewStopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.PreviewScheduleResponse], error) {
+func (UnimplementedPreviewServiceHandler) PreviewStopSchedule(context.Context, *apipb.StopScheduleRequest) (*apipb.PreviewScheduleResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewStopSchedule is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewSetDestination(context.Context, *connect.Request[apipb.SetDestinationRequest]) (*connect.Response[apipb.Preview], error) {
+func (UnimplementedPreviewServiceHandler) PreviewSetDestination(context.Context, *apipb.SetDestinationRequest) (*apipb.Preview, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewSetDestination is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewRemoveDestination(context.Context, *connect.Request[apipb.RemoveDestinationRequest]) (*connect.Response[apipb.Preview], error) {
+func (UnimplementedPreviewServiceHandler) PreviewRemoveDestination(context.Context, *apipb.RemoveDestinationRequest) (*apipb.Preview, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewRemoveDestination is not implemented"))
 }
 
-func (UnimplementedPreviewServiceHandler) PreviewPolicy(context.Context, *connect.Request[apipb.PreviewPolicyRequest]) (*connect.Response[apipb.CheckPolicyResponse], error) {
+func (UnimplementedPreviewServiceHandler) PreviewPolicy(context.Context, *apipb.PreviewPolicyRequest) (*apipb.CheckPolicyResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewPolicy is not implemented"))
 }

@@ -41,7 +41,7 @@ const (
 // ProofServiceClient is a client for the dominion.v1.ProofService service.
 type ProofServiceClient interface {
 	// ProveRecord returns the hashes that lead from a record to the root of a checkpoint (RFC 6962, section 2.1.1).
-	ProveRecord(context.Context, *connect.Request[apipb.ProveRecordRequest]) (*connect.Response[apipb.ProveRecordResponse], error)
+	ProveRecord(context.Context, *apipb.ProveRecordRequest) (*apipb.ProveRecordResponse, error)
 }
 
 // NewProofServiceClient constructs a client for the dominion.v1.ProofService service. By default,
@@ -71,14 +71,18 @@ type proofServiceClient struct {
 }
 
 // ProveRecord calls dominion.v1.ProofService.ProveRecord.
-func (c *proofServiceClient) ProveRecord(ctx context.Context, req *connect.Request[apipb.ProveRecordRequest]) (*connect.Response[apipb.ProveRecordResponse], error) {
-	return c.proveRecord.CallUnary(ctx, req)
+func (c *proofServiceClient) ProveRecord(ctx context.Context, req *apipb.ProveRecordRequest) (*apipb.ProveRecordResponse, error) {
+	response, err := c.proveRecord.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ProofServiceHandler is an implementation of the dominion.v1.ProofService service.
 type ProofServiceHandler interface {
 	// ProveRecord returns the hashes that lead from a record to the root of a checkpoint (RFC 6962, section 2.1.1).
-	ProveRecord(context.Context, *connect.Request[apipb.ProveRecordRequest]) (*connect.Response[apipb.ProveRecordResponse], error)
+	ProveRecord(context.Context, *apipb.ProveRecordRequest) (*apipb.ProveRecordResponse, error)
 }
 
 // NewProofServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -88,7 +92,7 @@ type ProofServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewProofServiceHandler(svc ProofServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	proofServiceMethods := apipb.File_apipb_proof_proto.Services().ByName("ProofService").Methods()
-	proofServiceProveRecordHandler := connect.NewUnaryHandler(
+	proofServiceProveRecordHandler := connect.NewUnaryHandlerSimple(
 		ProofServiceProveRecordProcedure,
 		svc.ProveRecord,
 		connect.WithSchema(proofServiceMethods.ByName("ProveRecord")),
@@ -108,6 +112,6 @@ func NewProofServiceHandler(svc ProofServiceHandler, opts ...connect.HandlerOpti
 // UnimplementedProofServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedProofServiceHandler struct{}
 
-func (UnimplementedProofServiceHandler) ProveRecord(context.Context, *connect.Request[apipb.ProveRecordRequest]) (*connect.Response[apipb.ProveRecordResponse], error) {
+func (UnimplementedProofServiceHandler) ProveRecord(context.Context, *apipb.ProveRecordRequest) (*apipb.ProveRecordResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ProofService.ProveRecord is not implemented"))
 }

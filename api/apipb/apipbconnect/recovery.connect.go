@@ -43,7 +43,7 @@ const (
 type RecoveryServiceClient interface {
 	// Recover reports what must be decided after a restore. With confirm, it also confirms the restore, which lifts the
 	// hold.
-	Recover(context.Context, *connect.Request[apipb.RecoverRequest]) (*connect.Response[apipb.RecoverResponse], error)
+	Recover(context.Context, *apipb.RecoverRequest) (*apipb.RecoverResponse, error)
 }
 
 // NewRecoveryServiceClient constructs a client for the dominion.v1.RecoveryService service. By
@@ -72,15 +72,19 @@ type recoveryServiceClient struct {
 }
 
 // Recover calls dominion.v1.RecoveryService.Recover.
-func (c *recoveryServiceClient) Recover(ctx context.Context, req *connect.Request[apipb.RecoverRequest]) (*connect.Response[apipb.RecoverResponse], error) {
-	return c.recover.CallUnary(ctx, req)
+func (c *recoveryServiceClient) Recover(ctx context.Context, req *apipb.RecoverRequest) (*apipb.RecoverResponse, error) {
+	response, err := c.recover.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RecoveryServiceHandler is an implementation of the dominion.v1.RecoveryService service.
 type RecoveryServiceHandler interface {
 	// Recover reports what must be decided after a restore. With confirm, it also confirms the restore, which lifts the
 	// hold.
-	Recover(context.Context, *connect.Request[apipb.RecoverRequest]) (*connect.Response[apipb.RecoverResponse], error)
+	Recover(context.Context, *apipb.RecoverRequest) (*apipb.RecoverResponse, error)
 }
 
 // NewRecoveryServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -90,7 +94,7 @@ type RecoveryServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewRecoveryServiceHandler(svc RecoveryServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	recoveryServiceMethods := apipb.File_apipb_recovery_proto.Services().ByName("RecoveryService").Methods()
-	recoveryServiceRecoverHandler := connect.NewUnaryHandler(
+	recoveryServiceRecoverHandler := connect.NewUnaryHandlerSimple(
 		RecoveryServiceRecoverProcedure,
 		svc.Recover,
 		connect.WithSchema(recoveryServiceMethods.ByName("Recover")),
@@ -109,6 +113,6 @@ func NewRecoveryServiceHandler(svc RecoveryServiceHandler, opts ...connect.Handl
 // UnimplementedRecoveryServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedRecoveryServiceHandler struct{}
 
-func (UnimplementedRecoveryServiceHandler) Recover(context.Context, *connect.Request[apipb.RecoverRequest]) (*connect.Response[apipb.RecoverResponse], error) {
+func (UnimplementedRecoveryServiceHandler) Recover(context.Context, *apipb.RecoverRequest) (*apipb.RecoverResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RecoveryService.Recover is not implemented"))
 }

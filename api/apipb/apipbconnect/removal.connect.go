@@ -43,7 +43,7 @@ type RemovalServiceClient interface {
 	// RemoveMachines does for each machine what AdminService.RevokeCert does with forget, but signs only one revocation
 	// list. It never removes a sub-overlord. If the list has no room for all the machines, it removes none, and the code
 	// is busy. It needs the right cert.revoke.
-	RemoveMachines(context.Context, *connect.Request[apipb.RemoveMachinesRequest]) (*connect.Response[apipb.RemoveMachinesResponse], error)
+	RemoveMachines(context.Context, *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error)
 }
 
 // NewRemovalServiceClient constructs a client for the dominion.v1.RemovalService service. By
@@ -72,8 +72,12 @@ type removalServiceClient struct {
 }
 
 // RemoveMachines calls dominion.v1.RemovalService.RemoveMachines.
-func (c *removalServiceClient) RemoveMachines(ctx context.Context, req *connect.Request[apipb.RemoveMachinesRequest]) (*connect.Response[apipb.RemoveMachinesResponse], error) {
-	return c.removeMachines.CallUnary(ctx, req)
+func (c *removalServiceClient) RemoveMachines(ctx context.Context, req *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error) {
+	response, err := c.removeMachines.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RemovalServiceHandler is an implementation of the dominion.v1.RemovalService service.
@@ -81,7 +85,7 @@ type RemovalServiceHandler interface {
 	// RemoveMachines does for each machine what AdminService.RevokeCert does with forget, but signs only one revocation
 	// list. It never removes a sub-overlord. If the list has no room for all the machines, it removes none, and the code
 	// is busy. It needs the right cert.revoke.
-	RemoveMachines(context.Context, *connect.Request[apipb.RemoveMachinesRequest]) (*connect.Response[apipb.RemoveMachinesResponse], error)
+	RemoveMachines(context.Context, *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error)
 }
 
 // NewRemovalServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -91,7 +95,7 @@ type RemovalServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewRemovalServiceHandler(svc RemovalServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	removalServiceMethods := apipb.File_apipb_removal_proto.Services().ByName("RemovalService").Methods()
-	removalServiceRemoveMachinesHandler := connect.NewUnaryHandler(
+	removalServiceRemoveMachinesHandler := connect.NewUnaryHandlerSimple(
 		RemovalServiceRemoveMachinesProcedure,
 		svc.RemoveMachines,
 		connect.WithSchema(removalServiceMethods.ByName("RemoveMachines")),
@@ -110,6 +114,6 @@ func NewRemovalServiceHandler(svc RemovalServiceHandler, opts ...connect.Handler
 // UnimplementedRemovalServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedRemovalServiceHandler struct{}
 
-func (UnimplementedRemovalServiceHandler) RemoveMachines(context.Context, *connect.Request[apipb.RemoveMachinesRequest]) (*connect.Response[apipb.RemoveMachinesResponse], error) {
+func (UnimplementedRemovalServiceHandler) RemoveMachines(context.Context, *apipb.RemoveMachinesRequest) (*apipb.RemoveMachinesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RemovalService.RemoveMachines is not implemented"))
 }

@@ -62,24 +62,24 @@ const (
 // RosterServiceClient is a client for the dominion.v1.RosterService service.
 type RosterServiceClient interface {
 	// ReadRoster returns one version of the roster, or the draft of the next version.
-	ReadRoster(context.Context, *connect.Request[apipb.ReadRosterRequest]) (*connect.Response[apipb.SignedRoster], error)
+	ReadRoster(context.Context, *apipb.ReadRosterRequest) (*apipb.SignedRoster, error)
 	// ProposeRoster stores the next version of the roster as the draft, or adds signatures to the draft. The draft comes
 	// into force as soon as it has all the signatures that it needs.
-	ProposeRoster(context.Context, *connect.Request[apipb.SignedRoster]) (*connect.Response[apipb.SignedRoster], error)
+	ProposeRoster(context.Context, *apipb.SignedRoster) (*apipb.SignedRoster, error)
 	// ForgetRoster removes the roster from this overlord; the machines keep theirs. Only root on the overlord's host may
 	// call it.
-	ForgetRoster(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterEmpty], error)
+	ForgetRoster(context.Context, *apipb.RosterEmpty) (*apipb.RosterEmpty, error)
 	// RosterStates returns what each machine has reported about its roster, including the machines below sub-overlords.
-	RosterStates(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterStatesResponse], error)
+	RosterStates(context.Context, *apipb.RosterEmpty) (*apipb.RosterStatesResponse, error)
 	// AskApproval stores a request for approval, for up to 24 hours.
-	AskApproval(context.Context, *connect.Request[apipb.ApprovalRequest]) (*connect.Response[apipb.ApprovalRequest], error)
+	AskApproval(context.Context, *apipb.ApprovalRequest) (*apipb.ApprovalRequest, error)
 	// ListRequests returns the caller's own requests, and those that the caller can approve, oldest first.
-	ListRequests(context.Context, *connect.Request[apipb.ListRequestsRequest]) (*connect.Response[apipb.ListRequestsResponse], error)
+	ListRequests(context.Context, *apipb.ListRequestsRequest) (*apipb.ListRequestsResponse, error)
 	// AnswerRequest approves or rejects a request. The author of an approved order has 3 s to start it; after that, the
 	// overlord starts it.
-	AnswerRequest(context.Context, *connect.Request[apipb.AnswerRequestRequest]) (*connect.Response[apipb.ApprovalRequest], error)
+	AnswerRequest(context.Context, *apipb.AnswerRequestRequest) (*apipb.ApprovalRequest, error)
 	// ReadRequestFile returns a script, manifest or file that belongs to an order that waits for approval.
-	ReadRequestFile(context.Context, *connect.Request[apipb.ReadRequestFileRequest]) (*connect.Response[apipb.ReadRequestFileResponse], error)
+	ReadRequestFile(context.Context, *apipb.ReadRequestFileRequest) (*apipb.ReadRequestFileResponse, error)
 }
 
 // NewRosterServiceClient constructs a client for the dominion.v1.RosterService service. By default,
@@ -160,66 +160,98 @@ type rosterServiceClient struct {
 }
 
 // ReadRoster calls dominion.v1.RosterService.ReadRoster.
-func (c *rosterServiceClient) ReadRoster(ctx context.Context, req *connect.Request[apipb.ReadRosterRequest]) (*connect.Response[apipb.SignedRoster], error) {
-	return c.readRoster.CallUnary(ctx, req)
+func (c *rosterServiceClient) ReadRoster(ctx context.Context, req *apipb.ReadRosterRequest) (*apipb.SignedRoster, error) {
+	response, err := c.readRoster.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ProposeRoster calls dominion.v1.RosterService.ProposeRoster.
-func (c *rosterServiceClient) ProposeRoster(ctx context.Context, req *connect.Request[apipb.SignedRoster]) (*connect.Response[apipb.SignedRoster], error) {
-	return c.proposeRoster.CallUnary(ctx, req)
+func (c *rosterServiceClient) ProposeRoster(ctx context.Context, req *apipb.SignedRoster) (*apipb.SignedRoster, error) {
+	response, err := c.proposeRoster.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ForgetRoster calls dominion.v1.RosterService.ForgetRoster.
-func (c *rosterServiceClient) ForgetRoster(ctx context.Context, req *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterEmpty], error) {
-	return c.forgetRoster.CallUnary(ctx, req)
+func (c *rosterServiceClient) ForgetRoster(ctx context.Context, req *apipb.RosterEmpty) (*apipb.RosterEmpty, error) {
+	response, err := c.forgetRoster.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RosterStates calls dominion.v1.RosterService.RosterStates.
-func (c *rosterServiceClient) RosterStates(ctx context.Context, req *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterStatesResponse], error) {
-	return c.rosterStates.CallUnary(ctx, req)
+func (c *rosterServiceClient) RosterStates(ctx context.Context, req *apipb.RosterEmpty) (*apipb.RosterStatesResponse, error) {
+	response, err := c.rosterStates.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AskApproval calls dominion.v1.RosterService.AskApproval.
-func (c *rosterServiceClient) AskApproval(ctx context.Context, req *connect.Request[apipb.ApprovalRequest]) (*connect.Response[apipb.ApprovalRequest], error) {
-	return c.askApproval.CallUnary(ctx, req)
+func (c *rosterServiceClient) AskApproval(ctx context.Context, req *apipb.ApprovalRequest) (*apipb.ApprovalRequest, error) {
+	response, err := c.askApproval.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ListRequests calls dominion.v1.RosterService.ListRequests.
-func (c *rosterServiceClient) ListRequests(ctx context.Context, req *connect.Request[apipb.ListRequestsRequest]) (*connect.Response[apipb.ListRequestsResponse], error) {
-	return c.listRequests.CallUnary(ctx, req)
+func (c *rosterServiceClient) ListRequests(ctx context.Context, req *apipb.ListRequestsRequest) (*apipb.ListRequestsResponse, error) {
+	response, err := c.listRequests.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // AnswerRequest calls dominion.v1.RosterService.AnswerRequest.
-func (c *rosterServiceClient) AnswerRequest(ctx context.Context, req *connect.Request[apipb.AnswerRequestRequest]) (*connect.Response[apipb.ApprovalRequest], error) {
-	return c.answerRequest.CallUnary(ctx, req)
+func (c *rosterServiceClient) AnswerRequest(ctx context.Context, req *apipb.AnswerRequestRequest) (*apipb.ApprovalRequest, error) {
+	response, err := c.answerRequest.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ReadRequestFile calls dominion.v1.RosterService.ReadRequestFile.
-func (c *rosterServiceClient) ReadRequestFile(ctx context.Context, req *connect.Request[apipb.ReadRequestFileRequest]) (*connect.Response[apipb.ReadRequestFileResponse], error) {
-	return c.readRequestFile.CallUnary(ctx, req)
+func (c *rosterServiceClient) ReadRequestFile(ctx context.Context, req *apipb.ReadRequestFileRequest) (*apipb.ReadRequestFileResponse, error) {
+	response, err := c.readRequestFile.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RosterServiceHandler is an implementation of the dominion.v1.RosterService service.
 type RosterServiceHandler interface {
 	// ReadRoster returns one version of the roster, or the draft of the next version.
-	ReadRoster(context.Context, *connect.Request[apipb.ReadRosterRequest]) (*connect.Response[apipb.SignedRoster], error)
+	ReadRoster(context.Context, *apipb.ReadRosterRequest) (*apipb.SignedRoster, error)
 	// ProposeRoster stores the next version of the roster as the draft, or adds signatures to the draft. The draft comes
 	// into force as soon as it has all the signatures that it needs.
-	ProposeRoster(context.Context, *connect.Request[apipb.SignedRoster]) (*connect.Response[apipb.SignedRoster], error)
+	ProposeRoster(context.Context, *apipb.SignedRoster) (*apipb.SignedRoster, error)
 	// ForgetRoster removes the roster from this overlord; the machines keep theirs. Only root on the overlord's host may
 	// call it.
-	ForgetRoster(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterEmpty], error)
+	ForgetRoster(context.Context, *apipb.RosterEmpty) (*apipb.RosterEmpty, error)
 	// RosterStates returns what each machine has reported about its roster, including the machines below sub-overlords.
-	RosterStates(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterStatesResponse], error)
+	RosterStates(context.Context, *apipb.RosterEmpty) (*apipb.RosterStatesResponse, error)
 	// AskApproval stores a request for approval, for up to 24 hours.
-	AskApproval(context.Context, *connect.Request[apipb.ApprovalRequest]) (*connect.Response[apipb.ApprovalRequest], error)
+	AskApproval(context.Context, *apipb.ApprovalRequest) (*apipb.ApprovalRequest, error)
 	// ListRequests returns the caller's own requests, and those that the caller can approve, oldest first.
-	ListRequests(context.Context, *connect.Request[apipb.ListRequestsRequest]) (*connect.Response[apipb.ListRequestsResponse], error)
+	ListRequests(context.Context, *apipb.ListRequestsRequest) (*apipb.ListRequestsResponse, error)
 	// AnswerRequest approves or rejects a request. The author of an approved order has 3 s to start it; after that, the
 	// overlord starts it.
-	AnswerRequest(context.Context, *connect.Request[apipb.AnswerRequestRequest]) (*connect.Response[apipb.ApprovalRequest], error)
+	AnswerRequest(context.Context, *apipb.AnswerRequestRequest) (*apipb.ApprovalRequest, error)
 	// ReadRequestFile returns a script, manifest or file that belongs to an order that waits for approval.
-	ReadRequestFile(context.Context, *connect.Request[apipb.ReadRequestFileRequest]) (*connect.Response[apipb.ReadRequestFileResponse], error)
+	ReadRequestFile(context.Context, *apipb.ReadRequestFileRequest) (*apipb.ReadRequestFileResponse, error)
 }
 
 // NewRosterServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -229,52 +261,52 @@ type RosterServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewRosterServiceHandler(svc RosterServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	rosterServiceMethods := apipb.File_apipb_roster_proto.Services().ByName("RosterService").Methods()
-	rosterServiceReadRosterHandler := connect.NewUnaryHandler(
+	rosterServiceReadRosterHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceReadRosterProcedure,
 		svc.ReadRoster,
 		connect.WithSchema(rosterServiceMethods.ByName("ReadRoster")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	rosterServiceProposeRosterHandler := connect.NewUnaryHandler(
+	rosterServiceProposeRosterHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceProposeRosterProcedure,
 		svc.ProposeRoster,
 		connect.WithSchema(rosterServiceMethods.ByName("ProposeRoster")),
 		connect.WithHandlerOptions(opts...),
 	)
-	rosterServiceForgetRosterHandler := connect.NewUnaryHandler(
+	rosterServiceForgetRosterHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceForgetRosterProcedure,
 		svc.ForgetRoster,
 		connect.WithSchema(rosterServiceMethods.ByName("ForgetRoster")),
 		connect.WithHandlerOptions(opts...),
 	)
-	rosterServiceRosterStatesHandler := connect.NewUnaryHandler(
+	rosterServiceRosterStatesHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceRosterStatesProcedure,
 		svc.RosterStates,
 		connect.WithSchema(rosterServiceMethods.ByName("RosterStates")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	rosterServiceAskApprovalHandler := connect.NewUnaryHandler(
+	rosterServiceAskApprovalHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceAskApprovalProcedure,
 		svc.AskApproval,
 		connect.WithSchema(rosterServiceMethods.ByName("AskApproval")),
 		connect.WithHandlerOptions(opts...),
 	)
-	rosterServiceListRequestsHandler := connect.NewUnaryHandler(
+	rosterServiceListRequestsHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceListRequestsProcedure,
 		svc.ListRequests,
 		connect.WithSchema(rosterServiceMethods.ByName("ListRequests")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	rosterServiceAnswerRequestHandler := connect.NewUnaryHandler(
+	rosterServiceAnswerRequestHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceAnswerRequestProcedure,
 		svc.AnswerRequest,
 		connect.WithSchema(rosterServiceMethods.ByName("AnswerRequest")),
 		connect.WithHandlerOptions(opts...),
 	)
-	rosterServiceReadRequestFileHandler := connect.NewUnaryHandler(
+	rosterServiceReadRequestFileHandler := connect.NewUnaryHandlerSimple(
 		RosterServiceReadRequestFileProcedure,
 		svc.ReadRequestFile,
 		connect.WithSchema(rosterServiceMethods.ByName("ReadRequestFile")),
@@ -307,34 +339,34 @@ func NewRosterServiceHandler(svc RosterServiceHandler, opts ...connect.HandlerOp
 // UnimplementedRosterServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedRosterServiceHandler struct{}
 
-func (UnimplementedRosterServiceHandler) ReadRoster(context.Context, *connect.Request[apipb.ReadRosterRequest]) (*connect.Response[apipb.SignedRoster], error) {
+func (UnimplementedRosterServiceHandler) ReadRoster(context.Context, *apipb.ReadRosterRequest) (*apipb.SignedRoster, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.ReadRoster is not implemented"))
 }
 
-func (UnimplementedRosterServiceHandler) ProposeRoster(context.Context, *connect.Request[apipb.SignedRoster]) (*connect.Response[apipb.SignedRoster], error) {
+func (UnimplementedRosterServiceHandler) ProposeRoster(context.Context, *apipb.SignedRoster) (*apipb.SignedRoster, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.ProposeRoster is not implemented"))
 }
 
-func (UnimplementedRosterServiceHandler) ForgetRoster(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterEmpty], error) {
+func (UnimplementedRosterServiceHandler) ForgetRoster(context.Context, *apipb.RosterEmpty) (*apipb.RosterEmpty, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.ForgetRoster is not implemented"))
 }
 
-func (UnimplementedRosterServiceHandler) RosterStates(context.Context, *connect.Request[apipb.RosterEmpty]) (*connect.Response[apipb.RosterStatesResponse], error) {
+func (UnimplementedRosterServiceHandler) RosterStates(context.Context, *apipb.RosterEmpty) (*apipb.RosterStatesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.RosterStates is not implemented"))
 }
 
-func (UnimplementedRosterServiceHandler) AskApproval(context.Context, *connect.Request[apipb.ApprovalRequest]) (*connect.Response[apipb.ApprovalRequest], error) {
+func (UnimplementedRosterServiceHandler) AskApproval(context.Context, *apipb.ApprovalRequest) (*apipb.ApprovalRequest, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.AskApproval is not implemented"))
 }
 
-func (UnimplementedRosterServiceHandler) ListRequests(context.Context, *connect.Request[apipb.ListRequestsRequest]) (*connect.Response[apipb.ListRequestsResponse], error) {
+func (UnimplementedRosterServiceHandler) ListRequests(context.Context, *apipb.ListRequestsRequest) (*apipb.ListRequestsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.ListRequests is not implemented"))
 }
 
-func (UnimplementedRosterServiceHandler) AnswerRequest(context.Context, *connect.Request[apipb.AnswerRequestRequest]) (*connect.Response[apipb.ApprovalRequest], error) {
+func (UnimplementedRosterServiceHandler) AnswerRequest(context.Context, *apipb.AnswerRequestRequest) (*apipb.ApprovalRequest, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.AnswerRequest is not implemented"))
 }
 
-func (UnimplementedRosterServiceHandler) ReadRequestFile(context.Context, *connect.Request[apipb.ReadRequestFileRequest]) (*connect.Response[apipb.ReadRequestFileResponse], error) {
+func (UnimplementedRosterServiceHandler) ReadRequestFile(context.Context, *apipb.ReadRequestFileRequest) (*apipb.ReadRequestFileResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterService.ReadRequestFile is not implemented"))
 }

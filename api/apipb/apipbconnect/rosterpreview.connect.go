@@ -42,7 +42,7 @@ const (
 type RosterPreviewServiceClient interface {
 	// PreviewRoster lists the work at this overlord that the current roster allows, and that the proposed roster would
 	// stop. Anybody who may read the roster may call it.
-	PreviewRoster(context.Context, *connect.Request[apipb.PreviewRosterRequest]) (*connect.Response[apipb.PreviewRosterResponse], error)
+	PreviewRoster(context.Context, *apipb.PreviewRosterRequest) (*apipb.PreviewRosterResponse, error)
 }
 
 // NewRosterPreviewServiceClient constructs a client for the dominion.v1.RosterPreviewService
@@ -72,15 +72,19 @@ type rosterPreviewServiceClient struct {
 }
 
 // PreviewRoster calls dominion.v1.RosterPreviewService.PreviewRoster.
-func (c *rosterPreviewServiceClient) PreviewRoster(ctx context.Context, req *connect.Request[apipb.PreviewRosterRequest]) (*connect.Response[apipb.PreviewRosterResponse], error) {
-	return c.previewRoster.CallUnary(ctx, req)
+func (c *rosterPreviewServiceClient) PreviewRoster(ctx context.Context, req *apipb.PreviewRosterRequest) (*apipb.PreviewRosterResponse, error) {
+	response, err := c.previewRoster.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RosterPreviewServiceHandler is an implementation of the dominion.v1.RosterPreviewService service.
 type RosterPreviewServiceHandler interface {
 	// PreviewRoster lists the work at this overlord that the current roster allows, and that the proposed roster would
 	// stop. Anybody who may read the roster may call it.
-	PreviewRoster(context.Context, *connect.Request[apipb.PreviewRosterRequest]) (*connect.Response[apipb.PreviewRosterResponse], error)
+	PreviewRoster(context.Context, *apipb.PreviewRosterRequest) (*apipb.PreviewRosterResponse, error)
 }
 
 // NewRosterPreviewServiceHandler builds an HTTP handler from the service implementation. It returns
@@ -90,7 +94,7 @@ type RosterPreviewServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewRosterPreviewServiceHandler(svc RosterPreviewServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	rosterPreviewServiceMethods := apipb.File_apipb_rosterpreview_proto.Services().ByName("RosterPreviewService").Methods()
-	rosterPreviewServicePreviewRosterHandler := connect.NewUnaryHandler(
+	rosterPreviewServicePreviewRosterHandler := connect.NewUnaryHandlerSimple(
 		RosterPreviewServicePreviewRosterProcedure,
 		svc.PreviewRoster,
 		connect.WithSchema(rosterPreviewServiceMethods.ByName("PreviewRoster")),
@@ -110,6 +114,6 @@ func NewRosterPreviewServiceHandler(svc RosterPreviewServiceHandler, opts ...con
 // UnimplementedRosterPreviewServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedRosterPreviewServiceHandler struct{}
 
-func (UnimplementedRosterPreviewServiceHandler) PreviewRoster(context.Context, *connect.Request[apipb.PreviewRosterRequest]) (*connect.Response[apipb.PreviewRosterResponse], error) {
+func (UnimplementedRosterPreviewServiceHandler) PreviewRoster(context.Context, *apipb.PreviewRosterRequest) (*apipb.PreviewRosterResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RosterPreviewService.PreviewRoster is not implemented"))
 }

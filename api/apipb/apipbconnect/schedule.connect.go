@@ -47,13 +47,13 @@ const (
 // ScheduleServiceClient is a client for the dominion.v1.ScheduleService service.
 type ScheduleServiceClient interface {
 	// ListSchedules lists the newest version of each schedule.
-	ListSchedules(context.Context, *connect.Request[apipb.ListSchedulesRequest]) (*connect.Response[apipb.ListSchedulesResponse], error)
+	ListSchedules(context.Context, *apipb.ListSchedulesRequest) (*apipb.ListSchedulesResponse, error)
 	// SetSchedule creates or replaces a schedule. The caller needs the rights for all its steps, and also
 	// overlord.schedules to replace another operator's schedule.
-	SetSchedule(context.Context, *connect.Request[apipb.SetScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	SetSchedule(context.Context, *apipb.SetScheduleRequest) (*apipb.Schedule, error)
 	// StopSchedule stops a schedule, and cancels its runs. To stop another operator's schedule, the caller needs the
 	// right overlord.schedules.
-	StopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	StopSchedule(context.Context, *apipb.StopScheduleRequest) (*apipb.Schedule, error)
 }
 
 // NewScheduleServiceClient constructs a client for the dominion.v1.ScheduleService service. By
@@ -97,30 +97,42 @@ type scheduleServiceClient struct {
 }
 
 // ListSchedules calls dominion.v1.ScheduleService.ListSchedules.
-func (c *scheduleServiceClient) ListSchedules(ctx context.Context, req *connect.Request[apipb.ListSchedulesRequest]) (*connect.Response[apipb.ListSchedulesResponse], error) {
-	return c.listSchedules.CallUnary(ctx, req)
+func (c *scheduleServiceClient) ListSchedules(ctx context.Context, req *apipb.ListSchedulesRequest) (*apipb.ListSchedulesResponse, error) {
+	response, err := c.listSchedules.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // SetSchedule calls dominion.v1.ScheduleService.SetSchedule.
-func (c *scheduleServiceClient) SetSchedule(ctx context.Context, req *connect.Request[apipb.SetScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
-	return c.setSchedule.CallUnary(ctx, req)
+func (c *scheduleServiceClient) SetSchedule(ctx context.Context, req *apipb.SetScheduleRequest) (*apipb.Schedule, error) {
+	response, err := c.setSchedule.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // StopSchedule calls dominion.v1.ScheduleService.StopSchedule.
-func (c *scheduleServiceClient) StopSchedule(ctx context.Context, req *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
-	return c.stopSchedule.CallUnary(ctx, req)
+func (c *scheduleServiceClient) StopSchedule(ctx context.Context, req *apipb.StopScheduleRequest) (*apipb.Schedule, error) {
+	response, err := c.stopSchedule.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ScheduleServiceHandler is an implementation of the dominion.v1.ScheduleService service.
 type ScheduleServiceHandler interface {
 	// ListSchedules lists the newest version of each schedule.
-	ListSchedules(context.Context, *connect.Request[apipb.ListSchedulesRequest]) (*connect.Response[apipb.ListSchedulesResponse], error)
+	ListSchedules(context.Context, *apipb.ListSchedulesRequest) (*apipb.ListSchedulesResponse, error)
 	// SetSchedule creates or replaces a schedule. The caller needs the rights for all its steps, and also
 	// overlord.schedules to replace another operator's schedule.
-	SetSchedule(context.Context, *connect.Request[apipb.SetScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	SetSchedule(context.Context, *apipb.SetScheduleRequest) (*apipb.Schedule, error)
 	// StopSchedule stops a schedule, and cancels its runs. To stop another operator's schedule, the caller needs the
 	// right overlord.schedules.
-	StopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	StopSchedule(context.Context, *apipb.StopScheduleRequest) (*apipb.Schedule, error)
 }
 
 // NewScheduleServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -130,20 +142,20 @@ type ScheduleServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewScheduleServiceHandler(svc ScheduleServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	scheduleServiceMethods := apipb.File_apipb_schedule_proto.Services().ByName("ScheduleService").Methods()
-	scheduleServiceListSchedulesHandler := connect.NewUnaryHandler(
+	scheduleServiceListSchedulesHandler := connect.NewUnaryHandlerSimple(
 		ScheduleServiceListSchedulesProcedure,
 		svc.ListSchedules,
 		connect.WithSchema(scheduleServiceMethods.ByName("ListSchedules")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	scheduleServiceSetScheduleHandler := connect.NewUnaryHandler(
+	scheduleServiceSetScheduleHandler := connect.NewUnaryHandlerSimple(
 		ScheduleServiceSetScheduleProcedure,
 		svc.SetSchedule,
 		connect.WithSchema(scheduleServiceMethods.ByName("SetSchedule")),
 		connect.WithHandlerOptions(opts...),
 	)
-	scheduleServiceStopScheduleHandler := connect.NewUnaryHandler(
+	scheduleServiceStopScheduleHandler := connect.NewUnaryHandlerSimple(
 		ScheduleServiceStopScheduleProcedure,
 		svc.StopSchedule,
 		connect.WithSchema(scheduleServiceMethods.ByName("StopSchedule")),
@@ -166,14 +178,14 @@ func NewScheduleServiceHandler(svc ScheduleServiceHandler, opts ...connect.Handl
 // UnimplementedScheduleServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedScheduleServiceHandler struct{}
 
-func (UnimplementedScheduleServiceHandler) ListSchedules(context.Context, *connect.Request[apipb.ListSchedulesRequest]) (*connect.Response[apipb.ListSchedulesResponse], error) {
+func (UnimplementedScheduleServiceHandler) ListSchedules(context.Context, *apipb.ListSchedulesRequest) (*apipb.ListSchedulesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ScheduleService.ListSchedules is not implemented"))
 }
 
-func (UnimplementedScheduleServiceHandler) SetSchedule(context.Context, *connect.Request[apipb.SetScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
+func (UnimplementedScheduleServiceHandler) SetSchedule(context.Context, *apipb.SetScheduleRequest) (*apipb.Schedule, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ScheduleService.SetSchedule is not implemented"))
 }
 
-func (UnimplementedScheduleServiceHandler) StopSchedule(context.Context, *connect.Request[apipb.StopScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
+func (UnimplementedScheduleServiceHandler) StopSchedule(context.Context, *apipb.StopScheduleRequest) (*apipb.Schedule, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ScheduleService.StopSchedule is not implemented"))
 }

@@ -51,16 +51,16 @@ const (
 type ScheduleControlServiceClient interface {
 	// PauseSchedule pauses a schedule: runs that have begun finish, and no new run starts. To pause another operator's
 	// schedule, the caller needs the right overlord.schedules.
-	PauseSchedule(context.Context, *connect.Request[apipb.PauseScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	PauseSchedule(context.Context, *apipb.PauseScheduleRequest) (*apipb.Schedule, error)
 	// ResumeSchedule resumes a paused schedule. To resume another operator's schedule, the caller needs the right
 	// overlord.schedules, and the rights for all its steps.
-	ResumeSchedule(context.Context, *connect.Request[apipb.ResumeScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	ResumeSchedule(context.Context, *apipb.ResumeScheduleRequest) (*apipb.Schedule, error)
 	// RedactSchedule is like HistoryService.Redact, for all past and future runs of a schedule. It needs the right
 	// audit.redact.
-	RedactSchedule(context.Context, *connect.Request[apipb.RedactScheduleRequest]) (*connect.Response[apipb.RedactScheduleResponse], error)
+	RedactSchedule(context.Context, *apipb.RedactScheduleRequest) (*apipb.RedactScheduleResponse, error)
 	// PreviewRename lists the schedules that a machine would start or stop running if it were renamed. The caller needs
 	// the right agent.rename on both the old and the new name.
-	PreviewRename(context.Context, *connect.Request[apipb.PreviewRenameRequest]) (*connect.Response[apipb.PreviewRenameResponse], error)
+	PreviewRename(context.Context, *apipb.PreviewRenameRequest) (*apipb.PreviewRenameResponse, error)
 }
 
 // NewScheduleControlServiceClient constructs a client for the dominion.v1.ScheduleControlService
@@ -111,23 +111,39 @@ type scheduleControlServiceClient struct {
 }
 
 // PauseSchedule calls dominion.v1.ScheduleControlService.PauseSchedule.
-func (c *scheduleControlServiceClient) PauseSchedule(ctx context.Context, req *connect.Request[apipb.PauseScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
-	return c.pauseSchedule.CallUnary(ctx, req)
+func (c *scheduleControlServiceClient) PauseSchedule(ctx context.Context, req *apipb.PauseScheduleRequest) (*apipb.Schedule, error) {
+	response, err := c.pauseSchedule.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ResumeSchedule calls dominion.v1.ScheduleControlService.ResumeSchedule.
-func (c *scheduleControlServiceClient) ResumeSchedule(ctx context.Context, req *connect.Request[apipb.ResumeScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
-	return c.resumeSchedule.CallUnary(ctx, req)
+func (c *scheduleControlServiceClient) ResumeSchedule(ctx context.Context, req *apipb.ResumeScheduleRequest) (*apipb.Schedule, error) {
+	response, err := c.resumeSchedule.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // RedactSchedule calls dominion.v1.ScheduleControlService.RedactSchedule.
-func (c *scheduleControlServiceClient) RedactSchedule(ctx context.Context, req *connect.Request[apipb.RedactScheduleRequest]) (*connect.Response[apipb.RedactScheduleResponse], error) {
-	return c.redactSchedule.CallUnary(ctx, req)
+func (c *scheduleControlServiceClient) RedactSchedule(ctx context.Context, req *apipb.RedactScheduleRequest) (*apipb.RedactScheduleResponse, error) {
+	response, err := c.redactSchedule.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // PreviewRename calls dominion.v1.ScheduleControlService.PreviewRename.
-func (c *scheduleControlServiceClient) PreviewRename(ctx context.Context, req *connect.Request[apipb.PreviewRenameRequest]) (*connect.Response[apipb.PreviewRenameResponse], error) {
-	return c.previewRename.CallUnary(ctx, req)
+func (c *scheduleControlServiceClient) PreviewRename(ctx context.Context, req *apipb.PreviewRenameRequest) (*apipb.PreviewRenameResponse, error) {
+	response, err := c.previewRename.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ScheduleControlServiceHandler is an implementation of the dominion.v1.ScheduleControlService
@@ -135,16 +151,16 @@ func (c *scheduleControlServiceClient) PreviewRename(ctx context.Context, req *c
 type ScheduleControlServiceHandler interface {
 	// PauseSchedule pauses a schedule: runs that have begun finish, and no new run starts. To pause another operator's
 	// schedule, the caller needs the right overlord.schedules.
-	PauseSchedule(context.Context, *connect.Request[apipb.PauseScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	PauseSchedule(context.Context, *apipb.PauseScheduleRequest) (*apipb.Schedule, error)
 	// ResumeSchedule resumes a paused schedule. To resume another operator's schedule, the caller needs the right
 	// overlord.schedules, and the rights for all its steps.
-	ResumeSchedule(context.Context, *connect.Request[apipb.ResumeScheduleRequest]) (*connect.Response[apipb.Schedule], error)
+	ResumeSchedule(context.Context, *apipb.ResumeScheduleRequest) (*apipb.Schedule, error)
 	// RedactSchedule is like HistoryService.Redact, for all past and future runs of a schedule. It needs the right
 	// audit.redact.
-	RedactSchedule(context.Context, *connect.Request[apipb.RedactScheduleRequest]) (*connect.Response[apipb.RedactScheduleResponse], error)
+	RedactSchedule(context.Context, *apipb.RedactScheduleRequest) (*apipb.RedactScheduleResponse, error)
 	// PreviewRename lists the schedules that a machine would start or stop running if it were renamed. The caller needs
 	// the right agent.rename on both the old and the new name.
-	PreviewRename(context.Context, *connect.Request[apipb.PreviewRenameRequest]) (*connect.Response[apipb.PreviewRenameResponse], error)
+	PreviewRename(context.Context, *apipb.PreviewRenameRequest) (*apipb.PreviewRenameResponse, error)
 }
 
 // NewScheduleControlServiceHandler builds an HTTP handler from the service implementation. It
@@ -154,25 +170,25 @@ type ScheduleControlServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewScheduleControlServiceHandler(svc ScheduleControlServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	scheduleControlServiceMethods := apipb.File_apipb_schedulecontrol_proto.Services().ByName("ScheduleControlService").Methods()
-	scheduleControlServicePauseScheduleHandler := connect.NewUnaryHandler(
+	scheduleControlServicePauseScheduleHandler := connect.NewUnaryHandlerSimple(
 		ScheduleControlServicePauseScheduleProcedure,
 		svc.PauseSchedule,
 		connect.WithSchema(scheduleControlServiceMethods.ByName("PauseSchedule")),
 		connect.WithHandlerOptions(opts...),
 	)
-	scheduleControlServiceResumeScheduleHandler := connect.NewUnaryHandler(
+	scheduleControlServiceResumeScheduleHandler := connect.NewUnaryHandlerSimple(
 		ScheduleControlServiceResumeScheduleProcedure,
 		svc.ResumeSchedule,
 		connect.WithSchema(scheduleControlServiceMethods.ByName("ResumeSchedule")),
 		connect.WithHandlerOptions(opts...),
 	)
-	scheduleControlServiceRedactScheduleHandler := connect.NewUnaryHandler(
+	scheduleControlServiceRedactScheduleHandler := connect.NewUnaryHandlerSimple(
 		ScheduleControlServiceRedactScheduleProcedure,
 		svc.RedactSchedule,
 		connect.WithSchema(scheduleControlServiceMethods.ByName("RedactSchedule")),
 		connect.WithHandlerOptions(opts...),
 	)
-	scheduleControlServicePreviewRenameHandler := connect.NewUnaryHandler(
+	scheduleControlServicePreviewRenameHandler := connect.NewUnaryHandlerSimple(
 		ScheduleControlServicePreviewRenameProcedure,
 		svc.PreviewRename,
 		connect.WithSchema(scheduleControlServiceMethods.ByName("PreviewRename")),
@@ -198,18 +214,18 @@ func NewScheduleControlServiceHandler(svc ScheduleControlServiceHandler, opts ..
 // UnimplementedScheduleControlServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedScheduleControlServiceHandler struct{}
 
-func (UnimplementedScheduleControlServiceHandler) PauseSchedule(context.Context, *connect.Request[apipb.PauseScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
+func (UnimplementedScheduleControlServiceHandler) PauseSchedule(context.Context, *apipb.PauseScheduleRequest) (*apipb.Schedule, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ScheduleControlService.PauseSchedule is not implemented"))
 }
 
-func (UnimplementedScheduleControlServiceHandler) ResumeSchedule(context.Context, *connect.Request[apipb.ResumeScheduleRequest]) (*connect.Response[apipb.Schedule], error) {
+func (UnimplementedScheduleControlServiceHandler) ResumeSchedule(context.Context, *apipb.ResumeScheduleRequest) (*apipb.Schedule, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ScheduleControlService.ResumeSchedule is not implemented"))
 }
 
-func (UnimplementedScheduleControlServiceHandler) RedactSchedule(context.Context, *connect.Request[apipb.RedactScheduleRequest]) (*connect.Response[apipb.RedactScheduleResponse], error) {
+func (UnimplementedScheduleControlServiceHandler) RedactSchedule(context.Context, *apipb.RedactScheduleRequest) (*apipb.RedactScheduleResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ScheduleControlService.RedactSchedule is not implemented"))
 }
 
-func (UnimplementedScheduleControlServiceHandler) PreviewRename(context.Context, *connect.Request[apipb.PreviewRenameRequest]) (*connect.Response[apipb.PreviewRenameResponse], error) {
+func (UnimplementedScheduleControlServiceHandler) PreviewRename(context.Context, *apipb.PreviewRenameRequest) (*apipb.PreviewRenameResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.ScheduleControlService.PreviewRename is not implemented"))
 }

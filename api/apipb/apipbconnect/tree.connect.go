@@ -46,13 +46,13 @@ const (
 // TreeServiceClient is a client for the dominion.v1.TreeService service.
 type TreeServiceClient interface {
 	// Summary counts the machines, and compares them with the map. It waits only a second for a sub-overlord.
-	Summary(context.Context, *connect.Request[apipb.TreeSummaryRequest]) (*connect.Response[apipb.TreeSummary], error)
+	Summary(context.Context, *apipb.TreeSummaryRequest) (*apipb.TreeSummary, error)
 	// Resolve is like FleetService.Resolve, for the whole tree. It ignores the fields delegate, map and method.
-	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
+	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions is like FleetService.Minions, for the whole tree. It ignores the field certs.
-	Minions(context.Context, *connect.Request[apipb.TreeMinionsRequest]) (*connect.Response[apipb.TreeMinionsResponse], error)
+	Minions(context.Context, *apipb.TreeMinionsRequest) (*apipb.TreeMinionsResponse, error)
 	// Ping is like FleetService.Ping, for the whole tree. Each machine is pinged by its own overlord.
-	Ping(context.Context, *connect.Request[apipb.PingRequest]) (*connect.ServerStreamForClient[apipb.PingEvent], error)
+	Ping(context.Context, *apipb.PingRequest) (*connect.ServerStreamForClient[apipb.PingEvent], error)
 }
 
 // NewTreeServiceClient constructs a client for the dominion.v1.TreeService service. By default, it
@@ -105,35 +105,47 @@ type treeServiceClient struct {
 }
 
 // Summary calls dominion.v1.TreeService.Summary.
-func (c *treeServiceClient) Summary(ctx context.Context, req *connect.Request[apipb.TreeSummaryRequest]) (*connect.Response[apipb.TreeSummary], error) {
-	return c.summary.CallUnary(ctx, req)
+func (c *treeServiceClient) Summary(ctx context.Context, req *apipb.TreeSummaryRequest) (*apipb.TreeSummary, error) {
+	response, err := c.summary.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Resolve calls dominion.v1.TreeService.Resolve.
-func (c *treeServiceClient) Resolve(ctx context.Context, req *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
-	return c.resolve.CallUnary(ctx, req)
+func (c *treeServiceClient) Resolve(ctx context.Context, req *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
+	response, err := c.resolve.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Minions calls dominion.v1.TreeService.Minions.
-func (c *treeServiceClient) Minions(ctx context.Context, req *connect.Request[apipb.TreeMinionsRequest]) (*connect.Response[apipb.TreeMinionsResponse], error) {
-	return c.minions.CallUnary(ctx, req)
+func (c *treeServiceClient) Minions(ctx context.Context, req *apipb.TreeMinionsRequest) (*apipb.TreeMinionsResponse, error) {
+	response, err := c.minions.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Ping calls dominion.v1.TreeService.Ping.
-func (c *treeServiceClient) Ping(ctx context.Context, req *connect.Request[apipb.PingRequest]) (*connect.ServerStreamForClient[apipb.PingEvent], error) {
-	return c.ping.CallServerStream(ctx, req)
+func (c *treeServiceClient) Ping(ctx context.Context, req *apipb.PingRequest) (*connect.ServerStreamForClient[apipb.PingEvent], error) {
+	return c.ping.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // TreeServiceHandler is an implementation of the dominion.v1.TreeService service.
 type TreeServiceHandler interface {
 	// Summary counts the machines, and compares them with the map. It waits only a second for a sub-overlord.
-	Summary(context.Context, *connect.Request[apipb.TreeSummaryRequest]) (*connect.Response[apipb.TreeSummary], error)
+	Summary(context.Context, *apipb.TreeSummaryRequest) (*apipb.TreeSummary, error)
 	// Resolve is like FleetService.Resolve, for the whole tree. It ignores the fields delegate, map and method.
-	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
+	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions is like FleetService.Minions, for the whole tree. It ignores the field certs.
-	Minions(context.Context, *connect.Request[apipb.TreeMinionsRequest]) (*connect.Response[apipb.TreeMinionsResponse], error)
+	Minions(context.Context, *apipb.TreeMinionsRequest) (*apipb.TreeMinionsResponse, error)
 	// Ping is like FleetService.Ping, for the whole tree. Each machine is pinged by its own overlord.
-	Ping(context.Context, *connect.Request[apipb.PingRequest], *connect.ServerStream[apipb.PingEvent]) error
+	Ping(context.Context, *apipb.PingRequest, *connect.ServerStream[apipb.PingEvent]) error
 }
 
 // NewTreeServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -143,28 +155,28 @@ type TreeServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewTreeServiceHandler(svc TreeServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	treeServiceMethods := apipb.File_apipb_tree_proto.Services().ByName("TreeService").Methods()
-	treeServiceSummaryHandler := connect.NewUnaryHandler(
+	treeServiceSummaryHandler := connect.NewUnaryHandlerSimple(
 		TreeServiceSummaryProcedure,
 		svc.Summary,
 		connect.WithSchema(treeServiceMethods.ByName("Summary")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	treeServiceResolveHandler := connect.NewUnaryHandler(
+	treeServiceResolveHandler := connect.NewUnaryHandlerSimple(
 		TreeServiceResolveProcedure,
 		svc.Resolve,
 		connect.WithSchema(treeServiceMethods.ByName("Resolve")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	treeServiceMinionsHandler := connect.NewUnaryHandler(
+	treeServiceMinionsHandler := connect.NewUnaryHandlerSimple(
 		TreeServiceMinionsProcedure,
 		svc.Minions,
 		connect.WithSchema(treeServiceMethods.ByName("Minions")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	treeServicePingHandler := connect.NewServerStreamHandler(
+	treeServicePingHandler := connect.NewServerStreamHandlerSimple(
 		TreeServicePingProcedure,
 		svc.Ping,
 		connect.WithSchema(treeServiceMethods.ByName("Ping")),
@@ -189,18 +201,18 @@ func NewTreeServiceHandler(svc TreeServiceHandler, opts ...connect.HandlerOption
 // UnimplementedTreeServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedTreeServiceHandler struct{}
 
-func (UnimplementedTreeServiceHandler) Summary(context.Context, *connect.Request[apipb.TreeSummaryRequest]) (*connect.Response[apipb.TreeSummary], error) {
+func (UnimplementedTreeServiceHandler) Summary(context.Context, *apipb.TreeSummaryRequest) (*apipb.TreeSummary, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.TreeService.Summary is not implemented"))
 }
 
-func (UnimplementedTreeServiceHandler) Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
+func (UnimplementedTreeServiceHandler) Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.TreeService.Resolve is not implemented"))
 }
 
-func (UnimplementedTreeServiceHandler) Minions(context.Context, *connect.Request[apipb.TreeMinionsRequest]) (*connect.Response[apipb.TreeMinionsResponse], error) {
+func (UnimplementedTreeServiceHandler) Minions(context.Context, *apipb.TreeMinionsRequest) (*apipb.TreeMinionsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.TreeService.Minions is not implemented"))
 }
 
-func (UnimplementedTreeServiceHandler) Ping(context.Context, *connect.Request[apipb.PingRequest], *connect.ServerStream[apipb.PingEvent]) error {
+func (UnimplementedTreeServiceHandler) Ping(context.Context, *apipb.PingRequest, *connect.ServerStream[apipb.PingEvent]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.TreeService.Ping is not implemented"))
 }

@@ -43,7 +43,7 @@ type WatcherServiceClient interface {
 	// Heartbeat tells the overlord that the caller is still there, even if it reads the output slowly. Without
 	// heartbeats, the overlord closes the stream of a caller that has read nothing for 45 s; the job continues. Once the
 	// stream is closed, Heartbeat fails with "not found".
-	Heartbeat(context.Context, *connect.Request[apipb.HeartbeatRequest]) (*connect.Response[apipb.HeartbeatResponse], error)
+	Heartbeat(context.Context, *apipb.HeartbeatRequest) (*apipb.HeartbeatResponse, error)
 }
 
 // NewWatcherServiceClient constructs a client for the dominion.v1.WatcherService service. By
@@ -72,8 +72,12 @@ type watcherServiceClient struct {
 }
 
 // Heartbeat calls dominion.v1.WatcherService.Heartbeat.
-func (c *watcherServiceClient) Heartbeat(ctx context.Context, req *connect.Request[apipb.HeartbeatRequest]) (*connect.Response[apipb.HeartbeatResponse], error) {
-	return c.heartbeat.CallUnary(ctx, req)
+func (c *watcherServiceClient) Heartbeat(ctx context.Context, req *apipb.HeartbeatRequest) (*apipb.HeartbeatResponse, error) {
+	response, err := c.heartbeat.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // WatcherServiceHandler is an implementation of the dominion.v1.WatcherService service.
@@ -81,7 +85,7 @@ type WatcherServiceHandler interface {
 	// Heartbeat tells the overlord that the caller is still there, even if it reads the output slowly. Without
 	// heartbeats, the overlord closes the stream of a caller that has read nothing for 45 s; the job continues. Once the
 	// stream is closed, Heartbeat fails with "not found".
-	Heartbeat(context.Context, *connect.Request[apipb.HeartbeatRequest]) (*connect.Response[apipb.HeartbeatResponse], error)
+	Heartbeat(context.Context, *apipb.HeartbeatRequest) (*apipb.HeartbeatResponse, error)
 }
 
 // NewWatcherServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -91,7 +95,7 @@ type WatcherServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewWatcherServiceHandler(svc WatcherServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	watcherServiceMethods := apipb.File_apipb_watcher_proto.Services().ByName("WatcherService").Methods()
-	watcherServiceHeartbeatHandler := connect.NewUnaryHandler(
+	watcherServiceHeartbeatHandler := connect.NewUnaryHandlerSimple(
 		WatcherServiceHeartbeatProcedure,
 		svc.Heartbeat,
 		connect.WithSchema(watcherServiceMethods.ByName("Heartbeat")),
@@ -110,6 +114,6 @@ func NewWatcherServiceHandler(svc WatcherServiceHandler, opts ...connect.Handler
 // UnimplementedWatcherServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedWatcherServiceHandler struct{}
 
-func (UnimplementedWatcherServiceHandler) Heartbeat(context.Context, *connect.Request[apipb.HeartbeatRequest]) (*connect.Response[apipb.HeartbeatResponse], error) {
+func (UnimplementedWatcherServiceHandler) Heartbeat(context.Context, *apipb.HeartbeatRequest) (*apipb.HeartbeatResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.WatcherService.Heartbeat is not implemented"))
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -51,16 +50,16 @@ machine's name comes from the same key.`,
 			if len(words) == 1 {
 				req.Name = words[0]
 			}
-			resp, err := conn.Admin.Certs(ctx, connect.NewRequest(req))
+			resp, err := conn.Admin.Certs(ctx, req)
 			if err != nil {
 				return err
 			}
-			known, err := admin.FindKnownKeys(ctx, conn, resp.Msg.GetPending()...)
+			known, err := admin.FindKnownKeys(ctx, conn, resp.GetPending()...)
 			if err != nil {
 				return err
 			}
 			var docs []document.CertRequest
-			for _, p := range resp.Msg.GetPending() {
+			for _, p := range resp.GetPending() {
 				docs = append(docs, document.CertRequest{
 					Name: p.GetName(), Role: p.GetRole(), Fingerprint: p.GetFingerprint(), Source: p.GetSource(), First: document.TimeOfMs(p.GetFirstMs()),
 					Last: document.TimeOfMs(p.GetLastMs()), Conflict: p.GetConflict(), Rejected: p.GetRejected(),
@@ -169,12 +168,12 @@ func (a *app) certListCmd() (cmd *cobra.Command) {
 			if len(words) == 1 {
 				req.Name = words[0]
 			}
-			resp, err := conn.Admin.Certs(ctx, connect.NewRequest(req))
+			resp, err := conn.Admin.Certs(ctx, req)
 			if err != nil {
 				return err
 			}
 			var docs []document.Cert
-			for _, c := range resp.Msg.GetCerts() {
+			for _, c := range resp.GetCerts() {
 				docs = append(docs, document.CertOf(c))
 			}
 			if err := a.listCerts("certificates", docs); err != nil {

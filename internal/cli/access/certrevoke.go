@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -66,18 +65,18 @@ certificates expire while it is switched off.`,
 		}
 		awaitActiveHost(ctx, a.App, conn)
 		skipped := listSkippedCleanup(ctx, conn, req.Role, words[0])
-		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
+		resp, err := conn.Admin.RevokeCert(ctx, req)
 		if dry && words[0] != "" && err != nil && strings.HasPrefix(call.DetailOf(err), errtext.EmptyIdentity) {
 			return call.Errorf(call.Unavailable, "the overlord is too old for --dry-run; nothing was revoked")
 		}
 		if err != nil {
 			return err
 		}
-		if resp.Msg.GetUnrecorded() && req.Role == "overlord" {
+		if resp.GetUnrecorded() && req.Role == "overlord" {
 			defer a.Note("dominion cert revoke: %s cannot be notified, so orders that are queued for its machines "+
 				"may still run; shut down the sub-overlord and its machines", words[0])
 		}
-		return showRevocation(a.App, conn, words[0], dry, resp.Msg, skipped)
+		return showRevocation(a.App, conn, words[0], dry, resp, skipped)
 	})
 	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator or overlord")
 	cmd.Flags().StringVar(&req.Serial, "serial", "", "revoke only the certificate with this `SERIAL`, in hex")
@@ -94,7 +93,7 @@ func awaitActiveHost(ctx context.Context, a *cli.App, conn *client.Conn) {
 	ctx, stop := context.WithTimeout(ctx, takeoverWait)
 	defer stop()
 	for try := 0; ; try++ {
-		_, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+		_, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 		if call.CodeOf(err) != call.Unavailable {
 			return
 		}

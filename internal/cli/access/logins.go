@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -123,11 +122,11 @@ func (a *app) whoamiCmd() *cobra.Command {
 			if err := conn.CanExplainPolicy(ctx); err != nil {
 				return err
 			}
-			resp, err := conn.Access.ShowPolicy(ctx, connect.NewRequest(&apipb.ShowPolicyRequest{}))
+			resp, err := conn.Access.ShowPolicy(ctx, &apipb.ShowPolicyRequest{})
 			if err != nil {
 				return err
 			}
-			d := document.RightsOf(resp.Msg)
+			d := document.RightsOf(resp)
 			if err := addStanding(ctx, conn, &d); err != nil {
 				return err
 			}

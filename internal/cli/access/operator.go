@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -65,11 +64,11 @@ part of the operator's name, so the program logs in as NAME.only.METHOD.`,
 		if err != nil {
 			return err
 		}
-		resp, err := conn.Admin.AddOperator(ctx, connect.NewRequest(&apipb.AddOperatorRequest{Name: name, LifeMs: ms}))
+		resp, err := conn.Admin.AddOperator(ctx, &apipb.AddOperatorRequest{Name: name, LifeMs: ms})
 		if err != nil {
 			return err
 		}
-		return a.newToken(resp.Msg.GetToken(), resp.Msg.GetInfo())
+		return a.newToken(resp.GetToken(), resp.GetInfo())
 	})
 	cmd.Flags().StringVar(&only, "only", "", "allow this operator to call only `METHOD`")
 	cli.TTLFlag(cmd, &life, time.Hour)
@@ -83,12 +82,12 @@ func (a *app) operatorListCmd() *cobra.Command {
   dominion operator list -o json`,
 		Args: cli.Args(0, 1, "at most one operator name"), ValidArgsFunction: a.CompleteOperator,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			resp, err := conn.Admin.Operators(ctx, connect.NewRequest(&apipb.OperatorsRequest{}))
+			resp, err := conn.Admin.Operators(ctx, &apipb.OperatorsRequest{})
 			if err != nil {
 				return err
 			}
 			var docs []document.Cert
-			for _, c := range resp.Msg.GetOperators() {
+			for _, c := range resp.GetOperators() {
 				docs = append(docs, document.CertOf(c))
 			}
 			docs, err = cli.KeepNamed("operator", docs, words, func(c document.Cert) string { return c.Name })
@@ -114,7 +113,7 @@ were revoked stay revoked, so the operator must log in again.`,
 		Args: cli.Args(1, 1, "the operator's name"), ValidArgsFunction: a.CompleteOperator,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			req.Operator = strings.TrimPrefix(words[0], "operator/")
-			if _, err := conn.Access.Readmit(ctx, connect.NewRequest(req)); err != nil {
+			if _, err := conn.Access.Readmit(ctx, req); err != nil {
 				return cmp.Or(conn.CanExplainPolicy(ctx), err)
 			}
 			if a.Output != cli.OutText {

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -67,9 +66,9 @@ func FetchPin(ctx context.Context, a *cli.App) (string, error) {
 		return "", err
 	}
 	defer conn.Close()
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return "", err
 	}
-	return resp.Msg.GetPin(), nil
+	return resp.GetPin(), nil
 }

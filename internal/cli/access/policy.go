@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -116,11 +115,11 @@ that apply to you.`,
 				return err
 			}
 			req := &apipb.ShowPolicyRequest{Operator: strings.Join(words, ""), All: len(words) == 0}
-			resp, err := conn.Access.ShowPolicy(ctx, connect.NewRequest(req))
+			resp, err := conn.Access.ShowPolicy(ctx, req)
 			if err != nil {
 				return err
 			}
-			d := document.RightsOf(resp.Msg)
+			d := document.RightsOf(resp)
 			if !d.All {
 				err = addStanding(ctx, conn, &d)
 			}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -33,11 +32,11 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 			return err
 		}
 		if role == pki.Minion {
-			known, err := conn.Fleet.Minions(frommemory.With(ctx), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
+			known, err := conn.Fleet.Minions(frommemory.With(ctx), &apipb.MinionsRequest{Target: name})
 			if err != nil {
 				return err
 			}
-			if slices.ContainsFunc(known.Msg.GetMinions(), (*apipb.Minion).GetOverlord) {
+			if slices.ContainsFunc(known.GetMinions(), (*apipb.Minion).GetOverlord) {
 				req.Role = string(pki.Overlord)
 			}
 		}
@@ -45,14 +44,14 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 			req.Name, req.DryRunName = "", name
 		}
 		skipped := listSkippedCleanup(ctx, conn, req.Role, name)
-		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
+		resp, err := conn.Admin.RevokeCert(ctx, req)
 		if call.CodeOf(err) == call.NoMatch { // It ends with a line for a site, which no hint may follow.
 			return cli.ExitWith(cli.ExitNoMatch, call.DetailOf(err))
 		}
 		if err != nil {
 			return err
 		}
-		if err := showRevocation(a, conn, name, dry, resp.Msg, skipped); err != nil {
+		if err := showRevocation(a, conn, name, dry, resp, skipped); err != nil {
 			return err
 		}
 		if role == pki.Operator {
@@ -61,7 +60,7 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 		if dry {
 			return nil
 		}
-		return rest(ctx, conn, name, resp.Msg)
+		return rest(ctx, conn, name, resp)
 	})
 	return cmd
 }
@@ -78,7 +77,7 @@ the policy file.`,
   dominion operator remove alice`,
 	}, pki.Operator, func(ctx context.Context, conn *client.Conn, name string, ended *apipb.RevokeCertResponse) (failed error) {
 		for _, job := range ended.GetJobs() {
-			if _, err := conn.Fleet.Cancel(ctx, connect.NewRequest(&apipb.CancelRequest{Job: job})); err == nil {
+			if _, err := conn.Fleet.Cancel(ctx, &apipb.CancelRequest{Job: job}); err == nil {
 				a.Note("cancelled job %s", job)
 			} else if call.CodeOf(err) != call.NotFound {
 				failed = errors.Join(failed, err)

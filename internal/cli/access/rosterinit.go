@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -123,8 +122,8 @@ func readPublicKeys(file string) (keys []string, _ error) {
 
 func (r *rosterInit) tellLeftOut(ctx context.Context, v *client.Roster) {
 	names := []string{"root"}
-	if resp, err := r.conn.Admin.Operators(ctx, connect.NewRequest(new(apipb.OperatorsRequest))); err == nil {
-		for _, c := range resp.Msg.GetOperators() {
+	if resp, err := r.conn.Admin.Operators(ctx, new(apipb.OperatorsRequest)); err == nil {
+		for _, c := range resp.GetOperators() {
 			if c.GetRevokedMs() == 0 && !v.Has(c.GetName()) && !slices.Contains(names, c.GetName()) {
 				names = append(names, c.GetName())
 			}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -74,12 +73,12 @@ func isAllProtected(doc document.RosterStatus) bool {
 
 // readRosterStates is Conn.RosterStates, but also reports whether the policy may hide machines.
 func readRosterStates(ctx context.Context, conn *client.Conn) (_ []client.RosterState, isPartial bool, _ error) {
-	resp, err := conn.Rosters.RosterStates(ctx, connect.NewRequest(new(apipb.RosterEmpty)))
+	resp, err := conn.Rosters.RosterStates(ctx, new(apipb.RosterEmpty))
 	if err != nil {
 		return nil, false, err
 	}
-	states, err := answer.ParseRosterStates(resp.Msg.GetStates())
-	return states, resp.Msg.GetPartial(), err
+	states, err := answer.ParseRosterStates(resp.GetStates())
+	return states, resp.GetPartial(), err
 }
 
 // listTreeNames returns no names if the overlord has none, or does not tell them.
@@ -98,11 +97,11 @@ func findWaysAround(ctx context.Context, conn *client.Conn, v *client.Roster, ma
 // listUnsignedWork describes the rules and schedules that machines with the roster ignore, and the keys of removed
 // operators that they still obey.
 func listUnsignedWork(ctx context.Context, conn *client.Conn) (texts []string, _ error) {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest))
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range status.Msg.GetNotices() {
+	for _, n := range status.GetNotices() {
 		if n.GetSubject() == roster.UnsignedSubject || strings.Contains(n.GetText(), roster.RemovedKeyCounts) {
 			texts = append(texts, n.GetText())
 		}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -18,7 +16,7 @@ import (
 // listStops describes the work that a version would stop or start. It is the overlord's word, and must not keep a
 // keeper from signing, so a failure is one more text.
 func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts []string) {
-	resp, err := conn.RosterPreview.PreviewRoster(ctx, connect.NewRequest(&apipb.PreviewRosterRequest{Text: v.Text}))
+	resp, err := conn.RosterPreview.PreviewRoster(ctx, &apipb.PreviewRosterRequest{Text: v.Text})
 	if err != nil {
 		why := call.DetailOf(err)
 		if errkind.Is(err, errkind.NoService) { // A released overlord lacks the service.
@@ -27,16 +25,16 @@ func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts 
 		return []string{"the overlord cannot tell which schedules, rules and orders this version stops: " + why}
 	}
 
-	for _, w := range resp.Msg.GetStopped() {
+	for _, w := range resp.GetStopped() {
 		texts = append(texts, describeStop(w))
 	}
-	if n := int(resp.Msg.GetHidden()); n > 0 {
+	if n := int(resp.GetHidden()); n > 0 {
 		texts = append(texts, fmt.Sprintf("this version stops work that you may not read (%s); "+
 			"root on the overlord's host can list it with: dominion roster edit --dry-run --file FILE",
 			phrase.Plural(n, "item")))
 	}
-	texts = append(texts, describeGranted(resp.Msg)...)
-	if resp.Msg.GetHasSubOverlords() {
+	texts = append(texts, describeGranted(resp)...)
+	if resp.GetHasSubOverlords() {
 		texts = append(texts, "orders and rules that were created at a sub-overlord are not checked here; check the "+
 			"new version there with: dominion roster edit --dry-run --file FILE")
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -46,12 +45,12 @@ func (a *app) tokenListCmd() *cobra.Command {
   dominion token list -o json`,
 		Args: cli.Args(0, 1, "at most one token id"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+			resp, err := conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 			if err != nil {
 				return err
 			}
 			var docs []document.Token
-			for _, t := range resp.Msg.GetTokens() {
+			for _, t := range resp.GetTokens() {
 				docs = append(docs, document.TokenOf("", t))
 			}
 			docs, err = cli.KeepNamed("token", docs, words, func(t document.Token) string { return t.ID })
@@ -89,7 +88,7 @@ func (a *app) tokenRevokeCmd() *cobra.Command {
   dominion token revoke 1a2b3c4d`,
 		Args: cli.Args(1, 1, "a token id, as shown by token list"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			_, err := conn.Admin.RevokeToken(ctx, connect.NewRequest(&apipb.RevokeTokenRequest{Id: words[0]}))
+			_, err := conn.Admin.RevokeToken(ctx, &apipb.RevokeTokenRequest{Id: words[0]})
 			return err
 		}),
 	}

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -28,11 +26,11 @@ func (c *tokenCreate) settleEphemeral(ctx context.Context, conn *client.Conn, gi
 		return cli.Usagef("--succeeds requires a token id; list the tokens with: dominion token list")
 	}
 
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return err
 	}
-	if status.Msg.GetLevel() < ephemeralLevel {
+	if status.GetLevel() < ephemeralLevel {
 		return call.Errorf(call.Unavailable, "the overlord is too old for ephemeral machines; upgrade it first")
 	}
 
@@ -51,11 +49,11 @@ func (c *tokenCreate) settleEphemeral(ctx context.Context, conn *client.Conn, gi
 
 // inheritTerms takes from the token that the new one succeeds what the flags do not say.
 func (c *tokenCreate) inheritTerms(ctx context.Context, conn *client.Conn, given func(flag string) bool) error {
-	resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+	resp, err := conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 	if err != nil {
 		return err
 	}
-	all := slices.Concat(resp.Msg.GetTokens(), resp.Msg.GetFormer())
+	all := slices.Concat(resp.GetTokens(), resp.GetFormer())
 	at := slices.IndexFunc(all, func(t *apipb.Token) bool { return t.GetId() == c.req.Succeeds && t.GetEphemeralMs() > 0 })
 	if at < 0 {
 		return call.Errorf(call.NotFound, "no ephemeral token has the id %.20q; see: dominion token list", c.req.Succeeds)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -112,7 +111,7 @@ record of the log.`,
 
 // auditList prints records as they arrive, since there may be many. Only -o json buffers them.
 func (a *app) auditList(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest) error {
-	stream, err := conn.Audit.List(ctx, connect.NewRequest(req))
+	stream, err := conn.Audit.List(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -193,7 +192,7 @@ func completeSubject(ctx context.Context, conn *client.Conn, req *apipb.AuditLis
 }
 
 func (a *app) auditShow(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest, what string, proof bool) error {
-	stream, err := conn.Audit.List(ctx, connect.NewRequest(req))
+	stream, err := conn.Audit.List(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -284,17 +283,17 @@ root key:
 				return err
 			}
 		}
-		state, stateErr := conn.Recovery.Recover(ctx, connect.NewRequest(&apipb.RecoverRequest{SkipLog: true})) // an older overlord has no hold
-		resp, err := conn.Audit.Recover(ctx, connect.NewRequest(req))
+		state, stateErr := conn.Recovery.Recover(ctx, &apipb.RecoverRequest{SkipLog: true}) // an older overlord has no hold
+		resp, err := conn.Audit.Recover(ctx, req)
 		if err != nil {
 			return err
 		}
 		if stateErr == nil && a.Output == cli.OutText {
-			for line := range strings.Lines(host.RecoveryTable(state.Msg, confirm).String()) {
+			for line := range strings.Lines(host.RecoveryTable(state, confirm).String()) {
 				a.Note("%s", strings.TrimSuffix(line, "\n"))
 			}
 		}
-		m := resp.Msg
+		m := resp
 		if a.Output != cli.OutText {
 			return a.Document(map[string]any{
 				"epoch": m.GetEpoch(), "abandoned_size": m.GetAbandonedSize(), "restored_size": m.GetRestoredSize(), "done": m.GetDone(),

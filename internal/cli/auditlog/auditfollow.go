@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -77,7 +75,7 @@ func (f *auditFollower) read(ctx context.Context) error {
 func (f *auditFollower) stream(ctx context.Context, conn *client.Conn, take func(document.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := conn.Audit.List(ctx, connect.NewRequest(f.req))
+	stream, err := conn.Audit.List(ctx, f.req)
 	if err != nil {
 		return err
 	}

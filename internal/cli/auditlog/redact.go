@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -56,29 +55,29 @@ Machines, sub-overlords and backups keep their copies, so change the secret too.
 				}
 				index = info.Record
 			}
-			resp, err := conn.History.Redact(ctx, connect.NewRequest(&apipb.RedactRequest{Record: index}))
+			resp, err := conn.History.Redact(ctx, &apipb.RedactRequest{Record: index})
 			if err != nil {
 				return err
 			}
-			return a.showRedaction(index, resp.Msg)
+			return a.showRedaction(index, resp)
 		}),
 	}
 }
 
 func (a *app) redactSchedule(ctx context.Context, conn *client.Conn, name string) error {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest))
 	if err != nil {
 		return err
 	}
-	if status.Msg.GetLevel() < 4 {
+	if status.GetLevel() < 4 {
 		return errors.New("the overlord is too old to redact a schedule; upgrade it first")
 	}
-	resp, err := conn.ScheduleControl.RedactSchedule(ctx, connect.NewRequest(&apipb.RedactScheduleRequest{Name: name}))
+	resp, err := conn.ScheduleControl.RedactSchedule(ctx, &apipb.RedactScheduleRequest{Name: name})
 	if err != nil {
 		return err
 	}
 
-	m, runs := resp.Msg.GetRemoved(), resp.Msg.GetRuns()
+	m, runs := resp.GetRemoved(), resp.GetRuns()
 	if a.Output != cli.OutText {
 		return a.Document(document.ScheduleRedaction{
 			Schedule: name, Runs: runs, Details: m.GetDetails(), OutputBytes: m.GetOutputBytes(), Open: m.GetOpen(),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -57,13 +56,13 @@ func (a *app) clusterChanged(m *apipb.ClusterChanged) error {
 }
 
 // changing wraps f, which changes the cluster, as a command's RunE.
-func (a *app) changing(f func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error)) func(*cobra.Command, []string) error {
+func (a *app) changing(f func(ctx context.Context, conn *client.Conn, words []string) (*apipb.ClusterChanged, error)) func(*cobra.Command, []string) error {
 	return a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		resp, err := f(ctx, conn, words)
 		if err != nil {
 			return err
 		}
-		return a.clusterChanged(resp.Msg)
+		return a.clusterChanged(resp)
 	})
 }
 
@@ -75,8 +74,8 @@ if there is none.`,
 		Example: `  # Make web1 the master
   dominion cluster set-master web1`,
 		Args: cli.Args(1, 1, "a node"), ValidArgsFunction: a.completeNodes(1, nil),
-		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
-			return conn.Cluster.SetMaster(ctx, connect.NewRequest(&apipb.ClusterSetMasterRequest{Node: words[0]}))
+		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*apipb.ClusterChanged, error) {
+			return conn.Cluster.SetMaster(ctx, &apipb.ClusterSetMasterRequest{Node: words[0]})
 		}),
 	}
 }
@@ -104,8 +103,8 @@ func (a *app) clusterCandidatesCmd(use, short, example string, remove bool) *cob
 	return &cobra.Command{
 		Use: use, Short: short, Long: long, Example: "  # " + short + "\n  " + example,
 		Args: cli.Args(1, 512, "1 to 512 node names"), ValidArgsFunction: a.completeNodes(512, func(n *apipb.ClusterNode) bool { return n.GetCandidate() == remove }),
-		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
-			return conn.Cluster.SetCandidates(ctx, connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: words, Remove: remove}))
+		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*apipb.ClusterChanged, error) {
+			return conn.Cluster.SetCandidates(ctx, &apipb.ClusterSetCandidatesRequest{Nodes: words, Remove: remove})
 		}),
 	}
 }
@@ -139,7 +138,7 @@ being one.`,
 	fl.StringVar(&secondary, "secondary", "", "`IP` address for traffic between nodes, or auto")
 	fl.StringVar(&role, "role", "", "`ROLE` of the node: regular, drained or offline")
 	completeFlag(cmd, "role", "regular", "drained", "offline")
-	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
+	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*apipb.ClusterChanged, error) {
 		req := &apipb.ClusterSetNodeRequest{Node: words[0]}
 		for _, f := range []struct {
 			name  string
@@ -153,7 +152,7 @@ being one.`,
 		if req.Primary == nil && req.Secondary == nil && req.Role == nil {
 			return nil, cli.Usagef("specify --primary, --secondary or --role")
 		}
-		return conn.Cluster.SetNode(ctx, connect.NewRequest(req))
+		return conn.Cluster.SetNode(ctx, req)
 	})
 	return cmd
 }
@@ -166,8 +165,8 @@ instances.`,
 		Example: `  # Remove a node
   dominion cluster node remove old1.example.org`,
 		Args: cli.Args(1, 1, "a node"), ValidArgsFunction: a.completeNodes(1, func(n *apipb.ClusterNode) bool { return !n.GetEnrolled() }),
-		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
-			return conn.Cluster.RemoveNode(ctx, connect.NewRequest(&apipb.ClusterRemoveNodeRequest{Node: words[0]}))
+		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*apipb.ClusterChanged, error) {
+			return conn.Cluster.RemoveNode(ctx, &apipb.ClusterRemoveNodeRequest{Node: words[0]})
 		}),
 	}
 }
@@ -179,15 +178,15 @@ func (a *app) completeNodes(most int, fits func(*apipb.ClusterNode) bool) cobra.
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		names, directive := a.Ask(cmd, func(ctx context.Context, conn *client.Conn) ([]string, error) {
-			resp, err := conn.Cluster.Show(ctx, connect.NewRequest(&apipb.ClusterShowRequest{}))
+			resp, err := conn.Cluster.Show(ctx, &apipb.ClusterShowRequest{})
 			if err != nil {
 				return nil, err
 			}
-			if !resp.Msg.GetExists() { // without a cluster, any machine may become the first node
+			if !resp.GetExists() { // without a cluster, any machine may become the first node
 				return cli.TargetNames(ctx, conn, cmd)
 			}
 			var out []string
-			for _, n := range resp.Msg.GetNodes() {
+			for _, n := range resp.GetNodes() {
 				if (fits == nil || fits(n)) && strings.HasPrefix(n.GetName(), word) {
 					out = append(out, n.GetName())
 				}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -158,7 +157,7 @@ right cluster.key.rotate.`,
 		Args: cli.Args(0, 0, "flags only"),
 	}
 	cmd.Flags().StringVar(&file, "key", "", "`FILE` with the new key (default: a random key)")
-	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, _ []string) (*connect.Response[apipb.ClusterChanged], error) {
+	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, _ []string) (*apipb.ClusterChanged, error) {
 		req := &apipb.ClusterRotateKeyRequest{}
 		if file != "" {
 			var err error
@@ -166,7 +165,7 @@ right cluster.key.rotate.`,
 				return nil, err
 			}
 		}
-		return conn.Cluster.RotateKey(ctx, connect.NewRequest(req))
+		return conn.Cluster.RotateKey(ctx, req)
 	})
 	return cmd
 }

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -91,12 +90,12 @@ func instances(ctx context.Context, conn *client.Conn, words []string) ([]instan
 	if len(words) > 0 {
 		req.Name = words[0]
 	}
-	resp, err := conn.Cluster.Instances(ctx, connect.NewRequest(req))
+	resp, err := conn.Cluster.Instances(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	var docs []instanceDoc
-	for _, i := range resp.Msg.GetInstances() {
+	for _, i := range resp.GetInstances() {
 		d := instanceDoc{
 			Name: i.GetName(), UUID: i.GetUuid(), Primary: i.GetPrimary(), Secondary: i.GetSecondary(), State: i.GetState(), Serial: i.GetSerial(),
 			NICs: []nicDoc{}, Disks: append([]uint64{}, i.GetDisks()...),
@@ -211,7 +210,7 @@ local.`
 		}
 	}
 	cmd.PreRunE = takeOldState
-	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
+	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*apipb.ClusterChanged, error) {
 		req, err := f.request(words[0], fl.Changed)
 		switch {
 		case err != nil:
@@ -219,9 +218,9 @@ local.`
 		case add && req.Primary == nil:
 			return nil, cli.Usagef("--primary NODE is required")
 		case add:
-			return conn.Cluster.AddInstance(ctx, connect.NewRequest(req))
+			return conn.Cluster.AddInstance(ctx, req)
 		}
-		return conn.Cluster.SetInstance(ctx, connect.NewRequest(req))
+		return conn.Cluster.SetInstance(ctx, req)
 	})
 	return cmd
 }
@@ -276,8 +275,8 @@ on the nodes.`,
 		Example: `  # Remove an instance
   dominion cluster instance remove www`,
 		Args: cli.Args(1, 1, "an instance"), ValidArgsFunction: a.completeInstances,
-		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
-			return conn.Cluster.RemoveInstance(ctx, connect.NewRequest(&apipb.ClusterRemoveInstanceRequest{Name: words[0]}))
+		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*apipb.ClusterChanged, error) {
+			return conn.Cluster.RemoveInstance(ctx, &apipb.ClusterRemoveInstanceRequest{Name: words[0]})
 		}),
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -101,11 +100,11 @@ cannot be used.`,
   dominion cluster show -o json`,
 		Args: cli.Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
-			resp, err := conn.Cluster.Show(ctx, connect.NewRequest(&apipb.ClusterShowRequest{}))
+			resp, err := conn.Cluster.Show(ctx, &apipb.ClusterShowRequest{})
 			if err != nil {
 				return err
 			}
-			d := clusterDocOf(resp.Msg)
+			d := clusterDocOf(resp)
 			if a.Output != cli.OutText {
 				err = a.Document(d)
 			} else {

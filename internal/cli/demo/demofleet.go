@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/text/phrase"
@@ -99,12 +97,12 @@ func (d *demo) spawnMinions(ctx context.Context, conn *client.Conn, address stri
 
 // writeToken makes a token, and returns its file.
 func (d *demo) writeToken(ctx context.Context, conn *client.Conn, ask *apipb.CreateTokenRequest) (string, error) {
-	token, err := conn.Admin.CreateToken(ctx, connect.NewRequest(ask))
+	token, err := conn.Admin.CreateToken(ctx, ask)
 	if err != nil {
 		return "", fmt.Errorf("create a token: %w", err)
 	}
-	name := "token-" + token.Msg.GetInfo().GetId()
-	return filepath.Join(d.dir, name), d.writeFile(name, token.Msg.GetToken()+"\n", 0o600)
+	name := "token-" + token.GetInfo().GetId()
+	return filepath.Join(d.dir, name), d.writeFile(name, token.GetToken()+"\n", 0o600)
 }
 
 // startFleet starts the sites and the minions, and returns when they and demoNewcomer are in the map.
@@ -195,11 +193,11 @@ func (d *demo) status(
 ) (*apipb.StatusResponse, error) {
 	var s *apipb.StatusResponse
 	err := d.poll(ctx, "the fleet", func() (bool, error) {
-		resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+		resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 		if err != nil {
 			return false, err
 		}
-		s = resp.Msg
+		s = resp
 		return enough(s), nil
 	})
 	return s, err

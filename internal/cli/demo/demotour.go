@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/text/shellword"
 )
@@ -125,11 +123,11 @@ func (d *demo) createCluster(ctx context.Context) error {
 	}
 
 	return d.poll(ctx, "the candidates", func() (bool, error) {
-		resp, err := d.top.Cluster.Show(ctx, connect.NewRequest(&apipb.ClusterShowRequest{}))
+		resp, err := d.top.Cluster.Show(ctx, &apipb.ClusterShowRequest{})
 		if err != nil {
 			return false, err
 		}
-		for _, c := range resp.Msg.GetCandidates() {
+		for _, c := range resp.GetCandidates() {
 			if c.GetState() != "current" {
 				return false, fmt.Errorf("%s: %s %s", c.GetName(), c.GetState(), c.GetReason())
 			}

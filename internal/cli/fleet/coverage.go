@@ -3,7 +3,6 @@ package fleet
 import (
 	"context"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -28,12 +27,11 @@ type listScope struct {
 
 // askListScope follows --delegate, or else the overlord's configuration.
 func askListScope(ctx context.Context, cmd *cobra.Command, conn *client.Conn) (listScope, error) {
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return listScope{}, err
 	}
 
-	status := resp.Msg
 	s := listScope{hasSites: status.GetSubOverlords() > 0, isOld: status.GetLevel() < treeListLevel}
 	s.isWhole = status.GetOneFleet() && status.GetDelegateViews() && !cli.IsLimited(conn)
 	if cmd.Flags().Changed("delegate") {

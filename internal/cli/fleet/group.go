@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -75,12 +74,12 @@ provides and any problem. In a target, write such a group as @SOURCE/GROUP.`,
 }
 
 func (a *app) showSources(ctx context.Context, conn *client.Conn) error {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Sources: true}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{Sources: true})
 	if err != nil {
 		return err
 	}
 	var docs []document.GroupSource
-	for _, s := range resp.Msg.GetSources() {
+	for _, s := range resp.GetSources() {
 		d := document.GroupSource{Name: s.GetName(), File: s.GetFile(), Groups: []string{}, Problem: s.GetProblem()}
 		for _, g := range s.GetGroups() {
 			d.Groups = append(d.Groups, s.GetName()+"/"+g)
@@ -117,7 +116,7 @@ func (a *app) showGroups(ctx context.Context, cmd *cobra.Command, conn *client.C
 	if err != nil {
 		return err
 	}
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: name, Delegate: scope.isWhole}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{Name: name, Delegate: scope.isWhole})
 	if call.CodeOf(err) == call.NotFound && scope.hasSites && !scope.isWhole {
 		a.Note("%s: left out the groups of sub-overlords; to see them, add --delegate", cmd.CommandPath())
 	}
@@ -126,14 +125,14 @@ func (a *app) showGroups(ctx context.Context, cmd *cobra.Command, conn *client.C
 	}
 
 	var docs []document.Group
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		docs = append(docs, document.GroupOf(g))
 	}
 	if err := a.listGroups(docs, scope); err != nil {
 		return err
 	}
 
-	a.tellCoverage(cmd, scope, resp.Msg.GetCoverage())
+	a.tellCoverage(cmd, scope, resp.GetCoverage())
 	var incomplete error
 	for _, g := range docs {
 		if g.Undecided != "" {
@@ -222,11 +221,11 @@ func checkGroupWords(cmd *cobra.Command, words []string) error {
 }
 
 func refuseExistingGroup(ctx context.Context, conn *client.Conn, name string) error {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: name}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{Name: name})
 	switch {
 	case err != nil && call.CodeOf(err) != call.NotFound:
 		return err
-	case err == nil && len(resp.Msg.GetGroups()) > 0:
+	case err == nil && len(resp.GetGroups()) > 0:
 		return fmt.Errorf("the group %s already exists; use \"group set\" to replace its members, or \"group add\" "+
 			"to add members", name)
 	}

@@ -263,9 +263,10 @@ func (r *installRun) findOverlord(ctx context.Context) error {
 // compromised machine cannot take the name of another.
 func (r *installRun) script(ctx context.Context, name string) (script string, revoke func(), err error) {
 	life := r.flags.timeout + installCleanupWait
-	made, err := r.conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{
+	callCtx, info := connect.NewClientContext(ctx)
+	made, err := r.conn.Admin.CreateToken(callCtx, &apipb.CreateTokenRequest{
 		Name: name, Uses: 1, LifeMs: uint64(life.Milliseconds()), Replace: r.flags.replace,
-	}))
+	})
 	if err != nil {
 		return "", nil, fmt.Errorf("create a join token: %w", err)
 	}
@@ -273,9 +274,9 @@ func (r *installRun) script(ctx context.Context, name string) (script string, re
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), installCleanupWait)
 		defer cancel()
 		// After a failure the token expires by itself.
-		_, _ = r.conn.Admin.RevokeToken(ctx, connect.NewRequest(&apipb.RevokeTokenRequest{Id: made.Msg.GetInfo().GetId()}))
+		_, _ = r.conn.Admin.RevokeToken(ctx, &apipb.RevokeTokenRequest{Id: made.GetInfo().GetId()})
 	}
-	invitation, err := admin.Invite(ctx, r.conn, made.Msg.GetToken(), r.where, made.Header())
+	invitation, err := admin.Invite(ctx, r.conn, made.GetToken(), r.where, info.ResponseHeader())
 	if err != nil {
 		revoke()
 		return "", nil, err
@@ -331,7 +332,7 @@ func (r *installRun) addToGroup(ctx context.Context, group string, names []strin
 	defer cancel()
 	for some := range slices.Chunk(names, groupChunk) {
 		req := &apipb.SetGroupRequest{Name: group, Members: target.Fold(some), Mode: apipb.SetGroupRequest_ADD}
-		if _, err := r.conn.Fleet.SetGroup(ctx, connect.NewRequest(req)); err != nil {
+		if _, err := r.conn.Fleet.SetGroup(ctx, req); err != nil {
 			return err
 		}
 	}

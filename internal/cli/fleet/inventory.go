@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -69,11 +68,11 @@ SECTION is one of the following; the default is packages:
 		r := new(apipb.InventoryRequest)
 		return a.askInventory(ctx, cmd, &which, words, r, func(conn *client.Conn) (none document.InventoryGaps, _ error) {
 			r.UntilMs = apipb.Millis(which.AsOfTime)
-			resp, err := conn.Inventory.Inventory(ctx, connect.NewRequest(r))
+			resp, err := conn.Inventory.Inventory(ctx, r)
 			if err != nil {
 				return none, err
 			}
-			doc := document.InventoryOf(words[1], resp.Msg)
+			doc := document.InventoryOf(words[1], resp)
 			if doc.Section == inventory.Packages {
 				defer a.noteUnfinished(ctx, conn, r)
 			}
@@ -95,12 +94,12 @@ SECTION is one of the following; the default is packages:
 func (a *app) noteUnfinished(ctx context.Context, conn *client.Conn, r *apipb.InventoryRequest) {
 	const maxNotes = 10
 	r.Sections = []string{inventory.Unfinished}
-	resp, err := conn.Inventory.Inventory(ctx, connect.NewRequest(r))
+	resp, err := conn.Inventory.Inventory(ctx, r)
 	if err != nil { // An overlord of release 0.3.0 lacks the section.
 		return
 	}
 
-	items := document.InventoryOf(inventory.Unfinished, resp.Msg).Items
+	items := document.InventoryOf(inventory.Unfinished, resp).Items
 	for _, item := range items[:min(len(items), maxNotes)] {
 		a.Note("dominion inventory: %s is %s on %s", item.Name, item.Value, phrase.FoldedNames(item.Machines))
 	}
@@ -159,11 +158,11 @@ except updates, security, lists, sources and unfinished.
 		}
 		r.SinceMs, r.UntilMs = search.GetSinceMs(), search.GetUntilMs()
 		return a.askInventory(ctx, cmd, &which, words, r, func(conn *client.Conn) (none document.InventoryGaps, _ error) {
-			resp, err := conn.Inventory.Changes(ctx, connect.NewRequest(r))
+			resp, err := conn.Inventory.Changes(ctx, r)
 			if err != nil {
 				return none, err
 			}
-			doc := document.ChangesOf(resp.Msg)
+			doc := document.ChangesOf(resp)
 			return doc.InventoryGaps, a.showChanges(doc)
 		})
 	})

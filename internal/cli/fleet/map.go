@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -221,13 +220,13 @@ func (a *app) findTree(ctx context.Context, file string) (*delegation.Node, erro
 			return nil, err
 		}
 		defer conn.Close()
-		status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+		status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 		if err != nil {
 			return nil, err
 		}
-		if status.Msg.GetLevel() >= client.TreeLevel { // An older overlord has only its map.
-			s, err := machinelist.Take(ctx, conn, status.Msg, false)
-			return s.Map(status.Msg.GetName()), err
+		if status.GetLevel() >= client.TreeLevel { // An older overlord has only its map.
+			s, err := machinelist.Take(ctx, conn, status, false)
+			return s.Map(status.GetName()), err
 		}
 	}
 	m, err := a.loadMap(ctx, file)

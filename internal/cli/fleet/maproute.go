@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -107,12 +106,12 @@ func (a *app) groupsFor(ctx context.Context, e *target.Expr) (func(string) ([]st
 		return nil, err
 	}
 	defer conn.Close()
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Delegate: true}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{Delegate: true})
 	if err != nil {
 		return nil, err
 	}
 	members := make(map[string][]string)
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		if g.GetMembers() == "" {
 			members[g.GetName()] = nil
 			continue

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -153,11 +152,11 @@ type minionList struct {
 
 // listOwn lists the overlord's own machines.
 func (v *minionsView) listOwn(ctx context.Context, conn *client.Conn, req *apipb.MinionsRequest) (minionList, error) {
-	resp, err := conn.Fleet.Minions(ctx, connect.NewRequest(req))
+	resp, err := conn.Fleet.Minions(ctx, req)
 	if err != nil {
 		return minionList{}, err
 	}
-	out := minionList{docs: machinelist.Of(resp.Msg), unknown: resp.Msg.GetUnknown()}
+	out := minionList{docs: machinelist.Of(resp), unknown: resp.GetUnknown()}
 	if v.needsGroups() {
 		err = machinelist.AddGroups(ctx, conn, out.docs)
 	}
@@ -196,7 +195,7 @@ An empty address restores the normal direction.`,
 				return err
 			}
 			defer conn.Close()
-			_, err = conn.Fleet.SetMinion(ctx, connect.NewRequest(&apipb.SetMinionRequest{Name: name, DialAddress: addr}))
+			_, err = conn.Fleet.SetMinion(ctx, &apipb.SetMinionRequest{Name: name, DialAddress: addr})
 			return err
 		}),
 	}
@@ -235,8 +234,8 @@ To give a machine's name and groups to a new machine, use this instead:
 		ValidArgsFunction: a.CompleteTarget,
 	}, pki.Minion, func(ctx context.Context, conn *client.Conn, name string, _ *apipb.RevokeCertResponse) error {
 		what := "its facts and inventory"
-		if nodes, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name})); err == nil && len(nodes.Msg.GetNodes()) > 0 {
-			if _, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: name})); err != nil {
+		if nodes, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{Target: name}); err == nil && len(nodes.GetNodes()) > 0 {
+			if _, err := conn.Nodes.DeleteNodes(ctx, &apipb.DeleteNodesRequest{Target: name}); err != nil {
 				return fmt.Errorf("delete the machine's network-boot node: %w", err)
 			}
 			what += ", and its node"

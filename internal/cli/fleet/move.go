@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -134,23 +133,23 @@ func sendMove(ctx context.Context, o *jobview.Ordering, address string, logins b
 	announce := func(dryRun bool) (err error) {
 		if logins {
 			ask := &apipb.AnnounceAddressRequest{Address: address, DryRun: dryRun}
-			_, err = conn.Moves.AnnounceAddress(ctx, connect.NewRequest(ask))
+			_, err = conn.Moves.AnnounceAddress(ctx, ask)
 		}
 		return err
 	}
 	if err := conn.CanRenameAndMove(ctx); err != nil {
 		return none, err
 	}
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest))
 	if err == nil {
 		err = announce(true)
 	}
 	if err != nil {
 		return none, err
 	}
-	reportMissingHosts(ctx, strings.Split(address, ","), status.Msg.GetHosts())
+	reportMissingHosts(ctx, strings.Split(address, ","), status.GetHosts())
 	o.Request.Arguments = func(module.Schema) ([]byte, error) {
-		return document.Marshal(map[string]any{"overlord": status.Msg.GetName(), "addresses": strings.Split(address, ",")})
+		return document.Marshal(map[string]any{"overlord": status.GetName(), "addresses": strings.Split(address, ",")})
 	}
 	out, err := o.Send(ctx)
 	if err != nil || out.IsDryRun || !logins {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -90,7 +89,7 @@ reports each schedule that no longer covers the machine, until you sign it again
 
 // reportLiftedExclusions reports the live groups that leave a machine out by its old name, and would take the new one.
 func reportLiftedExclusions(ctx context.Context, conn *client.Conn, old, renamed string) {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(new(apipb.GroupsRequest)))
+	resp, err := conn.Fleet.Groups(ctx, new(apipb.GroupsRequest))
 	if err != nil { // The right to rename needs no right to read groups.
 		return
 	}
@@ -99,7 +98,7 @@ func reportLiftedExclusions(ctx context.Context, conn *client.Conn, old, renamed
 		return err == nil && parsed.Matches(name)
 	}
 
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		isExcluded := !matches(g.GetLive(), old) && matches(strings.ReplaceAll(g.GetLive(), "!", ","), old)
 		spared := where.ListSparedNames(g.GetWhere())
 		isExcluded = isExcluded || slices.Contains(spared, old)

@@ -3,8 +3,6 @@ package fleet
 import (
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/cli/jobview"
@@ -15,7 +13,7 @@ import (
 func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, renamed string) {
 	conn, tell := o.Sender.Conn, o.View.Tell
 	req := &apipb.PreviewRenameRequest{OldName: old, NewName: renamed}
-	resp, err := conn.ScheduleControl.PreviewRename(ctx, connect.NewRequest(req))
+	effect, err := conn.ScheduleControl.PreviewRename(ctx, req)
 	if call.CodeOf(err) == call.Denied { // The order reports a missing right.
 		return
 	}
@@ -27,7 +25,6 @@ func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, rename
 		return
 	}
 
-	effect := resp.Msg
 	if effect.Refusal != "" {
 		if o.Request.DryRun {
 			tell("the overlord would refuse the rename: %s", effect.Refusal)

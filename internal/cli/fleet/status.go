@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -88,17 +87,17 @@ func (a *app) showStatus(ctx context.Context, cmd *cobra.Command, conn *client.C
 		whole, _ := cmd.Flags().GetBool("delegate") // The command has registered the flag.
 		census.Delegate = &whole
 	}
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Census: census}))
+	resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Census: census})
 	if err != nil {
 		return err
 	}
-	tree, err := chooseTreeView(cmd, conn, resp.Msg)
+	tree, err := chooseTreeView(cmd, conn, resp)
 	if err != nil {
 		return err
 	}
-	d := document.StatusOf(resp.Msg)
+	d := document.StatusOf(resp)
 	failing := isFailing(d, false) // the machines further down must not hide that this overlord's own refuse orders
-	closing := addMachines(ctx, &d, tree, resp.Msg.GetCensus())
+	closing := addMachines(ctx, &d, tree, resp.GetCensus())
 	if a.Output != cli.OutText {
 		err = a.Document(d)
 	} else {
@@ -184,15 +183,15 @@ func addMachines(ctx context.Context, d *document.Status, v treeView, census *ap
 		return ""
 	}
 
-	resp, err := v.conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{}))
+	resp, err := v.conn.Tree.Minions(ctx, &apipb.TreeMinionsRequest{})
 	if err != nil { // the rest of the status may say why, as when the store is down
 		text := "only this overlord's own machines are counted: " + call.DetailOf(err)
 		d.Notices = append(d.Notices, document.Notice{Subject: "tree", Level: apipb.NoticeFailure, Text: text})
 		return ""
 	}
-	d.ReplaceMapNotices(resp.Msg.GetSummary())
-	d.PendingAtSites = document.PendingAtSitesOf(resp.Msg.GetSummary())
-	d.CountTree(resp.Msg)
+	d.ReplaceMapNotices(resp.GetSummary())
+	d.PendingAtSites = document.PendingAtSitesOf(resp.GetSummary())
+	d.CountTree(resp)
 	return ""
 }
 
@@ -215,11 +214,11 @@ func agentVersions(ctx context.Context, conn *client.Conn) []document.Version {
 	if cli.IsLimited(conn) {
 		return nil // the refusal would go on the audit log
 	}
-	resp, err := conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{}))
+	resp, err := conn.Fleet.Minions(ctx, &apipb.MinionsRequest{})
 	if err != nil {
 		return nil
 	}
-	return document.VersionsOf(resp.Msg.GetMinions())
+	return document.VersionsOf(resp.GetMinions())
 }
 
 func versionRows(versions []document.Version) (t ui.Table) {

@@ -7,7 +7,6 @@ import (
 	"path"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -37,11 +36,11 @@ type treeView struct {
 
 // askTreeView is chooseTreeView for a command that has not read the overlord's status.
 func askTreeView(ctx context.Context, cmd *cobra.Command, conn *client.Conn) (treeView, error) {
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return treeView{}, err
 	}
-	return chooseTreeView(cmd, conn, resp.Msg)
+	return chooseTreeView(cmd, conn, resp)
 }
 
 // chooseTreeView follows --delegate, or else the overlord's configuration.
@@ -69,11 +68,11 @@ func (v treeView) askSummary(ctx context.Context) *apipb.TreeSummary {
 	if !v.canAsk {
 		return nil
 	}
-	resp, err := v.conn.Tree.Summary(ctx, connect.NewRequest(&apipb.TreeSummaryRequest{}))
+	resp, err := v.conn.Tree.Summary(ctx, &apipb.TreeSummaryRequest{})
 	if err != nil {
 		return nil
 	}
-	return resp.Msg
+	return resp
 }
 
 // tellFurtherDown ends a list of the overlord's own machines with a count of the others, on standard error.
@@ -114,13 +113,13 @@ func countFurtherDown(s *apipb.TreeSummary) string {
 // listTree lists the machines at every level.
 func (v *minionsView) listTree(ctx context.Context, conn *client.Conn, req *apipb.MinionsRequest) (minionList, error) {
 	ask := &apipb.TreeMinionsRequest{Minions: req, Groups: v.needsGroups()}
-	resp, err := conn.Tree.Minions(ctx, connect.NewRequest(ask))
+	resp, err := conn.Tree.Minions(ctx, ask)
 	if err != nil {
 		return minionList{}, err
 	}
-	out := minionList{unknown: resp.Msg.GetUnknown(), notes: listTreeNotes(resp.Msg.GetSummary())}
-	silent, _ := target.Unfold(resp.Msg.GetSilent()) // The client has validated the answer.
-	undecided, _ := target.Unfold(resp.Msg.GetUndecided())
+	out := minionList{unknown: resp.GetUnknown(), notes: listTreeNotes(resp.GetSummary())}
+	silent, _ := target.Unfold(resp.GetSilent()) // The client has validated the answer.
+	undecided, _ := target.Unfold(resp.GetUndecided())
 	switch {
 	case v.undecided.Len() > 0: // request has named them.
 	case len(undecided) > 0:
@@ -130,7 +129,7 @@ func (v *minionsView) listTree(ctx context.Context, conn *client.Conn, req *apip
 			phrase.ReadableNames(silent)+" did not report the members of its groups: machines may be missing")
 	}
 	v.undecided = v.undecided.With(undecided...)
-	out.docs = machinelist.OfTree(resp.Msg)
+	out.docs = machinelist.OfTree(resp)
 	return out, nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -141,19 +140,19 @@ func (c *certmaster) sign(ctx context.Context, hosts []string) error {
 			}
 			req.Replace = len(live) == 0
 		}
-		resp, err := c.conn.Admin.SignCert(ctx, connect.NewRequest(req))
+		resp, err := c.conn.Admin.SignCert(ctx, req)
 		if call.CodeOf(err) == call.NotFound {
 			return c.a.exitWithNote(cli.ExitNoMatch, "No match for %s to sign", host)
 		}
 		if err != nil {
 			return err
 		}
-		for _, name := range slices.Sorted(slices.Values(resp.Msg.GetSigned())) {
+		for _, name := range slices.Sorted(slices.Values(resp.GetSigned())) {
 			if err := c.a.Text("%s signed - cert located at the overlord\n", name); err != nil {
 				return err
 			}
 		}
-		if held := resp.Msg.GetHeld(); len(held) > 0 {
+		if held := resp.GetHeld(); len(held) > 0 {
 			return fmt.Errorf("not signed: %s; sign each one by its exact name; for the reason, see: dominion cert "+
 				"pending",
 				strings.Join(held, ", "))
@@ -176,7 +175,7 @@ func (c *certmaster) clean(ctx context.Context, hosts []string) error {
 		// Keep a request that waits beside an old certificate: it is the new key.
 		waiting = slices.DeleteFunc(waiting, func(n string) bool { return slices.Contains(certs, n) })
 		for _, name := range certs {
-			if _, err := c.conn.Admin.RevokeCert(ctx, connect.NewRequest(&apipb.RevokeCertRequest{Name: name, Role: string(pki.Minion), Reason: "cleaned"})); err != nil {
+			if _, err := c.conn.Admin.RevokeCert(ctx, &apipb.RevokeCertRequest{Name: name, Role: string(pki.Minion), Reason: "cleaned"}); err != nil {
 				return err
 			}
 			if err := c.a.Text("Cleaning out the certificate of %s for host matching %s\n", name, host); err != nil {
@@ -184,7 +183,7 @@ func (c *certmaster) clean(ctx context.Context, hosts []string) error {
 			}
 		}
 		for _, name := range waiting {
-			if _, err := c.conn.Admin.RejectCert(ctx, connect.NewRequest(&apipb.RejectCertRequest{Name: name})); err != nil {
+			if _, err := c.conn.Admin.RejectCert(ctx, &apipb.RejectCertRequest{Name: name}); err != nil {
 				return err
 			}
 			if err := c.a.Text("Cleaning out the request of %s for host matching %s\n", name, host); err != nil {
@@ -220,12 +219,12 @@ func (c *certmaster) listHashes(ctx context.Context, hosts []string) error {
 
 // pending returns the matching minions that wait for a signature, sorted and without duplicates.
 func (c *certmaster) pending(ctx context.Context, host string) ([]string, error) {
-	resp, err := c.conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{PendingOnly: true, Name: host}))
+	resp, err := c.conn.Admin.Certs(ctx, &apipb.CertsRequest{PendingOnly: true, Name: host})
 	if err != nil {
 		return nil, err
 	}
 	var out []string
-	for _, p := range resp.Msg.GetPending() {
+	for _, p := range resp.GetPending() {
 		if p.GetRole() == string(pki.Minion) && !p.GetRejected() {
 			out = append(out, p.GetName())
 		}
@@ -242,11 +241,11 @@ func ListSigned(ctx context.Context, conn *client.Conn, hosts ...string) (out []
 	}
 	now := time.Now().UnixMilli()
 	for _, host := range hosts {
-		resp, err := conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{Name: host}))
+		resp, err := conn.Admin.Certs(ctx, &apipb.CertsRequest{Name: host})
 		if err != nil {
 			return nil, err
 		}
-		for _, x := range resp.Msg.GetCerts() {
+		for _, x := range resp.GetCerts() {
 			if x.GetRole() == string(pki.Minion) && x.GetRevokedMs() == 0 && now < x.GetNotAfterMs() {
 				out = append(out, x.GetName())
 			}

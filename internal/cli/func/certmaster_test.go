@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/client"
@@ -19,10 +17,8 @@ type certList struct {
 	certs []*apipb.Cert
 }
 
-func (l certList) Certs(
-	context.Context, *connect.Request[apipb.CertsRequest],
-) (*connect.Response[apipb.CertsResponse], error) {
-	return connect.NewResponse(&apipb.CertsResponse{Certs: l.certs}), nil
+func (l certList) Certs(context.Context, *apipb.CertsRequest) (*apipb.CertsResponse, error) {
+	return &apipb.CertsResponse{Certs: l.certs}, nil
 }
 
 func TestOnlyValidMinionsCountAsSigned(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -109,12 +108,11 @@ func (c *funcCheck) checkOverlord(ctx context.Context) {
 		return
 	}
 	defer conn.Close()
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	s, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		c.reportProblem("%s", call.DetailOf(err))
 		return
 	}
-	s := resp.Msg
 	c.reportOK("overlord %s answers at %s, version %s", s.GetName(), conn.Where(), s.GetVersion())
 	c.clock("the overlord", time.UnixMilli(s.GetTimeMs()))
 	if p := s.GetStoreProblem(); p != "" {

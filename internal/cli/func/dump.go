@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -29,11 +28,11 @@ orders, the modules, and the map.`,
 		Example: "  # Show where orders go\n  func '*' dump_config",
 		Args:    cli.Args(0, 0, "nothing"),
 		RunE: l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
-			resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+			resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 			if err != nil {
 				return err
 			}
-			s := resp.Msg
+			s := resp
 			t := ui.Table{
 				{"overlord:", s.GetName()},
 				{"address:", conn.Where()},

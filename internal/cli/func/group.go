@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -83,12 +82,12 @@ pattern of group names. The options also have short names: --ag --rg --lg --la
 
 // run does the one action that the options ask for.
 func (g *funcGroup) run(ctx context.Context, conn *client.Conn) error {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{})
 	if err != nil {
 		return err
 	}
 	groups := make(map[string][]string)
-	for _, one := range resp.Msg.GetGroups() {
+	for _, one := range resp.GetGroups() {
 		if groups[one.GetName()], err = cli.GroupMembers(one); err != nil {
 			return err
 		}
@@ -141,7 +140,7 @@ func (g *funcGroup) matching(groups map[string][]string, word string) ([]string,
 }
 
 func (g *funcGroup) set(ctx context.Context, conn *client.Conn, name, members string, mode apipb.SetGroupRequest_Mode) error {
-	_, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(&apipb.SetGroupRequest{Name: name, Members: members, Mode: mode}))
+	_, err := conn.Fleet.SetGroup(ctx, &apipb.SetGroupRequest{Name: name, Members: members, Mode: mode})
 	return err
 }
 
@@ -167,7 +166,7 @@ func (g *funcGroup) remove(ctx context.Context, conn *client.Conn, groups map[st
 		return g.refuse("Group name : %s doesnt exist", word)
 	}
 	for _, name := range names {
-		if _, err := conn.Fleet.DeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})); err != nil {
+		if _, err := conn.Fleet.DeleteGroup(ctx, &apipb.DeleteGroupRequest{Name: name}); err != nil {
 			return err
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -40,7 +38,7 @@ func (h *hostsDown) exclude(ctx context.Context, conn *client.Conn, spec string,
 
 func (h *hostsDown) fetch(ctx context.Context, conn *client.Conn, spec string, o client.Options, tell func(string, ...any)) error {
 	h.fetched = true
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: hostsDownGroup}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{Name: hostsDownGroup})
 	if call.CodeOf(err) == call.NotFound {
 		return nil
 	}
@@ -48,7 +46,7 @@ func (h *hostsDown) fetch(ctx context.Context, conn *client.Conn, spec string, o
 		return err
 	}
 	var down []string
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		h.members = g.GetMembers()
 		if down, err = cli.GroupMembers(g); err != nil {
 			return err

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -153,12 +152,12 @@ func (f *funcImport) look(ctx context.Context) (err error) {
 	if f.enrolled, err = ListSigned(ctx, f.conn); err != nil {
 		return err
 	}
-	resp, err := f.conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
+	resp, err := f.conn.Fleet.Groups(ctx, &apipb.GroupsRequest{})
 	if err != nil {
 		return err
 	}
 	f.here = make(map[string]bool)
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		f.here[g.GetName()] = true
 	}
 	return nil
@@ -237,12 +236,12 @@ func (f *funcImport) hasToken(ctx context.Context, names []string) (until string
 	if err != nil {
 		return "", nil //nolint:nilerr // as above
 	}
-	resp, err := f.conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+	resp, err := f.conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 	if err != nil {
 		return "", err
 	}
 	id := enrol.TokenID(strings.TrimSpace(string(text)))
-	for _, t := range resp.Msg.GetTokens() {
+	for _, t := range resp.GetTokens() {
 		p, err := target.Glob(t.GetName())
 		if err != nil || t.GetId() != id || t.GetRole() != string(pki.Minion) || t.GetUses()-t.GetUsed() < uint64(len(names)) || !slices.Equal(t.GetNetworks(), f.networks) {
 			continue
@@ -287,9 +286,9 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 	var made *apipb.CreateTokenResponse
 	// The draft comes first, so that a wrong path leaves no token behind.
 	err = fileop.File{Name: f.token, Mode: 0o600}.Stream(func(draft *os.File) error {
-		resp, err := f.conn.Admin.CreateToken(ctx, connect.NewRequest(req))
+		resp, err := f.conn.Admin.CreateToken(ctx, req)
 		if err == nil {
-			made = resp.Msg
+			made = resp
 			_, err = fmt.Fprintln(draft, made.GetToken())
 		}
 		return err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apipb"
@@ -54,11 +53,11 @@ func (f *funcImport) setGroups(ctx context.Context, changes []*apipb.SetGroupReq
 	if len(changes) == 0 {
 		return nil
 	}
-	status, err := f.conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := f.conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return err
 	}
-	if status.Msg.GetLevel() < batchLevel {
+	if status.GetLevel() < batchLevel {
 		return f.setSingleGroups(ctx, changes, set)
 	}
 
@@ -81,7 +80,7 @@ func countBatch(changes []*apipb.SetGroupRequest) (length int) {
 }
 
 func (f *funcImport) setBatch(ctx context.Context, batch []*apipb.SetGroupRequest, set map[string]bool) error {
-	_, err := f.conn.Groups.SetGroups(ctx, connect.NewRequest(&apipb.SetGroupsRequest{Groups: batch}))
+	_, err := f.conn.Groups.SetGroups(ctx, &apipb.SetGroupsRequest{Groups: batch})
 	if code := call.CodeOf(err); code == call.Invalid || code == call.TooMany {
 		return f.setSingleGroups(ctx, batch, set) // Nothing has changed, and an error will now name its group.
 	}
@@ -107,7 +106,7 @@ func (f *funcImport) setSingleGroups(ctx context.Context, changes []*apipb.SetGr
 			break
 		}
 		requests.Go(func() error {
-			if _, err := f.conn.Fleet.SetGroup(ctx, connect.NewRequest(g)); err != nil {
+			if _, err := f.conn.Fleet.SetGroup(ctx, g); err != nil {
 				failed.Store(true)
 				return fmt.Errorf("group %s: %w", g.Name, err)
 			}

@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
@@ -34,13 +32,13 @@ func (a *app) claimFuncMap(ctx context.Context, conn *client.Conn) (string, erro
 			return filepath.Join(state, "func", "map"), nil
 		}
 	}
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return "", err
 	}
-	source := status.Msg.GetPin()
-	if status.Msg.GetParent() != nil { // Its map has only a part of the fleet.
-		source += " " + status.Msg.GetName()
+	source := status.GetPin()
+	if status.GetParent() != nil { // Its map has only a part of the fleet.
+		source += " " + status.GetName()
 	}
 
 	owner, err := os.ReadFile(funcMapOwner)

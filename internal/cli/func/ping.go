@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -36,11 +35,11 @@ waits 5 seconds, unless you use -t.`,
 			return err
 		}
 		if opt.Delegate && !delegate && !l.byMap { // The setting delegate is older than pings through the tree.
-			status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+			status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 			if err != nil {
 				return err
 			}
-			opt.Delegate = status.Msg.GetLevel() >= client.TreeLevel
+			opt.Delegate = status.GetLevel() >= client.TreeLevel
 		}
 		c, err := conn.Target(l.target, opt)
 		if err != nil {

@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
@@ -155,7 +154,7 @@ func recordBackup(ctx context.Context, made *backuparchive.Made) error {
 	defer conn.Close()
 	file := strings.ToValidUTF8(made.File, "?")
 	request := &apipb.RecordBackupRequest{File: file, Sha256: made.SHA256, Encrypted: made.Encrypted}
-	_, err = conn.Backups.RecordBackup(ctx, connect.NewRequest(request))
+	_, err = conn.Backups.RecordBackup(ctx, request)
 	switch {
 	case call.CodeOf(err) == call.Unavailable && client.IsBroken(err):
 		return errors.New("the overlord is not running")

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
@@ -66,8 +64,8 @@ func offeredMethods(ctx context.Context, state string) (schemas []module.Schema)
 		return nil
 	}
 	defer conn.Close()
-	if resp, err := conn.Fleet.Modules(ctx, connect.NewRequest(&apipb.ModulesRequest{})); err == nil {
-		_ = json.Unmarshal(resp.Msg.GetModules(), &schemas) // At worst there is a warning too many.
+	if resp, err := conn.Fleet.Modules(ctx, &apipb.ModulesRequest{}); err == nil {
+		_ = json.Unmarshal(resp.GetModules(), &schemas) // At worst there is a warning too many.
 	}
 	return schemas
 }

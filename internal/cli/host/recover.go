@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -77,11 +76,11 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 				a.awaitReturn(ctx, conn)
 			}
 		}
-		resp, err := conn.Recovery.Recover(ctx, connect.NewRequest(&req))
+		resp, err := conn.Recovery.Recover(ctx, &req)
 		if err != nil {
 			return err
 		}
-		return a.showRecovery(resp.Msg, a.suggestConfirmation(req.Keep, listFiles, tokenFile))
+		return a.showRecovery(resp, a.suggestConfirmation(req.Keep, listFiles, tokenFile))
 	})
 	f := cmd.Flags()
 	f.BoolVar(&req.Confirm, "confirm", false, "release the hold")
@@ -134,11 +133,11 @@ func (a *app) awaitReturn(ctx context.Context, conn *client.Conn) {
 	bar := a.Bar()
 	defer bar.Clear()
 	for {
-		resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+		resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 		if err != nil {
 			return
 		}
-		s := resp.Msg
+		s := resp
 		held := slices.ContainsFunc(s.Notices, func(n *apipb.Notice) bool {
 			return n.Subject == "restore" && n.Level == apipb.NoticeFailure
 		})

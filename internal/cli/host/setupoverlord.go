@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -208,11 +207,11 @@ func overlordAt(ctx context.Context, state string) (*apipb.StatusResponse, error
 		return nil, err
 	}
 	defer conn.Close()
-	resp, err := conn.Fleet.Status(errkind.Keep(ctx), connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := conn.Fleet.Status(errkind.Keep(ctx), &apipb.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 func (s *setupRun) awaitOverlord(ctx context.Context, state string) error {
@@ -244,14 +243,14 @@ func (s *setupRun) awaitOverlord(ctx context.Context, state string) error {
 // firstLine returns the paragraph with the install line. Only the first run makes a token.
 func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string) (string, error) {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		made, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: "*", Uses: admin.InstallUses, LifeMs: uint64(admin.InstallLife.Milliseconds())}))
+		made, err := conn.Admin.CreateToken(ctx, &apipb.CreateTokenRequest{Name: "*", Uses: admin.InstallUses, LifeMs: uint64(admin.InstallLife.Milliseconds())})
 		if err != nil {
 			return "", err
 		}
-		if err := setup.WriteSecret(file, made.Msg.GetToken()); err != nil {
+		if err := setup.WriteSecret(file, made.GetToken()); err != nil {
 			return "", err
 		}
-		s.did("made the join token %s", made.Msg.GetInfo().GetId())
+		s.did("made the join token %s", made.GetInfo().GetId())
 	}
 	secret, err := s.a.ReadToken(file)
 	if err != nil {

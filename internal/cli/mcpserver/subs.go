@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/assistant"
@@ -23,7 +21,7 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 	if err != nil {
 		return nil, err
 	}
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest))) // The outline has no version.
+	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest)) // The outline has no version.
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +33,7 @@ func describeSubOverlords(ctx context.Context, conn *client.Conn, access *assist
 			continue
 		}
 		subs = append(subs, m.Name)
-		if m.Version != "" && m.Version != status.Msg.GetVersion() {
+		if m.Version != "" && m.Version != status.GetVersion() {
 			outdated = append(outdated, m.Name)
 		}
 		isComplete = isComplete && m.Connected && m.Version != "" // One that is offline may hide others.

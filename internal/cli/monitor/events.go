@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -118,7 +117,7 @@ func (v *eventView) read(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	stream, err := conn.Events.Events(ctx, connect.NewRequest(v.req))
+	stream, err := conn.Events.Events(ctx, v.req)
 	if err != nil {
 		return err
 	}

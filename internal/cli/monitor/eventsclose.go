@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -50,20 +49,20 @@ you closed the events.`,
 const closingLevel = 4
 
 func (a *app) closeEvents(ctx context.Context, conn *client.Conn, req *apipb.CloseEventsRequest) error {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return err
 	}
-	if status.Msg.GetLevel() < closingLevel {
+	if status.GetLevel() < closingLevel {
 		return call.Errorf(call.Unavailable, "the overlord is too old to close events; upgrade it first")
 	}
 
-	resp, err := conn.Cleanup.CloseEvents(ctx, connect.NewRequest(req))
+	resp, err := conn.Cleanup.CloseEvents(ctx, req)
 	if err != nil {
 		return err
 	}
 	closed, ways := []document.Event{}, make(map[string]bool)
-	for _, e := range resp.Msg.GetClosed() {
+	for _, e := range resp.GetClosed() {
 		closed = append(closed, document.EventOf(e))
 		if way := e.GetWay(); way != "" && !ways[way] {
 			ways[way] = true

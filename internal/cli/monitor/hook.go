@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -160,14 +159,14 @@ func (h *hooks) remove(ctx context.Context, p *hookPlace, words []string) error 
 	}
 	req := &apipb.RemoveDestinationRequest{Name: words[0]}
 	if h.isPreview {
-		resp, err := p.conn.Previews.PreviewRemoveDestination(ctx, connect.NewRequest(req))
+		resp, err := p.conn.Previews.PreviewRemoveDestination(ctx, req)
 		return h.a.ShowPreviewAnswer(settingOfHook(req.Name), resp, err)
 	}
-	resp, err := p.conn.Alerts.RemoveDestination(ctx, connect.NewRequest(req))
+	resp, err := p.conn.Alerts.RemoveDestination(ctx, req)
 	if err != nil {
 		return err
 	}
-	return h.say(resp.Msg.GetDestination(), "removed", "")
+	return h.say(resp.GetDestination(), "removed", "")
 }
 
 // dropQueue tells the overlord that a file is gone for good. If that fails, status names the alerts that are left.
@@ -177,7 +176,7 @@ func (h *hooks) dropQueue(ctx context.Context, p *hookPlace, name string) {
 	}
 	listed, err := askDestinations(ctx, p.conn) // The file may have hidden a stored hook, which stays.
 	if err == nil && !isStored(listed, name) {
-		_, _ = p.conn.Alerts.RemoveDestination(ctx, connect.NewRequest(&apipb.RemoveDestinationRequest{Name: name}))
+		_, _ = p.conn.Alerts.RemoveDestination(ctx, &apipb.RemoveDestinationRequest{Name: name})
 	}
 }
 
@@ -191,7 +190,7 @@ func (h *hooks) test(ctx context.Context, p *hookPlace, words []string) error {
 	if p.conn == nil {
 		return h.testHere(ctx, p, filepath.Base(words[0]))
 	}
-	stream, err := p.conn.Alerts.TestDestination(ctx, connect.NewRequest(&apipb.TestDestinationRequest{Name: words[0]}))
+	stream, err := p.conn.Alerts.TestDestination(ctx, &apipb.TestDestinationRequest{Name: words[0]})
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -257,27 +256,27 @@ func (h *hooks) store(ctx context.Context, p *hookPlace, name string, to notify.
 	}
 	req := &apipb.SetDestinationRequest{Name: name, Settings: to.ToAPI(), Only: only}
 	if h.isPreview {
-		resp, err := p.conn.Previews.PreviewSetDestination(ctx, connect.NewRequest(req))
+		resp, err := p.conn.Previews.PreviewSetDestination(ctx, req)
 		return h.a.ShowPreviewAnswer(settingOfHook(name), resp, err)
 	}
-	resp, err := p.conn.Alerts.SetDestination(ctx, connect.NewRequest(req))
+	resp, err := p.conn.Alerts.SetDestination(ctx, req)
 	if err != nil {
 		return err
 	}
-	if resp.Msg.GetUnchanged() {
-		return h.sayUnchanged(resp.Msg.GetDestination())
+	if resp.GetUnchanged() {
+		return h.sayUnchanged(resp.GetDestination())
 	}
 	verb := "added"
-	if old := resp.Msg.GetReplaced(); len(only) > 0 {
+	if old := resp.GetReplaced(); len(only) > 0 {
 		verb = "changed"
 	} else if old != "" {
 		verb = "replaced " + old + " with"
 	}
-	if resp.Msg.GetDestination().GetMergeOffline() < to.MergeOffline {
+	if resp.GetDestination().GetMergeOffline() < to.MergeOffline {
 		return fmt.Errorf("%s was stored without --merge-offline, because the overlord is too old; upgrade it", name)
 	}
-	h.noteDropped(resp.Msg.GetDropped())
-	return h.say(resp.Msg.GetDestination(), verb, "; try it: dominion alert test "+name)
+	h.noteDropped(resp.GetDropped())
+	return h.say(resp.GetDestination(), verb, "; try it: dominion alert test "+name)
 }
 
 func (h *hooks) noteDropped(secrets []string) {

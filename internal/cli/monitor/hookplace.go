@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -138,10 +137,10 @@ var errNoAlertService = call.Errorf(call.Unavailable,
 	"the overlord is too old to store or test alert destinations; upgrade it first")
 
 func askDestinations(ctx context.Context, conn *client.Conn) (*apipb.DestinationsResponse, error) {
-	resp, err := conn.Alerts.Destinations(ctx, connect.NewRequest(&apipb.DestinationsRequest{}))
+	resp, err := conn.Alerts.Destinations(ctx, &apipb.DestinationsRequest{})
 	switch {
 	case err == nil:
-		return resp.Msg, nil
+		return resp, nil
 	case errkind.Is(err, errkind.NoService):
 		return nil, errNoAlertService
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -65,11 +64,11 @@ func readRules(ctx context.Context, conn *client.Conn) (docs []groupRules, err e
 	if err != nil {
 		return nil, err
 	}
-	resp, err := conn.Rules.Rules(ctx, connect.NewRequest(&apipb.RulesRequest{}))
+	resp, err := conn.Rules.Rules(ctx, &apipb.RulesRequest{})
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range resp.Msg.GetDocuments() {
+	for _, d := range resp.GetDocuments() {
 		doc, err := rules.Signed{
 			Body: d.GetBody(), Signature: d.GetSignature(), Cert: d.GetOperatorCert(), Evidence: d.GetEvidence(),
 		}.Open(trust)
@@ -89,7 +88,7 @@ func (a *app) changeRules(
 	if err != nil {
 		return err
 	}
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return err
 	}
@@ -118,7 +117,7 @@ func (a *app) changeRules(
 			"rule list, then run: dominion rule sign %s", shellword.Quote(doc.Group))
 	}
 
-	doc.Overlord, doc.Replaces = status.Msg.GetName(), doc.Serial
+	doc.Overlord, doc.Replaces = status.GetName(), doc.Serial
 	doc.Serial = max(doc.Serial+1, uint64(time.Now().Unix()))
 	if isPreview {
 		return a.previewRules(ctx, conn, &served, &doc)
@@ -151,22 +150,22 @@ func (a *app) changeRules(
 	if err != nil {
 		return err
 	}
-	resp, err := conn.Rules.SetRules(ctx, connect.NewRequest(&apipb.SignedRules{
+	resp, err := conn.Rules.SetRules(ctx, &apipb.SignedRules{
 		Body: signed.Body, Signature: signed.Signature, OperatorCert: cert, Evidence: signed.Evidence,
-	}))
+	})
 	if err != nil {
 		return err
 	}
 	if isPersonal {
 		a.rememberRules(v, doc.Document, signed.Body)
 	}
-	if old := resp.Msg.GetTooOld(); old != "" && slices.ContainsFunc(doc.Rules, isAboutChanges) {
+	if old := resp.GetTooOld(); old != "" && slices.ContainsFunc(doc.Rules, isAboutChanges) {
 		a.Note("dominion rule: %s cannot detect changes made outside Dominion: the agent is too old, or has "+
 			"\"inventory: off\"", old)
 	} else if old != "" {
 		a.Note("dominion rule: the agents of %s are too old to support rules; upgrade them", old)
 	}
-	if old := resp.Msg.GetNotStopped(); old != "" {
+	if old := resp.GetNotStopped(); old != "" {
 		a.Note("dominion rule: the agents of %s are too old to stop a rule during the hold after a restore; they "+
 			"keep the rule until you run: dominion recover --confirm", old)
 	}

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -55,7 +53,7 @@ func compareRules(ctx context.Context, conn *client.Conn, served, next *groupRul
 	if err != nil {
 		return nil, err
 	}
-	resp, err := conn.Previews.PreviewSetRules(ctx, connect.NewRequest(&apipb.PreviewRulesRequest{Body: body}))
+	resp, err := conn.Previews.PreviewSetRules(ctx, &apipb.PreviewRulesRequest{Body: body})
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +64,7 @@ func compareRules(ctx context.Context, conn *client.Conn, served, next *groupRul
 		return p, nil
 	}
 
-	stale := resp.Msg.GetStale()
+	stale := resp.GetStale()
 	if served.Overlord != next.Overlord {
 		stale = "signed for another overlord"
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -179,18 +178,18 @@ func (a *app) hostsOfOverlord(ctx context.Context, d *boot.DHCP) error {
 		return err
 	}
 	defer conn.Close()
-	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+	resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{})
 	if err != nil {
 		a.Note("to run without an overlord, list the machines in a file and use --hosts FILE")
 		return err
 	}
-	if err := a.addNodeHosts(d, resp.Msg.GetNodes()); err != nil {
+	if err := a.addNodeHosts(d, resp.GetNodes()); err != nil {
 		return err
 	}
 	if len(d.Files) > 0 {
 		return nil
 	}
-	listen := resp.Msg.GetProvision().GetBootAddress()
+	listen := resp.GetProvision().GetBootAddress()
 	host, _, _ := net.SplitHostPort(listen) // on an error host is empty, which fails below
 	if ip, err := netip.ParseAddr(host); err != nil || ip.IsUnspecified() {
 		return cli.Usagef("--files HOST:PORT is required: the overlord listens on %q, which is not a specific IP "+

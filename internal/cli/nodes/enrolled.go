@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
@@ -25,14 +23,14 @@ func confirmEnrolled(ctx context.Context, a *cli.App, conn *client.Conn, mayAsk 
 	}
 	const perTarget = 250 // So many names always fit into a target.
 	for some := range slices.Chunk(names, perTarget) {
-		enrolled, err := conn.Fleet.Resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: target.Fold(some)}))
+		enrolled, err := conn.Fleet.Resolve(ctx, &apipb.ResolveRequest{Target: target.Fold(some)})
 		if err != nil {
 			return err
 		}
-		if enrolled.Msg.GetCount() == 0 {
+		if enrolled.GetCount() == 0 {
 			continue
 		}
-		nodes, err := findNodes(ctx, conn, enrolled.Msg.GetNames(), "")
+		nodes, err := findNodes(ctx, conn, enrolled.GetNames(), "")
 		if err != nil {
 			return err
 		}

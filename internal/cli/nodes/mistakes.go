@@ -3,7 +3,6 @@ package nodes
 import (
 	"context"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -18,14 +17,14 @@ import (
 // checkTarget warns of likely mistakes in a target and its exclusion.
 func checkTarget(ctx context.Context, conn *client.Conn, expr, exclude string) error {
 	lookup := func(ctx context.Context, expr string) (found target.Result, _ error) {
-		resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: expr}))
+		resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{Target: expr})
 		if err != nil {
 			return found, err
 		}
-		for _, n := range resp.Msg.GetNodes() {
+		for _, n := range resp.GetNodes() {
 			found.Names = append(found.Names, n.GetName())
 		}
-		if found.Unknown, err = target.Unfold(resp.Msg.GetUnknown()); err != nil {
+		if found.Unknown, err = target.Unfold(resp.GetUnknown()); err != nil {
 			return found, err
 		}
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -89,19 +88,19 @@ therefore asks on a terminal, and warns in a script, unless --boot is given.`,
 		if err := confirmEnrolled(ctx, a.App, conn, true, &apipb.NodeImport{Name: req.Name, Boot: &mode}); err != nil {
 			return err
 		}
-		resp, err := conn.Nodes.AddNode(ctx, connect.NewRequest(req))
+		resp, err := conn.Nodes.AddNode(ctx, req)
 		if err != nil {
 			return err
 		}
-		if n := resp.Msg.GetNode(); mode != "" && n.GetBoot() != req.Boot {
+		if n := resp.GetNode(); mode != "" && n.GetBoot() != req.Boot {
 			return fmt.Errorf("the overlord is too old for --boot, and has added the node without it; "+
 				"run: dominion node set %s boot=%s", n.GetName(), mode)
 		}
-		a.missingVNFS(resp.Msg.GetMissingVnfs())
+		a.missingVNFS(resp.GetMissingVnfs())
 		if a.Output != cli.OutText {
-			return a.Document(nodeInfoOf(resp.Msg.GetNode()))
+			return a.Document(nodeInfoOf(resp.GetNode()))
 		}
-		return a.Text("added %s\n", resp.Msg.GetNode().GetName())
+		return a.Text("added %s\n", resp.GetNode().GetName())
 	})
 	fl := cmd.Flags()
 	fl.StringVar(&group, "group", "", "the node's primary `GROUP`; the node is added to it")
@@ -139,14 +138,14 @@ addresses with "dominion node status" first.`,
 		Example: "  # Let one node boot\n  dominion node approve n0007\n  # Let a range of nodes boot\n  dominion node approve 'n[0000-0015]'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
-			resp, err := conn.Nodes.ApproveNodes(ctx, connect.NewRequest(&apipb.ApproveNodesRequest{Target: words[0]}))
+			resp, err := conn.Nodes.ApproveNodes(ctx, &apipb.ApproveNodesRequest{Target: words[0]})
 			if err != nil {
 				return cli.NoNode(err)
 			}
-			if err := a.changedNodes("approved", resp.Msg.GetNodes()); err != nil {
+			if err := a.changedNodes("approved", resp.GetNodes()); err != nil {
 				return err
 			}
-			return a.unknownNodes(resp.Msg.GetUnknown())
+			return a.unknownNodes(resp.GetUnknown())
 		}),
 	})
 }
@@ -161,24 +160,24 @@ the agent, run "dominion machines remove".`,
 		Example: "  # Remove one node\n  dominion node remove n0007",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
-			resp, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: words[0]}))
+			resp, err := conn.Nodes.DeleteNodes(ctx, &apipb.DeleteNodesRequest{Target: words[0]})
 			if err != nil {
 				return cli.NoNode(err)
 			}
 			if a.Output != cli.OutText {
-				if err := a.Document(map[string]any{"deleted": resp.Msg.GetDeleted(), "count": resp.Msg.GetCount()}); err != nil {
+				if err := a.Document(map[string]any{"deleted": resp.GetDeleted(), "count": resp.GetCount()}); err != nil {
 					return err
 				}
-			} else if resp.Msg.GetCount() > 0 {
+			} else if resp.GetCount() > 0 {
 				done := "removed"
 				if cmd.CalledAs() == "delete" { // Released scripts read this word.
 					done = "deleted"
 				}
-				if err := a.Text("%s %s\n", done, resp.Msg.GetDeleted()); err != nil {
+				if err := a.Text("%s %s\n", done, resp.GetDeleted()); err != nil {
 					return err
 				}
 			}
-			return a.unknownNodes(resp.Msg.GetUnknown())
+			return a.unknownNodes(resp.GetUnknown())
 		}),
 	})
 }
@@ -198,11 +197,11 @@ changing only a network card, use "dominion node set NODE mac=..." instead.`,
   dominion node replace n0003 52:54:00:12:34:56,52:54:00:12:34:57`,
 		Args: cli.Args(2, 2, "the node to replace, and the new node or its MAC addresses"), ValidArgsFunction: a.completeNode,
 		RunE: a.withOwnNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
-			resp, err := conn.Nodes.ReplaceNode(ctx, connect.NewRequest(&apipb.ReplaceNodeRequest{Name: words[0], By: words[1]}))
+			resp, err := conn.Nodes.ReplaceNode(ctx, &apipb.ReplaceNodeRequest{Name: words[0], By: words[1]})
 			if err != nil {
 				return err
 			}
-			d := nodeInfoOf(resp.Msg.GetNode())
+			d := nodeInfoOf(resp.GetNode())
 			if a.Output != cli.OutText {
 				return a.Document(d)
 			}
@@ -233,11 +232,11 @@ again, and leaves all others alone. A node that waits in iPXE continues within
 			}
 			var changed []*apipb.Node
 			if len(names) > 0 {
-				resp, err := conn.Nodes.SetNodes(ctx, connect.NewRequest(&apipb.SetNodesRequest{Target: target.Fold(names), Boot: new("provision")}))
+				resp, err := conn.Nodes.SetNodes(ctx, &apipb.SetNodesRequest{Target: target.Fold(names), Boot: new("provision")})
 				if err != nil {
 					return err
 				}
-				changed = resp.Msg.GetNodes()
+				changed = resp.GetNodes()
 			}
 			if err := a.changedNodes("retrying", changed); err != nil {
 				return err
@@ -249,14 +248,14 @@ again, and leaves all others alone. A node that waits in iPXE continues within
 
 // findNodes returns the nodes of a target. It fails if the target is a pattern that matches none.
 func findNodes(ctx context.Context, conn *client.Conn, expr, exclude string) (*apipb.NodesResponse, error) {
-	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: expr, Exclude: exclude}))
+	resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{Target: expr, Exclude: exclude})
 	switch {
 	case err != nil:
 		return nil, cli.NoNode(err)
-	case expr == "" || len(resp.Msg.GetNodes()) == 0 && resp.Msg.GetUnknown() == "":
+	case expr == "" || len(resp.GetNodes()) == 0 && resp.GetUnknown() == "":
 		return nil, noNodeMatches(expr)
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 func noNodeMatches(expr string) error {
@@ -273,12 +272,12 @@ func (a *app) completeNode(cmd *cobra.Command, words []string, word string) ([]s
 		if strings.HasPrefix(word[len(head):], "@") {
 			return cli.GroupNames(ctx, conn, head+"@")
 		}
-		resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+		resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{})
 		if err != nil {
 			return nil, err
 		}
 		var out []string
-		for _, n := range resp.Msg.GetNodes() {
+		for _, n := range resp.GetNodes() {
 			if strings.HasPrefix(n.GetName(), word[len(head):]) {
 				out = append(out, head+n.GetName())
 			}
@@ -289,12 +288,12 @@ func (a *app) completeNode(cmd *cobra.Command, words []string, word string) ([]s
 
 // remoteCapsules returns the names of the overlord's capsules.
 func remoteCapsules(ctx context.Context, conn *client.Conn, prefix string) ([]string, error) {
-	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+	resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{})
 	if err != nil {
 		return nil, err
 	}
 	var out []string
-	for _, name := range resp.Msg.GetProvision().GetCapsules() {
+	for _, name := range resp.GetProvision().GetCapsules() {
 		out = append(out, prefix+name)
 	}
 	return out, nil
@@ -306,10 +305,10 @@ func (a *app) completeNodeState(cmd *cobra.Command, words []string, word string)
 		return a.completeNode(cmd, words, word)
 	}
 	return a.Ask(cmd, func(ctx context.Context, conn *client.Conn) ([]string, error) {
-		resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+		resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{})
 		if err != nil {
 			return nil, err
 		}
-		return resp.Msg.GetProvision().GetStates(), nil
+		return resp.GetProvision().GetStates(), nil
 	})
 }

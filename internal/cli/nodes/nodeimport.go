@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -149,15 +148,15 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 	if err := confirmEnrolled(ctx, a.App, conn, !f.dry, req.GetNodes()...); err != nil {
 		return err
 	}
-	resp, err := conn.NodeControl.ImportNodes(ctx, connect.NewRequest(req))
+	resp, err := conn.NodeControl.ImportNodes(ctx, req)
 	if err != nil {
 		return err
 	}
-	for _, name := range resp.Msg.GetMissingVnfs() {
+	for _, name := range resp.GetMissingVnfs() {
 		a.missingVNFS(name)
 	}
-	a.noteLostCardIPs(req.GetNodes(), resp.Msg.GetNodes())
-	return a.showImported(resp.Msg.GetNodes(), f.dry)
+	a.noteLostCardIPs(req.GetNodes(), resp.GetNodes())
+	return a.showImported(resp.GetNodes(), f.dry)
 }
 
 // noteLostCardIPs names the nodes whose cards lose their own addresses, because an older overlord ignores them.

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -95,7 +94,7 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 	if err := conn.Needs(ctx, "node power"); err != nil {
 		return err
 	}
-	plan, err := conn.NodeControl.Power(ctx, connect.NewRequest(&apipb.PowerRequest{Target: words[0], Exclude: p.exclude, Action: p.action, DryRun: true}))
+	plan, err := conn.NodeControl.Power(ctx, &apipb.PowerRequest{Target: words[0], Exclude: p.exclude, Action: p.action, DryRun: true})
 	if err != nil {
 		return cli.NoNode(err)
 	}
@@ -103,20 +102,20 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 		return err
 	}
 	names := []string{}
-	for _, n := range plan.Msg.GetNodes() {
+	for _, n := range plan.GetNodes() {
 		names = append(names, n.GetName())
 	}
-	unknown := p.unknownNodes(plan.Msg.GetUnknown())
+	unknown := p.unknownNodes(plan.GetUnknown())
 	switch {
 	case len(names) == 0:
 		return unknown
 	case p.dryRun:
-		return cmp.Or(p.preview(names, plan.Msg.GetGuarded()), unknown)
+		return cmp.Or(p.preview(names, plan.GetGuarded()), unknown)
 	}
 	if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
 		return err
 	}
-	if err := p.confirm(ctx, names, plan.Msg.GetGuarded()); err != nil {
+	if err := p.confirm(ctx, names, plan.GetGuarded()); err != nil {
 		return err
 	}
 	docs, sendErr := p.send(ctx, conn, names)

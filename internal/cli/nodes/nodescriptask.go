@@ -3,7 +3,6 @@ package nodes
 import (
 	"context"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -42,22 +41,22 @@ func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command,
 
 // fetchNode is askOverlord for a name that no site has.
 func (f *nodeFlags) fetchNode(ctx context.Context, a *app, cmd *cobra.Command, conn *client.Conn, name string) error {
-	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name}))
+	resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{Target: name})
 	if err != nil {
 		return err
 	}
-	f.overlord = resp.Msg.GetProvision()
+	f.overlord = resp.GetProvision()
 	if conn.Local() {
 		f.dir = f.overlord.GetStatedir()
 	}
 	if !cmd.Flags().Changed("rules") {
 		f.rules = f.overlord.GetRules()
 	}
-	if len(resp.Msg.GetNodes()) != 1 {
+	if len(resp.GetNodes()) != 1 {
 		a.Note("%s: node %s not found on the overlord; using only the settings from the flags", cmd.CommandPath(), name)
 		return nil
 	}
-	f.fill(cmd, resp.Msg.GetNodes()[0])
+	f.fill(cmd, resp.GetNodes()[0])
 	return nil
 }
 

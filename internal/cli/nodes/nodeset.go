@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
@@ -76,15 +75,15 @@ func (a *app) setNodes(ctx context.Context, conn *client.Conn, words []string) e
 		}
 		req.Bmc.Password = &password
 	}
-	resp, err := conn.Nodes.SetNodes(ctx, connect.NewRequest(req))
+	resp, err := conn.Nodes.SetNodes(ctx, req)
 	if err != nil {
 		return cli.NoNode(err)
 	}
-	a.missingVNFS(resp.Msg.GetMissingVnfs())
-	if err := a.changedNodes("set", resp.Msg.GetNodes()); err != nil {
+	a.missingVNFS(resp.GetMissingVnfs())
+	if err := a.changedNodes("set", resp.GetNodes()); err != nil {
 		return err
 	}
-	return a.unknownNodes(resp.Msg.GetUnknown())
+	return a.unknownNodes(resp.GetUnknown())
 }
 
 // parseEnabled reads the value of a node's field enabled: yes or no in any form, or t or f.

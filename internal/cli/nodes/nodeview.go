@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -186,21 +185,21 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 		if len(words) == 1 {
 			req.Target = words[0]
 		}
-		resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(req))
+		resp, err := conn.Nodes.Nodes(ctx, req)
 		if err != nil {
 			return cli.NoNode(err)
 		}
 		var docs []nodeInfo
-		for _, n := range resp.Msg.GetNodes() {
+		for _, n := range resp.GetNodes() {
 			docs = append(docs, nodeInfoOf(n))
 		}
 		if err := show(docs); err != nil {
 			return err
 		}
-		if len(docs) == 0 && req.Target != "" && resp.Msg.GetUnknown() == "" {
+		if len(docs) == 0 && req.Target != "" && resp.GetUnknown() == "" {
 			return noNodeMatches(req.Target)
 		}
-		return a.unknownNodes(resp.Msg.GetUnknown())
+		return a.unknownNodes(resp.GetUnknown())
 	})
 	cli.ExcludeFlag(cmd.Flags(), &exclude, "nodes")
 	return cmd

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -135,11 +134,11 @@ func (w *bootWatch) run(ctx context.Context, conn *client.Conn, words []string) 
 
 // aim sets the target. Its nodes may be unknown yet, since a machine becomes a node when it boots.
 func (w *bootWatch) aim(ctx context.Context, conn *client.Conn, expr string) error {
-	found, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: expr, Exclude: w.req.Exclude}))
+	found, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{Target: expr, Exclude: w.req.Exclude})
 	if err != nil {
 		return cli.NoNode(err)
 	}
-	nodes, unknown := found.Msg.GetNodes(), found.Msg.GetUnknown()
+	nodes, unknown := found.GetNodes(), found.GetUnknown()
 	w.req.Target = expr
 	if _, err := provision.ParseHWAddr(expr); err == nil && len(nodes) == 1 {
 		w.req.Target = nodes[0].GetName()
@@ -154,11 +153,11 @@ func (w *bootWatch) aim(ctx context.Context, conn *client.Conn, expr string) err
 }
 
 func (w *bootWatch) fetch(ctx context.Context, conn *client.Conn) (docs []progressDoc, err error) {
-	resp, err := conn.NodeControl.Boots(ctx, connect.NewRequest(&w.req))
+	resp, err := conn.NodeControl.Boots(ctx, &w.req)
 	if err != nil {
 		return nil, err
 	}
-	for _, b := range resp.Msg.GetBoots() {
+	for _, b := range resp.GetBoots() {
 		docs = append(docs, progressDoc{
 			Name: b.GetName(), Address: b.GetAddress(), Stage: b.GetStage(), Detail: b.GetDetail(), Began: document.TimeOfMs(b.GetBeganMs()), ElapsedMS: b.GetElapsedMs(),
 			File: b.GetFile(), Bytes: b.GetFileBytes(), Size: b.GetFileSize(), Speed: b.GetBytesPerSecond(), Total: b.GetTotalBytes(),

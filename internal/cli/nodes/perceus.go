@@ -7,7 +7,6 @@ import (
 	"io"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -320,9 +319,9 @@ func (p *perceus) nodes(ctx context.Context) (*apipb.NodesResponse, error) {
 	if err := p.connect(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := p.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+	resp, err := p.conn.Nodes.Nodes(ctx, &apipb.NodesRequest{})
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg, nil
+	return resp, nil
 }

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -152,9 +151,9 @@ func (s *siteImport) do(ctx context.Context, dir, file string) error {
 func (s *siteImport) findTarget(ctx context.Context, dialed error) error {
 	err := dialed
 	if err == nil {
-		var resp *connect.Response[apipb.NodesResponse]
-		if resp, err = s.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{})); err == nil {
-			s.how = resp.Msg.GetProvision()
+		var resp *apipb.NodesResponse
+		if resp, err = s.conn.Nodes.Nodes(ctx, &apipb.NodesRequest{}); err == nil {
+			s.how = resp.GetProvision()
 		}
 	}
 	switch {
@@ -273,15 +272,15 @@ func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]stri
 		}
 		s.isConfirmed = true
 	}
-	resp, err := s.conn.NodeControl.ImportNodes(ctx, connect.NewRequest(req))
+	resp, err := s.conn.NodeControl.ImportNodes(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range resp.Msg.GetNodes() {
+	for _, r := range resp.GetNodes() {
 		byOutcome[r.GetOutcome()] = append(byOutcome[r.GetOutcome()], r.GetNode().GetName())
 	}
 	if !dry {
-		for _, name := range resp.Msg.GetMissingVnfs() {
+		for _, name := range resp.GetMissingVnfs() {
 			s.report("capsule", name, didTodo, "this capsule is assigned to nodes, but was not found in the "+
 				"Perceus site")
 		}

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
@@ -324,13 +322,13 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 	if err := confirmEnrolled(ctx, p.a.App, p.conn, true, &apipb.NodeImport{Name: req.Name}); err != nil {
 		return err
 	}
-	resp, err := p.conn.Nodes.AddNode(ctx, connect.NewRequest(req))
+	resp, err := p.conn.Nodes.AddNode(ctx, req)
 	if err != nil {
 		code, text := cli.Verdict(cli.Ran(err))
 		p.fail("%s", text)
 		return cli.ExitWith(code, "Node not added to database")
 	}
-	return p.info("Node '%s' has been added to Perceus", resp.Msg.GetNode().GetName())
+	return p.info("Node '%s' has been added to Perceus", resp.GetNode().GetName())
 }
 
 // remove deletes the nodes that words name.
@@ -354,11 +352,11 @@ func (p *perceus) remove(ctx context.Context, words []string, pick picker) error
 	if err != nil || !yes {
 		return err
 	}
-	resp, err := p.conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: expression(nodes)}))
+	resp, err := p.conn.Nodes.DeleteNodes(ctx, &apipb.DeleteNodesRequest{Target: expression(nodes)})
 	if err != nil {
 		return cli.NoNode(err)
 	}
-	if err := p.a.Text("'%d' nodes have been deleted\n", resp.Msg.GetCount()); err != nil {
+	if err := p.a.Text("'%d' nodes have been deleted\n", resp.GetCount()); err != nil {
 		return err
 	}
 	return incompleteIfMissing(missing)
@@ -399,7 +397,7 @@ func (p *perceus) nodeReplace(ctx context.Context, words []string) error {
 	if err != nil || !yes {
 		return err
 	}
-	if _, err := p.conn.Nodes.ReplaceNode(ctx, connect.NewRequest(&apipb.ReplaceNodeRequest{Name: old.GetName(), By: by.GetName()})); err != nil {
+	if _, err := p.conn.Nodes.ReplaceNode(ctx, &apipb.ReplaceNodeRequest{Name: old.GetName(), By: by.GetName()}); err != nil {
 		return err
 	}
 	return p.info("Node '%s' has been replaced.", words[0])

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/cli"
 )
@@ -46,11 +44,11 @@ func (p *perceus) set(ctx context.Context, words []string, pick picker) error {
 	done, err := 0, error(nil)
 	if req, why := perceusChange(key, value); why == "" {
 		req.Target = expression(nodes)
-		var resp *connect.Response[apipb.SetNodesResponse]
-		if resp, err = p.conn.Nodes.SetNodes(ctx, connect.NewRequest(req)); err != nil {
+		var resp *apipb.SetNodesResponse
+		if resp, err = p.conn.Nodes.SetNodes(ctx, req); err != nil {
 			return cli.NoNode(err)
 		}
-		done = len(resp.Msg.GetNodes())
+		done = len(resp.GetNodes())
 	} else {
 		p.fail("%s", why)
 		err = cli.QuietExit(cli.ExitFailed)

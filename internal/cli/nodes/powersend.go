@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/ui"
@@ -35,12 +33,12 @@ type powerResults struct {
 
 // send acts on exactly the confirmed nodes. Each gets a result even after an error, unless nothing was begun.
 func (p *powerRun) send(ctx context.Context, conn *client.Conn, names []string) ([]powerDoc, error) {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}
 	r := &powerResults{powerRun: p, names: names, byName: make(map[string]powerDoc), noted: time.Now()}
-	if status.Msg.GetLevel() >= powerStreamLevel {
+	if status.GetLevel() >= powerStreamLevel {
 		err = r.stream(ctx, conn)
 	} else {
 		err = r.sendBatches(ctx, conn)
@@ -76,9 +74,9 @@ func mayHaveBegun(ctx context.Context, err error) bool {
 }
 
 func (r *powerResults) stream(ctx context.Context, conn *client.Conn) error {
-	stream, err := conn.Power.StreamPower(ctx, connect.NewRequest(&apipb.StreamPowerRequest{
+	stream, err := conn.Power.StreamPower(ctx, &apipb.StreamPowerRequest{
 		Nodes: r.names, Action: r.action, Confirmed: uint32(len(r.names)),
-	}))
+	})
 	if err == nil {
 		defer stream.Close() //nolint:errcheck // It was read to its end, or is given up.
 		for stream.Receive() {
@@ -103,16 +101,16 @@ func (r *powerResults) stream(ctx context.Context, conn *client.Conn) error {
 func (r *powerResults) sendBatches(ctx context.Context, conn *client.Conn) error {
 	for batch := range slices.Chunk(r.names, powerBatch) {
 		r.showProgress()
-		resp, err := conn.NodeControl.Power(ctx, connect.NewRequest(&apipb.PowerRequest{
+		resp, err := conn.NodeControl.Power(ctx, &apipb.PowerRequest{
 			Target: target.Fold(batch), Action: r.action, Confirmed: uint32(len(batch)),
-		}))
+		})
 		if err == nil || mayHaveBegun(ctx, err) {
 			r.sent += len(batch)
 		}
 		if err != nil {
 			return err
 		}
-		for _, n := range resp.Msg.GetNodes() {
+		for _, n := range resp.GetNodes() {
 			r.add(powerDoc{Name: n.GetName(), Power: n.GetPower(), Error: n.GetError()})
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -62,9 +61,9 @@ func provisioning(ctx context.Context, a *cli.App) *apipb.NodesResponse {
 		return nil
 	}
 	defer conn.Close()
-	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+	resp, err := conn.Nodes.Nodes(ctx, &apipb.NodesRequest{})
 	if err != nil {
 		return nil
 	}
-	return resp.Msg
+	return resp
 }

@@ -60,52 +60,52 @@ type fakeOverlord struct {
 // cut breaks the connection of the stream that is being answered.
 func cut() { panic(http.ErrAbortHandler) }
 
-func (f *fakeOverlord) Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
-	return connect.NewResponse(&apipb.StatusResponse{Name: "fake", Delegate: f.delegate}), nil
+func (f *fakeOverlord) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
+	return &apipb.StatusResponse{Name: "fake", Delegate: f.delegate}, nil
 }
 
-func (f *fakeOverlord) Jobs(context.Context, *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error) {
-	return connect.NewResponse(&apipb.JobsResponse{Jobs: []*apipb.Job{f.job}}), nil
+func (f *fakeOverlord) Jobs(context.Context, *apipb.JobsRequest) (*apipb.JobsResponse, error) {
+	return &apipb.JobsResponse{Jobs: []*apipb.Job{f.job}}, nil
 }
 
-func (f *fakeOverlord) Modules(context.Context, *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error) {
+func (f *fakeOverlord) Modules(context.Context, *apipb.ModulesRequest) (*apipb.ModulesResponse, error) {
 	table, err := module.NewTable([]module.Module{{Name: "fake", Doc: "For tests.", Methods: f.methods}, command.Module, metric.Module})
 	if err != nil {
 		return nil, err
 	}
 	b, err := module.EncodeSchemas(table.Schemas())
-	return connect.NewResponse(&apipb.ModulesResponse{Modules: b}), err
+	return &apipb.ModulesResponse{Modules: b}, err
 }
 
-func (f *fakeOverlord) Resolve(_ context.Context, r *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
+func (f *fakeOverlord) Resolve(_ context.Context, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	if f.resolve != nil {
-		m, err := f.resolve(r.Msg)
+		m, err := f.resolve(r)
 		if err != nil {
 			return nil, err
 		}
-		return connect.NewResponse(m), nil
+		return m, nil
 	}
-	e, err := target.Parse(r.Msg.GetTarget())
+	e, err := target.Parse(r.GetTarget())
 	if err != nil {
 		return nil, err
 	}
 	res, err := e.Resolve(target.Env{Known: f.known})
-	return connect.NewResponse(&apipb.ResolveResponse{Names: target.Fold(res.Names), Unknown: target.Fold(res.Unknown)}), err
+	return &apipb.ResolveResponse{Names: target.Fold(res.Names), Unknown: target.Fold(res.Unknown)}, err
 }
 
-func (f *fakeOverlord) Call(_ context.Context, r *connect.Request[apipb.CallRequest], s *connect.ServerStream[apipb.CallEvent]) error {
+func (f *fakeOverlord) Call(_ context.Context, r *apipb.CallRequest, s *connect.ServerStream[apipb.CallEvent]) error {
 	f.mu.Lock()
-	f.orders = append(f.orders, r.Msg)
+	f.orders = append(f.orders, r)
 	f.mu.Unlock()
-	return f.events(r.Msg, s.Send)
+	return f.events(r, s.Send)
 }
 
-func (f *fakeOverlord) Watch(_ context.Context, r *connect.Request[apipb.WatchRequest], s *connect.ServerStream[apipb.CallEvent]) error {
-	return f.watch(r.Msg.GetSeen(), s.Send)
+func (f *fakeOverlord) Watch(_ context.Context, r *apipb.WatchRequest, s *connect.ServerStream[apipb.CallEvent]) error {
+	return f.watch(r.GetSeen(), s.Send)
 }
 
-func (f *fakeOverlord) Cancel(_ context.Context, r *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error) {
-	return connect.NewResponse(&apipb.CancelResponse{}), f.cancel(r.Msg.GetJob())
+func (f *fakeOverlord) Cancel(_ context.Context, r *apipb.CancelRequest) (*apipb.CancelResponse, error) {
+	return &apipb.CancelResponse{}, f.cancel(r.GetJob())
 }
 
 // start serves f on a socket in a state directory.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -200,6 +199,6 @@ func isModule(a *cli.App, cmd *cobra.Command, word string) (bool, error) {
 	}
 	defer conn.Close()
 
-	_, err = conn.Fleet.Modules(cmd.Context(), connect.NewRequest(&apipb.ModulesRequest{Name: strings.ToLower(word)}))
+	_, err = conn.Fleet.Modules(cmd.Context(), &apipb.ModulesRequest{Name: strings.ToLower(word)})
 	return call.CodeOf(err) != call.NotFound, nil
 }

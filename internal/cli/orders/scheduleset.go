@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
@@ -245,8 +244,8 @@ func describeUpkeep(ctx context.Context, conn *client.Conn, s client.Schedule) s
 	if s.TypedTarget == "" {
 		return "set it again when the matching machines change"
 	}
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
-	if err == nil && status.Msg.GetLevel() < 4 {
+	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest))
+	if err == nil && status.GetLevel() < 4 {
 		return "sign it again when the matching machines change (the overlord is too old to report that)"
 	}
 	return "dominion status reports when the matching machines change"

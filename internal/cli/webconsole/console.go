@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
@@ -97,7 +96,7 @@ func Serve(ctx context.Context, a *cli.App, conn *client.Conn, f Flags) error {
 	if cli.IsLimited(conn) {
 		return call.Errorf(call.Denied, "an operator who is restricted to one method cannot use the console")
 	}
-	if _, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true})); err != nil {
+	if _, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true}); err != nil {
 		if call.CodeOf(err) != call.Unavailable || !f.readOnly { // A screen on the wall may start first.
 			return err
 		}

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -25,7 +23,7 @@ func ChangeGroup(
 	if err := checkGroupChange(ctx, conn, r, isFile); err != nil {
 		return nil, err
 	}
-	resp, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(r))
+	resp, err := conn.Fleet.SetGroup(ctx, r)
 	if call.CodeOf(err) == call.Conflict { // A site keeps its members, but this overlord's own are removed.
 		NoteSchedulesOfGroup(ctx, conn, r.Name)
 	}
@@ -33,16 +31,16 @@ func ChangeGroup(
 		return nil, err
 	}
 
-	noteGroupOutcome(ctx, conn, r, resp.Msg)
+	noteGroupOutcome(ctx, conn, r, resp)
 	NoteSchedulesOfGroup(ctx, conn, r.Name)
-	return resp.Msg, nil
+	return resp, nil
 }
 
 // DeleteGroup deletes a group. It fails if a site has a group of that name, after it has deleted the overlord's own.
 func DeleteGroup(ctx context.Context, conn *client.Conn, name string) error {
-	resp, err := conn.Fleet.DeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name}))
+	resp, err := conn.Fleet.DeleteGroup(ctx, &apipb.DeleteGroupRequest{Name: name})
 	if err == nil {
-		mistake.Note(ctx, resp.Msg.GetHints()...)
+		mistake.Note(ctx, resp.GetHints()...)
 	}
 	if err == nil || call.CodeOf(err) == call.Conflict {
 		NoteSchedulesOfGroup(ctx, conn, name)
@@ -52,12 +50,12 @@ func DeleteGroup(ctx context.Context, conn *client.Conn, name string) error {
 
 // PreviewGroupDeletion is DeleteGroup without the change.
 func PreviewGroupDeletion(ctx context.Context, conn *client.Conn, name string) (*apipb.Preview, error) {
-	resp, err := conn.Previews.PreviewDeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name}))
+	resp, err := conn.Previews.PreviewDeleteGroup(ctx, &apipb.DeleteGroupRequest{Name: name})
 	if err != nil {
 		return nil, err
 	}
 	notePossiblyOutdated(ctx, conn, name)
-	return resp.Msg, nil
+	return resp, nil
 }
 
 // PreviewGroup is ChangeGroup without the change.
@@ -67,16 +65,16 @@ func PreviewGroup(
 	if err := checkGroupChange(ctx, conn, r, isFile); err != nil {
 		return nil, err
 	}
-	resp, err := conn.Previews.PreviewSetGroup(ctx, connect.NewRequest(r))
+	resp, err := conn.Previews.PreviewSetGroup(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 
-	noteGroupOutcome(ctx, conn, r, resp.Msg.GetOutcome())
-	if preview.Changes(resp.Msg.GetPreview()) {
+	noteGroupOutcome(ctx, conn, r, resp.GetOutcome())
+	if preview.Changes(resp.GetPreview()) {
 		notePossiblyOutdated(ctx, conn, r.Name)
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 func noteGroupOutcome(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, done *apipb.SetGroupResponse) {

@@ -36,14 +36,14 @@ type Token struct {
 
 // InstallTokens lists the tokens of an overlord that serves the install script.
 func InstallTokens(ctx context.Context, conn *client.Conn) (*apipb.TokensResponse, error) {
-	resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+	resp, err := conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 	if err != nil {
 		return nil, err
 	}
-	if resp.Msg.GetInstall() == nil {
+	if resp.GetInstall() == nil {
 		return nil, errors.New("the running overlord is too old for an install line; upgrade and restart it")
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 // CreateToken creates a join token. With wantsLine it also returns the invitation, and where machines connect. It
@@ -63,13 +63,14 @@ func CreateToken(ctx context.Context, conn *client.Conn, r *apipb.CreateTokenReq
 		t.Where = all.GetInstall()
 	}
 
-	resp, err := conn.Admin.CreateToken(ctx, connect.NewRequest(r))
+	callCtx, info := connect.NewClientContext(ctx)
+	resp, err := conn.Admin.CreateToken(callCtx, r)
 	if err != nil {
 		return t, err
 	}
-	t.Secret, t.Info = resp.Msg.GetToken(), resp.Msg.GetInfo()
+	t.Secret, t.Info = resp.GetToken(), resp.GetInfo()
 	if wantsLine {
-		t.Invitation, err = Invite(ctx, conn, t.Secret, t.Where, resp.Header())
+		t.Invitation, err = Invite(ctx, conn, t.Secret, t.Where, info.ResponseHeader())
 	}
 	return t, err
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/client"
@@ -17,17 +15,13 @@ type oldOverlord struct {
 	created int
 }
 
-func (*oldOverlord) Tokens(
-	context.Context, *connect.Request[apipb.TokensRequest],
-) (*connect.Response[apipb.TokensResponse], error) {
-	return connect.NewResponse(&apipb.TokensResponse{}), nil
+func (*oldOverlord) Tokens(context.Context, *apipb.TokensRequest) (*apipb.TokensResponse, error) {
+	return &apipb.TokensResponse{}, nil
 }
 
-func (o *oldOverlord) CreateToken(
-	context.Context, *connect.Request[apipb.CreateTokenRequest],
-) (*connect.Response[apipb.CreateTokenResponse], error) {
+func (o *oldOverlord) CreateToken(context.Context, *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error) {
 	o.created++
-	return connect.NewResponse(&apipb.CreateTokenResponse{Token: "secret"}), nil
+	return &apipb.CreateTokenResponse{Token: "secret"}, nil
 }
 
 func TestImpossibleInstallLineLeavesNoToken(t *testing.T) {

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/input"
@@ -30,25 +28,25 @@ func (a Actor) SignCert(
 		return Outcome{}, err
 	}
 
-	resp, err := a.Conn.Admin.SignCert(ctx, connect.NewRequest(r))
+	resp, err := a.Conn.Admin.SignCert(ctx, r)
 	if err != nil {
 		return Outcome{}, a.addRequestsAtSites(ctx, command, err)
 	}
-	if held := slices.Compact(slices.Sorted(slices.Values(resp.Msg.GetHeld()))); len(held) > 0 {
+	if held := slices.Compact(slices.Sorted(slices.Values(resp.GetHeld()))); len(held) > 0 {
 		mistake.Note(ctx, "not signed: "+strings.Join(held, ", ")+" (the name is in use by "+
 			"another key, or was requested by several keys, rejected before, or refused by a hook); sign each by "+
 			"name, see: dominion cert pending")
 	}
-	return a.describeDecided(ctx, "signed", r.Name, command, resp.Msg.GetSigned())
+	return a.describeDecided(ctx, "signed", r.Name, command, resp.GetSigned())
 }
 
 // RejectCert refuses the certificate requests of a name or glob. command is as for SignCert.
 func (a Actor) RejectCert(ctx context.Context, r *apipb.RejectCertRequest, command string) (Outcome, error) {
-	resp, err := a.Conn.Admin.RejectCert(ctx, connect.NewRequest(r))
+	resp, err := a.Conn.Admin.RejectCert(ctx, r)
 	if err != nil {
 		return Outcome{}, a.addRequestsAtSites(ctx, command, err)
 	}
-	return a.describeDecided(ctx, "rejected", r.Name, command, resp.Msg.GetRejected())
+	return a.describeDecided(ctx, "rejected", r.Name, command, resp.GetRejected())
 }
 
 // describeDecided lists the names that were signed or rejected. An empty list is an error.
@@ -85,18 +83,18 @@ func (a Actor) addRequestsAtSites(ctx context.Context, command string, err error
 // whether one has another.
 func (a Actor) compareRequestedKeys(ctx context.Context, name, fingerprint string) (differs bool, _ error) {
 	ask := &apipb.CertsRequest{PendingOnly: true, Name: strings.TrimPrefix(name, "minion/")}
-	resp, err := a.Conn.Admin.Certs(ctx, connect.NewRequest(ask))
+	resp, err := a.Conn.Admin.Certs(ctx, ask)
 	if code := call.CodeOf(err); code == call.Denied || code == call.Invalid {
 		return false, nil // The right to sign needs no right to list, and signing explains a wrong name.
 	} else if err != nil {
 		return false, err
 	}
-	known, err := FindKnownKeys(ctx, a.Conn, resp.Msg.GetPending()...)
+	known, err := FindKnownKeys(ctx, a.Conn, resp.GetPending()...)
 	if err != nil {
 		return false, err
 	}
 
-	for _, r := range resp.Msg.GetPending() {
+	for _, r := range resp.GetPending() {
 		which := "the request"
 		if r.GetRejected() {
 			which = "a request that was REJECTED"

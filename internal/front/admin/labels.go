@@ -7,8 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -74,12 +72,12 @@ func listLabelWords(ctx context.Context, conn *client.Conn, changes []*apipb.Lab
 	}
 	fields = nameset.Sort(fields)
 
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(new(apipb.GroupsRequest)))
+	resp, err := conn.Fleet.Groups(ctx, new(apipb.GroupsRequest))
 	if err != nil { // The right to label needs no right to read groups.
 		return fields
 	}
 	var groups []string
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		if slices.ContainsFunc(fields, func(field string) bool { return hasWord(g.GetWhere(), field) }) {
 			groups = append(groups, g.GetName())
 		}
@@ -95,7 +93,7 @@ func SetLabels(
 	if err := conn.CanLabel(ctx); err != nil {
 		return nil, nil, err
 	}
-	resp, err := conn.Labels.SetLabels(ctx, connect.NewRequest(r))
+	resp, err := conn.Labels.SetLabels(ctx, r)
 	if call.CodeOf(err) == call.Conflict { // A site keeps its labels, but this overlord's own are removed.
 		noteSchedulesOfMachines(ctx, conn, listLabelled(r))
 	}
@@ -103,7 +101,7 @@ func SetLabels(
 		return nil, nil, err
 	}
 
-	changed, unknown, err = ReadLabelOutcome(ctx, conn, resp.Msg)
+	changed, unknown, err = ReadLabelOutcome(ctx, conn, resp)
 	if len(changed) > 0 {
 		noteSchedulesOfMachines(ctx, conn, changed)
 	}
@@ -127,18 +125,18 @@ func PreviewLabels(
 		return nil, err
 	}
 	r := &apipb.SetLabelsRequest{Changes: changes, DryRun: true}
-	resp, err := conn.Previews.PreviewSetLabels(ctx, connect.NewRequest(r))
+	resp, err := conn.Previews.PreviewSetLabels(ctx, r)
 	if err == nil {
-		return resp.Msg, nil
+		return resp, nil
 	} else if !errkind.Is(err, errkind.NoService) {
 		return nil, err
 	}
 
-	dry, err := conn.Labels.SetLabels(ctx, connect.NewRequest(r))
+	dry, err := conn.Labels.SetLabels(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return &apipb.PreviewLabelsResponse{Outcome: dry.Msg}, nil
+	return &apipb.PreviewLabelsResponse{Outcome: dry}, nil
 }
 
 // ReadLabelOutcome returns the changed machines and the unknown names of an answer, and warns of the unknown ones.
@@ -163,14 +161,14 @@ func ListLabels(
 	ctx context.Context, conn *client.Conn, machines []string, inTree bool,
 ) (docs []document.Label, _ *apipb.Coverage, _ error) {
 	ask := &apipb.LabelsRequest{Machines: target.Fold(machines), Delegate: inTree}
-	resp, err := conn.Labels.Labels(ctx, connect.NewRequest(ask))
+	resp, err := conn.Labels.Labels(ctx, ask)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, l := range resp.Msg.GetLabels() {
+	for _, l := range resp.GetLabels() {
 		docs = append(docs, document.Label{
 			Key: l.Key, Value: l.Value, Count: l.Count, Machines: l.Machines, Sites: l.Sites,
 		})
 	}
-	return docs, resp.Msg.GetCoverage(), nil
+	return docs, resp.GetCoverage(), nil
 }

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -45,11 +43,11 @@ var errCannotPlan = call.Errorf(call.Unavailable,
 
 // NewMaintainer reads the present periods. The overlord must pass [client.Conn.CanMaintain].
 func NewMaintainer(ctx context.Context, conn *client.Conn) (*Maintainer, error) {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return nil, err
 	}
-	m := &Maintainer{conn: conn, operator: conn.Login().Operator, isOld: status.Msg.GetLevel() < maintenance.TableLevel}
+	m := &Maintainer{conn: conn, operator: conn.Login().Operator, isOld: status.GetLevel() < maintenance.TableLevel}
 	if conn.Local() {
 		m.operator = "root" // Only root may use the socket.
 	}
@@ -63,11 +61,11 @@ func NewMaintainer(ctx context.Context, conn *client.Conn) (*Maintainer, error) 
 
 // readOwnPeriods returns the begun and planned periods that were set at the overlord itself. Only these can be changed.
 func readOwnPeriods(ctx context.Context, conn *client.Conn) (maintenance.Table, error) {
-	resp, err := conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(&apipb.ListMaintenanceRequest{All: true}))
+	resp, err := conn.Maintenance.ListMaintenance(ctx, &apipb.ListMaintenanceRequest{All: true})
 	if err != nil {
 		return nil, err
 	}
-	return readPeriods(resp.Msg)
+	return readPeriods(resp)
 }
 
 // ListMaintenance returns the begun and planned periods of some machines, or of all if there are none. With inTree they
@@ -76,16 +74,16 @@ func ListMaintenance(
 	ctx context.Context, conn *client.Conn, machines []string, inTree bool,
 ) (list []document.SitePeriod, _ *apipb.Coverage, _ error) {
 	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(machines), All: true, Delegate: inTree}
-	resp, err := conn.Maintenance.ListMaintenance(ctx, connect.NewRequest(ask))
+	resp, err := conn.Maintenance.ListMaintenance(ctx, ask)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	bySite := make(map[string]*apipb.MaintenanceList)
-	for i, m := range slices.Concat(resp.Msg.GetMaintenance(), resp.Msg.GetPlanned()) {
+	for i, m := range slices.Concat(resp.GetMaintenance(), resp.GetPlanned()) {
 		part := cmp.Or(bySite[m.GetSite()], new(apipb.MaintenanceList))
 		bySite[m.GetSite()] = part
-		if i < len(resp.Msg.GetMaintenance()) {
+		if i < len(resp.GetMaintenance()) {
 			part.Maintenance = append(part.Maintenance, m)
 		} else {
 			part.Planned = append(part.Planned, m)
@@ -100,7 +98,7 @@ func ListMaintenance(
 		list = append(list, document.ListSitePeriods(site, periods)...)
 	}
 	slices.SortStableFunc(list, func(a, b document.SitePeriod) int { return cmp.Compare(a.Machines[0], b.Machines[0]) })
-	return list, resp.Msg.GetCoverage(), nil
+	return list, resp.GetCoverage(), nil
 }
 
 func readPeriods(answer *apipb.MaintenanceList) (maintenance.Table, error) {
@@ -149,20 +147,20 @@ func (m *Maintainer) Begin(
 	if !next.IsPlanned && !m.isOld {
 		running = listRunningSteps(ctx, m.conn, &apipb.ListRunningStepsRequest{Maintained: target.Fold(machines)})
 	}
-	resp, err := m.conn.Maintenance.BeginMaintenance(ctx, connect.NewRequest(&apipb.BeginMaintenanceRequest{
+	resp, err := m.conn.Maintenance.BeginMaintenance(ctx, &apipb.BeginMaintenanceRequest{
 		Machines: target.Fold(machines), LengthMs: uint64(length.Milliseconds()), Reason: reason,
 		AtMs: apipb.Millis(at),
-	}))
+	})
 	if err != nil {
 		return out, err
 	}
 
-	answer := &apipb.MaintenanceList{Maintenance: []*apipb.Maintenance{resp.Msg.GetMaintenance()}}
+	answer := &apipb.MaintenanceList{Maintenance: []*apipb.Maintenance{resp.GetMaintenance()}}
 	if next.IsPlanned {
 		answer = &apipb.MaintenanceList{Planned: answer.Maintenance}
 	}
 	begun, err := readPeriods(answer)
-	out.Periods, out.Jobs, out.Unreached = out.Periods.With(begun), resp.Msg.GetJobs(), resp.Msg.GetUnreached()
+	out.Periods, out.Jobs, out.Unreached = out.Periods.With(begun), resp.GetJobs(), resp.GetUnreached()
 	out.Steps = explainMaintained(ctx, m.conn, running)
 	if m.isOld && len(out.Jobs) > 0 {
 		out.Notes = append(out.Notes, "the cleanup steps (always) of stopped jobs will not run, because the "+
@@ -198,17 +196,17 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 	if m.isOld && len(meant) > 0 {
 		machines = meant.ListMachines()
 	}
-	resp, err := m.conn.Maintenance.EndMaintenance(ctx, connect.NewRequest(&apipb.EndMaintenanceRequest{
+	resp, err := m.conn.Maintenance.EndMaintenance(ctx, &apipb.EndMaintenanceRequest{
 		Machines: target.Fold(machines), Planned: e.IsPlanned, AtMs: apipb.Millis(e.At),
-	}))
+	})
 	if err != nil {
 		return out, err
 	}
-	if out.Periods, err = readPeriods(resp.Msg); err != nil {
+	if out.Periods, err = readPeriods(resp); err != nil {
 		return out, err
 	}
 
-	mistake.Note(ctx, resp.Msg.GetHints()...)
+	mistake.Note(ctx, resp.GetHints()...)
 
 	ended := out.Periods.ListPeriods()
 	isAsTyped := len(ended) == 1 && ended[0].By == m.operator && len(ended[0].Machines) == len(e.Machines)

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -51,11 +50,11 @@ type Removal struct {
 
 // Plan returns what the removal of sorted names would do. It fails if the revocation list has no room for them all.
 func (r Remover) Plan(ctx context.Context, names []string) (*Removal, error) {
-	status, err := r.Conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := r.Conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return nil, err
 	}
-	if status.Msg.GetLevel() < removalLevel {
+	if status.GetLevel() < removalLevel {
 		return nil, call.Errorf(call.Unavailable, "the overlord is too old to remove machines by target; upgrade it "+
 			"first, or specify one name at a time; nothing was removed")
 	}
@@ -111,15 +110,15 @@ func (r Remover) removeBatch(interrupted context.Context, done *Removal) error {
 
 // ask makes one request, and adds its answer to sum.
 func (r Remover) ask(ctx context.Context, names []string, dryRun bool, sum *Removal) error {
-	resp, err := r.Conn.Removal.RemoveMachines(ctx, connect.NewRequest(&apipb.RemoveMachinesRequest{
+	resp, err := r.Conn.Removal.RemoveMachines(ctx, &apipb.RemoveMachinesRequest{
 		Machines: target.Fold(names), Reason: r.Reason, DryRun: dryRun, Offline: r.Offline,
 		OfflineMs: uint64(r.OfflineFor.Milliseconds()), OverlordHosts: r.OverlordHosts,
-	}))
+	})
 	if err != nil {
 		return err
 	}
 
-	removed, _ := target.Unfold(resp.Msg.GetRemoved()) // The connection has validated them.
+	removed, _ := target.Unfold(resp.GetRemoved()) // The connection has validated them.
 	removed = nameset.Sort(removed)
 	if others := nameset.Subtract(removed, names); len(others) > 0 {
 		return fmt.Errorf("the overlord's response lists machines that are not in the target: %.200s",
@@ -127,14 +126,14 @@ func (r Remover) ask(ctx context.Context, names []string, dryRun bool, sum *Remo
 	}
 
 	sum.Removed = append(sum.Removed, removed...)
-	for _, k := range resp.Msg.GetLeftOut() {
+	for _, k := range resp.GetLeftOut() {
 		sum.LeftOut = append(sum.LeftOut, document.Kept{Machines: k.GetMachines(), Reason: k.GetReason()})
 	}
-	for _, k := range resp.Msg.GetFailed() {
+	for _, k := range resp.GetFailed() {
 		sum.Failed = append(sum.Failed, document.Kept{Machines: k.GetMachines(), Reason: k.GetReason()})
 	}
-	sum.HasUnknownEffects = sum.HasUnknownEffects || resp.Msg.GetEffectsUnknown()
-	addEffects(sum.Effects, resp.Msg.GetEffects())
+	sum.HasUnknownEffects = sum.HasUnknownEffects || resp.GetEffectsUnknown()
+	addEffects(sum.Effects, resp.GetEffects())
 	return nil
 }
 
@@ -187,13 +186,13 @@ func (r Remover) deleteNodes(ctx context.Context, removed []string, done *Remova
 	if len(removed) == 0 {
 		return
 	}
-	resp, err := r.Conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: target.Fold(removed)}))
+	resp, err := r.Conn.Nodes.Nodes(ctx, &apipb.NodesRequest{Target: target.Fold(removed)})
 	if err != nil { // Most overlords do not provision.
 		return
 	}
 
 	var nodes []string
-	for _, n := range resp.Msg.GetNodes() {
+	for _, n := range resp.GetNodes() {
 		if nameset.Contains(removed, n.GetName()) {
 			nodes = append(nodes, n.GetName())
 		}
@@ -203,7 +202,7 @@ func (r Remover) deleteNodes(ctx context.Context, removed []string, done *Remova
 	}
 
 	folded := target.Fold(nodes)
-	_, err = r.Conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: folded}))
+	_, err = r.Conn.Nodes.DeleteNodes(ctx, &apipb.DeleteNodesRequest{Target: folded})
 	if err != nil {
 		reason := "the machine is locked out, but its network-boot node could not be deleted: " + call.DetailOf(err)
 		done.Removed = nameset.Subtract(done.Removed, nameset.Sort(nodes))

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/client"
@@ -28,30 +26,26 @@ func (o *removingOverlord) connect() *client.Conn {
 	return &client.Conn{Fleet: o, Nodes: o, Cleanup: o, Removal: o}
 }
 
-func (o *removingOverlord) Status(
-	context.Context, *connect.Request[apipb.StatusRequest],
-) (*connect.Response[apipb.StatusResponse], error) {
-	return connect.NewResponse(&apipb.StatusResponse{Level: o.level}), nil
+func (o *removingOverlord) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
+	return &apipb.StatusResponse{Level: o.level}, nil
 }
 
-func (*removingOverlord) Nodes(
-	context.Context, *connect.Request[apipb.NodesRequest],
-) (*connect.Response[apipb.NodesResponse], error) {
+func (*removingOverlord) Nodes(context.Context, *apipb.NodesRequest) (*apipb.NodesResponse, error) {
 	return nil, errors.ErrUnsupported
 }
 
 func (*removingOverlord) ListRunningSteps(
-	context.Context, *connect.Request[apipb.ListRunningStepsRequest],
-) (*connect.Response[apipb.ListRunningStepsResponse], error) {
+	context.Context, *apipb.ListRunningStepsRequest,
+) (*apipb.ListRunningStepsResponse, error) {
 	running := []*apipb.RunningSteps{{Job: "j", Machines: "db1,m001,m600", HasCleanup: true}}
-	return connect.NewResponse(&apipb.ListRunningStepsResponse{Running: running}), nil
+	return &apipb.ListRunningStepsResponse{Running: running}, nil
 }
 
 func (o *removingOverlord) RemoveMachines(
-	ctx context.Context, r *connect.Request[apipb.RemoveMachinesRequest],
-) (*connect.Response[apipb.RemoveMachinesResponse], error) {
-	removed, err := o.remove(ctx, r.Msg.GetMachines())
-	return connect.NewResponse(&apipb.RemoveMachinesResponse{Removed: removed}), err
+	ctx context.Context, r *apipb.RemoveMachinesRequest,
+) (*apipb.RemoveMachinesResponse, error) {
+	removed, err := o.remove(ctx, r.GetMachines())
+	return &apipb.RemoveMachinesResponse{Removed: removed}, err
 }
 
 func TestInterruptedRemovalFinishesItsBatchAndNamesTheRest(t *testing.T) {

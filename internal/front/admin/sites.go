@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -35,14 +33,13 @@ type SiteShare struct {
 
 // FindSiteShare asks which sites own the machines of a target. A released overlord names none.
 func FindSiteShare(ctx context.Context, conn *client.Conn, r *apipb.FindOwnersRequest) (SiteShare, error) {
-	resp, err := conn.Owners.FindOwners(ctx, connect.NewRequest(r))
+	m, err := conn.Owners.FindOwners(ctx, r)
 	if errkind.Is(err, errkind.NoService) {
 		return SiteShare{}, nil
 	} else if err != nil {
 		return SiteShare{}, err
 	}
 
-	m := resp.Msg
 	share := SiteShare{
 		Owners: make(owners.Table), IsNamed: m.GetNamed(), Rest: m.GetRest(), Undecided: m.GetUndecided(),
 		Sites: m.GetSites(), IsUnmatched: m.GetUnmatched(),
@@ -57,16 +54,16 @@ func FindSiteShare(ctx context.Context, conn *client.Conn, r *apipb.FindOwnersRe
 // DescribeRequestsAtSites returns a sentence for each site at which requests for a certificate wait, and one for the
 // sites at which that is unknown. Each ends with a command, which is given without the program's name.
 func DescribeRequestsAtSites(ctx context.Context, conn *client.Conn, command string) (sentences []string) {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
-	if err == nil && status.Msg.GetSubOverlords() == 0 {
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
+	if err == nil && status.GetSubOverlords() == 0 {
 		return nil
 	}
-	summary, err := conn.Tree.Summary(ctx, connect.NewRequest(new(apipb.TreeSummaryRequest)))
+	summary, err := conn.Tree.Summary(ctx, new(apipb.TreeSummaryRequest))
 	if err != nil {
 		return []string{"cannot determine whether requests are pending at sub-overlords: " + call.DetailOf(err)}
 	}
 
-	pending := document.PendingAtSitesOf(summary.Msg)
+	pending := document.PendingAtSitesOf(summary)
 	if pending == nil {
 		return nil
 	}

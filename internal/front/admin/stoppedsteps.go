@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
@@ -25,11 +23,11 @@ func listRunningSteps(
 	ctx, stop := context.WithTimeout(ctx, runningTime)
 	defer stop()
 
-	resp, err := conn.Cleanup.ListRunningSteps(ctx, connect.NewRequest(ask))
+	resp, err := conn.Cleanup.ListRunningSteps(ctx, ask)
 	if err != nil {
 		return nil
 	}
-	return resp.Msg.GetRunning()
+	return resp.GetRunning()
 }
 
 // ListSkippedCleanup returns the lists whose cleanup a final stop leaves out. Call it just before that stop.

@@ -3,8 +3,6 @@ package admin
 import (
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/text/nameset"
@@ -16,15 +14,15 @@ import (
 // noteUnenrolled warns of the folded names that an overlord did not know, unless a sub-overlord has them.
 func noteUnenrolled(ctx context.Context, conn *client.Conn, unknown string) {
 	request := &apipb.ResolveRequest{Target: unknown, Delegate: true}
-	resp, err := conn.Tree.Resolve(ctx, connect.NewRequest(request))
+	resp, err := conn.Tree.Resolve(ctx, request)
 	if err != nil { // An older overlord has only its map.
-		resp, err = conn.Fleet.Resolve(ctx, connect.NewRequest(request))
+		resp, err = conn.Fleet.Resolve(ctx, request)
 	}
 
 	names, _ := target.Unfold(unknown) // The client has validated the answers.
 	if err == nil {
-		below, _ := target.Unfold(resp.Msg.GetNames())
-		shared, _ := target.Unfold(resp.Msg.GetConflicts())
+		below, _ := target.Unfold(resp.GetNames())
+		shared, _ := target.Unfold(resp.GetConflicts())
 		names = nameset.Subtract(nameset.Sort(names), nameset.Sort(append(below, shared...)))
 	}
 	if len(names) > 0 {

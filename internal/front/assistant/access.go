@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
@@ -65,19 +63,19 @@ func CheckAccess(ctx context.Context, conn *client.Conn) (*Access, error) {
 		return nil, refuseLogin("an assistant may not use root's local socket, which has all rights; use --context " +
 			"with the assistant's own login; to set one up, run: dominion mcp setup assistant")
 	}
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return nil, err
 	}
-	if status.Msg.GetLevel() < client.TreeLevel {
+	if status.GetLevel() < client.TreeLevel {
 		return nil, refuseLogin("the overlord is too old for an assistant; upgrade it first")
 	}
 
-	shown, err := conn.Access.ShowPolicy(ctx, connect.NewRequest(new(apipb.ShowPolicyRequest)))
+	shown, err := conn.Access.ShowPolicy(ctx, new(apipb.ShowPolicyRequest))
 	if err != nil {
 		return nil, err
 	}
-	a := &Access{Operator: conn.Login().Operator, hasSubs: status.Msg.GetSubOverlords() > 0}
+	a := &Access{Operator: conn.Login().Operator, hasSubs: status.GetSubOverlords() > 0}
 	if a.methods, err = conn.Schemas(ctx); err != nil {
 		return nil, err
 	}
@@ -90,7 +88,7 @@ func CheckAccess(ctx context.Context, conn *client.Conn) (*Access, error) {
 	if version != nil {
 		r = version.Roster
 	}
-	return a, a.evaluate(document.RightsOf(shown.Msg), r)
+	return a, a.evaluate(document.RightsOf(shown), r)
 }
 
 // evaluate completes a from the login's lines in the overlord's policy, and from the roster, which may be nil.

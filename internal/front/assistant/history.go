@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/front/document"
@@ -86,12 +84,12 @@ func buildInventoryRequest(in historyArguments) (*apipb.InventoryRequest, error)
 func (c *session) fillInventory(
 	ctx context.Context, answer *historyAnswer, ask *apipb.InventoryRequest, offset int,
 ) error {
-	resp, err := c.conn.Inventory.Inventory(ctx, connect.NewRequest(ask))
+	resp, err := c.conn.Inventory.Inventory(ctx, ask)
 	if err != nil {
 		return err
 	}
 
-	doc := document.InventoryOf(ask.Sections[0], resp.Msg)
+	doc := document.InventoryOf(ask.Sections[0], resp)
 	for _, doubt := range doc.AskLists(ctx, c.conn.Inventory, ask) {
 		c.Tell("%s", doubt)
 	}
@@ -104,12 +102,12 @@ func (c *session) fillInventory(
 func (c *session) fillChanges(
 	ctx context.Context, answer *historyAnswer, ask *apipb.InventoryRequest, offset int,
 ) error {
-	resp, err := c.conn.Inventory.Changes(ctx, connect.NewRequest(ask))
+	resp, err := c.conn.Inventory.Changes(ctx, ask)
 	if err != nil {
 		return err
 	}
 
-	doc := document.ChangesOf(resp.Msg)
+	doc := document.ChangesOf(resp)
 	if doc.More {
 		c.Tell("only the newest %d changes are counted; for older ones, use \"until\"", maxListed)
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -134,19 +132,19 @@ func (c *session) describeMachines(
 	ask := &apipb.MinionsRequest{
 		Target: in.Target, Narrow: true, Among: target.Fold(names), Facts: slices.ContainsFunc(in.Fields, isFact),
 	}
-	resp, err := c.conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{
+	resp, err := c.conn.Tree.Minions(ctx, &apipb.TreeMinionsRequest{
 		Minions: ask, Groups: slices.Contains(in.Fields, "groups"),
-	}))
+	})
 	if err != nil {
 		return nil, err
 	}
 
-	for _, sub := range resp.Msg.GetSummary().GetOverlords() {
+	for _, sub := range resp.GetSummary().GetOverlords() {
 		if sub.GetProblem() != "" {
 			c.Tell("no response from the sub-overlord %s: machines may be missing", sub.GetPath())
 		}
 	}
-	return machinelist.OfTree(resp.Msg), nil
+	return machinelist.OfTree(resp), nil
 }
 
 func describeState(m *machinelist.Machine) string {
@@ -187,7 +185,7 @@ func (c *session) listOpenEvents(ctx context.Context, s Selection, names []strin
 	if s != (Selection{Target: "*"}) {
 		ask.Target = target.Fold(names)
 	}
-	stream, err := c.conn.Events.Events(ctx, connect.NewRequest(ask))
+	stream, err := c.conn.Events.Events(ctx, ask)
 	if err != nil {
 		return nil, err
 	}

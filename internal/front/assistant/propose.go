@@ -10,8 +10,6 @@ import (
 	"time"
 	"unicode"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -265,11 +263,11 @@ func (c *session) findEqualRequest(ctx context.Context, o *preparedOrder) (clien
 		if r.Author != c.access.Operator || r.Kind != roster.Order || r.State != roster.Waiting && r.State != roster.Approved {
 			continue
 		}
-		resp, err := c.conn.Rosters.ListRequests(ctx, connect.NewRequest(&apipb.ListRequestsRequest{Id: r.ID, Whole: true}))
+		resp, err := c.conn.Rosters.ListRequests(ctx, &apipb.ListRequestsRequest{Id: r.ID, Whole: true})
 		if err != nil {
 			return client.Request{}, false, err
 		}
-		if slices.ContainsFunc(resp.Msg.GetRequests(), o.isAskedBy) {
+		if slices.ContainsFunc(resp.GetRequests(), o.isAskedBy) {
 			return r, true, nil
 		}
 	}

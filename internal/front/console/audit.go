@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/front/document"
@@ -48,7 +46,7 @@ func (c *Console) listRecords(ctx context.Context, ask *apipb.AuditListRequest, 
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := c.conn.Audit.List(ctx, connect.NewRequest(ask))
+	stream, err := c.conn.Audit.List(ctx, ask)
 	if err != nil {
 		cancel()
 		return err

@@ -27,7 +27,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"connectrpc.com/connect"
 	"mvdan.cc/sh/v3/shell"
 
 	"dominion/api/apipb"
@@ -127,17 +126,17 @@ func (v *visitor) await(path, text string) (body string) {
 
 func countRecords(t *testing.T, conn *client.Conn) uint64 {
 	t.Helper()
-	status, err := conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	status, err := conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return status.Msg.GetLogSize()
+	return status.GetLogSize()
 }
 
 func setGroup(t *testing.T, conn *client.Conn, name, members string) {
 	t.Helper()
 	ask := &apipb.SetGroupRequest{Name: name, Members: members}
-	if _, err := conn.Fleet.SetGroup(t.Context(), connect.NewRequest(ask)); err != nil {
+	if _, err := conn.Fleet.SetGroup(t.Context(), ask); err != nil {
 		t.Error(err)
 	}
 }
@@ -309,7 +308,7 @@ func TestSecretsStayOffThePages(t *testing.T) {
 		t.Errorf("the terminal asks for %s; want %s", asked.Load(), want)
 	}
 	record, _ := strconv.ParseUint(regexp.MustCompile(`record (\d+)`).FindStringSubmatch(page)[1], 10, 64)
-	if _, err := v.conn.History.Redact(t.Context(), connect.NewRequest(&apipb.RedactRequest{Record: record})); err != nil {
+	if _, err := v.conn.History.Redact(t.Context(), &apipb.RedactRequest{Record: record}); err != nil {
 		t.Fatal(err)
 	}
 	if _, rerun := v.get("/order?rerun=" + path.Base(job)); strings.Contains(rerun, "exit 7") {

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/testing/fleettest"
 )
@@ -18,7 +16,7 @@ func TestAllRowsAreListedOnlyForASortThatNeedsThem(t *testing.T) {
 	for name, rack := range map[string]string{"m01": "b", "m02": "c", "m03": "a"} {
 		change := &apipb.LabelChange{Machines: name, Set: map[string]string{"rack": rack}}
 		ask := &apipb.SetLabelsRequest{Changes: []*apipb.LabelChange{change}}
-		if _, err := f.Conn.Labels.SetLabels(t.Context(), connect.NewRequest(ask)); err != nil {
+		if _, err := f.Conn.Labels.SetLabels(t.Context(), ask); err != nil {
 			t.Fatal(err)
 		}
 	}

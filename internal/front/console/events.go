@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
@@ -16,7 +14,7 @@ const eventsPerPage = 50
 
 // listEvents returns events, the newest first.
 func listEvents(ctx context.Context, conn *client.Conn, ask *apipb.EventsRequest) (events []document.Event, err error) {
-	stream, err := conn.Events.Events(ctx, connect.NewRequest(ask))
+	stream, err := conn.Events.Events(ctx, ask)
 	if err != nil {
 		return nil, err
 	}

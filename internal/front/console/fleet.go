@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -124,7 +122,7 @@ func (f *fleet) takePulse(ctx context.Context, old *pulse) *pulse {
 		wg.Go(func() { f.addOpenWork(ctx, p) })
 	}
 
-	resp, err := f.conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := f.conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil && ctx.Err() != nil {
 		err = call.Errorf(call.Unavailable, "no answer from %s within %s", f.conn.Where(), pulseTimeout)
 	}
@@ -138,7 +136,7 @@ func (f *fleet) takePulse(ctx context.Context, old *pulse) *pulse {
 		f.addOpenWork(ctx, p)
 	}
 	wg.Wait()
-	p.status = resp.Msg
+	p.status = resp
 	return p
 }
 

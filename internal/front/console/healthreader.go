@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -93,20 +91,20 @@ func (h *healthReader) work(ctx context.Context) error {
 }
 
 func (h *healthReader) askRights(ctx context.Context) (*apipb.ShowReadRightsResponse, error) {
-	resp, err := h.conn.Health.ShowReadRights(ctx, connect.NewRequest(&apipb.ShowReadRightsRequest{Machine: h.name}))
+	resp, err := h.conn.Health.ShowReadRights(ctx, &apipb.ShowReadRightsRequest{Machine: h.name})
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 func (h *healthReader) askServices(ctx context.Context) (*apipb.ProbeServicesResponse, error) {
 	ask := &apipb.ProbeServicesRequest{Machine: h.name, Delegate: h.isBelow}
-	resp, err := h.conn.Health.ProbeServices(ctx, connect.NewRequest(ask))
+	resp, err := h.conn.Health.ProbeServices(ctx, ask)
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 func (h *healthReader) askJobs(ctx context.Context) ([]client.JobInfo, error) {
@@ -117,12 +115,12 @@ func (h *healthReader) askSection(section string) func(context.Context) (documen
 	machines := &apipb.ResolveRequest{Target: h.name, Delegate: h.isBelow}
 	ask := &apipb.InventoryRequest{Machines: machines, Sections: []string{section}}
 	return func(ctx context.Context) (document.Inventory, error) {
-		resp, err := h.conn.Inventory.Inventory(ctx, connect.NewRequest(ask))
+		resp, err := h.conn.Inventory.Inventory(ctx, ask)
 		if err != nil {
 			return document.Inventory{}, err
 		}
 
-		doc := document.InventoryOf(section, resp.Msg)
+		doc := document.InventoryOf(section, resp)
 		if doc.Unknown[h.name] == "" {
 			doc.AskLists(ctx, h.conn.Inventory, ask)
 		}
@@ -135,9 +133,9 @@ func (h *healthReader) askNodes(ctx context.Context) ([]*apipb.Node, error) {
 		return nil, nil
 	}
 
-	resp, err := h.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: h.name}))
+	resp, err := h.conn.Nodes.Nodes(ctx, &apipb.NodesRequest{Target: h.name})
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg.GetNodes(), nil
+	return resp.GetNodes(), nil
 }

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/inventory"
@@ -53,12 +51,12 @@ func (c *Console) showInventory(ctx context.Context, r *request) (view, error) {
 	if d.History {
 		v.title, send = "Changes", c.conn.Inventory.Changes
 	}
-	if resp, err := send(ctx, connect.NewRequest(ask)); err != nil {
+	if resp, err := send(ctx, ask); err != nil {
 		d.Problem = describeError(err)
 	} else {
-		d.takeResponse(resp.Msg)
+		d.takeResponse(resp)
 		if inventory.DependsOnLists(d.Section) && !d.History {
-			doc := document.InventoryOf(d.Section, resp.Msg)
+			doc := document.InventoryOf(d.Section, resp)
 			d.Gaps = append(doc.AskLists(ctx, c.conn.Inventory, ask), d.Gaps...)
 		}
 	}

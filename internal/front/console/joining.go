@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/front/admin"
@@ -61,11 +59,11 @@ func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
 	d := joiningPage{
 		Pin: r.pulse.status.GetPin(), HasNodes: nodes != nil, Uses: admin.InstallUses, Life: admin.InstallLife,
 	}
-	certs, err := c.conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{PendingOnly: true}))
+	certs, err := c.conn.Admin.Certs(ctx, &apipb.CertsRequest{PendingOnly: true})
 	if err != nil {
 		return v, err
 	}
-	pending := certs.Msg.GetPending()
+	pending := certs.GetPending()
 	slices.SortStableFunc(pending, func(a, b *apipb.PendingRequest) int { return ui.CompareBool(a.Rejected, b.Rejected) })
 	d.Requests, d.Pager = cutPage(r.query, pending, joiningPerPage)
 	if d.Known, err = admin.FindKnownKeys(ctx, c.conn, d.Requests...); err != nil {
@@ -75,19 +73,19 @@ func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
 		d.AtSites = admin.DescribeRequestsAtSites(ctx, c.conn, "cert pending")
 	}
 	if nodes.GetAll() > 0 {
-		resp, err := c.conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+		resp, err := c.conn.Nodes.Nodes(ctx, &apipb.NodesRequest{})
 		if err != nil {
 			return v, err
 		}
-		d.Capsules = groupByCapsule(resp.Msg.GetNodes())
-		d.Held = slices.DeleteFunc(resp.Msg.GetNodes(), func(n *apipb.Node) bool { return n.GetApprovedMs() != 0 })
+		d.Capsules = groupByCapsule(resp.GetNodes())
+		d.Held = slices.DeleteFunc(resp.GetNodes(), func(n *apipb.Node) bool { return n.GetApprovedMs() != 0 })
 	}
 	if nodes.GetAll() > 0 && r.pulse.status.GetLevel() > 0 {
-		resp, err := c.conn.NodeControl.Boots(ctx, connect.NewRequest(&apipb.BootsRequest{}))
+		resp, err := c.conn.NodeControl.Boots(ctx, &apipb.BootsRequest{})
 		if err != nil {
 			return v, err
 		}
-		d.Boots = resp.Msg.GetBoots()
+		d.Boots = resp.GetBoots()
 		slices.SortStableFunc(d.Boots, func(a, b *apipb.BootProgress) int { // Only a failure has a detail.
 			return ui.CompareBool(a.Detail == "", b.Detail == "")
 		})
@@ -165,14 +163,14 @@ func (c *Console) approveNode(ctx context.Context, r *request) (outcome, error) 
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	resp, err := c.conn.Nodes.ApproveNodes(ctx, connect.NewRequest(&apipb.ApproveNodesRequest{Target: name}))
+	resp, err := c.conn.Nodes.ApproveNodes(ctx, &apipb.ApproveNodesRequest{Target: name})
 	if err != nil {
 		return outcome{}, err
 	}
-	if unknown := resp.Msg.GetUnknown(); unknown != "" {
+	if unknown := resp.GetUnknown(); unknown != "" {
 		return outcome{}, errors.New(admin.DescribeUnknownNodes(unknown))
 	}
-	return q.reportLine(admin.DescribeChangedNodes("approved", resp.Msg.GetNodes()), nil)
+	return q.reportLine(admin.DescribeChangedNodes("approved", resp.GetNodes()), nil)
 }
 
 func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, error) {

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -144,22 +142,22 @@ func (c *Console) resolveInTree(ctx context.Context, l *machineList, d *machines
 	if l.Tree != nil {
 		resolve = c.conn.Tree.Resolve
 	}
-	resp, err := resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: d.Target, Where: d.Where}))
+	resp, err := resolve(ctx, &apipb.ResolveRequest{Target: d.Target, Where: d.Where})
 	if call.CodeOf(err) == call.NoMatch {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	mistake.Report(ctx, resp.Msg.GetWhereMistakes()...)
+	mistake.Report(ctx, resp.GetWhereMistakes()...)
 
 	var found client.Resolved
-	found.Unknown, _ = target.Unfold(resp.Msg.GetUnknown()) // The client has validated the answer.
-	found.Unjudged, _ = target.Unfold(resp.Msg.GetUnjudged())
-	found.Silent, _ = target.Unfold(resp.Msg.GetSilent())
+	found.Unknown, _ = target.Unfold(resp.GetUnknown()) // The client has validated the answer.
+	found.Unjudged, _ = target.Unfold(resp.GetUnjudged())
+	found.Silent, _ = target.Unfold(resp.GetSilent())
 	if undecided := order.ListUndecided(found); len(undecided) > 0 {
 		d.Problem = "Some machines are " + order.DescribeUndecided(undecided, found.Silent)
 	}
-	return target.Unfold(resp.Msg.GetNames())
+	return target.Unfold(resp.GetNames())
 }
 
 // chooseColumns fills in the columns, and returns the fields of those that are shown.

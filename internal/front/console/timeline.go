@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
@@ -54,9 +52,9 @@ func (c *Console) readTimeline(
 	line, lack = append(line, jobs...), cmp.Or(lack, err)
 	if c.conn.CanAskInventory(ctx) == nil {
 		ask := &apipb.InventoryRequest{Machines: &apipb.ResolveRequest{Target: name, Delegate: below}}
-		resp, err := c.conn.Inventory.Changes(ctx, connect.NewRequest(ask))
+		resp, err := c.conn.Inventory.Changes(ctx, ask)
 		if lack = cmp.Or(lack, err); err == nil {
-			doc := document.ChangesOf(resp.Msg)
+			doc := document.ChangesOf(resp)
 			line, gaps = append(line, groupByLook(doc.Changes)...), doc.Describe()
 		}
 	}

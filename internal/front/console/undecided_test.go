@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/client"
@@ -17,11 +15,9 @@ import (
 // silentTree is a tree in which east has not said whether its machine web1 matches.
 type silentTree struct{ apipbconnect.TreeServiceClient }
 
-func (silentTree) Resolve(
-	context.Context, *connect.Request[apipb.ResolveRequest],
-) (*connect.Response[apipb.ResolveResponse], error) {
+func (silentTree) Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	answer := &apipb.ResolveResponse{Names: "web2", Unknown: "web1", Unjudged: "web1", Silent: "east"}
-	return connect.NewResponse(answer), nil
+	return answer, nil
 }
 
 func TestSearchNamesAnUndecidedMachineAndDoesNotOfferIt(t *testing.T) {

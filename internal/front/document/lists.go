@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/machine/inventory"
@@ -43,12 +41,12 @@ func (d *Inventory) AskLists(
 	}
 
 	r := &apipb.InventoryRequest{Machines: asked.Machines, UntilMs: asked.UntilMs, Sections: []string{inventory.Lists}}
-	resp, err := overlord.Inventory(ctx, connect.NewRequest(r))
+	resp, err := overlord.Inventory(ctx, r)
 	if err != nil { // An overlord of release 0.3.0 lacks the section.
 		return []string{unknownAge}
 	}
 
-	d.addLists(resp.Msg)
+	d.addLists(resp)
 	if asked.UntilMs != 0 {
 		return d.describeLists(time.UnixMilli(asked.UntilMs))
 	}

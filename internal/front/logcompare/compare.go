@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
@@ -120,11 +118,11 @@ func Compare(ctx context.Context, conn *client.Conn, before audit.Checkpoint) (*
 func compareLogs(
 	ctx context.Context, conn *client.Conn, before audit.Checkpoint, only string, since time.Time,
 ) (*comparison, []string, error) {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
-	cmp, err := newComparison(status.Msg.GetName(), before.Size)
+	cmp, err := newComparison(status.GetName(), before.Size)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -197,7 +195,7 @@ func readLog(
 ) error {
 	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
-	stream, err := conn.Audit.List(ctx, connect.NewRequest(&apipb.AuditListRequest{Limit: uint64(head.Size)}))
+	stream, err := conn.Audit.List(ctx, &apipb.AuditListRequest{Limit: uint64(head.Size)})
 	if err != nil {
 		return err
 	}
@@ -276,7 +274,7 @@ func FindRemoval(ctx context.Context, conn *client.Conn, index uint64) (*documen
 func firstRecord(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest, fits func(document.Record) bool) (*document.Record, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
-	stream, err := conn.Audit.List(ctx, connect.NewRequest(req))
+	stream, err := conn.Audit.List(ctx, req)
 	if err != nil {
 		return nil, err
 	}

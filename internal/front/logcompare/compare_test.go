@@ -355,8 +355,8 @@ type prunedLog struct {
 	records []*apipb.AuditRecord
 }
 
-func (l prunedLog) List(_ context.Context, r *connect.Request[apipb.AuditListRequest], out *connect.ServerStream[apipb.AuditRecord]) error {
-	for _, rec := range l.records[r.Msg.From:] {
+func (l prunedLog) List(_ context.Context, r *apipb.AuditListRequest, out *connect.ServerStream[apipb.AuditRecord]) error {
+	for _, rec := range l.records[r.From:] {
 		if err := out.Send(rec); err != nil {
 			return err
 		}

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
@@ -68,11 +66,11 @@ func readMinionLogs(
 	if err != nil {
 		return nil, nil, err
 	}
-	resp, err := conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{Certs: true}))
+	resp, err := conn.Fleet.Minions(ctx, &apipb.MinionsRequest{Certs: true})
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, m := range resp.Msg.GetMinions() {
+	for _, m := range resp.GetMinions() {
 		if only != "" && m.GetName() != only {
 			continue
 		}

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -75,20 +73,20 @@ func IsInOutline(field string) bool {
 // TakeOutline asks for the census of every level.
 func TakeOutline(ctx context.Context, conn *client.Conn) (Outline, error) {
 	ask := &apipb.StatusRequest{Brief: true, Census: &apipb.CensusRequest{Delegate: new(true), Groups: true}}
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(ask))
+	resp, err := conn.Fleet.Status(ctx, ask)
 	if err != nil {
 		return Outline{}, err
 	}
 
-	o, rows := Outline{Status: resp.Msg}, ExpandCensus(resp.Msg.GetCensus())
+	o, rows := Outline{Status: resp}, ExpandCensus(resp.GetCensus())
 	if rows == nil {
 		return o, nil
 	}
 	o.Machines, o.HasCensus = OfTree(rows), true
-	if resp.Msg.GetSubOverlords() > 0 {
+	if resp.GetSubOverlords() > 0 {
 		o.Tree = rows
 	}
-	for _, key := range resp.Msg.GetCensus().GetLabelKeys() {
+	for _, key := range resp.GetCensus().GetLabelKeys() {
 		o.LabelPaths = append(o.LabelPaths, label.Prefix+key)
 	}
 	return o, nil
@@ -98,16 +96,16 @@ func TakeOutline(ctx context.Context, conn *client.Conn) (Outline, error) {
 func (s Survey) Describe(ctx context.Context, conn *client.Conn, names string, facts bool) ([]Machine, error) {
 	ask := &apipb.MinionsRequest{Target: names, Facts: facts}
 	if s.Tree != nil {
-		resp, err := conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{Minions: ask}))
+		resp, err := conn.Tree.Minions(ctx, &apipb.TreeMinionsRequest{Minions: ask})
 		if err != nil {
 			return nil, err
 		}
-		return OfTree(resp.Msg), nil
+		return OfTree(resp), nil
 	}
 
-	resp, err := conn.Fleet.Minions(ctx, connect.NewRequest(ask))
+	resp, err := conn.Fleet.Minions(ctx, ask)
 	if err != nil {
 		return nil, err
 	}
-	return Of(resp.Msg), nil
+	return Of(resp), nil
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
@@ -42,12 +40,12 @@ func OfTree(r *apipb.TreeMinionsResponse) (machines []Machine) {
 
 // AddGroups fills in the groups of an overlord's own machines.
 func AddGroups(ctx context.Context, conn *client.Conn, machines []Machine) error {
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
+	resp, err := conn.Fleet.Groups(ctx, &apipb.GroupsRequest{})
 	if err != nil {
 		return err
 	}
 	of := make(map[string][]string)
-	for _, g := range resp.Msg.GetGroups() {
+	for _, g := range resp.GetGroups() {
 		members, _ := target.Expand(g.GetMembers()) // An empty group has none.
 		for _, name := range members {
 			of[name] = append(of[name], g.GetName())

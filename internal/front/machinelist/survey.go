@@ -5,8 +5,6 @@ import (
 	"context"
 	"path"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/delegation"
@@ -23,17 +21,17 @@ type Survey struct {
 func Take(ctx context.Context, conn *client.Conn, status *apipb.StatusResponse, facts bool) (Survey, error) {
 	ask := &apipb.MinionsRequest{Facts: facts}
 	if status.GetLevel() >= client.TreeLevel && status.GetSubOverlords() > 0 {
-		resp, err := conn.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{Minions: ask, Groups: true}))
+		resp, err := conn.Tree.Minions(ctx, &apipb.TreeMinionsRequest{Minions: ask, Groups: true})
 		if err != nil {
 			return Survey{}, err
 		}
-		return Survey{OfTree(resp.Msg), resp.Msg}, nil
+		return Survey{OfTree(resp), resp}, nil
 	}
-	resp, err := conn.Fleet.Minions(ctx, connect.NewRequest(ask))
+	resp, err := conn.Fleet.Minions(ctx, ask)
 	if err != nil {
 		return Survey{}, err
 	}
-	s := Survey{Machines: Of(resp.Msg)}
+	s := Survey{Machines: Of(resp)}
 	return s, AddGroups(ctx, conn, s.Machines)
 }
 

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -47,19 +45,19 @@ func Cancel(ctx context.Context, conn *client.Conn, info *client.JobInfo) (*Canc
 	if !info.Open() && info.Counts.Unreachable == 0 {
 		return nil, explainClosed(ctx, conn, info)
 	}
-	resp, err := conn.Fleet.Cancel(ctx, connect.NewRequest(&apipb.CancelRequest{Job: info.ID.String()}))
+	resp, err := conn.Fleet.Cancel(ctx, &apipb.CancelRequest{Job: info.ID.String()})
 	if !info.Open() && call.CodeOf(err) == call.NotFound {
 		return nil, explainClosed(ctx, conn, info)
 	} else if err != nil {
 		return nil, &client.JobError{ID: info.ID, What: "cancel", Err: err}
 	}
-	c := &Cancellation{Job: info.ID, Unreached: resp.Msg.GetUnreached()}
-	if c.Running, err = target.Unfold(resp.Msg.GetRunning()); err != nil {
+	c := &Cancellation{Job: info.ID, Unreached: resp.GetUnreached()}
+	if c.Running, err = target.Unfold(resp.GetRunning()); err != nil {
 		return nil, err
 	}
 	if info.Open() {
-		c.StaysOpen = resp.Msg.GetStaysOpen()
-		c.Skipped, err = target.Unfold(resp.Msg.GetSkipped())
+		c.StaysOpen = resp.GetStaysOpen()
+		c.Skipped, err = target.Unfold(resp.GetSkipped())
 		return c, err
 	}
 	for _, u := range c.Unreached {
@@ -70,7 +68,7 @@ func Cancel(ctx context.Context, conn *client.Conn, info *client.JobInfo) (*Canc
 		const text = "job %s was closed at %s; it may still be running on %s, which could not be reached; a machine " +
 			"that reconnects within an hour will be told to stop it"
 		closed := phrase.Stamp(info.Closed.UnixMilli())
-		return nil, call.Errorf(call.NotFound, text, info.ID, closed, resp.Msg.GetRunning())
+		return nil, call.Errorf(call.NotFound, text, info.ID, closed, resp.GetRunning())
 	}
 	c.Counts = &info.Counts
 	return c, nil

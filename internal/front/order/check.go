@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -23,11 +21,11 @@ import (
 
 // CheckCall says what the overlord's policy and the roster would answer to a call. It runs nothing.
 func CheckCall(ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyRequest) (document.Check, error) {
-	resp, err := conn.Access.CheckPolicy(ctx, connect.NewRequest(req))
+	resp, err := conn.Access.CheckPolicy(ctx, req)
 	if err != nil {
 		return document.Check{}, err
 	}
-	return completeCheck(ctx, conn, req, resp.Msg)
+	return completeCheck(ctx, conn, req, resp)
 }
 
 // CheckCallInDraft is CheckCall with the text of a policy in place of the overlord's.
@@ -35,14 +33,14 @@ func CheckCallInDraft(
 	ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyRequest, draft []byte,
 ) (document.Check, error) {
 	question := &apipb.PreviewPolicyRequest{Check: req, Draft: draft}
-	resp, err := conn.Previews.PreviewPolicy(ctx, connect.NewRequest(question))
+	resp, err := conn.Previews.PreviewPolicy(ctx, question)
 	if errkind.Is(err, errkind.NoService) {
 		err = call.Errorf(call.Unavailable, "the overlord is too old to test a draft policy; upgrade it first")
 	}
 	if err != nil {
 		return document.Check{}, err
 	}
-	return completeCheck(ctx, conn, req, resp.Msg)
+	return completeCheck(ctx, conn, req, resp)
 }
 
 func completeCheck(
@@ -66,8 +64,8 @@ func checkOwnOrder(
 
 	// A released overlord lacks this question, or refuses it to a limited login. The roster's answer still counts.
 	answer := &apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{{Machines: req.Target, Allowed: true}}}
-	if resp, err := conn.Access.CheckPolicy(ctx, connect.NewRequest(req)); err == nil {
-		answer = resp.Msg
+	if resp, err := conn.Access.CheckPolicy(ctx, req); err == nil {
+		answer = resp
 	}
 	return addRoster(ctx, conn, req, document.CheckOf(answer))
 }
@@ -146,11 +144,11 @@ func describeCall(
 
 // ListRights returns the approved rights for a time that this operator may read.
 func ListRights(ctx context.Context, conn *client.Conn) (rights []*roster.Evidence, _ error) {
-	resp, err := conn.Rosters.ListRequests(ctx, connect.NewRequest(new(apipb.ListRequestsRequest)))
+	resp, err := conn.Rosters.ListRequests(ctx, new(apipb.ListRequestsRequest))
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range resp.Msg.GetRequests() {
+	for _, m := range resp.GetRequests() {
 		e, err := roster.OpenEvidence(m.GetEvidence())
 		if err == nil && e.Kind == roster.Right && m.GetState() == roster.Approved {
 			rights = append(rights, e)

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/event"
@@ -19,11 +17,11 @@ const clonedEvent = "cloned"
 
 // listCloned returns the machines of a preview that are cloned, or whose route has a cloned sub-overlord.
 func (s *Sender) listCloned(ctx context.Context, d *document.Preview, isDelegated bool) ([]string, error) {
-	status, err := s.Conn.Fleet.Status(ctx, connect.NewRequest(new(apipb.StatusRequest)))
+	status, err := s.Conn.Fleet.Status(ctx, new(apipb.StatusRequest))
 	if err != nil {
 		return nil, err
 	}
-	cloned, err := target.Unfold(status.Msg.GetClonedNames())
+	cloned, err := target.Unfold(status.GetClonedNames())
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +35,7 @@ func (s *Sender) listCloned(ctx context.Context, d *document.Preview, isDelegate
 // listClonedBelow reads the events of the sub-overlords. An operator who may not read them gets no names.
 func (s *Sender) listClonedBelow(ctx context.Context) (names []string) {
 	ask := &apipb.EventsRequest{Open: true, Level: uint32(event.Critical)}
-	stream, err := s.Conn.Events.Events(ctx, connect.NewRequest(ask))
+	stream, err := s.Conn.Events.Events(ctx, ask)
 	if err != nil {
 		return nil
 	}

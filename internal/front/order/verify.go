@@ -5,8 +5,6 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
@@ -40,7 +38,7 @@ func VerifyLog(
 func verifyRecords(
 	ctx context.Context, conn *client.Conn, doc *document.Verification, progress func(checked, total uint64),
 ) error {
-	stream, err := conn.Audit.Verify(ctx, connect.NewRequest(&apipb.AuditVerifyRequest{}))
+	stream, err := conn.Audit.Verify(ctx, &apipb.AuditVerifyRequest{})
 	if err != nil {
 		return err
 	}
@@ -70,11 +68,11 @@ func verifyRecords(
 // ProveRecords checks that the newest signed checkpoint covers the records, and gives each its proof. A record whose
 // content was removed gets none.
 func ProveRecords(ctx context.Context, conn *client.Conn, dir string, records []document.Record) error {
-	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return err
 	}
-	if status.Msg.GetLevel() < client.TreeLevel { // The same release has brought both.
+	if status.GetLevel() < client.TreeLevel { // The same release has brought both.
 		return call.Errorf(call.Unavailable, "the overlord is too old to provide proofs; upgrade it first")
 	}
 	head, _, err := fetchHead(ctx, conn, dir)
@@ -86,15 +84,15 @@ func ProveRecords(ctx context.Context, conn *client.Conn, dir string, records []
 			continue
 		}
 		ask := &apipb.ProveRecordRequest{Index: r.Index, Size: uint64(head.Size)}
-		resp, err := conn.Proofs.ProveRecord(ctx, connect.NewRequest(ask))
+		resp, err := conn.Proofs.ProveRecord(ctx, ask)
 		if err != nil {
 			return fmt.Errorf("request the proof of record %d: %w", r.Index, err)
 		}
-		if err := audit.CheckInclusion(resp.Msg.GetProof(), int64(r.Index), r.Leaf, head); err != nil {
+		if err := audit.CheckInclusion(resp.GetProof(), int64(r.Index), r.Leaf, head); err != nil {
 			return call.Errorf(call.AuditRefused, "%v; see: dominion audit verify", err)
 		}
 		p := &document.Proof{LogID: head.LogID, Size: head.Size, Root: hex.EncodeToString(head.Root[:])}
-		for _, hash := range resp.Msg.GetProof() {
+		for _, hash := range resp.GetProof() {
 			p.Hashes = append(p.Hashes, hex.EncodeToString(hash))
 		}
 		records[i].Proof = p

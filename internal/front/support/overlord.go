@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -39,12 +38,12 @@ func listOverlordSources(dial func(context.Context) (*client.Conn, error)) []sou
 const plainSubjects = "address cleanup ephemeral events map mistakes outage rename revocations unreached"
 
 func askStatus(ctx context.Context, conn *client.Conn) ([]byte, error) {
-	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}
 
-	status := document.StatusOf(resp.Msg)
+	status := document.StatusOf(resp)
 	for i, n := range status.Notices {
 		if !hasWord(plainSubjects, n.Subject) {
 			status.Notices[i].Text = keepPhrases(n.Text)
@@ -60,13 +59,13 @@ func askStatus(ctx context.Context, conn *client.Conn) ([]byte, error) {
 }
 
 func askMachines(ctx context.Context, conn *client.Conn) ([]byte, error) {
-	resp, err := conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{}))
+	resp, err := conn.Fleet.Minions(ctx, &apipb.MinionsRequest{})
 	if err != nil {
 		return nil, err
 	}
 
 	machines := []document.Minion{}
-	for _, m := range resp.Msg.GetMinions() {
+	for _, m := range resp.GetMinions() {
 		machines = append(machines, document.MinionOf(m))
 	}
 	return fields{
@@ -78,7 +77,7 @@ func askMachines(ctx context.Context, conn *client.Conn) ([]byte, error) {
 
 // askEvents leaves out the texts and values, which can quote the output of a job or a check.
 func askEvents(ctx context.Context, conn *client.Conn) ([]byte, error) {
-	stream, err := conn.Events.Events(ctx, connect.NewRequest(&apipb.EventsRequest{Open: true, Limit: maxRecords}))
+	stream, err := conn.Events.Events(ctx, &apipb.EventsRequest{Open: true, Limit: maxRecords})
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +98,7 @@ func askEvents(ctx context.Context, conn *client.Conn) ([]byte, error) {
 // askDenials returns the newest refusals of the audit log.
 func askDenials(ctx context.Context, conn *client.Conn) ([]byte, error) {
 	ask := &apipb.AuditListRequest{Action: "denied", Newest: true, Limit: maxRecords}
-	stream, err := conn.Audit.List(ctx, connect.NewRequest(ask))
+	stream, err := conn.Audit.List(ctx, ask)
 	if err != nil {
 		return nil, err
 	}

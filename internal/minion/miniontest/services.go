@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/internal/trust/pki"
@@ -70,15 +68,15 @@ type Office struct {
 func NewOffice(f *Fleet) *Office { return &Office{f: f, Now: time.Now, token: "secret"} }
 
 // Request implements the enrolment service.
-func (o *Office) Request(_ context.Context, req *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error) {
+func (o *Office) Request(_ context.Context, req *apipb.EnrolRequest) (*apipb.EnrolResponse, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.asked++
-	if o.Pending > 0 && req.Msg.Token != o.token {
+	if o.Pending > 0 && req.Token != o.token {
 		o.Pending--
-		return connect.NewResponse(&apipb.EnrolResponse{State: apipb.EnrolResponse_PENDING, RetryAfterMs: 200, Detail: "waits"}), nil
+		return &apipb.EnrolResponse{State: apipb.EnrolResponse_PENDING, RetryAfterMs: 200, Detail: "waits"}, nil
 	}
-	r, err := pki.ParseRequest(req.Msg.Csr)
+	r, err := pki.ParseRequest(req.Csr)
 	if err != nil {
 		return nil, err
 	}
@@ -90,9 +88,9 @@ func (o *Office) Request(_ context.Context, req *connect.Request[apipb.EnrolRequ
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.EnrolResponse{
+	return &apipb.EnrolResponse{
 		State: apipb.EnrolResponse_GRANTED, Chain: [][]byte{cert.Raw, o.f.Issuing.Cert.Raw, o.f.Root.Cert.Raw}, Revocations: list,
-	}), nil
+	}, nil
 }
 
 // ListenWith makes an overlord that also grants certificates.

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -145,7 +144,7 @@ func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {
 	t.Helper()
 	if a.procedure == "AlertService/TestDestination" {
 		stream, err := dial(t, f, name).Alerts.TestDestination(t.Context(),
-			connect.NewRequest(&apipb.TestDestinationRequest{}))
+			&apipb.TestDestinationRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,7 +153,7 @@ func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {
 	}
 	if a.procedure == "PowerService/StreamPower" {
 		stream, err := dial(t, f, name).Power.StreamPower(t.Context(),
-			connect.NewRequest(&apipb.StreamPowerRequest{Nodes: []string{"m01"}, Action: "status"}))
+			&apipb.StreamPowerRequest{Nodes: []string{"m01"}, Action: "status"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -293,7 +292,7 @@ func orderAs(t *testing.T, fleet apipbconnect.FleetServiceClient, cert *tls.Cert
 		args = `{"steps":[{"call":"agent.steps"}]}`
 	}
 	_, req := overlordtest.Order{Method: method, Args: args, Machines: []string{machine}, Confirmed: 1}.SignedBy(t, cert)
-	stream, err := fleet.Call(t.Context(), connect.NewRequest(req))
+	stream, err := fleet.Call(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -98,7 +98,7 @@ func TestConnectionsHaveShares(t *testing.T) {
 	defer leave()
 	for range 256 { // each has a stream, or the first ones might be closed as idle
 		last = overlordtest.HTTPClient(s.Fleet, eve)
-		stream, err := apipbconnect.NewEventServiceClient(last, "https://"+s.Address).Events(ctx, connect.NewRequest(&apipb.EventsRequest{Follow: true}))
+		stream, err := apipbconnect.NewEventServiceClient(last, "https://"+s.Address).Events(ctx, &apipb.EventsRequest{Follow: true})
 		if err != nil || !stream.Receive() {
 			t.Fatal("a connection within the share is refused")
 		}

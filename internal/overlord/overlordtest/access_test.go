@@ -70,8 +70,8 @@ func enrols(s *overlordtest.Site, role pki.Role, name, token string) bool {
 		s.T.Fatal(err)
 	}
 	resp, err := apipbconnect.NewEnrolServiceClient(overlordtest.HTTPClient(s.Fleet, nil), "https://"+s.Address).Request(s.T.Context(),
-		connect.NewRequest(&apipb.EnrolRequest{Csr: csr, Role: string(role), Token: token}))
-	return err == nil && resp.Msg.State == apipb.EnrolResponse_GRANTED
+		&apipb.EnrolRequest{Csr: csr, Role: string(role), Token: token})
+	return err == nil && resp.State == apipb.EnrolResponse_GRANTED
 }
 
 // joinToken boots until the machine has a new join token.
@@ -181,7 +181,7 @@ func TestRevokedOperatorsStreamEnds(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), wait.Patience)
 	defer stop()
 	events := apipbconnect.NewEventServiceClient(overlordtest.HTTPClient(s.Fleet, registerOperator(t, s, "bob")), "https://"+s.Address)
-	stream, err := events.Events(ctx, connect.NewRequest(&apipb.EventsRequest{Follow: true}))
+	stream, err := events.Events(ctx, &apipb.EventsRequest{Follow: true})
 	if err != nil || !stream.Receive() {
 		t.Fatal("no stream:", err)
 	}
@@ -206,7 +206,7 @@ func TestStreamEndsWithItsLastCertificate(t *testing.T) {
 	s.Until("a stream begins before its certificate ends", func() bool {
 		cert := overlordtest.Mint(t, root, root, "dominion://operator/bob", 4*time.Second)
 		var err error
-		stream, err = apipbconnect.NewEventServiceClient(overlordtest.HTTPClient(s.Fleet, &cert), "https://"+s.Address).Events(ctx, connect.NewRequest(&apipb.EventsRequest{Follow: true}))
+		stream, err = apipbconnect.NewEventServiceClient(overlordtest.HTTPClient(s.Fleet, &cert), "https://"+s.Address).Events(ctx, &apipb.EventsRequest{Follow: true})
 		return err == nil && stream.Receive()
 	})
 	defer stream.Close()

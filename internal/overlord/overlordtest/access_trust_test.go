@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
@@ -53,10 +51,10 @@ func TestReadsNeedAnOperator(t *testing.T) {
 		"an operator of another root":        cert(stranger, "dominion://operator/x"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := overlordtest.FleetClient(f, c).Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{})); err == nil {
+			if _, err := overlordtest.FleetClient(f, c).Minions(t.Context(), &apipb.MinionsRequest{}); err == nil {
 				t.Error("Minions answers")
 			}
-			if _, err := adminOf(f, c).CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "*"})); err == nil {
+			if _, err := adminOf(f, c).CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: "*"}); err == nil {
 				t.Error("CreateToken answers")
 			}
 			resp, err := overlordtest.HTTPClient(f, c).Get("https://" + f.Address + "/metrics")
@@ -68,7 +66,7 @@ func TestReadsNeedAnOperator(t *testing.T) {
 			}
 		})
 	}
-	if _, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{})); err != nil {
+	if _, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Minions(t.Context(), &apipb.MinionsRequest{}); err != nil {
 		t.Errorf("an operator is refused: %v", err)
 	}
 }
@@ -152,7 +150,7 @@ func TestImpostorsAreRefused(t *testing.T) {
 				return
 			}
 			defer conn.Close()
-			if _, err := conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{})); err == nil {
+			if _, err := conn.Fleet.Status(t.Context(), &apipb.StatusRequest{}); err == nil {
 				t.Error("the client believes it")
 			}
 		})
@@ -165,11 +163,11 @@ func TestSecondMachineOfANameIsHeld(t *testing.T) {
 	f.Enrol("m01", minion.Config{State: filepath.Join(t.TempDir(), "second")})
 	var held []*apipb.PendingRequest
 	f.Until("the second request is held", func() bool {
-		res, err := f.Conn.Admin.Certs(t.Context(), connect.NewRequest(&apipb.CertsRequest{PendingOnly: true}))
+		res, err := f.Conn.Admin.Certs(t.Context(), &apipb.CertsRequest{PendingOnly: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		held = res.Msg.Pending
+		held = res.Pending
 		return len(held) == 1
 	})
 	if held[0].Name != "m01" || held[0].Conflict == "" {
@@ -203,10 +201,10 @@ func TestPolicyBindsOperators(t *testing.T) {
 	if _, err := overlordtest.Ask(t, conn, "m01", "command.run", map[string]any{"argv": []string{"true"}}); call.CodeOf(err) != call.Denied {
 		t.Errorf("command.run: %v; want denied", err)
 	}
-	if _, err := conn.Admin.AddOperator(t.Context(), connect.NewRequest(&apipb.AddOperatorRequest{Name: "dave"})); call.CodeOf(err) != call.Denied {
+	if _, err := conn.Admin.AddOperator(t.Context(), &apipb.AddOperatorRequest{Name: "dave"}); call.CodeOf(err) != call.Denied {
 		t.Errorf("operator.add: %v; want denied", err)
 	}
-	if _, err := conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "*"})); call.CodeOf(err) != call.Denied {
+	if _, err := conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: "*"}); call.CodeOf(err) != call.Denied {
 		t.Errorf("token.create: %v; want denied", err)
 	}
 	denied := 0
@@ -240,13 +238,13 @@ func TestSigningAnOperatorIsAddingOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		ask := apipbconnect.NewEnrolServiceClient(overlordtest.HTTPClient(f, nil), "https://"+f.Address)
-		if _, err := ask.Request(t.Context(), connect.NewRequest(&apipb.EnrolRequest{Csr: csr, Role: "operator"})); err != nil {
+		if _, err := ask.Request(t.Context(), &apipb.EnrolRequest{Csr: csr, Role: "operator"}); err != nil {
 			t.Fatal(err)
 		}
 		return &apipb.SignCertRequest{Name: "operator/" + name, Fingerprint: pki.Fingerprint(key.Public())}
 	}
 	sign := func(by string, req *apipb.SignCertRequest) call.Code {
-		_, err := adminOf(f, overlordtest.Operator(t, f, by)).SignCert(t.Context(), connect.NewRequest(req))
+		_, err := adminOf(f, overlordtest.Operator(t, f, by)).SignCert(t.Context(), req)
 		if err == nil {
 			return call.OK
 		}
@@ -274,7 +272,7 @@ func TestSomebodyElsesOrder(t *testing.T) {
 	signed, req := orderOf(t, f, "alice", "test.ping", "m01")
 	_ = signed
 	eve := overlordtest.Operator(t, f, "eve")
-	out, err := overlordtest.FleetClient(f, eve).Call(t.Context(), connect.NewRequest(req))
+	out, err := overlordtest.FleetClient(f, eve).Call(t.Context(), req)
 	if err == nil {
 		for out.Receive() {
 		}
@@ -327,7 +325,7 @@ func TestChainOfAFormerIssuer(t *testing.T) {
 	}
 	f.Up()
 	f.Await(1)
-	res, err := f.Conn.Fleet.Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{Certs: true}))
+	res, err := f.Conn.Fleet.Minions(t.Context(), &apipb.MinionsRequest{Certs: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -335,7 +333,7 @@ func TestChainOfAFormerIssuer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := trust.VerifyRaw(res.Msg.Minions[0].Chain, time.Now()); err != nil {
+	if _, err := trust.VerifyRaw(res.Minions[0].Chain, time.Now()); err != nil {
 		t.Error(err)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apierr"
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
@@ -29,7 +27,7 @@ func CodeOf(err error) call.Code {
 // AuditRecords returns the whole audit log.
 func AuditRecords(t *testing.T, conn *client.Conn) []*auditpb.Record {
 	t.Helper()
-	s, err := conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{}))
+	s, err := conn.Audit.List(t.Context(), &apipb.AuditListRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +49,7 @@ func AuditRecords(t *testing.T, conn *client.Conn) []*auditpb.Record {
 // VerifyAudit returns the end of a verification.
 func VerifyAudit(t *testing.T, conn *client.Conn) *apipb.AuditVerifyEvent {
 	t.Helper()
-	s, err := conn.Audit.Verify(t.Context(), connect.NewRequest(&apipb.AuditVerifyRequest{}))
+	s, err := conn.Audit.Verify(t.Context(), &apipb.AuditVerifyRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,28 +83,28 @@ func FleetClient(f *fleettest.Fleet, cert *tls.Certificate) apipbconnect.FleetSe
 // Status returns the status of an overlord.
 func Status(t *testing.T, f *fleettest.Fleet) *apipb.StatusResponse {
 	t.Helper()
-	resp, err := f.Conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := f.Conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.Msg
+	return resp
 }
 
 // Procedure is a unary RPC of a generated client.
-type Procedure[In, Out any] = func(context.Context, *connect.Request[In]) (*connect.Response[Out], error)
+type Procedure[In, Out any] = func(context.Context, *In) (*Out, error)
 
 // Try calls a procedure and returns only its error.
 func Try[In, Out any](t *testing.T, p Procedure[In, Out], in *In) error {
-	_, err := p(t.Context(), connect.NewRequest(in))
+	_, err := p(t.Context(), in)
 	return err
 }
 
 // Do calls a procedure, which must succeed, and returns its answer.
 func Do[In, Out any](t *testing.T, p Procedure[In, Out], in *In) *Out {
 	t.Helper()
-	out, err := p(t.Context(), connect.NewRequest(in))
+	out, err := p(t.Context(), in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return out.Msg
+	return out
 }

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/front/document"
@@ -91,12 +89,12 @@ func TestRolledBackOverlordIsRefused(t *testing.T) {
 	if _, err := overlordtest.Ask(t, f.Conn, "*", "test.ping", nil); call.CodeOf(err) != call.AuditRefused {
 		t.Errorf("an order on the older store: %v; want audit refused", err)
 	}
-	res, err := f.Conn.Audit.Recover(t.Context(), connect.NewRequest(&apipb.AuditRecoverRequest{Confirm: true}))
+	res, err := f.Conn.Audit.Recover(t.Context(), &apipb.AuditRecoverRequest{Confirm: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res.Msg.Epoch != 1 || res.Msg.AbandonedSize <= res.Msg.RestoredSize {
-		t.Errorf("recovery: %v", res.Msg)
+	if res.Epoch != 1 || res.AbandonedSize <= res.RestoredSize {
+		t.Errorf("recovery: %v", res)
 	}
 	f.Until("the minions take orders again", func() bool {
 		got := overlordtest.Results(t, f.Conn, "*", "test.ping", nil)
@@ -110,7 +108,7 @@ func TestRolledBackOverlordIsRefused(t *testing.T) {
 func TestProofHoldsOnlyForItsOwnRecord(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 2)
-	stream, err := f.Conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{Limit: 2}))
+	stream, err := f.Conn.Audit.List(t.Context(), &apipb.AuditListRequest{Limit: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +126,7 @@ func TestProofHoldsOnlyForItsOwnRecord(t *testing.T) {
 		t.Errorf("a record in another's place gives %v", err)
 	}
 	for _, ask := range []*apipb.ProveRecordRequest{{Index: 1, Size: 1}, {Index: 0, Size: 1 << 63}} {
-		if _, err := f.Conn.Proofs.ProveRecord(t.Context(), connect.NewRequest(ask)); call.CodeOf(err) != call.Invalid {
+		if _, err := f.Conn.Proofs.ProveRecord(t.Context(), ask); call.CodeOf(err) != call.Invalid {
 			t.Errorf("%v gives %v", ask, err)
 		}
 	}

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/confd"
 	"dominion/internal/minion"
@@ -45,34 +43,34 @@ func machineName(i int) string { return fmt.Sprintf("m%02d", i+1) }
 
 func setMaster(t *testing.T, f *fleettest.Fleet, name string) uint64 {
 	t.Helper()
-	resp, err := f.Conn.Cluster.SetMaster(t.Context(), connect.NewRequest(&apipb.ClusterSetMasterRequest{Node: name}))
+	resp, err := f.Conn.Cluster.SetMaster(t.Context(), &apipb.ClusterSetMasterRequest{Node: name})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.Msg.Serial
+	return resp.Serial
 }
 
 func addCandidate(t *testing.T, f *fleettest.Fleet, names ...string) {
 	t.Helper()
-	if _, err := f.Conn.Cluster.SetCandidates(t.Context(), connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: names})); err != nil {
+	if _, err := f.Conn.Cluster.SetCandidates(t.Context(), &apipb.ClusterSetCandidatesRequest{Nodes: names}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func removeCandidate(t *testing.T, f *fleettest.Fleet, names ...string) {
 	t.Helper()
-	if _, err := f.Conn.Cluster.SetCandidates(t.Context(), connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: names, Remove: true})); err != nil {
+	if _, err := f.Conn.Cluster.SetCandidates(t.Context(), &apipb.ClusterSetCandidatesRequest{Nodes: names, Remove: true}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func clusterOf(t *testing.T, f *fleettest.Fleet) *apipb.ClusterShowResponse {
 	t.Helper()
-	resp, err := f.Conn.Cluster.Show(t.Context(), connect.NewRequest(&apipb.ClusterShowRequest{}))
+	resp, err := f.Conn.Cluster.Show(t.Context(), &apipb.ClusterShowRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.Msg
+	return resp
 }
 
 // candidateOf is what the overlord shows of one candidate.
@@ -117,12 +115,12 @@ func state(t *testing.T, f *fleettest.Fleet, name, want, reason string) *apipb.C
 // masterBy asks one candidate for the master.
 func masterBy(t *testing.T, f *fleettest.Fleet, listen string) (master string, serial int64) {
 	t.Helper()
-	key, err := f.Conn.Cluster.ShowKey(t.Context(), connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
+	key, err := f.Conn.Cluster.ShowKey(t.Context(), &apipb.ClusterShowKeyRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := netip.MustParseAddrPort(listen)
-	c, err := confd.NewClient(confd.ClientConfig{Key: key.Msg.Key, Peers: []string{at.Addr().String()}, Port: int(at.Port())})
+	c, err := confd.NewClient(confd.ClientConfig{Key: key.Key, Peers: []string{at.Addr().String()}, Port: int(at.Port())})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -262,7 +260,7 @@ func TestRestoredClusterGoesOn(t *testing.T) {
 // recorded wants an action on the audit log.
 func recorded(t *testing.T, f *fleettest.Fleet, action string) {
 	t.Helper()
-	stream, err := f.Conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{Action: action, Limit: 10}))
+	stream, err := f.Conn.Audit.List(t.Context(), &apipb.AuditListRequest{Action: action, Limit: 10})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -346,19 +344,19 @@ func TestManyChanges(t *testing.T) {
 func TestSubOverlordIsCandidate(t *testing.T) {
 	t.Parallel()
 	top := fleettest.New(t, 0)
-	token, err := top.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "mid", Role: "overlord"}))
+	token, err := top.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: "mid", Role: "overlord"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	at := freeport.Address(t, "udp")
 	mid := fleettest.Start(t, settings.Config{
-		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: top.Address, Pin: top.Pin, Token: token.Msg.Token, Confd: minion.Confd{Listen: at},
+		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: top.Address, Pin: top.Pin, Token: token.Token, Confd: minion.Confd{Listen: at},
 	})
 	top.Await(1)
 	setMaster(t, top, "mid")
 	addCandidate(t, top, "mid")
 	serial := current(t, top, 1)
-	key, err := top.Conn.Cluster.ShowKey(t.Context(), connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
+	key, err := top.Conn.Cluster.ShowKey(t.Context(), &apipb.ClusterShowKeyRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -366,7 +364,7 @@ func TestSubOverlordIsCandidate(t *testing.T) {
 		t.Helper()
 		f := fleettest.Fleet{T: t}
 		f.Until("mid answers with what the top made", func() bool {
-			c, err := confd.NewClient(confd.ClientConfig{Key: key.Msg.Key, Peers: []string{"127.0.0.1"}, Port: int(netip.MustParseAddrPort(at).Port())})
+			c, err := confd.NewClient(confd.ClientConfig{Key: key.Key, Peers: []string{"127.0.0.1"}, Port: int(netip.MustParseAddrPort(at).Port())})
 			if err != nil {
 				t.Fatal(err)
 			}

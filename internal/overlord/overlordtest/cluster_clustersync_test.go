@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/overlordtest"
@@ -16,11 +14,11 @@ import (
 
 func shown(t *testing.T, f *fleettest.Fleet) *apipb.ClusterShowResponse {
 	t.Helper()
-	r, err := f.Conn.Cluster.Show(t.Context(), connect.NewRequest(&apipb.ClusterShowRequest{}))
+	r, err := f.Conn.Cluster.Show(t.Context(), &apipb.ClusterShowRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r.Msg
+	return r
 }
 
 func nodesOf(t *testing.T, f *fleettest.Fleet) (out []string) {
@@ -40,7 +38,7 @@ func TestClusterFollowsTheInventory(t *testing.T) {
 	if s := shown(t, f); s.Exists {
 		t.Fatalf("nobody asked for a cluster, and there is version %d", s.Serial)
 	}
-	if _, err := f.Conn.Cluster.SetMaster(t.Context(), connect.NewRequest(&apipb.ClusterSetMasterRequest{Node: "m01"})); err != nil {
+	if _, err := f.Conn.Cluster.SetMaster(t.Context(), &apipb.ClusterSetMasterRequest{Node: "m01"}); err != nil {
 		t.Fatal(err)
 	}
 	names := []string{"m11", "m12", "m13"}
@@ -56,7 +54,7 @@ func TestClusterFollowsTheInventory(t *testing.T) {
 	if got := nodesOf(t, f); !slices.Equal(got, []string{"m01 master", "m02 regular", "m11 regular", "m12 regular", "m13 regular"}) {
 		t.Errorf("nodes %v", got)
 	}
-	if _, err := f.Conn.Cluster.SetCandidates(t.Context(), connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: []string{"m12"}})); err != nil {
+	if _, err := f.Conn.Cluster.SetCandidates(t.Context(), &apipb.ClusterSetCandidatesRequest{Nodes: []string{"m12"}}); err != nil {
 		t.Fatal(err)
 	}
 	before := shown(t, f).Serial
@@ -79,7 +77,7 @@ func TestClusterFollowsTheInventory(t *testing.T) {
 	if s := shown(t, f); s.Serial != before+1 {
 		t.Errorf("serial %d after a restart and one machine more; before %d", s.Serial, before)
 	}
-	if _, err := f.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m12"})); err != nil {
+	if _, err := f.Conn.Admin.RevokeCert(t.Context(), &apipb.RevokeCertRequest{Name: "m12"}); err != nil {
 		t.Fatal(err)
 	}
 	f.Until("m12 is no node", func() bool { return len(shown(t, f).Nodes) == 5 })

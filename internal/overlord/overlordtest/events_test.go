@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/event"
@@ -47,7 +45,7 @@ func tellEvents(t *testing.T, m *overlordtest.FakeMinion, feed string, events ..
 // listed returns the events of a fleet, one line for each.
 func listed(t *testing.T, f *fleettest.Fleet, req *apipb.EventsRequest) string {
 	t.Helper()
-	stream, err := f.Conn.Events.Events(t.Context(), connect.NewRequest(req))
+	stream, err := f.Conn.Events.Events(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +194,7 @@ func TestMachineThatComesBack(t *testing.T) {
 	if err := m.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m01"})); err != nil {
+	if _, err := f.Conn.Admin.RevokeCert(t.Context(), &apipb.RevokeCertRequest{Name: "m01"}); err != nil {
 		t.Fatal(err)
 	}
 	open("")
@@ -210,8 +208,8 @@ func TestMachineThatComesBack(t *testing.T) {
 	}
 	m = f.Enrol("m01", cfg)
 	f.Until("the request is signed", func() bool {
-		res, err := f.Conn.Admin.SignCert(t.Context(), connect.NewRequest(&apipb.SignCertRequest{Name: "m01", Replace: true}))
-		return err == nil && len(res.Msg.Signed) == 1
+		res, err := f.Conn.Admin.SignCert(t.Context(), &apipb.SignCertRequest{Name: "m01", Replace: true})
+		return err == nil && len(res.Signed) == 1
 	})
 	m.Stop() // A new agent asks for its certificate at once, and this one only after a pause.
 	f.Enrol("m01", cfg)

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/audit"
@@ -68,7 +66,7 @@ func TestRecordsOfMachines(t *testing.T) {
 	}
 	logged := func() string {
 		t.Helper()
-		stream, err := f.Conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{Actor: "minion/m01"}))
+		stream, err := f.Conn.Audit.List(t.Context(), &apipb.AuditListRequest{Actor: "minion/m01"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -61,7 +59,7 @@ func TestRevokedBetweenHandshakeAndHello(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	r := dialSeen(t, f, "m01")
-	if _, err := f.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m01"})); err != nil {
+	if _, err := f.Conn.Admin.RevokeCert(t.Context(), &apipb.RevokeCertRequest{Name: "m01"}); err != nil {
 		t.Fatal(err)
 	}
 	f.Until("the machine is forgotten", func() bool { return known(t, f) == 0 })
@@ -84,11 +82,11 @@ func TestRevokedLeavesTheNewSession(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	former := dialSeen(t, f, "m01")
-	tok, err := f.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "m01", Replace: true}))
+	tok, err := f.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: "m01", Replace: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	fresh := overlordtest.DialRaw(t, f, "m01", tok.Msg.Token)
+	fresh := overlordtest.DialRaw(t, f, "m01", tok.Token)
 	fresh.Send(session.TypeHello, 0, &fleetpb.Hello{})
 	fresh.Until(session.TypeHello, &fleetpb.Hello{}, nil)
 	f.Await(1)
@@ -98,11 +96,11 @@ func TestRevokedLeavesTheNewSession(t *testing.T) {
 	if call.Code(bye.Code) != call.Revoked {
 		t.Errorf("GOAWAY with code %v; want revoked", call.Code(bye.Code))
 	}
-	res, err := f.Conn.Fleet.Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: "m01"}))
+	res, err := f.Conn.Fleet.Minions(t.Context(), &apipb.MinionsRequest{Target: "m01"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := res.Msg.Minions[0].Address, fresh.Conn.LocalAddr().String(); got != want {
+	if got, want := res.Minions[0].Address, fresh.Conn.LocalAddr().String(); got != want {
 		t.Errorf("the machine's session is from %q; want %q, the one with the new certificate", got, want)
 	}
 }
@@ -133,7 +131,7 @@ func TestRevokedMachineHasNoSession(t *testing.T) {
 	r.Conn.Close()
 	m := &overlordtest.FakeMinion{}
 	m.Connect(t, f, "m01") // with another key and serial
-	if _, err := f.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m01"})); err != nil {
+	if _, err := f.Conn.Admin.RevokeCert(t.Context(), &apipb.RevokeCertRequest{Name: "m01"}); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -170,11 +168,11 @@ func handshakes(t *testing.T, f *fleettest.Fleet) func() int {
 // known is how many minions the overlord knows.
 func known(t *testing.T, f *fleettest.Fleet) int {
 	t.Helper()
-	st, err := f.Conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := f.Conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return int(st.Msg.Minions)
+	return int(st.Minions)
 }
 
 // A ping whose caller leaves is forgotten, answered or not.
@@ -186,7 +184,7 @@ func TestPingForgotten(t *testing.T) {
 	r.Until(session.TypeHello, &fleetpb.Hello{}, nil)
 	f.Await(1)
 	ping := func(ctx context.Context, timeout time.Duration) (detail string) {
-		out, err := f.Conn.Fleet.Ping(ctx, connect.NewRequest(&apipb.PingRequest{Target: "m01", TimeoutMs: uint64(timeout.Milliseconds())}))
+		out, err := f.Conn.Fleet.Ping(ctx, &apipb.PingRequest{Target: "m01", TimeoutMs: uint64(timeout.Milliseconds())})
 		if err != nil {
 			return err.Error()
 		}

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/overlord"
@@ -37,11 +35,11 @@ func TestCutOffHostEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first.Conn.Close()
-	st, err := first.Conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := first.Conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	first.Pin = st.Msg.Pin
+	first.Pin = st.Pin
 	second := another(t, first, url)
 	second.Ready = cfg.Ready
 	_, end := standBy(t, second)

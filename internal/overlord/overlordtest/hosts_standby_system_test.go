@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/minion"
@@ -166,11 +164,11 @@ func statusOf(t *testing.T, state string) (*apipb.StatusResponse, error) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	st, err := c.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := c.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}
-	return st.Msg, nil
+	return st, nil
 }
 
 // Machines that waited have their sessions before the first question is answered: an order
@@ -263,7 +261,7 @@ func TestFirstHostMakesWay(t *testing.T) {
 		}
 	}
 	f.Until("the first host stands by", func() bool {
-		_, err := f.Conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+		_, err := f.Conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 		return err != nil && strings.Contains(err.Error(), "stands by")
 	})
 	end()
@@ -293,7 +291,7 @@ func TestRootRestored(t *testing.T) {
 	f.Down()
 	second := fleettest.Start(t, cfg) // it takes over
 	grant := func() error {
-		_, err := second.Conn.Admin.AddOperator(t.Context(), connect.NewRequest(&apipb.AddOperatorRequest{Name: "alice"}))
+		_, err := second.Conn.Admin.AddOperator(t.Context(), &apipb.AddOperatorRequest{Name: "alice"})
 		return err
 	}
 	if err := grant(); err == nil || !strings.Contains(err.Error(), "root key is on the host that this one joined") {
@@ -330,7 +328,7 @@ func TestRecoverWithoutRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := fleettest.Start(t, cfg)
-	_, err := second.Conn.Audit.Recover(t.Context(), connect.NewRequest(&apipb.AuditRecoverRequest{Confirm: true}))
+	_, err := second.Conn.Audit.Recover(t.Context(), &apipb.AuditRecoverRequest{Confirm: true})
 	if err == nil || !strings.Contains(err.Error(), "root key is on the host that this one joined") {
 		t.Errorf("Recover without the root's key = %v", err)
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
@@ -41,11 +39,11 @@ func keysOf(t *testing.T, f *fleettest.Fleet, method, token string, cert *tls.Ce
 
 func tokenFor(t *testing.T, f *fleettest.Fleet, role, name string) string {
 	t.Helper()
-	resp, err := f.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: name, Role: role}))
+	resp, err := f.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: name, Role: role})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp.Msg.Token
+	return resp.Token
 }
 
 // An overlord with its store to itself has no other hosts.

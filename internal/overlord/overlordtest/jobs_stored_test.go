@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/overlordtest"
@@ -93,7 +91,7 @@ func TestWatchOfLargeOutputs(t *testing.T) {
 	}
 	f.Await(len(all))
 	job := overlordtest.Order{Method: "command.run", Args: `{"argv":["x"]}`, Machines: names, Timeout: time.Hour}.Start(t, f)
-	s, err := f.Conn.Fleet.Watch(t.Context(), connect.NewRequest(&apipb.WatchRequest{Job: job}))
+	s, err := f.Conn.Fleet.Watch(t.Context(), &apipb.WatchRequest{Job: job})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +138,7 @@ func TestDurationsAreBounded(t *testing.T) {
 	f.Await(1)
 	_, req := overlordtest.Order{Method: "test.ping", Machines: []string{"m1"}}.Request(t, f)
 	req.TimeoutMs = 1 << 63
-	s, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Call(t.Context(), connect.NewRequest(req))
+	s, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Call(t.Context(), req)
 	if err == nil {
 		if s.Receive() {
 			t.Errorf("a time-out of 2^63 ms: %v", s.Msg())

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -171,7 +169,7 @@ func TestOrderOfThePast(t *testing.T) {
 	f := fleettest.New(t, 1)
 	for age, want := range map[time.Duration]call.Code{time.Hour: call.OK, time.Hour + 2*call.Tolerance: call.Expired} {
 		_, req := overlordtest.Order{Method: "test.ping", Machines: []string{"m01"}, Age: age}.Request(t, f)
-		s, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Call(t.Context(), connect.NewRequest(req))
+		s, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Call(t.Context(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -186,7 +184,7 @@ func TestOrderOfThePast(t *testing.T) {
 // follow watches a job to its end and gives its groups.
 func follow(t *testing.T, f *fleettest.Fleet, job string, seen uint64, now bool) (groups []*apipb.ResultGroup, last *apipb.CallEvent) {
 	t.Helper()
-	s, err := f.Conn.Fleet.Watch(t.Context(), connect.NewRequest(&apipb.WatchRequest{Job: job, Seen: seen, Now: now}))
+	s, err := f.Conn.Fleet.Watch(t.Context(), &apipb.WatchRequest{Job: job, Seen: seen, Now: now})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,11 +203,11 @@ func follow(t *testing.T, f *fleettest.Fleet, job string, seen uint64, now bool)
 
 func jobOf(t *testing.T, f *fleettest.Fleet, id string) *apipb.Job {
 	t.Helper()
-	res, err := f.Conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Job: id}))
+	res, err := f.Conn.Fleet.Jobs(t.Context(), &apipb.JobsRequest{Job: id})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return res.Msg.Jobs[0]
+	return res.Jobs[0]
 }
 
 // hasty is an overlord that does not wait for calls when it stops.
@@ -246,7 +244,7 @@ func TestJobsGoOn(t *testing.T) {
 	}
 	b.leave()
 	f.Until("m2 is away", func() bool { return f.Connected() == 1 })
-	if _, err := f.Conn.Fleet.Cancel(t.Context(), connect.NewRequest(&apipb.CancelRequest{Job: withdrawn})); err != nil {
+	if _, err := f.Conn.Fleet.Cancel(t.Context(), &apipb.CancelRequest{Job: withdrawn}); err != nil {
 		t.Fatal(err)
 	}
 	f.Down()
@@ -372,8 +370,8 @@ func TestWaitingCalls(t *testing.T) {
 	wait.Promise(t, "the overlord stops while a job waits", time.Since(began), 10*time.Second)
 	m.leave()
 	f.Up()
-	list, err := f.Conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Open: true, Operator: "alice"}))
-	if err != nil || len(list.Msg.Jobs) != 1 || list.Msg.Jobs[0].Job != job {
+	list, err := f.Conn.Fleet.Jobs(t.Context(), &apipb.JobsRequest{Open: true, Operator: "alice"})
+	if err != nil || len(list.Jobs) != 1 || list.Jobs[0].Job != job {
 		t.Errorf("open jobs: %v, %v", list, err)
 	}
 	n := newRemembers(t, "m2")
@@ -407,7 +405,7 @@ func TestGuard(t *testing.T) {
 		{"changes many, confirmed", overlordtest.Order{Method: "command.run", Args: `{"argv":["x"]}`, Machines: []string{"m1", "m2", "m3"}, Confirmed: 3}, call.OK},
 	} {
 		_, req := tt.g.Request(t, f)
-		s, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Call(t.Context(), connect.NewRequest(req))
+		s, err := overlordtest.FleetClient(f, overlordtest.Operator(t, f, "alice")).Call(t.Context(), req)
 		if err == nil {
 			for s.Receive() {
 			}
@@ -427,8 +425,8 @@ func TestGuard(t *testing.T) {
 	if denied != 1 {
 		t.Errorf("%d denials are on the audit log; want 1", denied)
 	}
-	res, err := f.Conn.Fleet.Resolve(t.Context(), connect.NewRequest(&apipb.ResolveRequest{Target: "*"}))
-	if err != nil || res.Msg.Guard != 2 {
+	res, err := f.Conn.Fleet.Resolve(t.Context(), &apipb.ResolveRequest{Target: "*"})
+	if err != nil || res.Guard != 2 {
 		t.Errorf("Resolve = %v, %v; want it to tell the guard", res, err)
 	}
 }
@@ -440,14 +438,14 @@ func TestUnknownJob(t *testing.T) {
 		job  string
 		want call.Code
 	}{{call.NewJobID(time.Now()).String(), call.NotFound}, {"x", call.Invalid}} {
-		s, err := f.Conn.Fleet.Watch(t.Context(), connect.NewRequest(&apipb.WatchRequest{Job: tt.job}))
+		s, err := f.Conn.Fleet.Watch(t.Context(), &apipb.WatchRequest{Job: tt.job})
 		if err == nil {
 			s.Receive()
 			err = s.Err()
 			s.Close()
 		}
-		_, jerr := f.Conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Job: tt.job}))
-		_, cerr := f.Conn.Fleet.Cancel(t.Context(), connect.NewRequest(&apipb.CancelRequest{Job: tt.job}))
+		_, jerr := f.Conn.Fleet.Jobs(t.Context(), &apipb.JobsRequest{Job: tt.job})
+		_, cerr := f.Conn.Fleet.Cancel(t.Context(), &apipb.CancelRequest{Job: tt.job})
 		for what, err := range map[string]error{"Watch": err, "Jobs": jerr, "Cancel": cerr} {
 			if got := overlordtest.CodeOf(err); got != tt.want {
 				t.Errorf("%s of %s = %v; want %v", what, tt.job, err, tt.want)

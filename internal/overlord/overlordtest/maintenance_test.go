@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/lifecycle/maintenance"
@@ -56,7 +54,7 @@ func asOperator(t *testing.T, name string) context.Context {
 
 func beginMaintenance(t *testing.T, s *maintenance.Service, by, machines string, lengthMs uint64) error {
 	request := &apipb.BeginMaintenanceRequest{Machines: machines, LengthMs: lengthMs, Reason: "disk"}
-	_, err := s.BeginMaintenance(asOperator(t, by), connect.NewRequest(request))
+	_, err := s.BeginMaintenance(asOperator(t, by), request)
 	return err
 }
 
@@ -84,7 +82,7 @@ func TestStatusShowsMaintenanceUntilItIsEnded(t *testing.T) {
 	if err := beginMaintenance(t, s, "alice", "web1", 3_600_000); err != nil {
 		t.Fatal(err)
 	}
-	end := connect.NewRequest(&apipb.EndMaintenanceRequest{Machines: "web1"})
+	end := &apipb.EndMaintenanceRequest{Machines: "web1"}
 	if _, err := s.EndMaintenance(asOperator(t, "bob"), end); call.CodeOf(err) != call.Denied {
 		t.Errorf("ending it without the right: %v; want denied", err)
 	}

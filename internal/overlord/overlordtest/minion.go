@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -77,11 +76,11 @@ func (m *FakeMinion) Connect(t *testing.T, f *fleettest.Fleet, name string) {
 		t.Fatal("no session")
 	}
 	f.Until("the overlord knows the session", func() bool {
-		res, err := f.Conn.Fleet.Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
+		res, err := f.Conn.Fleet.Minions(t.Context(), &apipb.MinionsRequest{Target: name})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(res.Msg.Minions) == 1 && res.Msg.Minions[0].Connected
+		return len(res.Minions) == 1 && res.Minions[0].Connected
 	})
 }
 

@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/overlordtest"
 	"dominion/internal/overlord/shared/settings"
@@ -23,11 +21,11 @@ import (
 
 func nodeCounts(s *overlordtest.Site) *apipb.NodeCounts {
 	s.T.Helper()
-	r, err := s.Conn.Fleet.Status(s.T.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	r, err := s.Conn.Fleet.Status(s.T.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	return r.Msg.Nodes
+	return r.Nodes
 }
 
 // metricsOf returns the lines of /metrics that begin with a word.
@@ -73,7 +71,7 @@ func TestNodesThatWaitAreCounted(t *testing.T) {
 	want(2, 1, 1, "dominion_nodes 2", "dominion_nodes_claimed 1", "dominion_nodes_held 1")
 
 	none := fleettest.New(t, 0)
-	if r, err := none.Conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{})); err != nil || r.Msg.Nodes != nil {
+	if r, err := none.Conn.Fleet.Status(t.Context(), &apipb.StatusRequest{}); err != nil || r.Nodes != nil {
 		t.Errorf("an overlord that does not provision counts %v, %v", r, err)
 	}
 	if got := metricsOf(t, none, "dominion_nodes"); len(got) != 0 {

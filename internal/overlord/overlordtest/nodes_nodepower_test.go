@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/overlordtest"
@@ -85,7 +83,7 @@ func TestPowerAnswersBeforeItsDeadline(t *testing.T) {
 		limit *= 2
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
-		r, err := s.Conn.NodeControl.Power(ctx, connect.NewRequest(&apipb.PowerRequest{Target: "n*", Action: "status"}))
-		return err == nil && r.Msg.Nodes[0].Error != "" && r.Msg.Nodes[1].Power == "on"
+		r, err := s.Conn.NodeControl.Power(ctx, &apipb.PowerRequest{Target: "n*", Action: "status"})
+		return err == nil && r.Nodes[0].Error != "" && r.Nodes[1].Power == "on"
 	})
 }

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/blob"
 	"dominion/call"
@@ -32,21 +30,21 @@ import (
 // has the root's key.
 func newSiteBelow(t testing.TB, root, above *overlordtest.Site, name string) *overlordtest.Site {
 	t.Helper()
-	resp, err := root.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: name, Role: "overlord"}))
+	resp, err := root.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: name, Role: "overlord"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &overlordtest.Site{Statedir: filepath.Join(t.TempDir(), name+".files")}
 	cfg := fleettest.Config()
-	cfg.Name, cfg.Parent, cfg.Pin, cfg.Token = name, above.Address, above.Pin, resp.Msg.Token
+	cfg.Name, cfg.Parent, cfg.Pin, cfg.Token = name, above.Address, above.Pin, resp.Token
 	cfg.State = filepath.Join(t.TempDir(), name)
 	cfg.MetricsListen = freeport.Address(t, "tcp")
 	cfg.Provision = settings.ProvisionConfig{Enabled: true, Statedir: s.Statedir, Listen: "127.0.0.1:0"}
 	s.Metrics = cfg.MetricsListen
 	s.Fleet = fleettest.Start(t, cfg)
 	above.Until(name+" is connected", func() bool {
-		r, err := above.Conn.Fleet.Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
-		return err == nil && len(r.Msg.Minions) == 1 && r.Msg.Minions[0].Connected
+		r, err := above.Conn.Fleet.Minions(t.Context(), &apipb.MinionsRequest{Target: name})
+		return err == nil && len(r.Minions) == 1 && r.Minions[0].Connected
 	})
 	return s
 }

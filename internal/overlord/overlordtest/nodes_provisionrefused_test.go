@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/overlordtest"
@@ -86,7 +84,7 @@ func TestProvisionRefusesEverybodyElse(t *testing.T) {
 	set := func(change *apipb.SetNodesRequest) {
 		t.Helper()
 		change.Target = "n0000"
-		if _, err := s.Conn.Nodes.SetNodes(t.Context(), connect.NewRequest(change)); err != nil {
+		if _, err := s.Conn.Nodes.SetNodes(t.Context(), change); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,7 +92,7 @@ func TestProvisionRefusesEverybodyElse(t *testing.T) {
 	ask("set to boot from its disk", "the nonce is unknown, or was withdrawn", one)
 	set(&apipb.SetNodesRequest{Boot: new("provision")})
 	ask("set to provision again", "the nonce is unknown, or was withdrawn", one)
-	if _, err := s.Conn.Nodes.DeleteNodes(t.Context(), connect.NewRequest(&apipb.DeleteNodesRequest{Target: "n0001"})); err != nil {
+	if _, err := s.Conn.Nodes.DeleteNodes(t.Context(), &apipb.DeleteNodesRequest{Target: "n0001"}); err != nil {
 		t.Fatal(err)
 	}
 	ask("deleted", "the nonce is unknown, or was withdrawn", two)
@@ -152,7 +150,7 @@ func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 	s.Put("nodescripts/ready/all/10-x", "#!/bin/sh\necho ready $NODENAME\n", 0o755)
 	s.Put("nodescripts/other/all/10-x", "#!/bin/sh\necho other\n", 0o755)
 	s.Put("vnfs/v/image", "secret", 0o644)
-	if _, err := s.Conn.Nodes.AddNode(t.Context(), connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: overlordtest.MAC1, Name: "m01"})); err != nil {
+	if _, err := s.Conn.Nodes.AddNode(t.Context(), &apipb.AddNodeRequest{Hwaddr: overlordtest.MAC1, Name: "m01"}); err != nil {
 		t.Fatal(err)
 	}
 	enrolled, foreign := s.Enrol("m01", minion.Config{}), s.Enrol("m02", minion.Config{})
@@ -201,7 +199,7 @@ func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 	y := s.Metal(overlordtest.MAC1, "", &c)
 	y.WantRefusal("a certificate that has ended", 403, y.Post("script", wire.Request{State: "ready"}))
 
-	if _, err := s.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m01", Reason: "stolen"})); err != nil {
+	if _, err := s.Conn.Admin.RevokeCert(t.Context(), &apipb.RevokeCertRequest{Name: "m01", Reason: "stolen"}); err != nil {
 		t.Fatal(err)
 	}
 	m.WantRefusal("revoked", 403, m.Post("script", wire.Request{State: "ready"}))

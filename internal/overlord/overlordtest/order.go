@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -103,7 +101,7 @@ func (g Order) SignedBy(t *testing.T, cert *tls.Certificate) (call.JobID, *apipb
 func (g Order) Start(t *testing.T, f *fleettest.Fleet) string {
 	t.Helper()
 	id, req := g.Request(t, f)
-	s, err := FleetClient(f, Operator(t, f, "alice")).Call(t.Context(), connect.NewRequest(req))
+	s, err := FleetClient(f, Operator(t, f, "alice")).Call(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,8 +4,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/minion"
@@ -23,7 +21,7 @@ func TestRestoredSubOverlordStarts(t *testing.T) {
 	mid.Down()
 	putBack := overlordtest.SaveFiles(t, mid, "store.db")
 	mid.Up()
-	if _, err := top.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "gone", Role: "overlord"})); err != nil {
+	if _, err := top.Conn.Admin.RevokeCert(t.Context(), &apipb.RevokeCertRequest{Name: "gone", Role: "overlord"}); err != nil {
 		t.Fatal(err)
 	}
 	gone.Down()
@@ -45,11 +43,11 @@ func TestRestoredSubOverlordRecovers(t *testing.T) {
 	mid := overlordtest.StartSub(t, top, "mid")
 	token := func(name string) string {
 		t.Helper()
-		resp, err := top.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: name, Role: "overlord"}))
+		resp, err := top.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: name, Role: "overlord"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return resp.Msg.Token
+		return resp.Token
 	}
 	low := fleettest.Start(t, settings.Config{
 		State: filepath.Join(t.TempDir(), "low"), Name: "low", Parent: mid.Address, Pin: top.Pin, Token: token("low"),
@@ -61,7 +59,7 @@ func TestRestoredSubOverlordRecovers(t *testing.T) {
 	putBack := overlordtest.SaveFiles(t, low, "store.db", "checkpoint")
 	low.Up()
 	low.Await(1)
-	if _, err := low.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "x"})); err != nil {
+	if _, err := low.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: "x"}); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 { // its machine sees the new checkpoint in HELLO
@@ -78,11 +76,11 @@ func TestRestoredSubOverlordRecovers(t *testing.T) {
 	mid.Until("it is connected, too", func() bool { return overlordtest.Status(t, mid).Parent.Connected })
 
 	recovers := func(token string) (*apipb.AuditRecoverResponse, error) {
-		resp, err := low.Conn.Audit.Recover(t.Context(), connect.NewRequest(&apipb.AuditRecoverRequest{Confirm: true, Token: token}))
+		resp, err := low.Conn.Audit.Recover(t.Context(), &apipb.AuditRecoverRequest{Confirm: true, Token: token})
 		if err != nil {
 			return nil, err
 		}
-		return resp.Msg, nil
+		return resp, nil
 	}
 	for _, bad := range []string{"", token("mid")} {
 		if _, err := recovers(bad); call.CodeOf(err) != call.Denied {
@@ -108,7 +106,7 @@ func TestRestoredSubOverlordRecovers(t *testing.T) {
 		low.Await(1) // its machine shows what it remembers
 	}
 	var at *apipb.AuditRecord
-	stream, err := top.Conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{Action: "recovery", Actor: "overlord/low", Limit: 1}))
+	stream, err := top.Conn.Audit.List(t.Context(), &apipb.AuditListRequest{Action: "recovery", Actor: "overlord/low", Limit: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,8 +6,6 @@ import (
 	"syscall"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/overlordtest"
@@ -21,13 +19,13 @@ import (
 func TestReloadOfTheAgentsPolicy(t *testing.T) {
 	t.Parallel()
 	top := fleettest.New(t, 0)
-	resp, err := top.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "mid", Role: "overlord"}))
+	resp, err := top.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: "mid", Role: "overlord"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	hup := make(chan os.Signal)
 	mid := fleettest.Start(t, settings.Config{
-		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: top.Address, Pin: top.Pin, Token: resp.Msg.Token, Reload: hup,
+		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: top.Address, Pin: top.Pin, Token: resp.Token, Reload: hup,
 	})
 	top.Until("mid is connected", func() bool { return overlordtest.Status(t, top).Connected == 1 })
 	file := filepath.Join(mid.State, "minion", "policy.yaml")

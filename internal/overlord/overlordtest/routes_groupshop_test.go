@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/internal/overlord/overlordtest"
@@ -34,7 +32,7 @@ func TestGroupsOfABadHop(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(f.State, "map"), []byte("mid:\n    web1: {}\n    web2: {}\nmail1: {}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Conn.Fleet.SetGroup(t.Context(), connect.NewRequest(&apipb.SetGroupRequest{Name: "web", Members: "mail1"})); err != nil {
+	if _, err := f.Conn.Fleet.SetGroup(t.Context(), &apipb.SetGroupRequest{Name: "web", Members: "mail1"}); err != nil {
 		t.Fatal(err)
 	}
 	asked := make(chan *fleetpb.Call, 1)
@@ -86,10 +84,10 @@ func TestGroupsOfABadHop(t *testing.T) {
 			if tt.says == nil {
 				limit = time.Second
 			}
-			resolve := func() (*connect.Response[apipb.ResolveResponse], error) {
+			resolve := func() (*apipb.ResolveResponse, error) {
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
 				defer cancel()
-				return f.Conn.Fleet.Resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: "@web", Delegate: true}))
+				return f.Conn.Fleet.Resolve(ctx, &apipb.ResolveRequest{Target: "@web", Delegate: true})
 			}
 			got, err := resolve()
 			for (err != nil || len(asked) == 0) && limit < wait.Patience { // a busy machine misses the margin
@@ -99,7 +97,7 @@ func TestGroupsOfABadHop(t *testing.T) {
 			if tt.says == nil {
 				wait.Promise(t, "the timeout that is enough for an answer without a silent hop", limit, time.Second)
 			}
-			if err != nil || got.Msg.Names != tt.names || got.Msg.Silent != tt.silent {
+			if err != nil || got.Names != tt.names || got.Silent != tt.silent {
 				t.Fatalf("Resolve = %v, %v; want %s, silent %q", got, err, tt.names, tt.silent)
 			}
 			if c := <-asked; c.TimeoutMs == 0 || c.TimeoutMs > uint64(min(limit, 5*time.Second).Milliseconds())-20 {

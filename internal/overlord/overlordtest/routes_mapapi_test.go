@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -29,12 +27,12 @@ import (
 // branch starts an overlord below f that signs its machines at once.
 func branch(t *testing.T, top, f *fleettest.Fleet, name string) *fleettest.Fleet {
 	t.Helper()
-	resp, err := top.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: name, Role: "overlord"}))
+	resp, err := top.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: name, Role: "overlord"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return fleettest.Start(t, settings.Config{
-		State: filepath.Join(t.TempDir(), name), Name: name, Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
+		State: filepath.Join(t.TempDir(), name), Name: name, Parent: f.Address, Pin: f.Pin, Token: resp.Token,
 		Autosign: []settings.AutosignRule{{Names: "m*"}},
 	})
 }

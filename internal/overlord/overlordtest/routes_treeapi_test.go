@@ -6,8 +6,6 @@ import (
 	"testing"
 	"unicode"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -46,11 +44,11 @@ func TestTreeBoundsBadAnswers(t *testing.T) {
 		{"noise", "", always(noisy)},
 	} {
 		says.Store(&tt.answer)
-		resp, err := f.Conn.Tree.Minions(t.Context(), connect.NewRequest(&apipb.TreeMinionsRequest{Groups: true}))
+		resp, err := f.Conn.Tree.Minions(t.Context(), &apipb.TreeMinionsRequest{Groups: true})
 		if err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
-		rows, problem := resp.Msg.Minions, resp.Msg.Summary.Overlords[0].Problem
+		rows, problem := resp.Minions, resp.Summary.Overlords[0].Problem
 		if !rows[0].Minion.Connected || (len(rows) == 3) != (tt.problem == "") ||
 			!strings.Contains(problem, tt.problem) {
 			t.Errorf("%s: %d machines, problem %q; want m01 and %q", tt.name, len(rows), problem, tt.problem)

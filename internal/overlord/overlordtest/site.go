@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/internal/testing/fleettest"
@@ -80,17 +78,17 @@ func (s *Site) Metal(hwaddr, from string, cert *tls.Certificate) *Metal {
 // Node returns one node as the API shows it.
 func (s *Site) Node(name string) *apipb.Node {
 	s.T.Helper()
-	r, err := s.Conn.Nodes.Nodes(s.T.Context(), connect.NewRequest(&apipb.NodesRequest{Target: name}))
-	if err != nil || len(r.Msg.Nodes) != 1 {
+	r, err := s.Conn.Nodes.Nodes(s.T.Context(), &apipb.NodesRequest{Target: name})
+	if err != nil || len(r.Nodes) != 1 {
 		s.T.Fatalf("node %s: %v, %v", name, r, err)
 	}
-	return r.Msg.Nodes[0]
+	return r.Nodes[0]
 }
 
 // Approve approves the nodes of a target.
 func (s *Site) Approve(target string) {
 	s.T.Helper()
-	if _, err := s.Conn.Nodes.ApproveNodes(s.T.Context(), connect.NewRequest(&apipb.ApproveNodesRequest{Target: target})); err != nil {
+	if _, err := s.Conn.Nodes.ApproveNodes(s.T.Context(), &apipb.ApproveNodesRequest{Target: target}); err != nil {
 		s.T.Fatal(err)
 	}
 }
@@ -98,7 +96,7 @@ func (s *Site) Approve(target string) {
 // Audited returns the records of an action, as "actor subject detail".
 func (s *Site) Audited(action string) []string {
 	s.T.Helper()
-	stream, err := s.Conn.Audit.List(s.T.Context(), connect.NewRequest(&apipb.AuditListRequest{Action: action}))
+	stream, err := s.Conn.Audit.List(s.T.Context(), &apipb.AuditListRequest{Action: action})
 	if err != nil {
 		s.T.Fatal(err)
 	}
@@ -154,7 +152,7 @@ func (s *Site) AskAsOldClient(from string, words ...string) fleettest.OldReply {
 // AddNode makes a node that is approved.
 func (s *Site) AddNode(r *apipb.AddNodeRequest) {
 	s.T.Helper()
-	if _, err := s.Conn.Nodes.AddNode(s.T.Context(), connect.NewRequest(r)); err != nil {
+	if _, err := s.Conn.Nodes.AddNode(s.T.Context(), r); err != nil {
 		s.T.Fatal(err)
 	}
 }
@@ -162,7 +160,7 @@ func (s *Site) AddNode(r *apipb.AddNodeRequest) {
 // Booted gives a node that is approved and boots: it has its nonce.
 func (s *Site) Booted(hwaddr, from string) *Metal {
 	s.T.Helper()
-	if _, err := s.Conn.Nodes.AddNode(s.T.Context(), connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: hwaddr})); err != nil {
+	if _, err := s.Conn.Nodes.AddNode(s.T.Context(), &apipb.AddNodeRequest{Hwaddr: hwaddr}); err != nil {
 		s.T.Fatal(err)
 	}
 	m := s.Metal(hwaddr, from, nil)

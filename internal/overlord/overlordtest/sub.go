@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/settings"
@@ -45,12 +43,12 @@ func SaveFiles(t *testing.T, f *fleettest.Fleet, names ...string) (putBack func(
 // StartSub starts an overlord below f.
 func StartSub(t *testing.T, f *fleettest.Fleet, name string) *fleettest.Fleet {
 	t.Helper()
-	resp, err := f.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: name, Role: "overlord"}))
+	resp, err := f.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: name, Role: "overlord"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return fleettest.Start(t, settings.Config{
-		State: filepath.Join(t.TempDir(), name), Name: name, Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
+		State: filepath.Join(t.TempDir(), name), Name: name, Parent: f.Address, Pin: f.Pin, Token: resp.Token,
 	})
 }
 

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -89,18 +87,18 @@ func TestOverWhileAway(t *testing.T) {
 func aboveAndBelow(t *testing.T) (f, sub *fleettest.Fleet) {
 	t.Helper()
 	f = fleettest.New(t, 0)
-	resp, err := f.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "mid", Role: "overlord"}))
+	resp, err := f.Conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: "mid", Role: "overlord"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	sub = fleettest.Start(t, settings.Config{
-		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
+		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: f.Address, Pin: f.Pin, Token: resp.Token,
 		Autosign: []settings.AutosignRule{{Names: "m*"}}, Grace: settings.Duration(time.Millisecond),
 	})
 	f.Await(1)
 	sub.Enrol("m01", minion.Config{})
 	sub.Await(1)
-	build, err := f.Conn.Maps.Build(t.Context(), connect.NewRequest(&apipb.BuildMapRequest{}))
+	build, err := f.Conn.Maps.Build(t.Context(), &apipb.BuildMapRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,9 +113,9 @@ func aboveAndBelow(t *testing.T) (f, sub *fleettest.Fleet) {
 // openJobs is how many jobs of an overlord are open; -1 while it does not answer.
 func openJobs(t *testing.T, f *fleettest.Fleet) int {
 	t.Helper()
-	resp, err := f.Conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Open: true}))
+	resp, err := f.Conn.Fleet.Jobs(t.Context(), &apipb.JobsRequest{Open: true})
 	if err != nil {
 		return -1
 	}
-	return len(resp.Msg.Jobs)
+	return len(resp.Jobs)
 }

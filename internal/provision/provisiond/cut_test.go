@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/minion"
 	"dominion/internal/testing/fleettest"
@@ -34,7 +32,7 @@ func TestCuts(t *testing.T) {
 	cfg := fleettest.Config()
 	cfg.Provision.Enabled, cfg.Provision.Statedir, cfg.Provision.Listen = true, files, "127.0.0.1:0"
 	f := fleettest.Start(t, cfg)
-	if _, err := f.Conn.Nodes.AddNode(t.Context(), connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: testMAC, Name: "m01"})); err != nil {
+	if _, err := f.Conn.Nodes.AddNode(t.Context(), &apipb.AddNodeRequest{Hwaddr: testMAC, Name: "m01"}); err != nil {
 		t.Fatal(err)
 	}
 	state := f.Enrol("m01", minion.Config{}).State

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/provision/bmc/bmctest"
@@ -44,7 +42,7 @@ func newRack(t *testing.T) *rack {
 	}
 	r := &rack{world: &world{t: t, dir: t.TempDir()}}
 	r.Fleet = fleettest.Start(t, settings.Config{Provision: settings.ProvisionConfig{Enabled: true, Statedir: files, Listen: "127.0.0.1:0"}})
-	if _, err := r.Conn.Nodes.AddNode(t.Context(), connect.NewRequest(&apipb.AddNodeRequest{Name: "n1", Hwaddr: rackMACs})); err != nil {
+	if _, err := r.Conn.Nodes.AddNode(t.Context(), &apipb.AddNodeRequest{Name: "n1", Hwaddr: rackMACs}); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -60,11 +58,11 @@ func (r *rack) start(script string) string {
 }
 
 func (r *rack) node() *apipb.Node {
-	resp, err := r.Conn.Nodes.Nodes(r.t.Context(), connect.NewRequest(&apipb.NodesRequest{}))
+	resp, err := r.Conn.Nodes.Nodes(r.t.Context(), &apipb.NodesRequest{})
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return resp.Msg.Nodes[0]
+	return resp.Nodes[0]
 }
 
 func TestThreeFailuresStopANode(t *testing.T) {
@@ -93,12 +91,12 @@ func TestHangingNodeIsCycledAndProvisionedAgain(t *testing.T) {
 func cycleHangingNode(t *testing.T, b *bmctest.BMC) {
 	r := newRack(t)
 	login := &apipb.BMCChange{Url: &b.URL, Pin: &b.Pin, User: new(bmctest.User), Password: new(bmctest.Password)}
-	if _, err := r.Conn.Nodes.SetNodes(t.Context(), connect.NewRequest(&apipb.SetNodesRequest{Target: "n1", Bmc: login})); err != nil {
+	if _, err := r.Conn.Nodes.SetNodes(t.Context(), &apipb.SetNodesRequest{Target: "n1", Bmc: login}); err != nil {
 		t.Fatal(err)
 	}
 	dead := r.hang(b)
-	resp, err := r.Conn.NodeControl.Power(t.Context(), connect.NewRequest(&apipb.PowerRequest{Target: "n1", Action: "cycle", Confirmed: 1}))
-	if err != nil || resp.Msg.Nodes[0].Power != "on" || b.Changes() != "off on" {
+	resp, err := r.Conn.NodeControl.Power(t.Context(), &apipb.PowerRequest{Target: "n1", Action: "cycle", Confirmed: 1})
+	if err != nil || resp.Nodes[0].Power != "on" || b.Changes() != "off on" {
 		t.Fatalf("Power(cycle) = %v, %v, after the changes %q", resp, err, b.Changes())
 	}
 	<-dead

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/overlord/overlordtest"
@@ -38,9 +36,9 @@ func newPolicedRig(t *testing.T, lines string) *rig {
 		})
 	}
 	overlordtest.Do(t, r.conn.Labels.SetLabels, labels)
-	status, err := r.conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	status, err := r.conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err == nil {
-		site := &fleettest.Fleet{State: r.state, Pin: status.Msg.Pin}
+		site := &fleettest.Fleet{State: r.state, Pin: status.Pin}
 		r.conn, err = client.Dial(t.Context(), overlordtest.LogIn(t, site, "ann", r.address))
 	}
 	if err != nil {

@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -54,11 +52,11 @@ func (r *rig) crowd(n int) *fleettest.Process {
 }
 
 func (r *rig) connected() int {
-	st, err := r.conn.Fleet.Status(r.t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := r.conn.Fleet.Status(r.t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		return -1
 	}
-	return int(st.Msg.Connected)
+	return int(st.Connected)
 }
 
 func (r *rig) await(n int) {

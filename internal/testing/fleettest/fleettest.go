@@ -18,8 +18,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/minion"
@@ -156,11 +154,11 @@ func (f *Fleet) Up() {
 	if f.Host != nil {
 		synctest.Wait() // A peer that waited may show a restore at once, and the overlord then starts again.
 	}
-	st, err := conn.Fleet.Status(f.T.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := conn.Fleet.Status(f.T.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		f.T.Fatal(err)
 	}
-	f.Pin = st.Msg.Pin
+	f.Pin = st.Pin
 }
 
 // Down stops the overlord gracefully.
@@ -237,11 +235,11 @@ func (m *Minion) HasEnded() bool { return len(m.done) > 0 }
 // Connected is how many minions have a session.
 func (f *Fleet) Connected() int {
 	f.T.Helper()
-	st, err := f.Conn.Fleet.Status(f.T.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := f.Conn.Fleet.Status(f.T.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		f.T.Fatal(err)
 	}
-	return int(st.Msg.Connected)
+	return int(st.Connected)
 }
 
 // Await waits until n minions have a session.

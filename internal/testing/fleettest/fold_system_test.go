@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/testing/fleettest"
@@ -35,8 +33,8 @@ func TestFleetFold(t *testing.T) {
 	const n = 1000
 	fleettest.StartCrowd(t, fleettest.Simulation{Overlord: address, State: state, Prefix: "s", Count: n, Outputs: true})
 	wait.Until(t, "1,000 machines are connected", func() bool {
-		st, err := conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
-		return err == nil && st.Msg.Connected == n
+		st, err := conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
+		return err == nil && st.Connected == n
 	})
 	const rest = `s[0001-0099,0101-0199,0201-0299,0301-0399,0401-0499,0501-0599,0601-0699,0701-0799,0801-0899,0901-0999] (990): Linux 6.12.48 x86_64
 s[0100,0200,0300,0400,0500,0600,0700,0800,0900,1000] (10): Linux 6.1.0 x86_64

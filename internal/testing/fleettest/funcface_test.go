@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/audit"
@@ -108,7 +106,7 @@ func (m *funcMachine) python(program, want string) {
 // audited returns the overlord's records of calls on the machine.
 func (m *funcMachine) audited(ctx context.Context) []*auditpb.Record {
 	m.t.Helper()
-	stream, err := m.f.Conn.Audit.List(ctx, connect.NewRequest(&apipb.AuditListRequest{Actor: "minion/m01"}))
+	stream, err := m.f.Conn.Audit.List(ctx, &apipb.AuditListRequest{Actor: "minion/m01"})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -215,7 +213,7 @@ except Exception as e: print("refused")
 				all := m.audited(t.Context())
 				return len(all) > 1 && strings.HasPrefix(all[len(all)-1].Detail, "minion/m02 called test.ping: ok, at ")
 			})
-			if _, err := m.f.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m02", Reason: "stolen"})); err != nil {
+			if _, err := m.f.Conn.Admin.RevokeCert(t.Context(), &apipb.RevokeCertRequest{Name: "m02", Reason: "stolen"}); err != nil {
 				t.Fatal(err)
 			}
 			fmt.Fprintln(in)

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/testing/fleettest"
@@ -51,18 +49,18 @@ func newGrove(t *testing.T, binary string, seed uint64, faults []string, machine
 	s := &site{t: t, binary: binary, dir: t.TempDir(), seed: seed, faults: faults, agents: make(map[string]*agent)}
 	g := &grove{site: s}
 	g.top = g.hop("top", nil)
-	st, err := g.top.conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := g.top.conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	byName := map[string]*hop{"top": g.top}
 	for _, x := range []struct{ name, parent string }{{"dc1", "top"}, {"dc2", "top"}, {"dc3", "top"}, {"rack1", "dc1"}} {
-		byName[x.name] = g.hop(x.name, byName[x.parent], "--pin", st.Msg.Pin)
+		byName[x.name] = g.hop(x.name, byName[x.parent], "--pin", st.Pin)
 		g.hops = append(g.hops, byName[x.name])
 	}
 	for _, words := range slices.Sorted(mapKeys(machines)) {
 		for range machines[words] {
-			g.leaf(byName, words, st.Msg.Pin)
+			g.leaf(byName, words, st.Pin)
 		}
 	}
 	for _, l := range g.leaves {
@@ -86,11 +84,11 @@ func (g *grove) hop(name string, parent *hop, args ...string) *hop {
 	env := ""
 	if parent != nil {
 		args = append(args, "--parent", parent.door.Address())
-		resp, err := g.top.conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: name, Role: string(pki.Overlord)}))
+		resp, err := g.top.conn.Admin.CreateToken(t.Context(), &apipb.CreateTokenRequest{Name: name, Role: string(pki.Overlord)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		env = "DOMINION_TOKEN=" + resp.Msg.Token
+		env = "DOMINION_TOKEN=" + resp.Token
 	}
 	h.agent = g.agent(name, uint64(1000+len(g.hops)), args...)
 	h.env = append(h.env, env)
@@ -133,8 +131,8 @@ func (g *grove) leaf(byName map[string]*hop, words, pin string) {
 func (h *hop) holds(t *testing.T, name string) {
 	t.Helper()
 	wait.Until(t, h.name+" has a session with "+name, func() bool {
-		resp, err := h.conn.Fleet.Minions(t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
-		return err == nil && len(resp.Msg.Minions) == 1 && resp.Msg.Minions[0].Connected
+		resp, err := h.conn.Fleet.Minions(t.Context(), &apipb.MinionsRequest{Target: name})
+		return err == nil && len(resp.Minions) == 1 && resp.Minions[0].Connected
 	})
 }
 

@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/testing/fleettest/wait"
@@ -116,12 +114,12 @@ func (g *grove) settle(t *testing.T) {
 func (g *grove) left(t *testing.T) string {
 	var out []string
 	for _, h := range g.overlords() {
-		resp, err := h.conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Open: true}))
+		resp, err := h.conn.Fleet.Jobs(t.Context(), &apipb.JobsRequest{Open: true})
 		if err != nil {
 			out = append(out, fmt.Sprintf("%s: %v", h.name, err))
 			continue
 		}
-		for _, j := range resp.Msg.Jobs {
+		for _, j := range resp.Jobs {
 			out = append(out, fmt.Sprintf("%s: job %s is open, cancelled %v, for %s, waiting for %s", h.name, j.Job, j.CancelledMs > 0, j.Names, j.Waiting))
 		}
 	}
@@ -141,12 +139,12 @@ func (g *grove) left(t *testing.T) string {
 // accounts holds every job of an overlord against its results.
 func (g *grove) accounts(t *testing.T, h *hop) {
 	t.Helper()
-	resp, err := h.conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Limit: 1000}))
+	resp, err := h.conn.Fleet.Jobs(t.Context(), &apipb.JobsRequest{Limit: 1000})
 	if err != nil {
 		t.Error(err)
 		return
 	}
-	for _, j := range resp.Msg.Jobs {
+	for _, j := range resp.Jobs {
 		j, results, err := h.job(t.Context(), j.Job)
 		if err != nil {
 			t.Errorf("%s: %v", h.name, err)

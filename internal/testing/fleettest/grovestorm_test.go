@@ -17,8 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -211,7 +209,7 @@ func (p *passage) cancel(ctx context.Context, after time.Duration) {
 		case <-ctx.Done():
 			return
 		}
-		_, err := p.g.top.conn.Fleet.Cancel(ctx, connect.NewRequest(&apipb.CancelRequest{Job: p.id.String()}))
+		_, err := p.g.top.conn.Fleet.Cancel(ctx, &apipb.CancelRequest{Job: p.id.String()})
 		if err == nil {
 			return
 		}
@@ -251,11 +249,11 @@ func (p *passage) read(ctx context.Context) error {
 
 // job returns what an overlord has stored of a job.
 func (h *hop) job(ctx context.Context, id string) (*apipb.Job, []call.Result, error) {
-	resp, err := h.conn.Fleet.Jobs(ctx, connect.NewRequest(&apipb.JobsRequest{Job: id}))
+	resp, err := h.conn.Fleet.Jobs(ctx, &apipb.JobsRequest{Job: id})
 	if err != nil {
 		return nil, nil, err
 	}
-	stream, err := h.conn.Fleet.Watch(ctx, connect.NewRequest(&apipb.WatchRequest{Job: id, Now: true}))
+	stream, err := h.conn.Fleet.Watch(ctx, &apipb.WatchRequest{Job: id, Now: true})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -272,7 +270,7 @@ func (h *hop) job(ctx context.Context, id string) (*apipb.Job, []call.Result, er
 			}
 		}
 	}
-	return resp.Msg.Jobs[0], out, stream.Err()
+	return resp.Jobs[0], out, stream.Err()
 }
 
 func (p *passage) lines(name string) (began, ended int, first time.Time) {

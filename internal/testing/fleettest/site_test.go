@@ -16,8 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/testing/fleettest"
@@ -82,14 +80,14 @@ func newSite(t *testing.T, binary string, n int, seed uint64, flags []string, fa
 	}
 	t.Cleanup(func() { conn.Close() })
 	s.conn = conn
-	st, err := conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.proxy = fleettest.NewProxy(t, listen, seed)
 	for i := range n {
 		name := fmt.Sprintf("m%03d", i+1)
-		a := s.agent(name, uint64(i+1), "minion", "--state", filepath.Join(s.dir, name), "--name", name, "--config", empty, "--pin", st.Msg.Pin, "--overlord", s.proxy.Address())
+		a := s.agent(name, uint64(i+1), "minion", "--state", filepath.Join(s.dir, name), "--name", name, "--config", empty, "--pin", st.Pin, "--overlord", s.proxy.Address())
 		s.names, s.agents[name] = append(s.names, name), a
 		a.up()
 	}
@@ -260,8 +258,8 @@ func (s *site) await(n int) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		st, err := s.conn.Fleet.Status(s.t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
-		if err == nil && st.Msg.Connected == uint64(n) {
+		st, err := s.conn.Fleet.Status(s.t.Context(), &apipb.StatusRequest{})
+		if err == nil && st.Connected == uint64(n) {
 			return
 		}
 		select {

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
@@ -153,7 +151,7 @@ func (r *round) run(ctx context.Context, script string) []error {
 
 // awaited says what the overlord knows of the job that does not end.
 func (r *round) awaited() string {
-	resp, err := r.s.conn.Fleet.Jobs(r.s.t.Context(), connect.NewRequest(&apipb.JobsRequest{Job: r.job.String()}))
+	resp, err := r.s.conn.Fleet.Jobs(r.s.t.Context(), &apipb.JobsRequest{Job: r.job.String()})
 	return fmt.Sprintf("the overlord says %v, %v", resp, err)
 }
 
@@ -222,9 +220,9 @@ func (r *round) closed(ctx context.Context) (*apipb.Job, error) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		resp, err := r.s.conn.Fleet.Jobs(ctx, connect.NewRequest(&apipb.JobsRequest{Job: r.job.String()}))
-		if err == nil && len(resp.Msg.Jobs) == 1 && resp.Msg.Jobs[0].ClosedMs > 0 {
-			return resp.Msg.Jobs[0], nil
+		resp, err := r.s.conn.Fleet.Jobs(ctx, &apipb.JobsRequest{Job: r.job.String()})
+		if err == nil && len(resp.Jobs) == 1 && resp.Jobs[0].ClosedMs > 0 {
+			return resp.Jobs[0], nil
 		}
 		select {
 		case <-tick.C:
@@ -236,7 +234,7 @@ func (r *round) closed(ctx context.Context) (*apipb.Job, error) {
 
 // readStored reads every stored result of the job.
 func (r *round) readStored(ctx context.Context) error {
-	stream, err := r.s.conn.Fleet.Watch(ctx, connect.NewRequest(&apipb.WatchRequest{Job: r.job.String(), Now: true}))
+	stream, err := r.s.conn.Fleet.Watch(ctx, &apipb.WatchRequest{Job: r.job.String(), Now: true})
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apipb"
@@ -167,11 +166,11 @@ func (tr *Tree) grow(ctx context.Context) error {
 	if err := tr.Top.start(ctx); err != nil {
 		return err
 	}
-	st, err := tr.Top.Conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := tr.Top.Conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
 		return err
 	}
-	tr.Pin = st.Msg.Pin
+	tr.Pin = st.Pin
 	g, ctx := errgroup.WithContext(ctx)
 	for _, n := range tr.Top.Below {
 		g.Go(func() error { return n.grow(ctx) })
@@ -181,11 +180,11 @@ func (tr *Tree) grow(ctx context.Context) error {
 
 func (n *TreeNode) grow(ctx context.Context) error {
 	if !n.Machine {
-		resp, err := n.tree.Top.Conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: n.Name, Role: string(pki.Overlord)}))
+		resp, err := n.tree.Top.Conn.Admin.CreateToken(ctx, &apipb.CreateTokenRequest{Name: n.Name, Role: string(pki.Overlord)})
 		if err != nil {
 			return fmt.Errorf("token for %s: %w", n.Name, err)
 		}
-		n.token = resp.Msg.Token
+		n.token = resp.Token
 	}
 	if err := n.start(ctx); err != nil {
 		return err

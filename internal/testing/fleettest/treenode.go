@@ -13,8 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
@@ -90,11 +88,11 @@ func (n *TreeNode) joined(ctx context.Context, parent *TreeNode) error {
 
 // holds reports whether an overlord has a session with a machine; false if the overlord does not answer.
 func (n *TreeNode) holds(ctx context.Context, name string) (bool, error) {
-	resp, err := n.Conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{Target: name}))
+	resp, err := n.Conn.Fleet.Minions(ctx, &apipb.MinionsRequest{Target: name})
 	if err != nil {
 		return false, nil //nolint:nilerr // it is asked again
 	}
-	return len(resp.Msg.Minions) == 1 && resp.Msg.Minions[0].Connected, nil
+	return len(resp.Minions) == 1 && resp.Minions[0].Connected, nil
 }
 
 // until polls a condition. It fails if the process exits first.
@@ -306,12 +304,12 @@ func (n *TreeNode) AwaitSessions(count int) {
 	ctx, cancel := n.tree.limit()
 	defer cancel()
 	err := n.until(ctx, fmt.Sprintf("holds %d machines", count), func() (bool, error) {
-		st, err := n.Conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+		st, err := n.Conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 		// The status looks at every machine, so asking a large fleet 50 times a second would slow its return.
 		if err == nil {
-			time.Sleep(time.Duration(count-int(st.Msg.Connected)) * 100 * time.Microsecond)
+			time.Sleep(time.Duration(count-int(st.Connected)) * 100 * time.Microsecond)
 		}
-		return err == nil && st.Msg.Connected == uint64(count), nil
+		return err == nil && st.Connected == uint64(count), nil
 	})
 	if err != nil {
 		n.tree.T.Fatal(err)
@@ -321,11 +319,11 @@ func (n *TreeNode) AwaitSessions(count int) {
 // Connected returns the sorted names of the machines that have a session with this overlord.
 func (n *TreeNode) Connected() (names []string) {
 	n.tree.T.Helper()
-	resp, err := n.Conn.Fleet.Minions(n.tree.T.Context(), connect.NewRequest(&apipb.MinionsRequest{}))
+	resp, err := n.Conn.Fleet.Minions(n.tree.T.Context(), &apipb.MinionsRequest{})
 	if err != nil {
 		n.tree.T.Fatal(err)
 	}
-	for _, m := range resp.Msg.Minions {
+	for _, m := range resp.Minions {
 		if m.Connected {
 			names = append(names, m.Name)
 		}
@@ -336,7 +334,7 @@ func (n *TreeNode) Connected() (names []string) {
 // Audit returns an overlord's audit records about a subject, such as a job id; all if it is empty.
 func (n *TreeNode) Audit(subject string) (list []*audit.Record) {
 	n.tree.T.Helper()
-	stream, err := n.Conn.Audit.List(n.tree.T.Context(), connect.NewRequest(&apipb.AuditListRequest{Subject: subject}))
+	stream, err := n.Conn.Audit.List(n.tree.T.Context(), &apipb.AuditListRequest{Subject: subject})
 	if err != nil {
 		n.tree.T.Fatal(err)
 	}

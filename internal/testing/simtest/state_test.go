@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/minion/rules"
 	"dominion/internal/trust/pki"
@@ -19,24 +17,24 @@ import (
 
 func (s *site) status() *apipb.StatusResponse {
 	s.t.Helper()
-	st, err := s.Conn.Fleet.Status(s.t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := s.Conn.Fleet.Status(s.t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return st.Msg
+	return st
 }
 
 // machine returns what the overlord knows of a minion; nil: nothing.
 func (s *site) machine(name string) *apipb.Minion {
 	s.t.Helper()
-	resp, err := s.Conn.Fleet.Minions(s.t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
+	resp, err := s.Conn.Fleet.Minions(s.t.Context(), &apipb.MinionsRequest{Target: name})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if len(resp.Msg.Minions) == 0 {
+	if len(resp.Minions) == 0 {
 		return nil
 	}
-	return resp.Msg.Minions[0]
+	return resp.Minions[0]
 }
 
 // noticesOf returns the texts of the overlord's notices about a subject.

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest/budget"
@@ -70,7 +68,7 @@ func TestBenchGroups(t *testing.T) {
 			before := cpu(t, s.overlord)
 			for i := range changes {
 				change := &apipb.SetGroupRequest{Name: "g1", Members: fmt.Sprint("web", i)}
-				_, err := s.conn.Fleet.SetGroup(t.Context(), connect.NewRequest(change))
+				_, err := s.conn.Fleet.SetGroup(t.Context(), change)
 				noError(t, err)
 			}
 			return (cpu(t, s.overlord) - before) / changes

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/confd"
 	"dominion/internal/testing/fleettest/program"
@@ -100,11 +98,11 @@ func (q *quorum) join(name string) {
 
 func (q *quorum) show() *apipb.ClusterShowResponse {
 	q.t.Helper()
-	resp, err := q.conn.Cluster.Show(q.t.Context(), connect.NewRequest(&apipb.ClusterShowRequest{}))
+	resp, err := q.conn.Cluster.Show(q.t.Context(), &apipb.ClusterShowRequest{})
 	if err != nil {
 		q.t.Fatal(err)
 	}
-	return resp.Msg
+	return resp
 }
 
 // serving waits until the overlord shows those candidates as current.

@@ -179,15 +179,15 @@ func (v *visitor) enrol(ctx context.Context, r *apipb.EnrolRequest) ([][]byte, e
 	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	service := apipbconnect.NewEnrolServiceClient(&http.Client{Transport: transport}, "https://"+v.pool.address)
 	for {
-		resp, err := service.Request(ctx, connect.NewRequest(r))
+		resp, err := service.Request(ctx, r)
 		switch {
 		case connect.CodeOf(err) == connect.CodeResourceExhausted, connect.CodeOf(err) == connect.CodeUnavailable:
 		case err != nil:
 			return nil, err
-		case resp.Msg.State != apipb.EnrolResponse_GRANTED:
-			return nil, errors.New(resp.Msg.Detail)
+		case resp.State != apipb.EnrolResponse_GRANTED:
+			return nil, errors.New(resp.Detail)
 		default:
-			return resp.Msg.Chain, nil
+			return resp.Chain, nil
 		}
 		if err := await.Sleep(ctx, time.Second/10); err != nil {
 			return nil, err

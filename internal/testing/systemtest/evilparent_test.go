@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -258,9 +257,9 @@ func testEvilParent(t *testing.T, binary string) {
 	// Its own operators are served meanwhile, and what they order the parent can neither
 	// withdraw nor watch, even with the order in its hands.
 	own := top.ordered("test.sleep", `{"seconds":4}`, "mid-1", time.Now(), now.Add(time.Hour))
-	job, err := mid.conn.Fleet.Call(t.Context(), connect.NewRequest(&apipb.CallRequest{
+	job, err := mid.conn.Fleet.Call(t.Context(), &apipb.CallRequest{
 		Order: own.Order, Signature: own.Signature, OperatorCert: own.OperatorCert, Salt: own.Salt, Args: own.Args, Names: own.Names, TimeoutMs: 20_000,
-	}))
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,8 +21,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/night"
@@ -233,7 +231,7 @@ func TestFleetFilesFromAbove(t *testing.T) {
 	if list, err := filepath.Glob(filepath.Join(dc.State, "blobs", fmt.Sprintf("%x*", sum))); err != nil || len(list) > 0 {
 		t.Errorf("it keeps %v, %v", list, err)
 	}
-	if _, err := dc.Conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{})); err != nil {
+	if _, err := dc.Conn.Fleet.Status(t.Context(), &apipb.StatusRequest{}); err != nil {
 		t.Error(err)
 	}
 }

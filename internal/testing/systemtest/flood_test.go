@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -54,7 +52,7 @@ func pingAll(ctx context.Context, conn *client.Conn) error {
 }
 
 func askForToken(ctx context.Context, conn *client.Conn, name string) error {
-	_, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: name}))
+	_, err := conn.Admin.CreateToken(ctx, &apipb.CreateTokenRequest{Name: name})
 	return err
 }
 

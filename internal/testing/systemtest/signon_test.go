@@ -21,7 +21,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/chromedp/chromedp"
 
 	"dominion/api/apipb"
@@ -219,7 +218,7 @@ func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {
 	defer conn.Close()
 	key, _ := pki.NewKey()
 	csr, _ := pki.NewRequest(pki.Identity{Role: pki.Operator, Name: "sso.ann"}, key)
-	_, err = conn.Admin.RenewOperator(t.Context(), connect.NewRequest(&apipb.RenewOperatorRequest{Csr: csr}))
+	_, err = conn.Admin.RenewOperator(t.Context(), &apipb.RenewOperatorRequest{Csr: csr})
 	if !strings.Contains(fmt.Sprint(err), "cannot be renewed") {
 		t.Errorf("a renewal gives %v", err)
 	}

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/testing/fleettest/freeport"
@@ -138,24 +136,24 @@ func (s *site) answers() {
 
 func (s *site) status() *apipb.StatusResponse {
 	s.t.Helper()
-	st, err := s.conn.Fleet.Status(s.t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	st, err := s.conn.Fleet.Status(s.t.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return st.Msg
+	return st
 }
 
 // machine returns what the overlord knows of a minion; nil: nothing.
 func (s *site) machine(name string) *apipb.Minion {
 	s.t.Helper()
-	resp, err := s.conn.Fleet.Minions(s.t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
+	resp, err := s.conn.Fleet.Minions(s.t.Context(), &apipb.MinionsRequest{Target: name})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if len(resp.Msg.Minions) == 0 {
+	if len(resp.Minions) == 0 {
 		return nil
 	}
-	return resp.Msg.Minions[0]
+	return resp.Minions[0]
 }
 
 // await waits until exactly n minions are connected.

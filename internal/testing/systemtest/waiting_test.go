@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/sys/await"
@@ -537,7 +535,7 @@ func (s *site) resultsOf(job string) map[string]row {
 	c := s.root.start("job", "watch", job, "-o", "json")
 	s.until("job "+job+" is closed", func() bool {
 		// It fails unless a stage waits.
-		s.conn.Fleet.Steer(s.t.Context(), connect.NewRequest(&apipb.SteerRequest{Job: job}))
+		s.conn.Fleet.Steer(s.t.Context(), &apipb.SteerRequest{Job: job})
 		return await.Closed(c.done)
 	})
 	var a account

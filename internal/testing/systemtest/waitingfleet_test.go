@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/testing/fleettest"
@@ -214,12 +212,12 @@ func (s *site) keepsTimed(machine, job string) bool {
 // openJobs returns the open jobs of an operator.
 func (s *site) openJobs(operator string) []*apipb.Job {
 	s.t.Helper()
-	resp, err := s.conn.Fleet.Jobs(s.t.Context(), connect.NewRequest(&apipb.JobsRequest{
+	resp, err := s.conn.Fleet.Jobs(s.t.Context(), &apipb.JobsRequest{
 		Open:     true,
 		Operator: operator,
-	}))
+	})
 	noError(s.t, err)
-	return resp.Msg.Jobs
+	return resp.Jobs
 }
 
 // noticesOf returns the texts of the overlord's notices about a subject.

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest/night"
@@ -260,11 +258,11 @@ func (y *lasting) renewed() {
 	}
 	for _, s := range overlords {
 		s.until("the certificates of machines are renewed", func() bool {
-			resp, err := s.conn.Fleet.Minions(y.t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: "*"}))
+			resp, err := s.conn.Fleet.Minions(y.t.Context(), &apipb.MinionsRequest{Target: "*"})
 			if err != nil {
 				y.t.Fatal(err)
 			}
-			return !slices.ContainsFunc(resp.Msg.Minions, func(m *apipb.Minion) bool {
+			return !slices.ContainsFunc(resp.Minions, func(m *apipb.Minion) bool {
 				return m.Connected && time.UnixMilli(m.CertExpiresMs).Sub(y.clock.Now()) < 10*day
 			})
 		})

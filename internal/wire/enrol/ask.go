@@ -137,7 +137,11 @@ func newAsker(o Options) (*asker, *http.Client, error) {
 	return a, hc, nil
 }
 
-type enrolResponse = connect.Response[apipb.EnrolResponse]
+// An enrolResponse is an overlord's answer, with the kind of a rejection from its header.
+type enrolResponse struct {
+	*apipb.EnrolResponse
+	kind errkind.Kind
+}
 
 type asker struct {
 	Options
@@ -152,13 +156,13 @@ func (a *asker) run(ctx context.Context) (*Granted, error) {
 	failures := 0
 	for {
 		resp, err := a.once(ctx)
-		if err == nil && resp.Msg.State != apipb.EnrolResponse_PENDING {
-			hasList := resp.Msg.State == apipb.EnrolResponse_REJECTED && len(resp.Msg.Revocations) > 0
+		if err == nil && resp.State != apipb.EnrolResponse_PENDING {
+			hasList := resp.State == apipb.EnrolResponse_REJECTED && len(resp.Revocations) > 0
 			if hasList && a.OnRejected != nil {
-				a.OnRejected(resp.Msg.Revocations)
+				a.OnRejected(resp.Revocations)
 			}
-			granted, err := a.finish(resp.Msg)
-			return granted, errkind.Mark(err, errkind.Kind(resp.Header().Get(errkind.Header)))
+			granted, err := a.finish(resp.EnrolResponse)
+			return granted, errkind.Mark(err, resp.kind)
 		}
 		p := Progress{Err: err, Fingerprint: a.fingerprint, Retry: DefaultRetry}
 		if err != nil {
@@ -168,8 +172,8 @@ func (a *asker) run(ctx context.Context) (*Granted, error) {
 			}
 		} else {
 			failures = 0
-			p.Detail = truncate.Marked(resp.Msg.Detail, maxDetail)
-			p.Retry, p.Revocations = retry(resp.Msg.RetryAfterMs), resp.Msg.Revocations
+			p.Detail = truncate.Marked(resp.Detail, maxDetail)
+			p.Retry, p.Revocations = retry(resp.RetryAfterMs), resp.Revocations
 		}
 		if a.Progress != nil {
 			a.Progress(p)
@@ -197,17 +201,17 @@ func (a *asker) once(ctx context.Context) (resp *enrolResponse, err error) {
 func (a *asker) ask(ctx context.Context, host apipbconnect.EnrolServiceClient) (*enrolResponse, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no answer within %s", askTime))
 	defer cancel()
-	req := connect.NewRequest(a.request)
+	ctx, info := connect.NewClientContext(ctx)
 	if a.OnEphemeral != nil {
-		req.Header().Set(headerEphemeral, TokenID(a.Token))
+		info.RequestHeader().Set(headerEphemeral, TokenID(a.Token))
 	}
-	resp, err := host.Request(ctx, req)
+	resp, err := host.Request(ctx, a.request)
 
 	var header http.Header
 	if refusal, ok := errors.AsType[*connect.Error](err); ok {
 		header = refusal.Meta()
 	} else if err == nil {
-		header = resp.Header()
+		header = info.ResponseHeader()
 	}
 	if a.OnEphemeral != nil && header.Get(headerEphemeral) != "" {
 		a.OnEphemeral()
@@ -215,7 +219,7 @@ func (a *asker) ask(ctx context.Context, host apipbconnect.EnrolServiceClient) (
 	if err != nil {
 		return nil, fromPeer(ctx, err)
 	}
-	return resp, nil
+	return &enrolResponse{EnrolResponse: resp, kind: errkind.Kind(header.Get(errkind.Header))}, nil
 }
 
 // retry clamps the delay that the overlord asks for.

@@ -255,12 +255,12 @@ func TestAskRefusesServers(t *testing.T) {
 // liar answers as it likes.
 type liar func() (*apipb.EnrolResponse, error)
 
-func (l liar) Request(context.Context, *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error) {
+func (l liar) Request(context.Context, *apipb.EnrolRequest) (*apipb.EnrolResponse, error) {
 	r, err := l()
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(r), nil
+	return r, nil
 }
 
 // Even a real overlord's answer is checked.
@@ -415,14 +415,14 @@ func TestHandler(t *testing.T) {
 	addr := serve(t, w.serverCert(), w.api())
 	hc := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	client := apipbconnect.NewEnrolServiceClient(hc, "https://"+addr)
-	_, err := client.Request(t.Context(), connect.NewRequest(&apipb.EnrolRequest{Csr: make([]byte, 1<<20)}))
+	_, err := client.Request(t.Context(), &apipb.EnrolRequest{Csr: make([]byte, 1<<20)})
 	if connect.CodeOf(err) != connect.CodeResourceExhausted {
 		t.Errorf("a megabyte = %v; want it refused", err)
 	}
 	w.store.fail = errors.New("secret detail")
-	_, err = client.Request(t.Context(), connect.NewRequest(&apipb.EnrolRequest{
+	_, err = client.Request(t.Context(), &apipb.EnrolRequest{
 		Csr: csr(t, "minion/web1", newKey(t)), Role: "minion", Token: strings.Repeat("0", 64),
-	}))
+	})
 	if connect.CodeOf(err) != connect.CodeInternal || strings.Contains(err.Error(), "secret") {
 		t.Errorf("a fault of the store = %v", err)
 	}

@@ -39,16 +39,16 @@ func AskBySignOn(ctx context.Context, o Options, life time.Duration, source Toke
 	if err != nil {
 		return nil, err
 	}
-	resp, err := host.SignOn(ctx, connect.NewRequest(&apipb.SignOnRequest{
+	resp, err := host.SignOn(ctx, &apipb.SignOnRequest{
 		Csr: a.request.Csr, Token: token, AccessToken: accessToken, LifeMs: uint64(life.Milliseconds()),
-	}))
+	})
 	if err != nil {
 		return nil, fromPeer(ctx, err)
 	}
-	if v, err := a.trust.VerifyRaw(resp.Msg.Chain, time.Time{}); err == nil && pki.IsSignOn(v.Leaf) {
+	if v, err := a.trust.VerifyRaw(resp.Chain, time.Time{}); err == nil && pki.IsSignOn(v.Leaf) {
 		a.Identity.Name = v.Identity.Name
 	}
-	return a.finish(resp.Msg)
+	return a.finish(resp)
 }
 
 // findProvider returns the first host that can grant a login.
@@ -58,9 +58,9 @@ func findProvider(
 	for address := range strings.SplitSeq(addresses, ",") {
 		host := apipbconnect.NewSignOnServiceClient(hc, hosturl.HTTPS(address),
 			connect.WithReadMaxBytes(maxResponse), connect.WithInterceptors(new(answer.Checker)))
-		resp, err := host.Provider(ctx, connect.NewRequest(&apipb.ProviderRequest{}))
+		resp, err := host.Provider(ctx, &apipb.ProviderRequest{})
 		if err == nil {
-			return host, resp.Msg, nil
+			return host, resp, nil
 		}
 		if err = fromPeer(ctx, err); strings.HasPrefix(call.DetailOf(err), errtext.NeedsCertificate) {
 			err = errors.New("the overlord's program is too old for single sign-on; upgrade it first")

@@ -68,19 +68,20 @@ type service struct {
 }
 
 // Request implements apipbconnect.EnrolServiceHandler.
-func (s *service) Request(ctx context.Context, req *connect.Request[apipb.EnrolRequest]) (*connect.Response[apipb.EnrolResponse], error) {
+func (s *service) Request(ctx context.Context, req *apipb.EnrolRequest) (*apipb.EnrolResponse, error) {
 	select {
 	case s.deciding <- struct{}{}:
 		defer func() { <-s.deciding }()
 	default:
 		return nil, call.Errorf(call.Busy, "too many requests at the moment")
 	}
-	var source netip.Addr // invalid when the caller came by a socket without addresses
-	if ap, err := netip.ParseAddrPort(req.Peer().Addr); err == nil {
+	info, _ := connect.CallInfoForHandlerContext(ctx) // Only the HTTP handler calls this method.
+	var source netip.Addr                             // invalid when the caller came by a socket without addresses
+	if ap, err := netip.ParseAddrPort(info.Peer().Addr); err == nil {
 		source = ap.Addr().Unmap().WithZone("")
 	}
-	ask := Request{CSR: req.Msg.Csr, Role: req.Msg.Role, Token: req.Msg.Token, Source: source}
-	if o := req.Msg.Overlord; o != nil {
+	ask := Request{CSR: req.Csr, Role: req.Role, Token: req.Token, Source: source}
+	if o := req.Overlord; o != nil {
 		ask.Overlord = &pki.OverlordRequest{IssuingCSR: o.IssuingCsr, LogKey: o.LogKey, LogID: o.LogId, Signature: o.Signature}
 	}
 	d, err := s.r.Request(ctx, ask)
@@ -90,12 +91,12 @@ func (s *service) Request(ctx context.Context, req *connect.Request[apipb.EnrolR
 	states := map[State]apipb.EnrolResponse_State{
 		StateWaiting: apipb.EnrolResponse_PENDING, StateGranted: apipb.EnrolResponse_GRANTED, StateRejected: apipb.EnrolResponse_REJECTED,
 	}
-	resp := connect.NewResponse(&apipb.EnrolResponse{
+	resp := &apipb.EnrolResponse{
 		State: states[d.State], Chain: d.Chain, Detail: d.Detail, RetryAfterMs: uint64(d.Retry.Milliseconds()),
 		Revocations: d.Revocations, Fingerprint: d.Fingerprint, Issuing: d.Issuing, LogKey: d.LogKey, RootHost: d.RootHost,
-	})
+	}
 	if d.kind != "" {
-		resp.Header().Set(errkind.Header, string(d.kind))
+		info.ResponseHeader().Set(errkind.Header, string(d.kind))
 	}
 	return resp, nil
 }

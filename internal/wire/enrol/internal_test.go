@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 )
@@ -26,7 +24,7 @@ func TestRetry(t *testing.T) {
 func TestHandlerBound(t *testing.T) {
 	s := &service{deciding: make(chan struct{}, 1)}
 	s.deciding <- struct{}{}
-	_, err := s.Request(t.Context(), connect.NewRequest(&apipb.EnrolRequest{}))
+	_, err := s.Request(t.Context(), &apipb.EnrolRequest{})
 	if call.CodeOf(err) != call.Busy {
 		t.Errorf("Request = %v; want busy", err)
 	}

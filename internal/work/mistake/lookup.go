@@ -4,15 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/target"
 )
 
 // A resolver finds the machines of a target. The fields Fleet and Tree of client.Conn are the real ones.
 type resolver interface {
-	Resolve(context.Context, *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error)
+	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 }
 
 // AskFleet returns the lookups among an overlord's own machines, and in a map. An empty mapText means its own map.
@@ -28,14 +26,14 @@ func AskTree(fleet, tree resolver) []Lookup {
 func ask(r resolver, delegate bool, mapText []byte) Lookup {
 	return func(ctx context.Context, expr string) (target.Result, error) {
 		req := &apipb.ResolveRequest{Target: expr, Delegate: delegate, Map: mapText}
-		resp, err := r.Resolve(ctx, connect.NewRequest(req))
+		resp, err := r.Resolve(ctx, req)
 		if err != nil {
 			return target.Result{}, err
 		}
 
-		names, badNames := target.Unfold(resp.Msg.GetNames())
-		shared, badShared := target.Unfold(resp.Msg.GetConflicts())
-		unknown, badUnknown := target.Unfold(resp.Msg.GetUnknown())
+		names, badNames := target.Unfold(resp.GetNames())
+		shared, badShared := target.Unfold(resp.GetConflicts())
+		unknown, badUnknown := target.Unfold(resp.GetUnknown())
 		found := target.Result{Names: append(names, shared...), Unknown: unknown}
 		return found, errors.Join(badNames, badShared, badUnknown)
 	}

@@ -12,8 +12,6 @@ import (
 	"slices"
 	"sync"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 )
@@ -95,7 +93,7 @@ func (c *Collector) List() []string {
 
 // An overlord tells its settings. The field Fleet of client.Conn is the real one.
 type overlord interface {
-	Status(context.Context, *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error)
+	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
 }
 
 // Refuse returns an error with the code Invalid if a change must not go ahead. It asks the overlord only after a
@@ -114,11 +112,11 @@ func Refuse(ctx context.Context, o overlord) error {
 			c.HowToForce)
 	}
 
-	status, err := o.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
+	status, err := o.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return fmt.Errorf("ask for strict_orders: %w", err)
 	}
-	if !status.Msg.GetStrictOrders() {
+	if !status.GetStrictOrders() {
 		return nil
 	}
 

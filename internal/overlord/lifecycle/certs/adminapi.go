@@ -24,10 +24,10 @@ import (
 )
 
 // Certs implements AdminServiceHandler.
-func (cm *Manager) Certs(ctx context.Context, r *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error) {
+func (cm *Manager) Certs(ctx context.Context, r *apipb.CertsRequest) (*apipb.CertsResponse, error) {
 	match := func(string) bool { return true }
-	if r.Msg.Name != "" {
-		p, err := target.Glob(r.Msg.Name)
+	if r.Name != "" {
+		p, err := target.Glob(r.Name)
 		if err != nil {
 			return nil, call.Errorf(call.Invalid, "%v", err)
 		}
@@ -46,8 +46,8 @@ func (cm *Manager) Certs(ctx context.Context, r *connect.Request[apipb.CertsRequ
 			})
 		}
 	}
-	if r.Msg.PendingOnly {
-		return connect.NewResponse(out), nil
+	if r.PendingOnly {
+		return out, nil
 	}
 	certs, err := cm.Storage.Certs(ctx, "", match)
 	if err != nil {
@@ -56,7 +56,7 @@ func (cm *Manager) Certs(ctx context.Context, r *connect.Request[apipb.CertsRequ
 	for _, c := range certs {
 		out.Certs = append(out.Certs, certPB(c))
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 func certPB(c enrol.Cert) *apipb.Cert {
@@ -68,23 +68,23 @@ func certPB(c enrol.Cert) *apipb.Cert {
 
 // SignCert implements AdminServiceHandler. Signing an operator or an overlord needs its own right.
 // Otherwise anybody who may sign machines could take any identity.
-func (cm *Manager) SignCert(ctx context.Context, r *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error) {
+func (cm *Manager) SignCert(ctx context.Context, r *apipb.SignCertRequest) (*apipb.SignCertResponse, error) {
 	action := policy.CertSign
-	role, name := enrol.CutRole(r.Msg.Name)
+	role, name := enrol.CutRole(r.Name)
 	switch role {
 	case pki.Operator:
 		action = policy.OperatorAdd
 	case pki.Overlord:
 		action = policy.CertSignOverlord
 	}
-	c, err := cm.Access.Admit(ctx, action, r.Msg.Name)
+	c, err := cm.Access.Admit(ctx, action, r.Name)
 	if err != nil {
 		return nil, err
 	}
 	if role == pki.Operator && strings.EqualFold(name, caller.Root) {
 		return nil, errLocalOperator
 	}
-	signed, err := cm.Registrar.Sign(ctx, c.Actor(), r.Msg.Name, r.Msg.Fingerprint, r.Msg.Replace)
+	signed, err := cm.Registrar.Sign(ctx, c.Actor(), r.Name, r.Fingerprint, r.Replace)
 	if err != nil {
 		return nil, err
 	}
@@ -97,16 +97,16 @@ func (cm *Manager) SignCert(ctx context.Context, r *connect.Request[apipb.SignCe
 	}
 	slices.Sort(out.Held)
 	out.Held = slices.Compact(out.Held) // Several keys may ask for one name.
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // RejectCert implements AdminServiceHandler.
-func (cm *Manager) RejectCert(ctx context.Context, r *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error) {
-	c, err := cm.Access.Admit(ctx, policy.CertReject, r.Msg.Name)
+func (cm *Manager) RejectCert(ctx context.Context, r *apipb.RejectCertRequest) (*apipb.RejectCertResponse, error) {
+	c, err := cm.Access.Admit(ctx, policy.CertReject, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	rejected, err := cm.Registrar.Reject(ctx, c.Actor(), r.Msg.Name, r.Msg.Fingerprint)
+	rejected, err := cm.Registrar.Reject(ctx, c.Actor(), r.Name, r.Fingerprint)
 	if err != nil {
 		return nil, err
 	}
@@ -114,30 +114,30 @@ func (cm *Manager) RejectCert(ctx context.Context, r *connect.Request[apipb.Reje
 	for _, p := range rejected {
 		out.Rejected = append(out.Rejected, p.Identity.Name)
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // CreateToken implements AdminServiceHandler.
-func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error) {
+func (cm *Manager) CreateToken(ctx context.Context, r *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error) {
 	action := policy.TokenCreate
-	if pki.Role(r.Msg.Role) == pki.Overlord {
+	if pki.Role(r.Role) == pki.Overlord {
 		action = policy.TokenCreateOverlord
-	} else if len(r.Msg.Labels) > 0 {
+	} else if len(r.Labels) > 0 {
 		action = policy.TokenCreateLabels
 	}
-	c, err := cm.Access.Admit(ctx, action, r.Msg.Name)
+	c, err := cm.Access.Admit(ctx, action, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	if err := cm.checkReplacement(ctx, r.Msg); err != nil {
+	if err := cm.checkReplacement(ctx, r); err != nil {
 		return nil, err
 	}
 	spec := enrol.TokenSpec{
-		Name: r.Msg.Name, Role: pki.Role(r.Msg.Role), Uses: r.Msg.Uses, Life: time.Duration(r.Msg.LifeMs) * time.Millisecond, Replace: r.Msg.Replace,
-		Labels: r.Msg.Labels, Succeeds: r.Msg.Succeeds,
-		Ephemeral: time.Duration(min(r.Msg.EphemeralMs, 1<<40)) * time.Millisecond,
+		Name: r.Name, Role: pki.Role(r.Role), Uses: r.Uses, Life: time.Duration(r.LifeMs) * time.Millisecond, Replace: r.Replace,
+		Labels: r.Labels, Succeeds: r.Succeeds,
+		Ephemeral: time.Duration(min(r.EphemeralMs, 1<<40)) * time.Millisecond,
 	}
-	for _, n := range r.Msg.Networks {
+	for _, n := range r.Networks {
 		p, err := netip.ParsePrefix(n)
 		if err != nil {
 			return nil, call.Errorf(call.Invalid, "%q is not a valid network; use CIDR notation, such as 10.0.0.0/8", n)
@@ -148,11 +148,12 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	if err != nil {
 		return nil, err
 	}
-	resp := connect.NewResponse(&apipb.CreateTokenResponse{Token: text, Info: removal.DescribeToken(t)})
-	if v := cm.Access.Roster.Load(); v != nil { // The machine that uses the token gets the whole roster anyway.
-		resp.Header().Set(install.RosterHeader, v.Digest)
+	info, isRequest := connect.CallInfoForHandlerContext(ctx)
+	if v := cm.Access.Roster.Load(); v != nil && isRequest {
+		// The machine that uses the token gets the whole roster anyway.
+		info.ResponseHeader().Set(install.RosterHeader, v.Digest)
 	}
-	return resp, nil
+	return &apipb.CreateTokenResponse{Token: text, Info: removal.DescribeToken(t)}, nil
 }
 
 // checkReplacement refuses a token that would replace a site's machine, whose certificate would stay valid. A token for
@@ -177,7 +178,7 @@ func (cm *Manager) TokensUsableAt(ctx context.Context, before time.Time) (out []
 }
 
 // Tokens implements AdminServiceHandler.
-func (cm *Manager) Tokens(ctx context.Context, _ *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error) {
+func (cm *Manager) Tokens(ctx context.Context, _ *apipb.TokensRequest) (*apipb.TokensResponse, error) {
 	tokens, err := cm.Registrar.Tokens(ctx)
 	if err != nil {
 		return nil, err
@@ -193,19 +194,19 @@ func (cm *Manager) Tokens(ctx context.Context, _ *connect.Request[apipb.TokensRe
 			out.Former = append(out.Former, removal.DescribeToken(e.ToToken()))
 		}
 	}
-	return connect.NewResponse(out), err
+	return out, err
 }
 
 // RevokeToken implements AdminServiceHandler.
-func (cm *Manager) RevokeToken(ctx context.Context, r *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error) {
-	c, err := cm.Access.Admit(ctx, policy.TokenRevoke, r.Msg.Id)
+func (cm *Manager) RevokeToken(ctx context.Context, r *apipb.RevokeTokenRequest) (*apipb.RevokeTokenResponse, error) {
+	c, err := cm.Access.Admit(ctx, policy.TokenRevoke, r.Id)
 	if err != nil {
 		return nil, err
 	}
-	if err := cm.Registrar.RevokeToken(store.Urgent(ctx), c.Actor(), r.Msg.Id); err != nil {
+	if err := cm.Registrar.RevokeToken(store.Urgent(ctx), c.Actor(), r.Id); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.RevokeTokenResponse{}), nil
+	return &apipb.RevokeTokenResponse{}, nil
 }
 
 // errLocalOperator reserves the name root, which the policy and the log would confuse with local root.
@@ -213,23 +214,23 @@ var errLocalOperator = call.Errorf(call.Conflict, "the operator name %q is reser
 	"host; choose another name", caller.Root)
 
 // AddOperator implements AdminServiceHandler.
-func (cm *Manager) AddOperator(ctx context.Context, r *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error) {
-	c, err := cm.Access.Admit(ctx, policy.OperatorAdd, r.Msg.Name)
+func (cm *Manager) AddOperator(ctx context.Context, r *apipb.AddOperatorRequest) (*apipb.AddOperatorResponse, error) {
+	c, err := cm.Access.Admit(ctx, policy.OperatorAdd, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	if strings.EqualFold(r.Msg.Name, caller.Root) {
+	if strings.EqualFold(r.Name, caller.Root) {
 		return nil, errLocalOperator
 	}
-	text, t, err := cm.Registrar.AddOperator(ctx, c.Actor(), r.Msg.Name, time.Duration(r.Msg.LifeMs)*time.Millisecond)
+	text, t, err := cm.Registrar.AddOperator(ctx, c.Actor(), r.Name, time.Duration(r.LifeMs)*time.Millisecond)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.AddOperatorResponse{Token: text, Info: removal.DescribeToken(t)}), nil
+	return &apipb.AddOperatorResponse{Token: text, Info: removal.DescribeToken(t)}, nil
 }
 
 // Operators implements AdminServiceHandler.
-func (cm *Manager) Operators(ctx context.Context, _ *connect.Request[apipb.OperatorsRequest]) (*connect.Response[apipb.OperatorsResponse], error) {
+func (cm *Manager) Operators(ctx context.Context, _ *apipb.OperatorsRequest) (*apipb.OperatorsResponse, error) {
 	certs, err := cm.Storage.Certs(ctx, pki.Operator, func(string) bool { return true })
 	if err != nil {
 		return nil, err
@@ -238,11 +239,11 @@ func (cm *Manager) Operators(ctx context.Context, _ *connect.Request[apipb.Opera
 	for _, c := range certs {
 		out.Operators = append(out.Operators, certPB(c))
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // RenewOperator implements AdminServiceHandler.
-func (cm *Manager) RenewOperator(ctx context.Context, r *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error) {
+func (cm *Manager) RenewOperator(ctx context.Context, r *apipb.RenewOperatorRequest) (*apipb.RenewOperatorResponse, error) {
 	c := caller.From(ctx)
 	if c.Local {
 		return nil, call.Errorf(call.Invalid, "root's certificate is renewed automatically")
@@ -250,16 +251,14 @@ func (cm *Manager) RenewOperator(ctx context.Context, r *connect.Request[apipb.R
 	if err := storage.TryBriefly(ctx, cm.Storage.CheckLease); err != nil { // A stop may be waiting behind this request.
 		return nil, err
 	}
-	chain, err := cm.Registrar.Renew(ctx, enrol.Peer{Identity: c.Identity, Cert: c.Cert}, r.Msg.Csr)
+	chain, err := cm.Registrar.Renew(ctx, enrol.Peer{Identity: c.Identity, Cert: c.Cert}, r.Csr)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.RenewOperatorResponse{Chain: chain}), nil
+	return &apipb.RenewOperatorResponse{Chain: chain}, nil
 }
 
 // RevokeCert implements AdminServiceHandler.
-func (cm *Manager) RevokeCert(
-	ctx context.Context, r *connect.Request[apipb.RevokeCertRequest],
-) (*connect.Response[apipb.RevokeCertResponse], error) {
+func (cm *Manager) RevokeCert(ctx context.Context, r *apipb.RevokeCertRequest) (*apipb.RevokeCertResponse, error) {
 	return cm.Removals.RevokeCert(ctx, r)
 }

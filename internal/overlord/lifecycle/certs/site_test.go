@@ -12,8 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -207,14 +205,14 @@ func (o *site) connect(cert *tls.Certificate, features ...string) *agent {
 }
 
 // A handler serves one procedure of the API.
-type handler[In, Out any] = func(context.Context, *connect.Request[In]) (*connect.Response[Out], error)
+type handler[In, Out any] = func(context.Context, *In) (*Out, error)
 
 func ask[In, Out any](ctx context.Context, h handler[In, Out], in *In) (*Out, error) {
-	out, err := h(ctx, connect.NewRequest(in))
+	out, err := h(ctx, in)
 	if err != nil {
 		return nil, err
 	}
-	return out.Msg, nil
+	return out, nil
 }
 
 func errorOf[T any](_ T, err error) error { return err }

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -18,13 +16,13 @@ import (
 )
 
 // Show implements ClusterServiceHandler.
-func (k *Keeper) Show(context.Context, *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error) {
+func (k *Keeper) Show(context.Context, *apipb.ClusterShowRequest) (*apipb.ClusterShowResponse, error) {
 	v, out := k.current(), &apipb.ClusterShowResponse{TimeMs: apipb.Millis(time.Now())}
 	if p := k.problem.Load(); p != nil {
 		out.Problem = *p
 	}
 	if v == nil {
-		return connect.NewResponse(out), nil
+		return out, nil
 	}
 	d := v.doc
 	out.Exists, out.Name, out.Uuid, out.Serial, out.MadeMs, out.Key = true, d.Name(), d.UUID(), v.serial, apipb.Millis(v.made), len(v.key) > 0
@@ -42,7 +40,7 @@ func (k *Keeper) Show(context.Context, *connect.Request[apipb.ClusterShowRequest
 	for _, name := range v.candidates {
 		out.Candidates = append(out.Candidates, k.candidatePB(name, states))
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // candidatePB describes one candidate for the API.
@@ -63,7 +61,7 @@ func (k *Keeper) candidatePB(name string, states map[string]candidateState) *api
 }
 
 // edit applies an operator's changes to nodes or instances. With begin it may create the cluster.
-func (k *Keeper) edit(ctx context.Context, begin bool, subject, detail string, do ...cluster.Change) (*connect.Response[apipb.ClusterChanged], error) {
+func (k *Keeper) edit(ctx context.Context, begin bool, subject, detail string, do ...cluster.Change) (*apipb.ClusterChanged, error) {
 	c, err := k.access.Admit(ctx, policy.ClusterSet, subject)
 	if err != nil {
 		return nil, err
@@ -83,7 +81,7 @@ func (k *Keeper) edit(ctx context.Context, begin bool, subject, detail string, d
 	})
 }
 
-func (k *Keeper) applyPB(ctx context.Context, c change) (*connect.Response[apipb.ClusterChanged], error) {
+func (k *Keeper) applyPB(ctx context.Context, c change) (*apipb.ClusterChanged, error) {
 	v, changed, err := k.apply(ctx, c)
 	if err != nil {
 		return nil, err
@@ -95,7 +93,7 @@ func (k *Keeper) applyPB(ctx context.Context, c change) (*connect.Response[apipb
 			out.Note = "there is no master, so candidates answer queries for the master and for roles with an error; set one with: dominion cluster set-master NODE"
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // checkOwners refuses a change that names a site's machine, unless this overlord's cluster has a node of that name.
@@ -114,22 +112,22 @@ func (k *Keeper) checkOwners(ctx context.Context, nodes []string, spell owners.S
 }
 
 // SetMaster implements ClusterServiceHandler.
-func (k *Keeper) SetMaster(ctx context.Context, r *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	if err := k.checkOwners(ctx, []string{r.Msg.Node}, owners.SpellWith("cluster set-master")); err != nil {
+func (k *Keeper) SetMaster(ctx context.Context, r *apipb.ClusterSetMasterRequest) (*apipb.ClusterChanged, error) {
+	if err := k.checkOwners(ctx, []string{r.Node}, owners.SpellWith("cluster set-master")); err != nil {
 		return nil, err
 	}
-	return k.edit(ctx, true, r.Msg.Node, "master "+r.Msg.Node, cluster.SetMaster(r.Msg.Node))
+	return k.edit(ctx, true, r.Node, "master "+r.Node, cluster.SetMaster(r.Node))
 }
 
 // SetCandidates implements ClusterServiceHandler.
-func (k *Keeper) SetCandidates(ctx context.Context, r *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	names := r.Msg.Nodes
+func (k *Keeper) SetCandidates(ctx context.Context, r *apipb.ClusterSetCandidatesRequest) (*apipb.ClusterChanged, error) {
+	names := r.Nodes
 	if len(names) == 0 || len(names) > cluster.MaxCandidates {
 		return nil, call.Errorf(call.Invalid, "the request has %d nodes; specify between 1 and %d",
 			len(names), cluster.MaxCandidates)
 	}
 	verb := "cluster candidate add "
-	if r.Msg.Remove {
+	if r.Remove {
 		verb = "cluster candidate remove "
 	}
 	spell := func(machines []string) string { return verb + strings.Join(machines, " ") }
@@ -138,51 +136,51 @@ func (k *Keeper) SetCandidates(ctx context.Context, r *connect.Request[apipb.Clu
 	}
 
 	subject := strings.Join(names, ",")
-	if r.Msg.Remove {
+	if r.Remove {
 		return k.edit(ctx, false, subject, "no candidates any more: "+subject, cluster.RemoveCandidates(names...))
 	}
 	return k.edit(ctx, true, subject, "candidates: "+subject, cluster.AddCandidates(names...))
 }
 
 // SetNode implements ClusterServiceHandler.
-func (k *Keeper) SetNode(ctx context.Context, r *connect.Request[apipb.ClusterSetNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	c := cluster.NodeChange{Primary: r.Msg.Primary, Secondary: r.Msg.Secondary}
-	detail := "node " + r.Msg.Node
+func (k *Keeper) SetNode(ctx context.Context, r *apipb.ClusterSetNodeRequest) (*apipb.ClusterChanged, error) {
+	c := cluster.NodeChange{Primary: r.Primary, Secondary: r.Secondary}
+	detail := "node " + r.Node
 	var flags []string
 	for _, f := range []struct {
 		name  string
 		value *string
-	}{{"primary", c.Primary}, {"secondary", c.Secondary}, {"role", r.Msg.Role}} {
+	}{{"primary", c.Primary}, {"secondary", c.Secondary}, {"role", r.Role}} {
 		if f.value != nil {
 			detail += fmt.Sprintf(", %s %q", f.name, truncate.Bytes(*f.value, 100))
 			flags = append(flags, "--"+f.name, *f.value)
 		}
 	}
-	if err := k.checkOwners(ctx, []string{r.Msg.Node}, owners.SpellWith("cluster node set", flags...)); err != nil {
+	if err := k.checkOwners(ctx, []string{r.Node}, owners.SpellWith("cluster node set", flags...)); err != nil {
 		return nil, err
 	}
-	if r.Msg.Role != nil {
-		c.Role = new(cluster.Role(*r.Msg.Role))
+	if r.Role != nil {
+		c.Role = new(cluster.Role(*r.Role))
 	}
-	do := []cluster.Change{cluster.SetNode(r.Msg.Node, c)}
+	do := []cluster.Change{cluster.SetNode(r.Node, c)}
 	if c.Primary != nil && *c.Primary == cluster.Auto {
 		do = append(do, k.inventory()) // apply the machine's own address at once
 	}
-	return k.edit(ctx, false, r.Msg.Node, detail, do...)
+	return k.edit(ctx, false, r.Node, detail, do...)
 }
 
 // RemoveNode implements ClusterServiceHandler. It refuses enrolled machines, which would reappear.
-func (k *Keeper) RemoveNode(ctx context.Context, r *connect.Request[apipb.ClusterRemoveNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (k *Keeper) RemoveNode(ctx context.Context, r *apipb.ClusterRemoveNodeRequest) (*apipb.ClusterChanged, error) {
 	if v := k.current(); v != nil {
-		if n, err := v.doc.Node(r.Msg.Node); err == nil {
+		if n, err := v.doc.Node(r.Node); err == nil {
 			if _, ok := k.Fleet.State(strings.ToLower(n.Name)); ok {
 				return nil, call.Errorf(call.Conflict, "cannot remove node %s, because enrolled machines are always "+
 					"nodes; take it out of use with: dominion cluster node set %[1]s --role offline", n.Name)
 			}
 		}
 	}
-	if err := k.checkOwners(ctx, []string{r.Msg.Node}, owners.SpellWith("cluster node remove")); err != nil {
+	if err := k.checkOwners(ctx, []string{r.Node}, owners.SpellWith("cluster node remove")); err != nil {
 		return nil, err
 	}
-	return k.edit(ctx, false, r.Msg.Node, "node removed: "+r.Msg.Node, cluster.RemoveNode(r.Msg.Node))
+	return k.edit(ctx, false, r.Node, "node removed: "+r.Node, cluster.RemoveNode(r.Node))
 }

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
@@ -36,20 +34,20 @@ func wantRefusal(t *testing.T, err error, code call.Code, text string) {
 	}
 }
 
-type procedure[In, Out any] = func(context.Context, *connect.Request[In]) (*connect.Response[Out], error)
+type procedure[In, Out any] = func(context.Context, *In) (*Out, error)
 
 // try calls a procedure as root, and returns only its error.
 func try[In, Out any](t *testing.T, p procedure[In, Out], in *In) error {
-	_, err := p(root(t), connect.NewRequest(in))
+	_, err := p(root(t), in)
 	return err
 }
 
 // ask calls a procedure as root. It must succeed.
 func ask[In, Out any](t *testing.T, p procedure[In, Out], in *In) *Out {
 	t.Helper()
-	out, err := p(root(t), connect.NewRequest(in))
+	out, err := p(root(t), in)
 	must(t, err)
-	return out.Msg
+	return out
 }
 
 // faultyLedger returns a ledger whose store can fail. web1 is its candidate.

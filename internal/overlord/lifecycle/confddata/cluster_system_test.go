@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/testing/fleettest/smalldisk"
@@ -32,7 +30,7 @@ func TestClusterOnFullDisk(t *testing.T) {
 	f.Close()
 	var failed error
 	for range 1000 { // the log of the database has some room left in it
-		if _, failed = l.RotateKey(root(t), connect.NewRequest(&apipb.ClusterRotateKeyRequest{})); failed != nil {
+		if _, failed = l.RotateKey(root(t), &apipb.ClusterRotateKeyRequest{}); failed != nil {
 			break
 		}
 		before = l.current()

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -69,12 +67,12 @@ func TestClusterVersions(t *testing.T) {
 		t.Errorf("nothing to change: serial %d, %d records", again, l.Storage.LogSize()-start)
 	}
 	before := l.current()
-	shown, err := l.ShowKey(root(t), connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
-	if err != nil || !bytes.Equal(shown.Msg.Key, before.key) || len(before.key) != 65 || before.key[64] != '\n' {
+	shown, err := l.ShowKey(root(t), &apipb.ClusterShowKeyRequest{})
+	if err != nil || !bytes.Equal(shown.Key, before.key) || len(before.key) != 65 || before.key[64] != '\n' {
 		t.Fatalf("key %q, %v", before.key, err)
 	}
-	exported, err := l.Export(root(t), connect.NewRequest(&apipb.ClusterExportRequest{}))
-	if err != nil || !bytes.Equal(exported.Msg.Data, before.data) {
+	exported, err := l.Export(root(t), &apipb.ClusterExportRequest{})
+	if err != nil || !bytes.Equal(exported.Data, before.data) {
 		t.Fatalf("export: %v", err)
 	}
 	secret := string(before.key[:64])
@@ -173,47 +171,47 @@ func TestClusterPermissions(t *testing.T) {
 	l.candidate(t, "web1")
 	calls := map[string]func(context.Context) error{
 		"cluster.set master": func(ctx context.Context) error {
-			_, err := l.SetMaster(ctx, connect.NewRequest(&apipb.ClusterSetMasterRequest{Node: "web1"}))
+			_, err := l.SetMaster(ctx, &apipb.ClusterSetMasterRequest{Node: "web1"})
 			return err
 		},
 		"cluster.set candidates": func(ctx context.Context) error {
-			_, err := l.SetCandidates(ctx, connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: []string{"web1"}}))
+			_, err := l.SetCandidates(ctx, &apipb.ClusterSetCandidatesRequest{Nodes: []string{"web1"}})
 			return err
 		},
 		"cluster.set node": func(ctx context.Context) error {
-			_, err := l.SetNode(ctx, connect.NewRequest(&apipb.ClusterSetNodeRequest{Node: "web1", Primary: new("auto")}))
+			_, err := l.SetNode(ctx, &apipb.ClusterSetNodeRequest{Node: "web1", Primary: new("auto")})
 			return err
 		},
 		"cluster.set node removed": func(ctx context.Context) error {
-			_, err := l.RemoveNode(ctx, connect.NewRequest(&apipb.ClusterRemoveNodeRequest{Node: "nobody"}))
+			_, err := l.RemoveNode(ctx, &apipb.ClusterRemoveNodeRequest{Node: "nobody"})
 			return err
 		},
 		"cluster.set instance added": func(ctx context.Context) error {
-			_, err := l.AddInstance(ctx, connect.NewRequest(&apipb.ClusterInstanceRequest{Name: "i", Primary: new("web1")}))
+			_, err := l.AddInstance(ctx, &apipb.ClusterInstanceRequest{Name: "i", Primary: new("web1")})
 			return err
 		},
 		"cluster.set instance": func(ctx context.Context) error {
-			_, err := l.SetInstance(ctx, connect.NewRequest(&apipb.ClusterInstanceRequest{Name: "i"}))
+			_, err := l.SetInstance(ctx, &apipb.ClusterInstanceRequest{Name: "i"})
 			return err
 		},
 		"cluster.set instance removed": func(ctx context.Context) error {
-			_, err := l.RemoveInstance(ctx, connect.NewRequest(&apipb.ClusterRemoveInstanceRequest{Name: "i"}))
+			_, err := l.RemoveInstance(ctx, &apipb.ClusterRemoveInstanceRequest{Name: "i"})
 			return err
 		},
 		"cluster.import": func(ctx context.Context) error {
-			_, err := l.Import(ctx, connect.NewRequest(&apipb.ClusterImportRequest{}))
+			_, err := l.Import(ctx, &apipb.ClusterImportRequest{})
 			return err
 		},
 		"cluster.export": func(ctx context.Context) error {
-			_, err := l.Export(ctx, connect.NewRequest(&apipb.ClusterExportRequest{}))
+			_, err := l.Export(ctx, &apipb.ClusterExportRequest{})
 			return err
 		},
 		"cluster.key.show": func(ctx context.Context) error {
-			_, err := l.ShowKey(ctx, connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
+			_, err := l.ShowKey(ctx, &apipb.ClusterShowKeyRequest{})
 			return err
 		},
 		"cluster.key.rotate": func(ctx context.Context) error {
-			_, err := l.RotateKey(ctx, connect.NewRequest(&apipb.ClusterRotateKeyRequest{}))
+			_, err := l.RotateKey(ctx, &apipb.ClusterRotateKeyRequest{})
 			return err
 		},
 	}
@@ -248,7 +246,7 @@ func TestClusterPermissions(t *testing.T) {
 		}
 	}
 	// An import brings a key only for who may change it.
-	_, err = l.Import(as(t.Context(), "all"), connect.NewRequest(&apipb.ClusterImportRequest{Key: []byte("k")}))
+	_, err = l.Import(as(t.Context(), "all"), &apipb.ClusterImportRequest{Key: []byte("k")})
 	if call.CodeOf(err) != call.Denied {
 		t.Errorf("an import with a key: %v", err)
 	}
@@ -296,12 +294,12 @@ func TestClusterChangesAtOnce(t *testing.T) {
 	serials := make(chan uint64, n)
 	for i := range n {
 		all.Go(func() {
-			out, err := l.AddInstance(root(t), connect.NewRequest(&apipb.ClusterInstanceRequest{Name: fmt.Sprintf("i%d", i), Primary: new("web1")}))
+			out, err := l.AddInstance(root(t), &apipb.ClusterInstanceRequest{Name: fmt.Sprintf("i%d", i), Primary: new("web1")})
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			serials <- out.Msg.Serial
+			serials <- out.Serial
 		})
 	}
 	all.Wait()
@@ -364,11 +362,11 @@ func TestClusterChangeThatWaits(t *testing.T) {
 	}
 	ctx, leave := context.WithCancel(root(t))
 	leave()
-	if _, err := l.RotateKey(ctx, connect.NewRequest(&apipb.ClusterRotateKeyRequest{})); err == nil {
+	if _, err := l.RotateKey(ctx, &apipb.ClusterRotateKeyRequest{}); err == nil {
 		t.Error("a change was made while another is")
 	}
 	l.signAgain(ctx)
-	if out, err := l.Show(root(t), connect.NewRequest(&apipb.ClusterShowRequest{})); err != nil || out.Msg.Serial != 1 {
+	if out, err := l.Show(root(t), &apipb.ClusterShowRequest{}); err != nil || out.Serial != 1 {
 		t.Errorf("show: %v, %v", out, err)
 	}
 	l.unlock()

@@ -8,8 +8,6 @@ import (
 	"io"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -18,14 +16,14 @@ import (
 )
 
 // Instances implements ClusterServiceHandler.
-func (k *Keeper) Instances(_ context.Context, r *connect.Request[apipb.ClusterInstancesRequest]) (*connect.Response[apipb.ClusterInstancesResponse], error) {
+func (k *Keeper) Instances(_ context.Context, r *apipb.ClusterInstancesRequest) (*apipb.ClusterInstancesResponse, error) {
 	v := k.current()
 	if v == nil {
 		return nil, errNoCluster()
 	}
 	list := v.doc.Instances
-	if r.Msg.Name != "" {
-		one, err := v.doc.Instance(r.Msg.Name)
+	if r.Name != "" {
+		one, err := v.doc.Instance(r.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -39,7 +37,7 @@ func (k *Keeper) Instances(_ context.Context, r *connect.Request[apipb.ClusterIn
 		}
 		out.Instances = append(out.Instances, pb)
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 func instanceChange(r *apipb.ClusterInstanceRequest) cluster.InstanceChange {
@@ -58,18 +56,18 @@ func instanceChange(r *apipb.ClusterInstanceRequest) cluster.InstanceChange {
 }
 
 // AddInstance implements ClusterServiceHandler.
-func (k *Keeper) AddInstance(ctx context.Context, r *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return k.edit(ctx, false, r.Msg.Name, "instance added: "+r.Msg.Name, cluster.AddInstance(r.Msg.Name, instanceChange(r.Msg)))
+func (k *Keeper) AddInstance(ctx context.Context, r *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error) {
+	return k.edit(ctx, false, r.Name, "instance added: "+r.Name, cluster.AddInstance(r.Name, instanceChange(r)))
 }
 
 // SetInstance implements ClusterServiceHandler.
-func (k *Keeper) SetInstance(ctx context.Context, r *connect.Request[apipb.ClusterInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return k.edit(ctx, false, r.Msg.Name, "instance changed: "+r.Msg.Name, cluster.SetInstance(r.Msg.Name, instanceChange(r.Msg)))
+func (k *Keeper) SetInstance(ctx context.Context, r *apipb.ClusterInstanceRequest) (*apipb.ClusterChanged, error) {
+	return k.edit(ctx, false, r.Name, "instance changed: "+r.Name, cluster.SetInstance(r.Name, instanceChange(r)))
 }
 
 // RemoveInstance implements ClusterServiceHandler.
-func (k *Keeper) RemoveInstance(ctx context.Context, r *connect.Request[apipb.ClusterRemoveInstanceRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	return k.edit(ctx, false, r.Msg.Name, "instance removed: "+r.Msg.Name, cluster.RemoveInstance(r.Msg.Name))
+func (k *Keeper) RemoveInstance(ctx context.Context, r *apipb.ClusterRemoveInstanceRequest) (*apipb.ClusterChanged, error) {
+	return k.edit(ctx, false, r.Name, "instance removed: "+r.Name, cluster.RemoveInstance(r.Name))
 }
 
 // unzip decompresses a file that a client sent, within the size limits.
@@ -94,12 +92,12 @@ func unzip(packed []byte) ([]byte, error) {
 
 // Import implements ClusterServiceHandler. The new serial exceeds both the file's and the stored one, so
 // that no client sees it decrease.
-func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (k *Keeper) Import(ctx context.Context, r *apipb.ClusterImportRequest) (*apipb.ClusterChanged, error) {
 	c, err := k.access.Admit(ctx, policy.ClusterImport, "cluster")
 	if err != nil {
 		return nil, err
 	}
-	key, err := clusterKey(r.Msg.Key)
+	key, err := clusterKey(r.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +106,7 @@ func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImp
 			return nil, err
 		}
 	}
-	data, err := unzip(r.Msg.Data)
+	data, err := unzip(r.Data)
 	if err != nil {
 		return nil, err
 	}
@@ -118,10 +116,10 @@ func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImp
 	}
 	note := ""
 	out, err := k.applyPB(ctx, change{
-		actor: c.Actor(), action: policy.ClusterImport.Name, subject: doc.Name(), key: key, mend: r.Msg.Replace,
+		actor: c.Actor(), action: policy.ClusterImport.Name, subject: doc.Name(), key: key, mend: r.Replace,
 		detail: fmt.Sprintf("cluster %s, %d nodes, serial %d in the file", doc.UUID(), len(doc.Nodes()), doc.Serial()),
 		make: func(v *version) (*cluster.Document, error) {
-			if v != nil && !r.Msg.Replace {
+			if v != nil && !r.Replace {
 				return nil, call.Errorf(call.Conflict, "cluster %q already exists with serial %d; to replace it: "+
 					"dominion cluster import --replace FILE", v.doc.Name(), v.serial)
 			}
@@ -136,13 +134,13 @@ func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImp
 		return nil, err
 	}
 	if note != "" {
-		out.Msg.Note = note
+		out.Note = note
 	}
 	return out, nil
 }
 
 // Export implements ClusterServiceHandler.
-func (k *Keeper) Export(ctx context.Context, _ *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error) {
+func (k *Keeper) Export(ctx context.Context, _ *apipb.ClusterExportRequest) (*apipb.ClusterExportResponse, error) {
 	c, err := k.access.Admit(ctx, policy.ClusterExport, "cluster")
 	if err != nil {
 		return nil, err
@@ -155,7 +153,7 @@ func (k *Keeper) Export(ctx context.Context, _ *connect.Request[apipb.ClusterExp
 	if err := k.Storage.Record(ctx, r); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ClusterExportResponse{Data: v.data, Serial: v.serial}), nil
+	return &apipb.ClusterExportResponse{Data: v.data, Serial: v.serial}, nil
 }
 
 // clusterKey validates and copies a key that the operator supplied. It returns nil if there is none.
@@ -171,7 +169,7 @@ func clusterKey(key []byte) ([]byte, error) {
 }
 
 // ShowKey implements ClusterServiceHandler. It writes the audit record before it reveals the key.
-func (k *Keeper) ShowKey(ctx context.Context, _ *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error) {
+func (k *Keeper) ShowKey(ctx context.Context, _ *apipb.ClusterShowKeyRequest) (*apipb.ClusterKeyResponse, error) {
 	c, err := k.access.Admit(ctx, policy.ClusterKeyShow, "cluster")
 	if err != nil {
 		return nil, err
@@ -187,17 +185,17 @@ func (k *Keeper) ShowKey(ctx context.Context, _ *connect.Request[apipb.ClusterSh
 	if err := k.Storage.Record(ctx, &auditpb.Record{Actor: c.Actor(), Action: policy.ClusterKeyShow.Name, Subject: v.doc.Name()}); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ClusterKeyResponse{Key: v.key}), nil
+	return &apipb.ClusterKeyResponse{Key: v.key}, nil
 }
 
 // RotateKey implements ClusterServiceHandler. Only the document's serial changes; candidates get the new
 // key with the new version.
-func (k *Keeper) RotateKey(ctx context.Context, r *connect.Request[apipb.ClusterRotateKeyRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+func (k *Keeper) RotateKey(ctx context.Context, r *apipb.ClusterRotateKeyRequest) (*apipb.ClusterChanged, error) {
 	c, err := k.access.Admit(ctx, policy.ClusterKeyRotate, "cluster")
 	if err != nil {
 		return nil, err
 	}
-	key, err := clusterKey(r.Msg.Key)
+	key, err := clusterKey(r.Key)
 	if err != nil {
 		return nil, err
 	}

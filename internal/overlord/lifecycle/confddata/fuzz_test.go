@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"testing"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -18,13 +17,13 @@ import (
 func served[R any, P interface {
 	*R
 	proto.Message
-}, A any](t *testing.T, f func(context.Context, *connect.Request[R]) (*connect.Response[A], error), b []byte) {
+}, A any](t *testing.T, f func(context.Context, *R) (*A, error), b []byte) {
 	t.Helper()
 	var r R
 	if proto.Unmarshal(b, P(&r)) != nil {
 		return
 	}
-	_, err := f(root(t), connect.NewRequest(&r))
+	_, err := f(root(t), &r)
 	switch call.CodeOf(err) {
 	case call.OK, call.Invalid, call.NotFound, call.Conflict, call.TooMany:
 	default:
@@ -63,18 +62,18 @@ func FuzzClusterAPI(f *testing.F) {
 		served(t, l.RotateKey, b)
 		if v := l.current(); v != nil {
 			l.verified(t)
-			shown, err := l.Show(root(t), connect.NewRequest(&apipb.ClusterShowRequest{}))
+			shown, err := l.Show(root(t), &apipb.ClusterShowRequest{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := proto.Marshal(shown.Msg); err != nil {
+			if _, err := proto.Marshal(shown); err != nil {
 				t.Fatal(err)
 			}
-			listed, err := l.Instances(root(t), connect.NewRequest(&apipb.ClusterInstancesRequest{}))
+			listed, err := l.Instances(root(t), &apipb.ClusterInstancesRequest{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := proto.Marshal(listed.Msg); err != nil {
+			if _, err := proto.Marshal(listed); err != nil {
 				t.Fatal(err)
 			}
 			again, err := cluster.Parse(v.doc.Bytes())

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -89,13 +88,13 @@ func as(ctx context.Context, name string) context.Context {
 func root(t testing.TB) context.Context { return as(t.Context(), caller.Root) }
 
 // done makes a change that must succeed, and gives the serial.
-func done[R any](t testing.TB, f func(context.Context, *connect.Request[R]) (*connect.Response[apipb.ClusterChanged], error), r *R) uint64 {
+func done[R any](t testing.TB, f func(context.Context, *R) (*apipb.ClusterChanged, error), r *R) uint64 {
 	t.Helper()
-	out, err := f(root(t), connect.NewRequest(r))
+	out, err := f(root(t), r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return out.Msg.Serial
+	return out.Serial
 }
 
 func (l *ledger) candidate(t testing.TB, names ...string) uint64 {

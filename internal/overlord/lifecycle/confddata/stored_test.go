@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/statedir"
@@ -53,11 +51,11 @@ func zipped(t testing.TB, b []byte) []byte {
 
 func (l *ledger) load(t testing.TB, r *apipb.ClusterImportRequest) (*apipb.ClusterChanged, error) {
 	t.Helper()
-	out, err := l.Import(root(t), connect.NewRequest(r))
+	out, err := l.Import(root(t), r)
 	if err != nil {
 		return nil, err
 	}
-	return out.Msg, nil
+	return out, nil
 }
 
 // Stored data that are not what was signed are not used: everything else works,
@@ -92,11 +90,11 @@ func TestClusterStoredDataChanged(t *testing.T) {
 			if l.current() != nil || !strings.Contains(l.log.String(), "stored cluster data cannot be used") {
 				t.Fatalf("version %+v is in force", l.current())
 			}
-			shown, err := l.Show(root(t), connect.NewRequest(&apipb.ClusterShowRequest{}))
-			if err != nil || shown.Msg.Exists || !strings.Contains(shown.Msg.Problem, "the stored cluster data cannot be used") {
+			shown, err := l.Show(root(t), &apipb.ClusterShowRequest{})
+			if err != nil || shown.Exists || !strings.Contains(shown.Problem, "the stored cluster data cannot be used") {
 				t.Errorf("show: %v, %v", shown, err)
 			}
-			if _, err := l.SetMaster(root(t), connect.NewRequest(&apipb.ClusterSetMasterRequest{Node: "web1"})); call.CodeOf(err) != call.Unavailable {
+			if _, err := l.SetMaster(root(t), &apipb.ClusterSetMasterRequest{Node: "web1"}); call.CodeOf(err) != call.Unavailable {
 				t.Errorf("set-master: %v", err)
 			}
 			if _, err := l.load(t, &apipb.ClusterImportRequest{Data: zipped(t, labData(t))}); call.CodeOf(err) != call.Unavailable {
@@ -127,27 +125,27 @@ func TestClusterWithoutVersions(t *testing.T) {
 	}
 	for name, f := range map[string]func(context.Context) error{
 		"export": func(ctx context.Context) error {
-			_, err := l.Export(ctx, connect.NewRequest(&apipb.ClusterExportRequest{}))
+			_, err := l.Export(ctx, &apipb.ClusterExportRequest{})
 			return err
 		},
 		"key show": func(ctx context.Context) error {
-			_, err := l.ShowKey(ctx, connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
+			_, err := l.ShowKey(ctx, &apipb.ClusterShowKeyRequest{})
 			return err
 		},
 		"key rotate": func(ctx context.Context) error {
-			_, err := l.RotateKey(ctx, connect.NewRequest(&apipb.ClusterRotateKeyRequest{}))
+			_, err := l.RotateKey(ctx, &apipb.ClusterRotateKeyRequest{})
 			return err
 		},
 		"instances": func(ctx context.Context) error {
-			_, err := l.Instances(ctx, connect.NewRequest(&apipb.ClusterInstancesRequest{}))
+			_, err := l.Instances(ctx, &apipb.ClusterInstancesRequest{})
 			return err
 		},
 		"candidate remove": func(ctx context.Context) error {
-			_, err := l.SetCandidates(ctx, connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: []string{"a"}, Remove: true}))
+			_, err := l.SetCandidates(ctx, &apipb.ClusterSetCandidatesRequest{Nodes: []string{"a"}, Remove: true})
 			return err
 		},
 		"set-master of nobody": func(ctx context.Context) error {
-			_, err := l.SetMaster(ctx, connect.NewRequest(&apipb.ClusterSetMasterRequest{Node: "nobody"}))
+			_, err := l.SetMaster(ctx, &apipb.ClusterSetMasterRequest{Node: "nobody"})
 			return err
 		},
 	} {
@@ -183,11 +181,11 @@ func TestClusterImport(t *testing.T) {
 	if err != nil || m.Serial != 45 || !strings.Contains(m.Note, "to a different cluster") {
 		t.Errorf("import of another cluster: %v, %v", m, err)
 	}
-	exported, err := l.Export(root(t), connect.NewRequest(&apipb.ClusterExportRequest{}))
-	if err != nil || exported.Msg.Serial != 45 {
+	exported, err := l.Export(root(t), &apipb.ClusterExportRequest{})
+	if err != nil || exported.Serial != 45 {
 		t.Fatal(err)
 	}
-	if b, err := unzip(exported.Msg.Data); err != nil || !bytes.Equal(b, l.current().doc.Bytes()) {
+	if b, err := unzip(exported.Data); err != nil || !bytes.Equal(b, l.current().doc.Bytes()) {
 		t.Errorf("export gives %d bytes, %v", len(b), err)
 	}
 }
@@ -219,7 +217,7 @@ func TestClusterImportRefuses(t *testing.T) {
 	}
 	many := make([]string, cluster.MaxCandidates+1)
 	for _, nodes := range [][]string{nil, many} {
-		if _, err := l.SetCandidates(root(t), connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: nodes})); call.CodeOf(err) != call.Invalid {
+		if _, err := l.SetCandidates(root(t), &apipb.ClusterSetCandidatesRequest{Nodes: nodes}); call.CodeOf(err) != call.Invalid {
 			t.Errorf("%d candidates: %v", len(nodes), err)
 		}
 	}

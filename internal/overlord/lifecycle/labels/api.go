@@ -5,8 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/label"
@@ -24,15 +22,13 @@ const (
 )
 
 // Labels implements LabelServiceHandler.
-func (s *Service) Labels(
-	ctx context.Context, r *connect.Request[apipb.LabelsRequest],
-) (*connect.Response[apipb.LabelsResponse], error) {
-	names, err := target.Unfold(r.Msg.Machines)
+func (s *Service) Labels(ctx context.Context, r *apipb.LabelsRequest) (*apipb.LabelsResponse, error) {
+	names, err := target.Unfold(r.Machines)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
 	below := names
-	if r.Msg.Machines == "" {
+	if r.Machines == "" {
 		names = s.Directory.OmitRetired(s.Storage.Labels.Machines())
 		below = s.Directory.Now().Names.List()
 	}
@@ -44,35 +40,33 @@ func (s *Service) Labels(
 		}
 	}
 	coverage := s.targets.DescribeLeftOut(ctx)
-	if r.Msg.Delegate && coverage != nil {
+	if r.Delegate && coverage != nil {
 		var sites *groupmembers.Finder
 		sites, coverage = s.targets.Records.AskSites(ctx, below)
 		s.addSiteLabels(table, sites)
 	}
-	return connect.NewResponse(&apipb.LabelsResponse{Labels: table.describe(), Coverage: coverage}), nil
+	return &apipb.LabelsResponse{Labels: table.describe(), Coverage: coverage}, nil
 }
 
 // SetLabels implements LabelServiceHandler.
-func (s *Service) SetLabels(
-	ctx context.Context, r *connect.Request[apipb.SetLabelsRequest],
-) (*connect.Response[apipb.SetLabelsResponse], error) {
+func (s *Service) SetLabels(ctx context.Context, r *apipb.SetLabelsRequest) (*apipb.SetLabelsResponse, error) {
 	c, err := s.access.Admit(ctx, policy.LabelsSet, "labels")
 	if err != nil {
 		return nil, err
 	}
-	changes, names, err := readChanges(r.Msg.Changes)
+	changes, names, err := readChanges(r.Changes)
 	if err != nil {
 		return nil, err
 	}
 	// Changing a label is a way to stop work, so it may use the store's reserve.
-	changed, err := s.Storage.ChangeLabels(store.Important(ctx), c.Actor(), changes, r.Msg.DryRun)
+	changed, err := s.Storage.ChangeLabels(store.Important(ctx), c.Actor(), changes, r.DryRun)
 	if err != nil {
 		return nil, err
 	}
-	hints, err := s.checkLabelsAtSites(ctx, changes, r.Msg.DryRun)
-	return connect.NewResponse(&apipb.SetLabelsResponse{
+	hints, err := s.checkLabelsAtSites(ctx, changes, r.DryRun)
+	return &apipb.SetLabelsResponse{
 		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)), Hints: hints,
-	}), err
+	}, err
 }
 
 // readChanges checks a request, and also returns all of its machines, sorted.

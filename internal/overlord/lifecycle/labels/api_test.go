@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
@@ -62,15 +60,15 @@ func TestLabelsChangeOnlyByAValidAndAllowedRequest(t *testing.T) {
 	} {
 		changes := []*apipb.LabelChange{{Machines: "web1,new1", Set: map[string]string{tt.key: "r7"}}}
 		request := &apipb.SetLabelsRequest{Changes: changes, DryRun: tt.isDry}
-		r, err := s.SetLabels(as(t, tt.by), connect.NewRequest(request))
-		if call.CodeOf(err) != tt.code || err == nil && (r.Msg.Changed != "new1,web1" || r.Msg.Unknown != "new1") {
+		r, err := s.SetLabels(as(t, tt.by), request)
+		if call.CodeOf(err) != tt.code || err == nil && (r.Changed != "new1,web1" || r.Unknown != "new1") {
 			t.Errorf("%s: %v, %v; want the code %v, or both changed and new1 unknown", tt.name, r, err, tt.code)
 		}
 
-		list, err := s.Labels(t.Context(), connect.NewRequest(new(apipb.LabelsRequest)))
+		list, err := s.Labels(t.Context(), new(apipb.LabelsRequest))
 		must(t, err)
 		var labelled []string
-		for _, l := range list.Msg.Labels {
+		for _, l := range list.Labels {
 			labelled = append(labelled, l.Machines)
 		}
 		if strings.Join(labelled, " ") != tt.labelled {

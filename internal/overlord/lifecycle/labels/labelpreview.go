@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/caller"
@@ -25,13 +23,13 @@ type LabelPreview struct{ Service *Service }
 
 // PreviewSetLabels implements PreviewServiceHandler.
 func (p LabelPreview) PreviewSetLabels(
-	ctx context.Context, r *connect.Request[apipb.SetLabelsRequest],
-) (*connect.Response[apipb.PreviewLabelsResponse], error) {
+	ctx context.Context, r *apipb.SetLabelsRequest,
+) (*apipb.PreviewLabelsResponse, error) {
 	s := p.Service
 	if _, err := s.access.Admit(ctx, policy.LabelsSet, "labels"); err != nil {
 		return nil, err
 	}
-	changes, names, err := readChanges(r.Msg.Changes)
+	changes, names, err := readChanges(r.Changes)
 	if err != nil {
 		return nil, err
 	}
@@ -47,12 +45,12 @@ func (p LabelPreview) PreviewSetLabels(
 
 	changed := slices.Sorted(maps.Keys(after))
 	_, hidden := caller.ViewOf(ctx).Split(policy.Facts, changed)
-	return connect.NewResponse(&apipb.PreviewLabelsResponse{
+	return &apipb.PreviewLabelsResponse{
 		Preview: compareLabels(before, after, hidden),
 		Outcome: &apipb.SetLabelsResponse{
 			Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)), Hints: hints,
 		},
-	}), nil
+	}, nil
 }
 
 // labelEdit is the change of one label. An empty value stands for a missing label.

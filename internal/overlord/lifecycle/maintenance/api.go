@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -28,15 +26,15 @@ func foldShort(names []string) string { return truncate.Marked(target.Fold(names
 
 // ListMaintenance implements MaintenanceServiceHandler.
 func (s *Service) ListMaintenance(
-	ctx context.Context, r *connect.Request[apipb.ListMaintenanceRequest],
-) (*connect.Response[apipb.MaintenanceList], error) {
-	names, err := target.Unfold(r.Msg.Machines)
+	ctx context.Context, r *apipb.ListMaintenanceRequest,
+) (*apipb.MaintenanceList, error) {
+	names, err := target.Unfold(r.Machines)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "machines: %v", err)
 	}
 	open := s.Storage.Maintenance().SelectOpen()
 	below := names
-	if r.Msg.Machines == "" {
+	if r.Machines == "" {
 		names = open.ListMachines()
 		below = s.Directory.Now().Names.List()
 	}
@@ -44,11 +42,11 @@ func (s *Service) ListMaintenance(
 
 	sites := new(groupmembers.Finder)
 	coverage := s.targets.DescribeLeftOut(ctx)
-	if r.Msg.Delegate && coverage != nil {
+	if r.Delegate && coverage != nil {
 		sites, coverage = s.targets.Records.AskSites(ctx, below)
 	}
-	if !r.Msg.All {
-		return connect.NewResponse(&apipb.MaintenanceList{Maintenance: s.describeLongest(sites, names), Coverage: coverage}), nil
+	if !r.All {
+		return &apipb.MaintenanceList{Maintenance: s.describeLongest(sites, names), Coverage: coverage}, nil
 	}
 
 	out := storage.DescribeTable(open.SelectMachines(names))
@@ -56,15 +54,15 @@ func (s *Service) ListMaintenance(
 	out.Maintenance = append(out.Maintenance, atSites.Maintenance...)
 	out.Planned = append(out.Planned, atSites.Planned...)
 	out.Coverage = coverage
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // BeginMaintenance implements MaintenanceServiceHandler.
 func (s *Service) BeginMaintenance(
-	ctx context.Context, r *connect.Request[apipb.BeginMaintenanceRequest],
-) (*connect.Response[apipb.BeginMaintenanceResponse], error) {
+	ctx context.Context, r *apipb.BeginMaintenanceRequest,
+) (*apipb.BeginMaintenanceResponse, error) {
 	c := caller.From(ctx)
-	names, err := s.admitOn(ctx, r.Msg.Machines, time.Now())
+	names, err := s.admitOn(ctx, r.Machines, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -72,13 +70,13 @@ func (s *Service) BeginMaintenance(
 		return nil, call.Errorf(call.NoMatch, "%s: not enrolled, so no maintenance was started",
 			foldShort(unknown))
 	}
-	length := time.Duration(min(r.Msg.LengthMs, uint64(maintenance.Longest.Milliseconds())+1)) * time.Millisecond
-	period, err := maintenance.Plan(time.Now(), readTime(r.Msg.AtMs), length, c.Name, r.Msg.Reason)
+	length := time.Duration(min(r.LengthMs, uint64(maintenance.Longest.Milliseconds())+1)) * time.Millisecond
+	period, err := maintenance.Plan(time.Now(), readTime(r.AtMs), length, c.Name, r.Reason)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	if period.Since.After(time.Now()) { // The policy may grant the right only at some hours.
-		if _, err := s.admitOn(ctx, r.Msg.Machines, period.Since); err != nil {
+		if _, err := s.admitOn(ctx, r.Machines, period.Since); err != nil {
 			return nil, err
 		}
 	}
@@ -98,24 +96,22 @@ func (s *Service) BeginMaintenance(
 	if !period.Since.After(time.Now()) {
 		out.Unreached = append(out.Unreached, untold...)
 	}
-	return connect.NewResponse(out), awaitStored(ctx)
+	return out, awaitStored(ctx)
 }
 
 // EndMaintenance implements MaintenanceServiceHandler.
-func (s *Service) EndMaintenance(
-	ctx context.Context, r *connect.Request[apipb.EndMaintenanceRequest],
-) (*connect.Response[apipb.MaintenanceList], error) {
-	names, err := s.admitOn(ctx, r.Msg.Machines, time.Now())
+func (s *Service) EndMaintenance(ctx context.Context, r *apipb.EndMaintenanceRequest) (*apipb.MaintenanceList, error) {
+	names, err := s.admitOn(ctx, r.Machines, time.Now())
 	if err != nil {
 		return nil, err
 	}
 
 	c := caller.From(ctx)
 	ended := s.Storage.Maintenance().SelectOpen().FindEnded(maintenance.Ending{
-		Machines: names, By: c.Name, IsPlanned: r.Msg.Planned, At: readTime(r.Msg.AtMs),
+		Machines: names, By: c.Name, IsPlanned: r.Planned, At: readTime(r.AtMs),
 	})
 	err = s.Storage.EndMaintenance(ctx, c.Actor(), "", func(machine string, p maintenance.Period) bool {
-		p.IsPlanned = p.IsPlanned || r.Msg.Planned // It may have begun in this instant.
+		p.IsPlanned = p.IsPlanned || r.Planned // It may have begun in this instant.
 		return slices.Contains(ended[machine], p)
 	})
 	if err == nil {
@@ -127,8 +123,8 @@ func (s *Service) EndMaintenance(
 	}
 
 	out := storage.DescribeTable(ended)
-	out.Hints, err = s.checkMaintenanceAtSites(ctx, r.Msg, names)
-	return connect.NewResponse(out), err
+	out.Hints, err = s.checkMaintenanceAtSites(ctx, r, names)
+	return out, err
 }
 
 func readTime(ms int64) time.Time {

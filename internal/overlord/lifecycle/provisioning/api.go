@@ -6,8 +6,6 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/monitoring/eventstore"
@@ -150,13 +148,13 @@ func nodesPB(nodes []provision.Node) []*apipb.Node {
 }
 
 // Nodes implements NodeServiceHandler.
-func (ns *Service) Nodes(ctx context.Context, r *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error) {
+func (ns *Service) Nodes(ctx context.Context, r *apipb.NodesRequest) (*apipb.NodesResponse, error) {
 	s, err := ns.service()
 	if err != nil {
 		return nil, err
 	}
-	expr := cmp.Or(r.Msg.Target, "*")
-	nodes, boots, unknown, err := ns.resolve(ctx, s, expr, r.Msg.Exclude)
+	expr := cmp.Or(r.Target, "*")
+	nodes, boots, unknown, err := ns.resolve(ctx, s, expr, r.Exclude)
 	if err != nil {
 		return nil, err
 	}
@@ -179,26 +177,26 @@ func (ns *Service) Nodes(ctx context.Context, r *connect.Request[apipb.NodesRequ
 		pb.RunningVnfs, pb.Labels = status.FindRunning(), ns.listLabels(n.Name)
 		out.Nodes = append(out.Nodes, pb)
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // AddNode implements NodeServiceHandler.
-func (ns *Service) AddNode(ctx context.Context, r *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error) {
-	if err := ns.checkOwner(ctx, r.Msg); err != nil {
+func (ns *Service) AddNode(ctx context.Context, r *apipb.AddNodeRequest) (*apipb.AddNodeResponse, error) {
+	if err := ns.checkOwner(ctx, r); err != nil {
 		return nil, err
 	}
-	s, c, err := ns.admit(ctx, policy.NodeAdd, truncate.Bytes(r.Msg.Name+" "+r.Msg.Hwaddr, 300))
+	s, c, err := ns.admit(ctx, policy.NodeAdd, truncate.Bytes(r.Name+" "+r.Hwaddr, 300))
 	if err != nil {
 		return nil, err
 	}
 	n, err := s.Add(ctx, c.Actor(), provision.Spec{
-		HWAddr: r.Msg.Hwaddr, Name: r.Msg.Name, Group: r.Msg.Group, VNFS: r.Msg.Vnfs, Enabled: r.Msg.Enabled == nil || *r.Msg.Enabled, Debug: int(r.Msg.Debug),
-		Boot: provision.Boot(r.Msg.Boot),
+		HWAddr: r.Hwaddr, Name: r.Name, Group: r.Group, VNFS: r.Vnfs, Enabled: r.Enabled == nil || *r.Enabled, Debug: int(r.Debug),
+		Boot: provision.Boot(r.Boot),
 	})
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.AddNodeResponse{Node: nodePB(n, provision.Nonce{}), MissingVnfs: ns.missingCapsule(n.VNFS)}), nil
+	return &apipb.AddNodeResponse{Node: nodePB(n, provision.Nonce{}), MissingVnfs: ns.missingCapsule(n.VNFS)}, nil
 }
 
 // admit returns the provisioning service and the caller, if the caller may perform action.
@@ -212,8 +210,7 @@ func (ns *Service) admit(ctx context.Context, action policy.Action, subject stri
 }
 
 // SetNodes implements NodeServiceHandler.
-func (ns *Service) SetNodes(ctx context.Context, r *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error) {
-	m := r.Msg
+func (ns *Service) SetNodes(ctx context.Context, m *apipb.SetNodesRequest) (*apipb.SetNodesResponse, error) {
 	change := settingsPB{m.Group, m.Vnfs, m.Boot, m.Description, m.Ip, m.Enabled, m.Debug, m.Bmc}.change()
 	if m.Macs != nil {
 		change.MACs = []string{*m.Macs}
@@ -243,16 +240,16 @@ func (ns *Service) SetNodes(ctx context.Context, r *connect.Request[apipb.SetNod
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.SetNodesResponse{Nodes: nodesPB(nodes), Unknown: unknown, MissingVnfs: ns.missingCapsule(r.Msg.GetVnfs())}), nil
+	return &apipb.SetNodesResponse{Nodes: nodesPB(nodes), Unknown: unknown, MissingVnfs: ns.missingCapsule(m.GetVnfs())}, nil
 }
 
 // ApproveNodes implements NodeServiceHandler.
-func (ns *Service) ApproveNodes(ctx context.Context, r *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error) {
-	s, c, err := ns.admit(ctx, policy.NodeApprove, r.Msg.Target)
+func (ns *Service) ApproveNodes(ctx context.Context, r *apipb.ApproveNodesRequest) (*apipb.ApproveNodesResponse, error) {
+	s, c, err := ns.admit(ctx, policy.NodeApprove, r.Target)
 	if err != nil {
 		return nil, err
 	}
-	names, unknown, err := ns.names(ctx, s, r.Msg.Target)
+	names, unknown, err := ns.names(ctx, s, r.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -260,16 +257,16 @@ func (ns *Service) ApproveNodes(ctx context.Context, r *connect.Request[apipb.Ap
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ApproveNodesResponse{Nodes: nodesPB(nodes), Unknown: unknown}), nil
+	return &apipb.ApproveNodesResponse{Nodes: nodesPB(nodes), Unknown: unknown}, nil
 }
 
 // DeleteNodes implements NodeServiceHandler.
-func (ns *Service) DeleteNodes(ctx context.Context, r *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error) {
-	s, c, err := ns.admit(ctx, policy.NodeDelete, r.Msg.Target)
+func (ns *Service) DeleteNodes(ctx context.Context, r *apipb.DeleteNodesRequest) (*apipb.DeleteNodesResponse, error) {
+	s, c, err := ns.admit(ctx, policy.NodeDelete, r.Target)
 	if err != nil {
 		return nil, err
 	}
-	names, unknown, err := ns.names(ctx, s, r.Msg.Target)
+	names, unknown, err := ns.names(ctx, s, r.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -278,18 +275,18 @@ func (ns *Service) DeleteNodes(ctx context.Context, r *connect.Request[apipb.Del
 		return nil, err
 	}
 	gone := listNames(nodes)
-	return connect.NewResponse(&apipb.DeleteNodesResponse{Deleted: target.Fold(gone), Count: uint64(len(gone)), Unknown: unknown}), nil
+	return &apipb.DeleteNodesResponse{Deleted: target.Fold(gone), Count: uint64(len(gone)), Unknown: unknown}, nil
 }
 
 // ReplaceNode implements NodeServiceHandler.
-func (ns *Service) ReplaceNode(ctx context.Context, r *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error) {
-	s, c, err := ns.admit(ctx, policy.NodeReplace, r.Msg.Name)
+func (ns *Service) ReplaceNode(ctx context.Context, r *apipb.ReplaceNodeRequest) (*apipb.ReplaceNodeResponse, error) {
+	s, c, err := ns.admit(ctx, policy.NodeReplace, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	n, err := s.Replace(ctx, c.Actor(), r.Msg.Name, r.Msg.By)
+	n, err := s.Replace(ctx, c.Actor(), r.Name, r.By)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ReplaceNodeResponse{Node: nodePB(n, provision.Nonce{})}), nil
+	return &apipb.ReplaceNodeResponse{Node: nodePB(n, provision.Nonce{})}, nil
 }

@@ -23,18 +23,18 @@ import (
 	"dominion/internal/store"
 )
 
-type procedure[In, Out any] func(context.Context, *connect.Request[In]) (*connect.Response[Out], error)
+type procedure[In, Out any] func(context.Context, *In) (*Out, error)
 
 func try[In, Out any](s *scene, p procedure[In, Out], in *In) error {
-	_, err := p(s.ctx(), connect.NewRequest(in))
+	_, err := p(s.ctx(), in)
 	return err
 }
 
 func do[In, Out any](s *scene, p procedure[In, Out], in *In) *Out {
 	s.t.Helper()
-	out, err := p(s.ctx(), connect.NewRequest(in))
+	out, err := p(s.ctx(), in)
 	s.must(err)
-	return out.Msg
+	return out
 }
 
 // streamPower calls StreamPower over loopback.
@@ -46,7 +46,7 @@ func (s *scene) streamPower(in *apipb.StreamPowerRequest) (results []*apipb.Powe
 	}))
 	defer server.Close()
 	stream, err := apipbconnect.NewPowerServiceClient(server.Client(), server.URL).
-		StreamPower(s.t.Context(), connect.NewRequest(in))
+		StreamPower(s.t.Context(), in)
 	s.must(err)
 	defer stream.Close()
 	for stream.Receive() {

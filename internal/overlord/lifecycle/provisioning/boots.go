@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 )
 
 // Boots implements NodeControlServiceHandler. Clients poll it, so it does not read the list of nodes.
-func (ns *Service) Boots(ctx context.Context, r *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
+func (ns *Service) Boots(ctx context.Context, r *apipb.BootsRequest) (*apipb.BootsResponse, error) {
 	s, err := ns.service()
 	if err != nil {
 		return nil, err
@@ -20,7 +18,7 @@ func (ns *Service) Boots(ctx context.Context, r *connect.Request[apipb.BootsRequ
 	for i, b := range boots {
 		names[i] = b.Node
 	}
-	matches, _, err := ns.match(ctx, names, cmp.Or(r.Msg.Target, "*"), r.Msg.Exclude)
+	matches, _, err := ns.match(ctx, names, cmp.Or(r.Target, "*"), r.Exclude)
 	if err != nil {
 		return nil, err
 	}
@@ -32,5 +30,5 @@ func (ns *Service) Boots(ctx context.Context, r *connect.Request[apipb.BootsRequ
 			File: b.File, FileBytes: uint64(b.Bytes), FileSize: uint64(b.Size), BytesPerSecond: uint64(b.Speed), TotalBytes: uint64(b.Total),
 		})
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }

@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/provision"
 	"dominion/internal/trust/policy"
@@ -35,13 +33,13 @@ func (m settingsPB) change() provision.Change {
 }
 
 // ImportNodes implements NodeControlServiceHandler.
-func (ns *Service) ImportNodes(ctx context.Context, r *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
+func (ns *Service) ImportNodes(ctx context.Context, r *apipb.ImportNodesRequest) (*apipb.ImportNodesResponse, error) {
 	s, c, err := ns.admit(ctx, policy.NodeImport, "import")
 	if err != nil {
 		return nil, err
 	}
-	rows, capsules, hasBMC := make([]provision.ImportRow, len(r.Msg.Nodes)), make(map[string]bool), false
-	for i, m := range r.Msg.Nodes {
+	rows, capsules, hasBMC := make([]provision.ImportRow, len(r.Nodes)), make(map[string]bool), false
+	for i, m := range r.Nodes {
 		change := settingsPB{m.Group, m.Vnfs, m.Boot, m.Description, m.Ip, m.Enabled, m.Debug, m.Bmc}.change()
 		if len(m.Macs) > 0 {
 			change.MACs = slices.Concat(m.Macs, m.CardIps)
@@ -54,7 +52,7 @@ func (ns *Service) ImportNodes(ctx context.Context, r *connect.Request[apipb.Imp
 			return nil, err
 		}
 	}
-	results, err := s.Import(ctx, c.Actor(), rows, r.Msg.DryRun)
+	results, err := s.Import(ctx, c.Actor(), rows, r.DryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -67,5 +65,5 @@ func (ns *Service) ImportNodes(ctx context.Context, r *connect.Request[apipb.Imp
 			out.MissingVnfs = append(out.MissingVnfs, name)
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }

@@ -83,10 +83,7 @@ func (ns *Service) AwaitPower(ctx context.Context) {
 
 // Power implements NodeControlServiceHandler. If the request has a deadline, it answers before that with the results
 // so far, so that a slow BMC does not cost the caller those of the others.
-func (ns *Service) Power(
-	ctx context.Context, r *connect.Request[apipb.PowerRequest],
-) (*connect.Response[apipb.PowerResponse], error) {
-	m := r.Msg
+func (ns *Service) Power(ctx context.Context, m *apipb.PowerRequest) (*apipb.PowerResponse, error) {
 	o, err := ns.admitPower(ctx, m.Target, m.Action)
 	if err != nil {
 		return nil, err
@@ -105,7 +102,7 @@ func (ns *Service) Power(
 		out.Nodes = append(out.Nodes, open[n.Name])
 	}
 	if m.DryRun {
-		return connect.NewResponse(out), nil
+		return out, nil
 	}
 	wanted, stopWanting := withShareOfTime(ctx, 85)
 	defer stopWanting()
@@ -128,7 +125,7 @@ func (ns *Service) Power(
 		late.Error = "its BMC has not finished yet, and the action continues in the background; " +
 			"for the result, run: dominion audit list --action node.power.result"
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // withShareOfTime returns a context that ends after so many percent of the time that ctx has left.
@@ -146,21 +143,21 @@ const powerEvery = 500 * time.Millisecond
 
 // StreamPower implements PowerServiceHandler.
 func (ns *Service) StreamPower(
-	ctx context.Context, r *connect.Request[apipb.StreamPowerRequest],
+	ctx context.Context, r *apipb.StreamPowerRequest,
 	stream *connect.ServerStream[apipb.StreamPowerResponse],
 ) error {
-	names := r.Msg.Nodes
+	names := r.Nodes
 	if len(names) > provision.MaxNodes {
 		return call.Errorf(call.Invalid, "a request may name at most %d nodes", provision.MaxNodes)
 	}
-	o, err := ns.admitPower(ctx, truncate.Line(target.Fold(names), 200), r.Msg.Action)
+	o, err := ns.admitPower(ctx, truncate.Line(target.Fold(names), 200), r.Action)
 	if err != nil {
 		return err
 	}
 	if o.nodes, err = nodesNamed(ctx, o.service, names); err != nil {
 		return err
 	}
-	results, err := ns.startPower(ctx, o, r.Msg.Confirmed)
+	results, err := ns.startPower(ctx, o, r.Confirmed)
 	if err != nil {
 		return err
 	}

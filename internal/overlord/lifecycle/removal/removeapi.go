@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -65,26 +63,26 @@ type selection struct {
 
 // RemoveMachines implements RemovalServiceHandler.
 func (rm *Remover) RemoveMachines(
-	ctx context.Context, r *connect.Request[apipb.RemoveMachinesRequest],
-) (*connect.Response[apipb.RemoveMachinesResponse], error) {
+	ctx context.Context, r *apipb.RemoveMachinesRequest,
+) (*apipb.RemoveMachinesResponse, error) {
 	if _, err := rm.Access.Admit(ctx, policy.CertRevoke, "machines"); err != nil {
 		return nil, err
 	}
 
 	var out *apipb.RemoveMachinesResponse
 	var err error
-	mayLockOut := rm.Registrar.IsRevocable(pki.Identity{Role: pki.Minion}, r.Msg.Reason)
+	mayLockOut := rm.Registrar.IsRevocable(pki.Identity{Role: pki.Minion}, r.Reason)
 	isStoreAway := rm.tryWithStore(ctx, mayLockOut, func() error {
-		out, err = rm.removeStored(ctx, r.Msg)
+		out, err = rm.removeStored(ctx, r)
 		return err
 	})
 	if isStoreAway {
-		out, err = rm.removeUnstored(ctx, r.Msg)
+		out, err = rm.removeUnstored(ctx, r)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 func newTargetRequest(r *apipb.RemoveMachinesRequest, names []string) removalRequest {

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -23,13 +21,13 @@ import (
 )
 
 // RevokeCert answers the procedure of that name in dominion.v1.AdminService.
-func (rm *Remover) RevokeCert(ctx context.Context, r *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error) {
-	role, asked := cmp.Or(pki.Role(r.Msg.Role), pki.Minion), cmp.Or(r.Msg.DryRunName, r.Msg.Name)
+func (rm *Remover) RevokeCert(ctx context.Context, r *apipb.RevokeCertRequest) (*apipb.RevokeCertResponse, error) {
+	role, asked := cmp.Or(pki.Role(r.Role), pki.Minion), cmp.Or(r.DryRunName, r.Name)
 	name, err := input.Name(asked)
 	if err != nil || !role.Valid() {
 		return nil, call.Errorf(call.Invalid, "%q of role %q is not a valid identity", asked, role)
 	}
-	if role == pki.Minion && r.Msg.Forget && rm.isDeepOverlord(name) {
+	if role == pki.Minion && r.Forget && rm.isDeepOverlord(name) {
 		role = pki.Overlord
 	}
 	id := pki.Identity{Role: role, Name: name}
@@ -38,8 +36,8 @@ func (rm *Remover) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	}
 
 	request := removalRequest{
-		role: role, names: []string{name}, serial: strings.ToLower(r.Msg.Serial), reason: mask.Text(r.Msg.Reason),
-		isRemoval: r.Msg.Forget, isAlone: true, isDryRun: r.Msg.DryRunName != "",
+		role: role, names: []string{name}, serial: strings.ToLower(r.Serial), reason: mask.Text(r.Reason),
+		isRemoval: r.Forget, isAlone: true, isDryRun: r.DryRunName != "",
 	}
 	var w *removal
 	isStoreAway := rm.tryWithStore(ctx, rm.mayRevokeUnstored(request), func() error {
@@ -57,7 +55,7 @@ func (rm *Remover) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // isDeepOverlord reports whether a name belongs to a sub-overlord below another one.

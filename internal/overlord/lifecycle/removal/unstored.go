@@ -4,8 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/orders/jobs"
@@ -144,7 +142,7 @@ func (rm *Remover) stopWorkOf(ctx context.Context, id pki.Identity, isRemoval bo
 
 	for _, job := range open {
 		if p := job.Run.Plan; isRemoval && p.Operator == id.Name {
-			request := connect.NewRequest(&apipb.CancelRequest{Job: p.ID.String()})
+			request := &apipb.CancelRequest{Job: p.ID.String()}
 			rm.Background.Go(func() { _, _ = rm.Jobs.Cancel(ctx, request) }) // The repeated command reports a denial.
 		}
 	}

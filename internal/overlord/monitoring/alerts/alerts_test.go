@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/api/apipb"
@@ -89,7 +88,7 @@ func (s *scene) as(local bool) context.Context {
 
 func (s *scene) trySet(local bool, name string, h notify.Hook, only ...string) error {
 	req := &apipb.SetDestinationRequest{Name: name, Settings: h.ToAPI(), Only: only}
-	_, err := s.SetDestination(s.as(local), connect.NewRequest(req))
+	_, err := s.SetDestination(s.as(local), req)
 	return err
 }
 
@@ -305,7 +304,7 @@ func TestAlertsOfAMissingFileAreKeptAndShown(t *testing.T) {
 	}
 	s.must(os.Rename(file, file+"~"))
 	s.awaitNotice(apipb.NoticeWarning, "chat: 1 waiting to be sent, but this host has no usable destination")
-	_, err := s.RemoveDestination(s.as(true), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: "chat"}))
+	_, err := s.RemoveDestination(s.as(true), &apipb.RemoveDestinationRequest{Name: "chat"})
 	s.must(err)
 	s.awaitNotice(apipb.NoticeAdvice, "no destination is configured")
 	wait.Until(t, "its queue is empty", func() bool { return s.countWaiting() == 0 })
@@ -378,7 +377,7 @@ func TestHookThatWasSwitchedOffLearnsHowItsFaultsEnded(t *testing.T) {
 	s.raise(event.Critical, "db[1,2]", "away")
 	s.route()
 	s.must(os.Chmod(file, 0o600))
-	_, err := s.RemoveDestination(s.as(true), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: "removed"}))
+	_, err := s.RemoveDestination(s.as(true), &apipb.RemoveDestinationRequest{Name: "removed"})
 	s.must(errors.Join(err, s.tidyQueues(t.Context())))
 	s.raise(event.OK, "db2", "away")
 	s.raise(event.Warning, "db3", "unheard")
@@ -475,7 +474,7 @@ func TestOnlyRootChoosesLocalAddresses(t *testing.T) {
 
 	rows, err := s.Storage.DB.AlertDestinations(t.Context())
 	listed, _ := s.Destinations(t.Context(), nil)
-	if all := fmt.Sprintf("%s %v", rows, listed.Msg); err != nil || strings.Contains(all, "swordfish") {
+	if all := fmt.Sprintf("%s %v", rows, listed); err != nil || strings.Contains(all, "swordfish") {
 		t.Errorf("the secret can be read in %s; %v", all, err)
 	}
 }

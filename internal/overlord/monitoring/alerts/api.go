@@ -29,8 +29,8 @@ import (
 )
 
 // Destinations implements AlertServiceHandler.
-func (s *Service) Destinations(context.Context, *connect.Request[apipb.DestinationsRequest],
-) (*connect.Response[apipb.DestinationsResponse], error) {
+func (s *Service) Destinations(context.Context, *apipb.DestinationsRequest,
+) (*apipb.DestinationsResponse, error) {
 	s.rescan()
 	s.mu.Lock()
 	names := s.namesLocked()
@@ -46,7 +46,7 @@ func (s *Service) Destinations(context.Context, *connect.Request[apipb.Destinati
 			out.Destinations = append(out.Destinations, d)
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // describe returns a destination or event hook without its secrets, or nil if there is none of that name.
@@ -95,16 +95,16 @@ func errIsFile(name string) error {
 }
 
 // SetDestination implements AlertServiceHandler.
-func (s *Service) SetDestination(ctx context.Context, r *connect.Request[apipb.SetDestinationRequest],
-) (*connect.Response[apipb.SetDestinationResponse], error) {
-	name := r.Msg.GetName()
+func (s *Service) SetDestination(ctx context.Context, r *apipb.SetDestinationRequest,
+) (*apipb.SetDestinationResponse, error) {
+	name := r.GetName()
 	c, err := s.access.Admit(ctx, policy.AlertsSet, truncate.Bytes(name, 80))
 	if err != nil {
 		return nil, err
 	}
 	s.editing.Lock()
 	defer s.editing.Unlock()
-	old, d, dropped, err := s.planDestination(c, r.Msg)
+	old, d, dropped, err := s.planDestination(c, r)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (s *Service) SetDestination(ctx context.Context, r *connect.Request[apipb.S
 			return nil, err
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // planDestination checks a request, and returns the stored destination, which may be nil, and its replacement.
@@ -194,9 +194,9 @@ func (s *Service) saveDestination(ctx context.Context, d *destination) error {
 }
 
 // RemoveDestination implements AlertServiceHandler. It is urgent, so that a full disk keeps nobody from ending a leak.
-func (s *Service) RemoveDestination(ctx context.Context, r *connect.Request[apipb.RemoveDestinationRequest],
-) (*connect.Response[apipb.RemoveDestinationResponse], error) {
-	name := r.Msg.GetName()
+func (s *Service) RemoveDestination(ctx context.Context, r *apipb.RemoveDestinationRequest,
+) (*apipb.RemoveDestinationResponse, error) {
+	name := r.GetName()
 	c, err := s.access.Admit(ctx, policy.AlertsSet, truncate.Bytes(name, 80))
 	if err != nil {
 		return nil, err
@@ -235,7 +235,7 @@ func (s *Service) RemoveDestination(ctx context.Context, r *connect.Request[apip
 	defer s.mu.Unlock()
 	s.gone[name] = true // Run empties the queue, since it may be filling it right now.
 	delete(s.losses, name)
-	return connect.NewResponse(&apipb.RemoveDestinationResponse{Destination: out}), nil
+	return &apipb.RemoveDestinationResponse{Destination: out}, nil
 }
 
 // checkRemovable refuses a name that only a file has, or nothing. listed and stored may be nil.
@@ -250,10 +250,10 @@ func checkRemovable(name string, listed *apipb.Destination, stored *destination)
 }
 
 // TestDestination implements AlertServiceHandler.
-func (s *Service) TestDestination(ctx context.Context, r *connect.Request[apipb.TestDestinationRequest],
+func (s *Service) TestDestination(ctx context.Context, r *apipb.TestDestinationRequest,
 	out *connect.ServerStream[apipb.TestDestinationResponse],
 ) error {
-	name := r.Msg.GetName()
+	name := r.GetName()
 	if _, err := s.access.Admit(ctx, policy.AlertsSet, truncate.Bytes(name, 80)); err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/api/apipb"
@@ -26,7 +25,7 @@ import (
 )
 
 func (s *scene) tryRemove(name string) error {
-	_, err := s.RemoveDestination(s.as(true), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: name}))
+	_, err := s.RemoveDestination(s.as(true), &apipb.RemoveDestinationRequest{Name: name})
 	return err
 }
 
@@ -38,7 +37,7 @@ func (s *scene) tryTest(ctx context.Context, name string) (last *apipb.Destinati
 	}))
 	defer server.Close()
 	stream, err := apipbconnect.NewAlertServiceClient(server.Client(), server.URL).
-		TestDestination(ctx, connect.NewRequest(&apipb.TestDestinationRequest{Name: name}))
+		TestDestination(ctx, &apipb.TestDestinationRequest{Name: name})
 	s.must(err)
 	defer stream.Close()
 	for stream.Receive() {
@@ -54,7 +53,7 @@ func (s *scene) putFile(name string, text []byte, mode os.FileMode) {
 func (s *scene) listed() (names []string) {
 	r, err := s.Destinations(s.t.Context(), nil)
 	s.must(err)
-	for _, d := range r.Msg.Destinations {
+	for _, d := range r.Destinations {
 		names = append(names, d.Name)
 	}
 	return names
@@ -70,7 +69,7 @@ func TestOperatorWithoutTheRightChangesAndTestsNoDestination(t *testing.T) {
 	s.Metrics = prometheus.NewRegistry()
 	s.access = access.New(s.Core, catalogue)
 	s.must(s.access.LoadPolicy())
-	_, removed := s.RemoveDestination(s.as(false), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: "web"}))
+	_, removed := s.RemoveDestination(s.as(false), &apipb.RemoveDestinationRequest{Name: "web"})
 	_, tested := s.tryTest(s.as(false), "web")
 	set := s.trySet(false, "new", neverSent)
 	for what, err := range map[string]error{"set": set, "remove": removed, "test": tested} {
@@ -109,8 +108,8 @@ func TestDestinationChangesOnlyWithTheStore(t *testing.T) {
 		return s.trySet(true, "web", neverSent)
 	})
 	r, err := s.SetDestination(s.as(true),
-		connect.NewRequest(&apipb.SetDestinationRequest{Name: "web", Settings: neverSent.ToAPI()}))
-	if err != nil || r.Msg.Replaced != neverSent.String() {
+		&apipb.SetDestinationRequest{Name: "web", Settings: neverSent.ToAPI()})
+	if err != nil || r.Replaced != neverSent.String() {
 		t.Errorf("the answer to a second one is %v, %v; want it to name the first", r, err)
 	}
 	faults.Sweep(t, "RemoveDestination", func() error { return s.tryRemove("web") })
@@ -137,8 +136,8 @@ func TestFileHidesAStoredDestinationUntilThatIsRemoved(t *testing.T) {
 	s.putFile("chat", notify.Hook{URL: "https://file.invalid/"}.Script("/nowhere"), 0o700)
 	s.rescan()
 	s.wantNotice(apipb.NoticeWarning, "overrides the stored destination")
-	r, err := s.RemoveDestination(s.as(true), connect.NewRequest(&apipb.RemoveDestinationRequest{Name: "chat"}))
-	if err != nil || !strings.Contains(r.Msg.Destination.Does, "chat.invalid") {
+	r, err := s.RemoveDestination(s.as(true), &apipb.RemoveDestinationRequest{Name: "chat"})
+	if err != nil || !strings.Contains(r.Destination.Does, "chat.invalid") {
 		t.Errorf("removed is %v, %v; want the stored one", r, err)
 	}
 	s.wantNotice(apipb.NoticeInfo, "go to chat")

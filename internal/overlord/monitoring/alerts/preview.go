@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"connectrpc.com/connect"
 	"golang.org/x/time/rate"
 
 	"dominion/api/apipb"
@@ -29,10 +28,10 @@ func NewDestinationPreview(s *Service) *DestinationPreview {
 
 // PreviewSetDestination implements PreviewServiceHandler.
 func (p *DestinationPreview) PreviewSetDestination(
-	ctx context.Context, r *connect.Request[apipb.SetDestinationRequest],
-) (*connect.Response[apipb.Preview], error) {
+	ctx context.Context, r *apipb.SetDestinationRequest,
+) (*apipb.Preview, error) {
 	s := p.service
-	c, err := s.access.Admit(ctx, policy.AlertsSet, truncate.Bytes(r.Msg.GetName(), 80))
+	c, err := s.access.Admit(ctx, policy.AlertsSet, truncate.Bytes(r.GetName(), 80))
 	if err != nil {
 		return nil, err
 	}
@@ -40,18 +39,18 @@ func (p *DestinationPreview) PreviewSetDestination(
 		return nil, call.Errorf(call.Busy, "too many previews of alert destinations; try again in a minute")
 	}
 
-	old, next, _, err := s.planDestination(c, r.Msg)
+	old, next, _, err := s.planDestination(c, r)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(compareDestinations(old, next)), nil
+	return compareDestinations(old, next), nil
 }
 
 // PreviewRemoveDestination implements PreviewServiceHandler.
 func (p *DestinationPreview) PreviewRemoveDestination(
-	ctx context.Context, r *connect.Request[apipb.RemoveDestinationRequest],
-) (*connect.Response[apipb.Preview], error) {
-	s, name := p.service, r.Msg.GetName()
+	ctx context.Context, r *apipb.RemoveDestinationRequest,
+) (*apipb.Preview, error) {
+	s, name := p.service, r.GetName()
 	if _, err := s.access.Admit(ctx, policy.AlertsSet, truncate.Bytes(name, 80)); err != nil {
 		return nil, err
 	}
@@ -73,7 +72,7 @@ func (p *DestinationPreview) PreviewRemoveDestination(
 	if waiting := int(listed.GetWaiting()); waiting > 0 {
 		out.Notes = append(out.Notes, phrase.Plural(waiting, "undelivered alert")+" would be dropped")
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // compareDestinations says what storing next would change. old may be nil.

@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 )
@@ -14,7 +12,7 @@ import (
 func TestPreviewsCannotGuessAPasswordQuickly(t *testing.T) {
 	s := newScene(t)
 	previews := NewDestinationPreview(s.Service)
-	req := connect.NewRequest(&apipb.SetDestinationRequest{Name: "mail", Settings: neverSent.ToAPI()})
+	req := &apipb.SetDestinationRequest{Name: "mail", Settings: neverSent.ToAPI()}
 	_, err := previews.PreviewSetDestination(s.as(true), req)
 	s.must(err)
 

@@ -41,7 +41,7 @@ func New(co *core.Core, tr *targets.Resolver, recoverLog RecoverLog) *Service {
 const maxVerifying = 2
 
 // List implements AuditServiceHandler. While no record matches, it sends empty ones as heartbeats.
-func (a *Service) List(ctx context.Context, r *connect.Request[apipb.AuditListRequest], out *connect.ServerStream[apipb.AuditRecord]) error {
+func (a *Service) List(ctx context.Context, r *apipb.AuditListRequest, out *connect.ServerStream[apipb.AuditRecord]) error {
 	var (
 		mu   sync.Mutex
 		sent bool // since the last heartbeat
@@ -61,7 +61,7 @@ func (a *Service) List(ctx context.Context, r *connect.Request[apipb.AuditListRe
 		}
 		return out.Send(&apipb.AuditRecord{})
 	}
-	return serving.WithKeepalive(ctx, serving.KeepaliveEvery, tell, func(ctx context.Context) error { return a.list(ctx, r.Msg, send) })
+	return serving.WithKeepalive(ctx, serving.KeepaliveEvery, tell, func(ctx context.Context) error { return a.list(ctx, r, send) })
 }
 
 func (a *Service) list(ctx context.Context, m *apipb.AuditListRequest, send func(*apipb.AuditRecord) error) error {
@@ -184,7 +184,7 @@ func matchesFilter(rec *auditpb.Record, r *apipb.AuditListRequest) bool {
 }
 
 // Verify implements AuditServiceHandler.
-func (a *Service) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVerifyRequest], out *connect.ServerStream[apipb.AuditVerifyEvent]) error {
+func (a *Service) Verify(ctx context.Context, _ *apipb.AuditVerifyRequest, out *connect.ServerStream[apipb.AuditVerifyEvent]) error {
 	done, err := access.RequestFrom(ctx).BeginVerify()
 	if err != nil {
 		return err
@@ -223,40 +223,38 @@ func (a *Service) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVeri
 }
 
 // Head implements AuditServiceHandler.
-func (a *Service) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRequest]) (*connect.Response[apipb.AuditHeadResponse], error) {
+func (a *Service) Head(ctx context.Context, r *apipb.AuditHeadRequest) (*apipb.AuditHeadResponse, error) {
 	var notes [][]byte
-	if len(r.Msg.Remembered) > 0 {
-		notes = [][]byte{r.Msg.Remembered}
+	if len(r.Remembered) > 0 {
+		notes = [][]byte{r.Remembered}
 	}
 	h, err := a.Storage.Head(ctx, "", notes)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.AuditHeadResponse{
+	return &apipb.AuditHeadResponse{
 		Checkpoint: h.Checkpoint, LogKey: h.LogKey, Proof: h.Proof, Recovery: h.Recovery, RecoveriesBefore: h.RecoveriesBefore,
-	}), nil
+	}, nil
 }
 
 // ProveRecord implements ProofServiceHandler.
-func (a *Service) ProveRecord(
-	ctx context.Context, r *connect.Request[apipb.ProveRecordRequest],
-) (*connect.Response[apipb.ProveRecordResponse], error) {
-	if have := uint64(a.Storage.LogSize()); r.Msg.Index >= r.Msg.Size || r.Msg.Size > have {
+func (a *Service) ProveRecord(ctx context.Context, r *apipb.ProveRecordRequest) (*apipb.ProveRecordResponse, error) {
+	if have := uint64(a.Storage.LogSize()); r.Index >= r.Size || r.Size > have {
 		const text = "cannot prove that record %d is among the first %d records; the audit log has %d"
-		return nil, call.Errorf(call.Invalid, text, r.Msg.Index, r.Msg.Size, have)
+		return nil, call.Errorf(call.Invalid, text, r.Index, r.Size, have)
 	}
-	proof, err := a.Storage.DB.ProveInclusion(ctx, int64(r.Msg.Index), int64(r.Msg.Size))
+	proof, err := a.Storage.DB.ProveInclusion(ctx, int64(r.Index), int64(r.Size))
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ProveRecordResponse{Proof: proof}), nil
+	return &apipb.ProveRecordResponse{Proof: proof}, nil
 }
 
 // Recover implements AuditServiceHandler.
-func (a *Service) Recover(ctx context.Context, r *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
-	rec, err := a.recoverLog(ctx, r.Msg)
+func (a *Service) Recover(ctx context.Context, r *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error) {
+	rec, err := a.recoverLog(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(rec), nil
+	return rec, nil
 }

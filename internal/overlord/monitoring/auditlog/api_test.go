@@ -146,7 +146,7 @@ func TestFollowerGetsHeartbeatsOnlyWhileNothingHappens(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newScene(t)
-		follow := connect.NewRequest(&apipb.AuditListRequest{Follow: true, From: o.record(t, "a")})
+		follow := &apipb.AuditListRequest{Follow: true, From: o.record(t, "a")}
 		_, h := apipbconnect.NewAuditServiceHandler(o.Service)
 		c := apipbconnect.NewAuditServiceClient(recordingClient{h, serving.KeepaliveEvery * 5 / 2}, "http://dc1")
 		got, _ := received(c.List(t.Context(), follow))
@@ -214,7 +214,7 @@ func TestVerificationsAreFew(t *testing.T) {
 	if !api.verifying.TryAcquire(maxVerifying) {
 		t.Fatal("one is running")
 	}
-	err := api.Verify(t.Context(), connect.NewRequest(&apipb.AuditVerifyRequest{}), nil)
+	err := api.Verify(t.Context(), &apipb.AuditVerifyRequest{}, nil)
 	if call.CodeOf(err) != call.Busy {
 		t.Errorf("Verify = %v; want busy", err)
 	}

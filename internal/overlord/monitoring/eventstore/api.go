@@ -25,8 +25,7 @@ const (
 )
 
 // Events implements EventServiceHandler.
-func (ek *Keeper) Events(ctx context.Context, r *connect.Request[apipb.EventsRequest], out *connect.ServerStream[apipb.EventsResponse]) error {
-	m := r.Msg
+func (ek *Keeper) Events(ctx context.Context, m *apipb.EventsRequest, out *connect.ServerStream[apipb.EventsResponse]) error {
 	if m.Level > uint32(event.Critical) {
 		return call.Errorf(call.Invalid, "event level %d is out of range; the highest is %d", m.Level, event.Critical)
 	}

@@ -60,17 +60,17 @@ func (s *scene) watch(req *apipb.EventsRequest, leaveAt int, later ...store.Even
 		}
 		return nil
 	}
-	serve := func(ctx context.Context, _ *connect.Request[apipb.EventsRequest],
+	serve := func(ctx context.Context, _ *apipb.EventsRequest,
 		out *connect.ServerStream[apipb.EventsResponse],
 	) error {
-		err = s.Events(ctx, connect.NewRequest(req), out)
+		err = s.Events(ctx, req, out)
 		return nil
 	}
 	ctx, stop := context.WithTimeout(s.t.Context(), 7*time.Second)
 	defer stop()
 	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", bytes.NewReader(make([]byte, 5)))
 	r.Header.Set("Content-Type", "application/connect+proto")
-	connect.NewServerStreamHandler("/", serve, connect.WithInterceptors(tap{send: send})).
+	connect.NewServerStreamHandlerSimple("/", serve, connect.WithInterceptors(tap{send: send})).
 		ServeHTTP(httptest.NewRecorder(), r)
 	return strings.Join(messages, ", "), err
 }

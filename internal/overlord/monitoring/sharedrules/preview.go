@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/minion/rules"
@@ -21,14 +19,14 @@ type RulePreview struct{ Keeper *Keeper }
 
 // PreviewSetRules implements PreviewServiceHandler.
 func (p RulePreview) PreviewSetRules(
-	ctx context.Context, r *connect.Request[apipb.PreviewRulesRequest],
-) (*connect.Response[apipb.PreviewRulesResponse], error) {
+	ctx context.Context, r *apipb.PreviewRulesRequest,
+) (*apipb.PreviewRulesResponse, error) {
 	k := p.Keeper
 	c, err := k.access.Admit(ctx, policy.RulesSet, "")
 	if err != nil {
 		return nil, err
 	}
-	doc, err := rules.OpenDraft(r.Msg.Body, pki.Verified{Identity: c.Identity, Leaf: c.Cert})
+	doc, err := rules.OpenDraft(r.Body, pki.Verified{Identity: c.Identity, Leaf: c.Cert})
 	if err == nil {
 		_, err = doc.Compile()
 	}
@@ -51,7 +49,7 @@ func (p RulePreview) PreviewSetRules(
 	if err := cmp.Or(k.checkPlaceLocked(doc, err == nil), loss); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.PreviewRulesResponse{Stale: k.explainStale(k.own[doc.Group], isRefused)}), nil
+	return &apipb.PreviewRulesResponse{Stale: k.explainStale(k.own[doc.Group], isRefused)}, nil
 }
 
 func (k *Keeper) readStored(group string) groupRules {

@@ -14,8 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -173,9 +171,7 @@ func (k *Keeper) saveInherited(ctx context.Context, text string) error {
 }
 
 // Rules implements RuleServiceHandler.
-func (k *Keeper) Rules(
-	ctx context.Context, _ *connect.Request[apipb.RulesRequest],
-) (*connect.Response[apipb.RulesResponse], error) {
+func (k *Keeper) Rules(ctx context.Context, _ *apipb.RulesRequest) (*apipb.RulesResponse, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	out := new(apipb.RulesResponse)
@@ -190,7 +186,7 @@ func (k *Keeper) Rules(
 			Revoked: code == call.Revoked, Denied: code == call.Denied, Evidence: d.Signed.Evidence,
 		})
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // isVisible reports whether the caller may set rules, or read the facts of a member of their group.
@@ -207,13 +203,13 @@ func (k *Keeper) isVisible(ctx context.Context, group string) bool {
 }
 
 // SetRules implements RuleServiceHandler.
-func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error) {
+func (k *Keeper) SetRules(ctx context.Context, r *apipb.SignedRules) (*apipb.SetRulesResponse, error) {
 	c, err := k.access.Admit(ctx, policy.RulesSet, "")
 	if err != nil {
 		return nil, err
 	}
 	doc, err := rules.Signed{
-		Body: r.Msg.Body, Signature: r.Msg.Signature, Cert: r.Msg.OperatorCert, Evidence: r.Msg.Evidence,
+		Body: r.Body, Signature: r.Signature, Cert: r.OperatorCert, Evidence: r.Evidence,
 	}.Open(k.Trust)
 	if err == nil {
 		_, err = doc.Compile()
@@ -233,7 +229,7 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // replaceRules stores a verified document. isRemoval reports whether it only deletes rules.

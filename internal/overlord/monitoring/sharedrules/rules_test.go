@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/minion/rules"
@@ -89,11 +87,11 @@ func (s *site) sign(o signer, d rules.Document) rules.Signed {
 
 func (s *site) send(o signer, d rules.Signed) (tooOld string, err error) {
 	in := &apipb.SignedRules{Body: d.Body, Signature: d.Signature, OperatorCert: d.Cert}
-	out, err := s.SetRules(s.as(o), connect.NewRequest(in))
+	out, err := s.SetRules(s.as(o), in)
 	if err != nil {
 		return "", err
 	}
-	return out.Msg.TooOld, nil
+	return out.TooOld, nil
 }
 
 func (s *site) try(o signer, d rules.Document) error {
@@ -119,7 +117,7 @@ func (s *site) setPolicy(text string) {
 
 func (s *site) setLiveGroup(name, members, where string) {
 	in := &apipb.SetGroupRequest{Name: name, Members: members, Where: where, Live: true}
-	_, err := s.targets.SetGroup(s.as(s.alice), connect.NewRequest(in))
+	_, err := s.targets.SetGroup(s.as(s.alice), in)
 	must(s.t, err)
 }
 
@@ -264,7 +262,7 @@ func TestRulesEndWithTheRightOfTheirSigner(t *testing.T) {
 	s.wantNotice("the rules for web are not in force, because operator/alice may no longer set rules")
 	list, err := s.Rules(t.Context(), nil)
 	must(t, err)
-	if d := list.Msg.Documents; len(d) != 3 || d[0].Denied || !d[2].Denied || d[2].Revoked {
+	if d := list.Documents; len(d) != 3 || d[0].Denied || !d[2].Denied || d[2].Revoked {
 		t.Errorf("Rules = %v; want those of web marked as denied", d)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -43,20 +41,18 @@ func (k *Keeper) ListNotices(ctx context.Context) []*apipb.Notice {
 }
 
 // CloseEvents implements CleanupServiceHandler.
-func (k *Keeper) CloseEvents(
-	ctx context.Context, r *connect.Request[apipb.CloseEventsRequest],
-) (*connect.Response[apipb.CloseEventsResponse], error) {
-	name := r.Msg.Name
+func (k *Keeper) CloseEvents(ctx context.Context, r *apipb.CloseEventsRequest) (*apipb.CloseEventsResponse, error) {
+	name := r.Name
 	isClosable := slices.ContainsFunc(closable, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	if name != "" && !isClosable {
 		return nil, call.Errorf(call.Invalid, "the event %.80q cannot be closed manually; it closes automatically "+
 			"when its cause is resolved", name)
 	}
-	if r.Msg.Target == "" {
+	if r.Target == "" {
 		return nil, call.Errorf(call.Invalid, "a target is required")
 	}
 
-	open, machines, err := k.events.SelectOpen(ctx, r.Msg.Target, closable...)
+	open, machines, err := k.events.SelectOpen(ctx, r.Target, closable...)
 	if err != nil {
 		return nil, err
 	}
@@ -72,14 +68,14 @@ func (k *Keeper) CloseEvents(
 	if err := k.access.AdmitOn(ctx, right, machines, foldShort(machines)); err != nil {
 		return nil, err
 	}
-	if err := k.storeClosing(ctx, open, truncate.Line(mask.Text(r.Msg.Reason), maxReason)); err != nil {
+	if err := k.storeClosing(ctx, open, truncate.Line(mask.Text(r.Reason), maxReason)); err != nil {
 		return nil, err
 	}
 
 	for i := range open {
 		open[i].Open = false
 	}
-	return connect.NewResponse(&apipb.CloseEventsResponse{Closed: eventstore.Describe(open)}), nil
+	return &apipb.CloseEventsResponse{Closed: eventstore.Describe(open)}, nil
 }
 
 // storeClosing adds an ok to each event, and audits that.

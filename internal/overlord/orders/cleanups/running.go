@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -32,9 +30,9 @@ type Running struct {
 
 // ListRunningSteps implements CleanupServiceHandler.
 func (a API) ListRunningSteps(
-	ctx context.Context, req *connect.Request[apipb.ListRunningStepsRequest],
-) (*connect.Response[apipb.ListRunningStepsResponse], error) {
-	maintained, err := target.Unfold(req.Msg.Maintained)
+	ctx context.Context, req *apipb.ListRunningStepsRequest,
+) (*apipb.ListRunningStepsResponse, error) {
+	maintained, err := target.Unfold(req.Maintained)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "maintained: %v", err)
 	}
@@ -43,7 +41,7 @@ func (a API) ListRunningSteps(
 	var found []*apipb.RunningSteps
 	for _, list := range a.sources {
 		for _, r := range list() {
-			machines := caller.ViewOf(ctx).Select(policy.Facts, r.selectMachines(req.Msg, maintained))
+			machines := caller.ViewOf(ctx).Select(policy.Facts, r.selectMachines(req, maintained))
 			if len(machines) > 0 {
 				found = append(found, &apipb.RunningSteps{
 					Job: r.Job.String(), Schedule: r.Schedule, Machines: target.Fold(machines), HasCleanup: r.HasCleanup,
@@ -52,7 +50,7 @@ func (a API) ListRunningSteps(
 		}
 	}
 	slices.SortFunc(found, func(a, b *apipb.RunningSteps) int { return cmp.Compare(a.Job, b.Job) })
-	return connect.NewResponse(&apipb.ListRunningStepsResponse{Running: found}), nil
+	return &apipb.ListRunningStepsResponse{Running: found}, nil
 }
 
 // selectMachines returns the sorted machines that a request asks for.

@@ -44,8 +44,8 @@ const (
 )
 
 // Call implements FleetServiceHandler.
-func (jm *Manager) Call(ctx context.Context, r *connect.Request[apipb.CallRequest], out *connect.ServerStream[apipb.CallEvent]) error {
-	return jm.acceptOrder(ctx, r.Msg, nil, out)
+func (jm *Manager) Call(ctx context.Context, r *apipb.CallRequest, out *connect.ServerStream[apipb.CallEvent]) error {
+	return jm.acceptOrder(ctx, r, nil, out)
 }
 
 // acceptOrder starts an order, in stages if rules is set, and streams its events.
@@ -289,24 +289,24 @@ func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, 
 
 // Watch implements FleetServiceHandler.
 func (jm *Manager) Watch(
-	ctx context.Context, r *connect.Request[apipb.WatchRequest], events *connect.ServerStream[apipb.CallEvent],
+	ctx context.Context, r *apipb.WatchRequest, events *connect.ServerStream[apipb.CallEvent],
 ) error {
-	w := StreamOptions{Seen: int(min(r.Msg.Seen, store.MaxGroups)), now: r.Msg.Now}
-	out, err := jm.guardWatch(ctx, r.Msg.Job, &w, events)
+	w := StreamOptions{Seen: int(min(r.Seen, store.MaxGroups)), now: r.Now}
+	out, err := jm.guardWatch(ctx, r.Job, &w, events)
 	if err != nil {
 		return err
 	}
-	run, j, err := jm.Find(ctx, r.Msg.Job)
+	run, j, err := jm.Find(ctx, r.Job)
 	if err != nil {
 		return err
 	}
 	if run == nil {
 		return jm.watchClosed(ctx, j, w.Seen, out)
 	}
-	if err := sendAccepted(run.Run.Plan.ID, run.Run.Watch(w.Seen).Counts, r.Msg.Recent, out); err != nil {
+	if err := sendAccepted(run.Run.Plan.ID, run.Run.Watch(w.Seen).Counts, r.Recent, out); err != nil {
 		return err
 	}
-	if r.Msg.Recent {
+	if r.Recent {
 		return streamWithRecent(ctx, run, w, out)
 	}
 	return Stream(ctx, run, w, out)
@@ -345,19 +345,19 @@ func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last in
 }
 
 // Jobs implements FleetServiceHandler.
-func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error) {
-	if r.Header().Get(frommemory.Header) != "" && r.Msg.Before == "" {
-		return connect.NewResponse(&apipb.JobsResponse{Jobs: jm.outlineOpen(ctx, r.Msg.Job)}), nil
+func (jm *Manager) Jobs(ctx context.Context, r *apipb.JobsRequest) (*apipb.JobsResponse, error) {
+	if caller.Header(ctx).Get(frommemory.Header) != "" && r.Before == "" {
+		return &apipb.JobsResponse{Jobs: jm.outlineOpen(ctx, r.Job)}, nil
 	}
 
 	var rows []store.Job
 	var err error
-	if r.Msg.Job != "" {
+	if r.Job != "" {
 		var row store.Job
-		row, err = jm.oneJob(ctx, r.Msg.Job)
+		row, err = jm.oneJob(ctx, r.Job)
 		rows = []store.Job{row}
 	} else {
-		rows, err = jm.pageOfJobs(ctx, r.Msg)
+		rows, err = jm.pageOfJobs(ctx, r)
 	}
 	if err != nil {
 		return nil, err
@@ -366,7 +366,7 @@ func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsReques
 	for i, j := range rows {
 		out.Jobs[i] = jm.jobPB(j)
 	}
-	if r.Msg.Job != "" {
+	if r.Job != "" {
 		n, err := jm.Storage.DB.CountResults(ctx, rows[0].ID)
 		if err != nil {
 			return nil, err
@@ -382,12 +382,12 @@ func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsReques
 			return nil, err
 		}
 	}
-	machine := jm.findSearched(r.Msg.Search)
+	machine := jm.findSearched(r.Search)
 	for i, j := range rows {
 		if err := jm.narrowJob(ctx, j, out.Jobs[i]); err != nil {
 			return nil, err
 		}
-		if r.Msg.Job != "" {
+		if r.Job != "" {
 			continue
 		}
 		out.Jobs[i].Names, out.Jobs[i].Unknown = "", ""
@@ -395,7 +395,7 @@ func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsReques
 			return nil, err
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 func (jm *Manager) oneJob(ctx context.Context, text string) (store.Job, error) {

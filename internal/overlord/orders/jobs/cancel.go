@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/recheck"
@@ -27,8 +25,8 @@ const storeTime = 5 * time.Second
 const headStart = 300 * time.Millisecond
 
 // Cancel implements FleetServiceHandler.
-func (jm *Manager) Cancel(ctx context.Context, r *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error) {
-	id, err := call.ParseJobID(r.Msg.Job)
+func (jm *Manager) Cancel(ctx context.Context, r *apipb.CancelRequest) (*apipb.CancelResponse, error) {
+	id, err := call.ParseJobID(r.Job)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -47,10 +45,10 @@ func (jm *Manager) Cancel(ctx context.Context, r *connect.Request[apipb.CancelRe
 		return nil, err
 	}
 	unreached := jm.awaitStops(ctx, confirmTime, func(st *stop, _ string) bool { return st.Job == id.String() })
-	return connect.NewResponse(&apipb.CancelResponse{
+	return &apipb.CancelResponse{
 		Running: target.Fold(running), Skipped: target.Fold(skipped), Unreached: jm.describe(unreached),
 		StaysOpen: !loaded,
-	}), nil
+	}, nil
 }
 
 // admitCanceller returns the caller if it gave the order, or may cancel the jobs of others.

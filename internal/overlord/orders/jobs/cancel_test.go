@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/store"
@@ -19,11 +17,11 @@ import (
 )
 
 func (g *rig) cancelAs(by string, id call.JobID) (*apipb.CancelResponse, error) {
-	resp, err := g.Cancel(g.as(by), connect.NewRequest(&apipb.CancelRequest{Job: id.String()}))
+	resp, err := g.Cancel(g.as(by), &apipb.CancelRequest{Job: id.String()})
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 // wantCancel cancels a job as alice, and fails unless these machines may run it, and those are not reached.
@@ -56,7 +54,7 @@ func TestCancelEndsRunningCallsAndSkipsWaitingOnes(t *testing.T) {
 		g.boot()
 		m1 := g.connect("m1")
 		id := g.start(order{to: "m[1,2]", wait: true}).Run.Plan.ID
-		_, err := g.Cancel(g.as("alice"), connect.NewRequest(&apipb.CancelRequest{Job: "?"}))
+		_, err := g.Cancel(g.as("alice"), &apipb.CancelRequest{Job: "?"})
 		g.wantError("a bad id", err, call.Invalid, "")
 		g.wantNoCancel("bob", call.NewJobID(time.Now()), call.NotFound, "is running")
 		g.wantNoCancel("bob", id, call.Denied, "job.cancel")

@@ -22,12 +22,12 @@ import (
 )
 
 // Redact implements HistoryServiceHandler.
-func (jm *Manager) Redact(ctx context.Context, r *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error) {
-	c, err := jm.access.Admit(ctx, policy.AuditRedact, strconv.FormatUint(r.Msg.Record, 10))
+func (jm *Manager) Redact(ctx context.Context, r *apipb.RedactRequest) (*apipb.RedactResponse, error) {
+	c, err := jm.access.Admit(ctx, policy.AuditRedact, strconv.FormatUint(r.Record, 10))
 	if err != nil {
 		return nil, err
 	}
-	by := &redactor{c.Actor(), int64(r.Msg.Record)}
+	by := &redactor{c.Actor(), int64(r.Record)}
 	done, err := jm.Storage.DB.Redact(ctx, by.actor, by.record)
 	if err != nil && call.CodeOf(err) != call.NotFound {
 		return nil, err
@@ -59,7 +59,7 @@ func (jm *Manager) Redact(ctx context.Context, r *connect.Request[apipb.RedactRe
 	if err := jm.Storage.DB.Scrub(ctx); err != nil {
 		out.NotReached = append(out.NotReached, err.Error())
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // describeOtherRuns says how to redact the whole schedule of a run.
@@ -163,8 +163,8 @@ func (jm *Manager) withdrawRedacted(ctx context.Context, j store.Job) error {
 }
 
 // LateResults implements HistoryServiceHandler.
-func (jm *Manager) LateResults(ctx context.Context, r *connect.Request[apipb.LateResultsRequest], out *connect.ServerStream[apipb.ResultGroup]) error {
-	j, err := jm.oneJob(ctx, r.Msg.Job)
+func (jm *Manager) LateResults(ctx context.Context, r *apipb.LateResultsRequest, out *connect.ServerStream[apipb.ResultGroup]) error {
+	j, err := jm.oneJob(ctx, r.Job)
 	if err != nil {
 		return err
 	}

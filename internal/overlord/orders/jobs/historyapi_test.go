@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/blob"
 	"dominion/call"
@@ -31,11 +29,11 @@ func (g *rig) upload(script string) order {
 }
 
 func (g *rig) redactAs(by string, id call.JobID) (*apipb.RedactResponse, error) {
-	resp, err := g.Redact(g.as(by), connect.NewRequest(&apipb.RedactRequest{Record: uint64(g.row(id).Record)}))
+	resp, err := g.Redact(g.as(by), &apipb.RedactRequest{Record: uint64(g.row(id).Record)})
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg, nil
+	return resp, nil
 }
 
 func (g *rig) redact(id call.JobID) *apipb.RedactResponse {

@@ -359,12 +359,12 @@ func (g *rig) wantUnconfirmed(id call.JobID, folded string) {
 
 // serve calls the handler of a streaming RPC, and passes its messages to send.
 func serve[In, Out any](
-	ctx context.Context, handler func(context.Context, *connect.Request[In], *connect.ServerStream[Out]) error,
+	ctx context.Context, handler func(context.Context, *In, *connect.ServerStream[Out]) error,
 	in *In, send func(*Out) error,
 ) (err error) {
-	h := connect.NewServerStreamHandler("/test/Test",
-		func(ctx context.Context, _ *connect.Request[In], out *connect.ServerStream[Out]) error {
-			err = handler(ctx, connect.NewRequest(in), out)
+	h := connect.NewServerStreamHandlerSimple("/test/Test",
+		func(ctx context.Context, _ *In, out *connect.ServerStream[Out]) error {
+			err = handler(ctx, in, out)
 			return nil
 		}, connect.WithInterceptors(diversion{send: func(m any) error { return send(m.(*Out)) }}))
 	const emptyMessage = "\x00\x00\x00\x00\x00"

@@ -25,15 +25,15 @@ import (
 )
 
 // RollOut implements FleetServiceHandler.
-func (jm *Manager) RollOut(ctx context.Context, r *connect.Request[apipb.RollOutRequest], out *connect.ServerStream[apipb.CallEvent]) error {
-	if r.Msg.Call == nil {
+func (jm *Manager) RollOut(ctx context.Context, r *apipb.RollOutRequest, out *connect.ServerStream[apipb.CallEvent]) error {
+	if r.Call == nil {
 		return call.Errorf(call.Invalid, "the request contains no order")
 	}
-	rules, err := rollout.Parse(r.Msg.Rules)
+	rules, err := rollout.Parse(r.Rules)
 	if err != nil {
 		return err
 	}
-	return jm.acceptOrder(ctx, r.Msg.Call, &rules, out)
+	return jm.acceptOrder(ctx, r.Call, &rules, out)
 }
 
 // stagesOf assigns the machines of an order to stages.
@@ -160,8 +160,8 @@ func factAt(doc []byte, path []string) string {
 }
 
 // Steer implements FleetServiceHandler.
-func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error) {
-	id, err := call.ParseJobID(r.Msg.Job)
+func (jm *Manager) Steer(ctx context.Context, r *apipb.SteerRequest) (*apipb.SteerResponse, error) {
+	id, err := call.ParseJobID(r.Job)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -169,12 +169,12 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 	if err != nil {
 		return nil, err
 	}
-	if !loaded && !r.Msg.Pause {
+	if !loaded && !r.Pause {
 		return nil, call.Errorf(call.NotFound, "job %s is open, but the overlord has not loaded its jobs yet; "+
 			"resume it later", id)
 	}
 	action := policy.JobResume
-	if r.Msg.Pause {
+	if r.Pause {
 		action = policy.JobPause
 	}
 	c := caller.From(ctx)
@@ -183,7 +183,7 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 			return nil, err
 		}
 	}
-	if !r.Msg.Pause {
+	if !r.Pause {
 		if err := jm.access.AdmitResume(ctx, action.Name, id.String()); err != nil {
 			return nil, err
 		}
@@ -194,15 +194,15 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 	if now == nil {
 		return nil, call.Errorf(call.Invalid, "job %s has no stages; stop it with: dominion job cancel %[1]s", id)
 	}
-	if r.Msg.Pause {
+	if r.Pause {
 		err = jm.pause(ctx, c, run, now)
 	} else {
-		err = jm.goOn(ctx, c, run, now, int(min(r.Msg.Stage, rollout.MaxStages)))
+		err = jm.goOn(ctx, c, run, now, int(min(r.Stage, rollout.MaxStages)))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.SteerResponse{Now: rollingPB(run.Run.Watch(0).Rolling)}), nil
+	return &apipb.SteerResponse{Now: rollingPB(run.Run.Watch(0).Rolling)}, nil
 }
 
 func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now *rollout.Progress) error {

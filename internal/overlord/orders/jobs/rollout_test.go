@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/coretest"
@@ -69,7 +67,7 @@ func TestStagesFollowAFactOrTheFirstMatchingGroup(t *testing.T) {
 }
 
 func (g *rig) steer(by string, id call.JobID, pause bool, stage uint64) error {
-	_, err := g.Steer(g.as(by), connect.NewRequest(&apipb.SteerRequest{Job: id.String(), Pause: pause, Stage: stage}))
+	_, err := g.Steer(g.as(by), &apipb.SteerRequest{Job: id.String(), Pause: pause, Stage: stage})
 	pass(time.Second)
 	return err
 }
@@ -79,7 +77,7 @@ func TestRolloutIsPausedAndResumedOnlyWhenThatMakesSense(t *testing.T) {
 		const pause, resume = true, false
 		g.boot()
 		m1, m2 := g.connect("m1"), g.connect("m2")
-		_, err := g.Steer(g.as("alice"), connect.NewRequest(&apipb.SteerRequest{Job: "?"}))
+		_, err := g.Steer(g.as("alice"), &apipb.SteerRequest{Job: "?"})
 		g.wantError("a bad id", err, call.Invalid, "")
 		g.wantError("no job", g.steer("alice", call.NewJobID(time.Now()), pause, 0), call.NotFound, "is running")
 		plain := g.start(order{to: "m3", wait: true}).Run.Plan.ID

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/store/faulttest"
@@ -203,7 +201,7 @@ func TestOnlyTheWatcherOfLiveOutputSendsHeartbeats(t *testing.T) {
 		m1.want("call")
 		id := g.Table.All()[0].Run.Plan.ID.String()
 		beat := func(by, id string) error {
-			_, err := g.Heartbeat(g.as(by), connect.NewRequest(&apipb.HeartbeatRequest{Job: id}))
+			_, err := g.Heartbeat(g.as(by), &apipb.HeartbeatRequest{Job: id})
 			return err
 		}
 		g.must(beat("alice", id))
@@ -250,11 +248,11 @@ func TestFindSaysWhyAJobCannotBeWatched(t *testing.T) {
 }
 
 func (g *rig) list(by string, req *apipb.JobsRequest) ([]*apipb.Job, error) {
-	resp, err := g.Jobs(g.as(by), connect.NewRequest(req))
+	resp, err := g.Jobs(g.as(by), req)
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg.Jobs, nil
+	return resp.Jobs, nil
 }
 
 func (g *rig) show(id call.JobID) *apipb.Job {

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -98,10 +96,8 @@ func (w *liveWatcher) noteHeartbeat() bool {
 }
 
 // Heartbeat implements WatcherServiceHandler.
-func (jm *Manager) Heartbeat(
-	ctx context.Context, r *connect.Request[apipb.HeartbeatRequest],
-) (*connect.Response[apipb.HeartbeatResponse], error) {
-	id, err := call.ParseJobID(r.Msg.Job)
+func (jm *Manager) Heartbeat(ctx context.Context, r *apipb.HeartbeatRequest) (*apipb.HeartbeatResponse, error) {
+	id, err := call.ParseJobID(r.Job)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -109,5 +105,5 @@ func (jm *Manager) Heartbeat(
 	if w, ok := found.(*liveWatcher); !ok || w.operator != caller.From(ctx).Name || !w.noteHeartbeat() {
 		return nil, call.Errorf(call.NotFound, "you are not receiving the live output of job %s", id)
 	}
-	return connect.NewResponse(&apipb.HeartbeatResponse{}), nil
+	return &apipb.HeartbeatResponse{}, nil
 }

@@ -14,8 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -168,17 +166,15 @@ func (k *Keeper) Inherit(encoded []byte) uint64 {
 }
 
 // ProposeRoster implements RosterServiceHandler.
-func (k *Keeper) ProposeRoster(
-	ctx context.Context, r *connect.Request[apipb.SignedRoster],
-) (*connect.Response[apipb.SignedRoster], error) {
-	v, err := roster.Open(r.Msg.Version)
+func (k *Keeper) ProposeRoster(ctx context.Context, r *apipb.SignedRoster) (*apipb.SignedRoster, error) {
+	v, err := roster.Open(r.Version)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	k.changing.Lock()
 	defer k.changing.Unlock()
 	if serial := findDigest(k.links(), v.Digest); serial > 0 {
-		return connect.NewResponse(&apipb.SignedRoster{Version: k.links()[serial-1].encoded}), nil
+		return &apipb.SignedRoster{Version: k.links()[serial-1].encoded}, nil
 	}
 	v = v.Trim(k.newest())
 	if err := k.admitVersionLocked(ctx, v); err != nil {
@@ -200,7 +196,7 @@ func (k *Keeper) ProposeRoster(
 		k.draft = nil
 		k.extend(v)
 	}
-	return connect.NewResponse(&apipb.SignedRoster{Version: v.Encode()}), nil
+	return &apipb.SignedRoster{Version: v.Encode()}, nil
 }
 
 func (k *Keeper) admitVersionLocked(ctx context.Context, v *roster.Version) (err error) {
@@ -230,12 +226,10 @@ func mayRead(ctx context.Context, v *roster.Version) bool {
 }
 
 // ReadRoster implements RosterServiceHandler.
-func (k *Keeper) ReadRoster(
-	ctx context.Context, r *connect.Request[apipb.ReadRosterRequest],
-) (*connect.Response[apipb.SignedRoster], error) {
+func (k *Keeper) ReadRoster(ctx context.Context, r *apipb.ReadRosterRequest) (*apipb.SignedRoster, error) {
 	k.changing.Lock()
 	defer k.changing.Unlock()
-	out, serial := new(apipb.SignedRoster), r.Msg.Serial
+	out, serial := new(apipb.SignedRoster), r.Serial
 	switch chain := k.links(); {
 	case !mayRead(ctx, k.newest()) && !mayRead(ctx, k.draft):
 	case serial == 0 && k.draft != nil:
@@ -243,13 +237,11 @@ func (k *Keeper) ReadRoster(
 	case serial > 0 && serial <= uint64(len(chain)):
 		out.Version = chain[serial-1].encoded
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // ForgetRoster implements RosterServiceHandler.
-func (k *Keeper) ForgetRoster(
-	ctx context.Context, _ *connect.Request[apipb.RosterEmpty],
-) (*connect.Response[apipb.RosterEmpty], error) {
+func (k *Keeper) ForgetRoster(ctx context.Context, _ *apipb.RosterEmpty) (*apipb.RosterEmpty, error) {
 	if !caller.From(ctx).Local {
 		return nil, call.Errorf(call.Denied, "only root on the overlord's host may remove its roster")
 	}
@@ -269,7 +261,7 @@ func (k *Keeper) ForgetRoster(
 	defer k.mu.Unlock()
 	k.chain, k.draft = nil, nil
 	k.Access.Roster.Store(nil)
-	return connect.NewResponse(new(apipb.RosterEmpty)), nil
+	return new(apipb.RosterEmpty), nil
 }
 
 // WithHeader names the newest version in each response, so that an order needs no further request.

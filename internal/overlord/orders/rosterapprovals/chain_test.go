@@ -6,8 +6,6 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/coretest"
@@ -104,8 +102,8 @@ func TestRosterIsHiddenFromThoseWhoSeeAPartOfTheFleet(t *testing.T) {
 		for name, mayRead := range map[string]bool{
 			"carol": true, "auditor": true, "root": true, "eve": false, "nagios.only.check.run": false,
 		} {
-			resp := rt.Must(s.ReadRoster(s.as(name), connect.NewRequest(&apipb.ReadRosterRequest{Serial: 1})))
-			if got := len(resp.Msg.Version) > 0; got != mayRead {
+			resp := rt.Must(s.ReadRoster(s.as(name), &apipb.ReadRosterRequest{Serial: 1}))
+			if got := len(resp.Version) > 0; got != mayRead {
 				t.Errorf("%s gets the version: %t", name, got)
 			}
 
@@ -150,11 +148,11 @@ func TestSuccessorIsPublicOnlyAfterAMove(t *testing.T) {
 func TestOnlyLocalRootRemovesTheRoster(t *testing.T) {
 	onSite(t, func(_ *testing.T, s *site) {
 		s.begin(openLine)
-		_, err := s.ForgetRoster(s.as("alice"), connect.NewRequest(new(apipb.RosterEmpty)))
+		_, err := s.ForgetRoster(s.as("alice"), new(apipb.RosterEmpty))
 		s.wantError("a keeper", err, call.Denied, "only root")
 		s.wantSerial("after the refusal", 1)
 
-		rt.Must(s.ForgetRoster(s.as("root"), connect.NewRequest(new(apipb.RosterEmpty))))
+		rt.Must(s.ForgetRoster(s.as("root"), new(apipb.RosterEmpty)))
 		s.wantSerial("after root", 0)
 		s.restart()
 		s.wantSerial("after a restart", 0)

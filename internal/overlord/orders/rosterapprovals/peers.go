@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -182,10 +180,8 @@ func (k *Keeper) askBranch(ctx context.Context, sub string) (below []roster.Hold
 const maxStates = 64
 
 // RosterStates implements RosterServiceHandler.
-func (k *Keeper) RosterStates(
-	ctx context.Context, _ *connect.Request[apipb.RosterEmpty],
-) (*connect.Response[apipb.RosterStatesResponse], error) {
+func (k *Keeper) RosterStates(ctx context.Context, _ *apipb.RosterEmpty) (*apipb.RosterStatesResponse, error) {
 	states, err := json.Marshal(k.Survey(ctx))
 	isPartial := !caller.ViewOf(ctx).HasAll(policy.Names)
-	return connect.NewResponse(&apipb.RosterStatesResponse{States: states, Partial: isPartial}), err
+	return &apipb.RosterStatesResponse{States: states, Partial: isPartial}, err
 }

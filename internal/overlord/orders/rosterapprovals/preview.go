@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -31,14 +30,14 @@ type Preview struct {
 
 // PreviewRoster implements RosterPreviewServiceHandler.
 func (p Preview) PreviewRoster(
-	ctx context.Context, req *connect.Request[apipb.PreviewRosterRequest],
-) (*connect.Response[apipb.PreviewRosterResponse], error) {
+	ctx context.Context, req *apipb.PreviewRosterRequest,
+) (*apipb.PreviewRosterResponse, error) {
 	k := p.Keeper
 	old := k.newest()
 	if !mayRead(ctx, old) {
 		return nil, call.Errorf(call.Denied, "no roster is in force, or you may not read it")
 	}
-	draft, err := roster.Parse(req.Msg.Text)
+	draft, err := roster.Parse(req.Text)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -53,7 +52,7 @@ func (p Preview) PreviewRoster(
 	slices.SortFunc(out.Stopped, func(a, b *apipb.StoppedWork) int {
 		return cmp.Or(cmp.Compare(b.Kind, a.Kind), cmp.Compare(a.Name, b.Name))
 	})
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // knowsArguments reports whether the caller can read the arguments of an operator's work anyway.

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -37,12 +36,10 @@ const (
 )
 
 // AskApproval implements RosterServiceHandler.
-func (k *Keeper) AskApproval(
-	ctx context.Context, req *connect.Request[apipb.ApprovalRequest],
-) (*connect.Response[apipb.ApprovalRequest], error) {
+func (k *Keeper) AskApproval(ctx context.Context, req *apipb.ApprovalRequest) (*apipb.ApprovalRequest, error) {
 	now, c, v := time.Now(), caller.From(ctx), k.newest()
 	m := &apipb.ApprovalRequest{
-		Evidence: req.Msg.Evidence, Call: req.Msg.Call, Schedule: req.Msg.Schedule, Comment: req.Msg.Comment,
+		Evidence: req.Evidence, Call: req.Call, Schedule: req.Schedule, Comment: req.Comment,
 		CreatedMs: now.UnixMilli(), ExpiresMs: now.Add(roster.MaxWait).UnixMilli(),
 	}
 	opened, err := k.assess(m, v)
@@ -62,7 +59,7 @@ func (k *Keeper) AskApproval(
 	r := &request{id: opened.ID(), evidence: opened.Evidence, isSaved: true}
 	r.noteJudged(opened, v)
 	if known := k.requests.all[r.id]; known != nil {
-		return connect.NewResponse(withoutWork(known.stored)), nil
+		return withoutWork(known.stored), nil
 	}
 	if err := k.checkNotRestored(v, opened.Evidence, opened.Order); err != nil {
 		return nil, err
@@ -78,7 +75,7 @@ func (k *Keeper) AskApproval(
 		return nil, err
 	}
 	k.useLocked(r, m)
-	return connect.NewResponse(withoutWork(m)), nil
+	return withoutWork(m), nil
 }
 
 // summarize leaves the arguments out, since the text goes to alerts and stays on the log.
@@ -147,47 +144,45 @@ func (k *Keeper) findLocked(ctx context.Context, word string) (*request, error) 
 
 // ListRequests implements RosterServiceHandler.
 func (k *Keeper) ListRequests(
-	ctx context.Context, req *connect.Request[apipb.ListRequestsRequest],
-) (*connect.Response[apipb.ListRequestsResponse], error) {
+	ctx context.Context, req *apipb.ListRequestsRequest,
+) (*apipb.ListRequestsResponse, error) {
 	k.requests.mu.Lock()
 	defer k.requests.mu.Unlock()
-	if _, err := k.findLocked(ctx, req.Msg.Id); err != nil && (req.Msg.Id != "" || req.Msg.Whole) {
+	if _, err := k.findLocked(ctx, req.Id); err != nil && (req.Id != "" || req.Whole) {
 		return nil, err
 	}
 	out := new(apipb.ListRequestsResponse)
-	for _, r := range k.selectLocked(ctx, req.Msg.Id) {
+	for _, r := range k.selectLocked(ctx, req.Id) {
 		if r.isOpen() && k.isVoidedByRemoval(r) { // A command that is repeated at once must not join it.
 			k.closeLocked(ctx, r, k.Actor(), roster.Ended, whyRemoved)
 		}
-		if req.Msg.Id != "" && caller.From(ctx).Name == r.evidence.Author {
+		if req.Id != "" && caller.From(ctx).Name == r.evidence.Author {
 			r.awaited = time.Now()
 		}
-		if out.Requests = append(out.Requests, withoutWork(r.stored)); req.Msg.Whole {
+		if out.Requests = append(out.Requests, withoutWork(r.stored)); req.Whole {
 			out.Requests[0] = r.stored
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // AnswerRequest implements RosterServiceHandler.
-func (k *Keeper) AnswerRequest(
-	ctx context.Context, req *connect.Request[apipb.AnswerRequestRequest],
-) (*connect.Response[apipb.ApprovalRequest], error) {
+func (k *Keeper) AnswerRequest(ctx context.Context, req *apipb.AnswerRequestRequest) (*apipb.ApprovalRequest, error) {
 	k.requests.mu.Lock()
 	defer k.requests.mu.Unlock()
-	r, err := k.findLocked(ctx, req.Msg.Id)
+	r, err := k.findLocked(ctx, req.Id)
 	switch c := caller.From(ctx); {
 	case err != nil:
 	case r.stored.State == roster.Started || k.hasStarted(ctx, r):
 		err = call.Errorf(call.Conflict, "the request's order has already started; to stop it: dominion job "+
 			"cancel %s", r.stored.Job)
-	case !r.isOpen() || len(req.Msg.Approval) > 0 && r.stored.State != roster.Waiting:
+	case !r.isOpen() || len(req.Approval) > 0 && r.stored.State != roster.Waiting:
 		err = call.Errorf(call.Conflict, "the request %s is no longer pending: %s", r.id, r.stored.Detail)
-	case len(req.Msg.Approval) > 0:
-		err = k.approveLocked(ctx, r, req.Msg.Approval)
+	case len(req.Approval) > 0:
+		err = k.approveLocked(ctx, r, req.Approval)
 	default:
 		detail := map[bool]string{true: "withdrawn by ", false: "rejected by "}[c.Name == r.evidence.Author] + c.Name
-		if reason := truncate.Line(mask.Text(req.Msg.Reason), call.MaxComment); reason != "" {
+		if reason := truncate.Line(mask.Text(req.Reason), call.MaxComment); reason != "" {
 			detail += ": " + reason
 		}
 		if r.evidence.Kind == roster.Schedule && r.stored.State == roster.Approved {
@@ -199,7 +194,7 @@ func (k *Keeper) AnswerRequest(
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(withoutWork(r.stored)), nil
+	return withoutWork(r.stored), nil
 }
 
 func (k *Keeper) approveLocked(ctx context.Context, r *request, signature []byte) error {
@@ -230,13 +225,13 @@ func (k *Keeper) approveLocked(ctx context.Context, r *request, signature []byte
 
 // ReadRequestFile implements RosterServiceHandler.
 func (k *Keeper) ReadRequestFile(
-	ctx context.Context, req *connect.Request[apipb.ReadRequestFileRequest],
-) (*connect.Response[apipb.ReadRequestFileResponse], error) {
-	digest, err := blob.ParseDigest(req.Msg.Digest)
-	if err != nil || req.Msg.Offset < 0 {
+	ctx context.Context, req *apipb.ReadRequestFileRequest,
+) (*apipb.ReadRequestFileResponse, error) {
+	digest, err := blob.ParseDigest(req.Digest)
+	if err != nil || req.Offset < 0 {
 		return nil, call.Errorf(call.Invalid, "a valid digest and offset are required")
 	}
-	copies, order, err := k.findFiles(ctx, req.Msg.Id)
+	copies, order, err := k.findFiles(ctx, req.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -245,11 +240,11 @@ func (k *Keeper) ReadRequestFile(
 		return nil, err
 	}
 	defer f.Close()
-	if _, err := f.Seek(req.Msg.Offset, io.SeekStart); err != nil {
+	if _, err := f.Seek(req.Offset, io.SeekStart); err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	data, err := io.ReadAll(io.LimitReader(f, filePiece))
-	return connect.NewResponse(&apipb.ReadRequestFileResponse{Data: data}), err
+	return &apipb.ReadRequestFileResponse{Data: data}, err
 }
 
 func (k *Keeper) findFiles(ctx context.Context, id string) (_ files.Copies, order string, _ error) {

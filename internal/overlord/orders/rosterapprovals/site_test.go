@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dominion/api/apipb"
@@ -151,7 +150,7 @@ func (s *site) as(name string) context.Context {
 }
 
 func (s *site) propose(by string, v *roster.Version) error {
-	_, err := s.ProposeRoster(s.as(by), connect.NewRequest(&apipb.SignedRoster{Version: v.Encode()}))
+	_, err := s.ProposeRoster(s.as(by), &apipb.SignedRoster{Version: v.Encode()})
 	return err
 }
 
@@ -236,7 +235,7 @@ func (s *site) newRight(author, methods string) *apipb.ApprovalRequest {
 }
 
 func (s *site) tryAsk(by string, m *apipb.ApprovalRequest) error {
-	_, err := s.AskApproval(s.as(by), connect.NewRequest(m))
+	_, err := s.AskApproval(s.as(by), m)
 	return err
 }
 
@@ -251,23 +250,23 @@ func (s *site) ask(m *apipb.ApprovalRequest) string {
 // approveWith sends, as one operator, an approval that a person's key has signed.
 func (s *site) approveWith(by, key, id string) error {
 	signature := rt.Sign(roster.ApproverSpace, s.requests.all[id].evidence.Encode(), key)[0]
-	_, err := s.AnswerRequest(s.as(by), connect.NewRequest(&apipb.AnswerRequestRequest{Id: id, Approval: signature}))
+	_, err := s.AnswerRequest(s.as(by), &apipb.AnswerRequestRequest{Id: id, Approval: signature})
 	return err
 }
 
 func (s *site) approve(by, id string) error { return s.approveWith(by, by, id) }
 
 func (s *site) reject(by, id, reason string) error {
-	_, err := s.AnswerRequest(s.as(by), connect.NewRequest(&apipb.AnswerRequestRequest{Id: id, Reason: reason}))
+	_, err := s.AnswerRequest(s.as(by), &apipb.AnswerRequestRequest{Id: id, Reason: reason})
 	return err
 }
 
 func (s *site) list(by string, req *apipb.ListRequestsRequest) ([]*apipb.ApprovalRequest, error) {
-	resp, err := s.ListRequests(s.as(by), connect.NewRequest(req))
+	resp, err := s.ListRequests(s.as(by), req)
 	if err != nil {
 		return nil, err
 	}
-	return resp.Msg.Requests, nil
+	return resp.Requests, nil
 }
 
 func (s *site) wantState(when, id, state, detail string) {

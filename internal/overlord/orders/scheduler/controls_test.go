@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -24,12 +22,12 @@ func (s *site) asLocalRoot() context.Context {
 
 func (s *site) pausePing() {
 	req := &apipb.PauseScheduleRequest{Name: "ping", Reason: "move"}
-	_, err := s.PauseSchedule(s.asLocalRoot(), connect.NewRequest(req))
+	_, err := s.PauseSchedule(s.asLocalRoot(), req)
 	s.must(err)
 }
 
 func (s *site) resumePing() error {
-	_, err := s.ResumeSchedule(s.asLocalRoot(), connect.NewRequest(&apipb.ResumeScheduleRequest{Name: "ping"}))
+	_, err := s.ResumeSchedule(s.asLocalRoot(), &apipb.ResumeScheduleRequest{Name: "ping"})
 	return err
 }
 
@@ -139,8 +137,8 @@ func TestRedactionCoversPastOpenAndComingRuns(t *testing.T) {
 			leak(machines...)
 		}
 
-		resp, err := s.RedactSchedule(s.asLocalRoot(), connect.NewRequest(&apipb.RedactScheduleRequest{Name: "ping"}))
-		if err != nil || resp.Msg.Runs != 2 {
+		resp, err := s.RedactSchedule(s.asLocalRoot(), &apipb.RedactScheduleRequest{Name: "ping"})
+		if err != nil || resp.Runs != 2 {
 			t.Fatalf("RedactSchedule = %v, %v; want 2 runs", resp, err)
 		}
 		leak("m2")

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/shared/caller"
@@ -18,47 +16,47 @@ import (
 
 // ListSchedules implements ScheduleServiceHandler.
 func (k *Keeper) ListSchedules(
-	ctx context.Context, r *connect.Request[apipb.ListSchedulesRequest],
-) (*connect.Response[apipb.ListSchedulesResponse], error) {
-	if r.Msg.Compare {
+	ctx context.Context, r *apipb.ListSchedulesRequest,
+) (*apipb.ListSchedulesResponse, error) {
+	if r.Compare {
 		k.compareTargets(ctx, func(e *entry) bool {
-			return (r.Msg.Name == "" && e.isLive() || e.Name == r.Msg.Name) && k.isVisible(ctx, e)
+			return (r.Name == "" && e.isLive() || e.Name == r.Name) && k.isVisible(ctx, e)
 		})
 	}
 
 	p := k.readPlan()
 	out := new(apipb.ListSchedulesResponse)
-	if r.Msg.Name == "" {
+	if r.Name == "" {
 		for _, e := range p.entries {
 			if p.findEntry(e.Name) == e && k.isVisible(ctx, e) &&
 				(e.signed.Args != nil || p.listMayRun(e.Name) != "") {
 				out.Schedules = append(out.Schedules, k.describeForCaller(ctx, p, e))
 			}
 		}
-		return connect.NewResponse(out), nil
+		return out, nil
 	}
-	e := p.findEntry(r.Msg.Name)
+	e := p.findEntry(r.Name)
 	if e == nil || !k.isVisible(ctx, e) {
-		return nil, errNoSchedule(r.Msg.Name)
+		return nil, errNoSchedule(r.Name)
 	}
-	if out.Schedules = append(out.Schedules, k.describeForCaller(ctx, p, e)); r.Msg.Steps {
+	if out.Schedules = append(out.Schedules, k.describeForCaller(ctx, p, e)); r.Steps {
 		if err := cmp.Or(k.checkIsTop(), k.admitOwner(ctx, e)); err != nil {
 			return nil, err
 		}
 		out.Schedules[0].Document = []byte(encode(e.signed))
 		out.Schedules[0].Running, _ = caller.ViewOf(ctx).SelectFolded(policy.Names, fold(k.listRunning(p, e)))
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // awaitSchedule answers a command once the connected peers have its change.
-func (k *Keeper) awaitSchedule(ctx context.Context, word string) (*connect.Response[apipb.Schedule], error) {
+func (k *Keeper) awaitSchedule(ctx context.Context, word string) (*apipb.Schedule, error) {
 	p := k.awaitPeers(ctx, confirmTime)
 	e := p.findEntry(word)
 	if e == nil {
 		return nil, errNoSchedule(word)
 	}
-	return connect.NewResponse(k.describeForCaller(ctx, p, e)), nil
+	return k.describeForCaller(ctx, p, e), nil
 }
 
 // describeEntry includes the runs of earlier versions.

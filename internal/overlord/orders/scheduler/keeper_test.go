@@ -8,8 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/monitoring/eventstore"
@@ -86,7 +84,7 @@ func (s *site) setSteps(name string, life time.Duration, args string) error {
 	}, call.NewSalt(false), []byte(args), key, cert.Raw)
 	s.must(err)
 	_, err = s.SetSchedule(caller.With(context.Background(), caller.Caller{Identity: ann}),
-		connect.NewRequest(&apipb.SetScheduleRequest{Document: []byte(encode(signed))}))
+		&apipb.SetScheduleRequest{Document: []byte(encode(signed))})
 	return err
 }
 

@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -18,16 +16,14 @@ import (
 )
 
 // PauseSchedule implements ScheduleControlServiceHandler. Like a stop, it takes effect even if the store fails.
-func (k *Keeper) PauseSchedule(
-	ctx context.Context, r *connect.Request[apipb.PauseScheduleRequest],
-) (*connect.Response[apipb.Schedule], error) {
-	seen, err := k.findControlled(ctx, r.Msg.Name)
+func (k *Keeper) PauseSchedule(ctx context.Context, r *apipb.PauseScheduleRequest) (*apipb.Schedule, error) {
+	seen, err := k.findControlled(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
 
-	note := k.Storage.NewStopNote(unstoredstops.SchedulePause, caller.From(ctx).Actor(), r.Msg.Name)
-	note.Reason = truncate.Line(mask.Text(r.Msg.Reason), call.MaxComment)
+	note := k.Storage.NewStopNote(unstoredstops.SchedulePause, caller.From(ctx).Actor(), r.Name)
+	note.Reason = truncate.Line(mask.Text(r.Reason), call.MaxComment)
 	return k.applyStop(ctx, note, seen)
 }
 
@@ -62,10 +58,8 @@ func (k *Keeper) RedoPause(ctx context.Context, name, reason string) error {
 }
 
 // ResumeSchedule implements ScheduleControlServiceHandler. It takes effect only when it is on the audit log.
-func (k *Keeper) ResumeSchedule(
-	ctx context.Context, r *connect.Request[apipb.ResumeScheduleRequest],
-) (*connect.Response[apipb.Schedule], error) {
-	e, err := k.findControlled(ctx, r.Msg.Name)
+func (k *Keeper) ResumeSchedule(ctx context.Context, r *apipb.ResumeScheduleRequest) (*apipb.Schedule, error) {
+	e, err := k.findControlled(ctx, r.Name)
 	if err = cmp.Or(err, k.Storage.CheckNotHeld()); err != nil {
 		return nil, err
 	}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/recheck"
@@ -20,10 +18,10 @@ type SchedulePreview struct{ Keeper *Keeper }
 
 // PreviewSetSchedule implements PreviewServiceHandler.
 func (sp SchedulePreview) PreviewSetSchedule(
-	ctx context.Context, r *connect.Request[apipb.PreviewScheduleRequest],
-) (*connect.Response[apipb.PreviewScheduleResponse], error) {
+	ctx context.Context, r *apipb.PreviewScheduleRequest,
+) (*apipb.PreviewScheduleResponse, error) {
 	k, c := sp.Keeper, caller.From(ctx)
-	e, err := k.readDraft(c, r.Msg)
+	e, err := k.readDraft(c, r)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +41,7 @@ func (sp SchedulePreview) PreviewSetSchedule(
 	if err := cmp.Or(full, loss); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(k.describeCurrent(ctx, p, old)), nil
+	return k.describeCurrent(ctx, p, old), nil
 }
 
 // readDraft is readRequest for a schedule that the caller has yet to sign.
@@ -65,13 +63,13 @@ func (k *Keeper) readDraft(c caller.Caller, r *apipb.PreviewScheduleRequest) (*e
 
 // PreviewStopSchedule implements PreviewServiceHandler.
 func (sp SchedulePreview) PreviewStopSchedule(
-	ctx context.Context, r *connect.Request[apipb.StopScheduleRequest],
-) (*connect.Response[apipb.PreviewScheduleResponse], error) {
-	p, e, err := sp.Keeper.findOwned(ctx, r.Msg.Name)
+	ctx context.Context, r *apipb.StopScheduleRequest,
+) (*apipb.PreviewScheduleResponse, error) {
+	p, e, err := sp.Keeper.findOwned(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(sp.Keeper.describeCurrent(ctx, p, e)), nil
+	return sp.Keeper.describeCurrent(ctx, p, e), nil
 }
 
 // describeCurrent returns a version with its steps, so the caller must have passed admitOwner. e may be nil.

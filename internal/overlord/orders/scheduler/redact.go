@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
@@ -20,9 +18,9 @@ import (
 // RedactSchedule implements ScheduleControlServiceHandler. It covers every version of the name, since a secret usually
 // outlasts an edit.
 func (k *Keeper) RedactSchedule(
-	ctx context.Context, r *connect.Request[apipb.RedactScheduleRequest],
-) (*connect.Response[apipb.RedactScheduleResponse], error) {
-	name := r.Msg.Name
+	ctx context.Context, r *apipb.RedactScheduleRequest,
+) (*apipb.RedactScheduleResponse, error) {
+	name := r.Name
 	if err := schedules.CheckName(name); err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -66,7 +64,7 @@ func (k *Keeper) RedactSchedule(
 	if err := k.Storage.DB.Scrub(ctx); err != nil {
 		sum.NotReached = append(sum.NotReached, err.Error())
 	}
-	return connect.NewResponse(&apipb.RedactScheduleResponse{Runs: uint64(len(runs)), Removed: sum}), nil
+	return &apipb.RedactScheduleResponse{Runs: uint64(len(runs)), Removed: sum}, nil
 }
 
 // redactVersions hides the steps of a name, and those of its coming runs. It names the places that still have them.

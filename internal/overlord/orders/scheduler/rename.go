@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -64,9 +62,9 @@ func (k *Keeper) answerRename(ctx context.Context, s *session.Session, args []by
 
 // PreviewRename implements ScheduleControlServiceHandler.
 func (k *Keeper) PreviewRename(
-	ctx context.Context, req *connect.Request[apipb.PreviewRenameRequest],
-) (*connect.Response[apipb.PreviewRenameResponse], error) {
-	r := schedules.Rename{Old: req.Msg.OldName, New: req.Msg.NewName}
+	ctx context.Context, req *apipb.PreviewRenameRequest,
+) (*apipb.PreviewRenameResponse, error) {
+	r := schedules.Rename{Old: req.OldName, New: req.NewName}
 	if !r.IsValid() {
 		return nil, call.Errorf(call.Invalid, "a rename requires two valid machine names")
 	}
@@ -79,7 +77,7 @@ func (k *Keeper) PreviewRename(
 	}
 
 	e := k.findRenameEffect(ctx, r)
-	return connect.NewResponse(&apipb.PreviewRenameResponse{
+	return &apipb.PreviewRenameResponse{
 		Gains: e.Gains, Loses: e.Loses, Outdates: e.Outdates, Refusal: e.Refusal, Partial: e.Partial,
-	}), nil
+	}, nil
 }

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
@@ -93,8 +91,8 @@ func TestScheduleSaysWhereTheRosterStopsIt(t *testing.T) {
 				}
 				s.Access.Roster.Store(v)
 
-				list := rt.Must(s.ListSchedules(t.Context(), connect.NewRequest(new(apipb.ListSchedulesRequest))))
-				got, reasons := list.Msg.Schedules[0], ""
+				list := rt.Must(s.ListSchedules(t.Context(), new(apipb.ListSchedulesRequest)))
+				got, reasons := list.Schedules[0], ""
 				for why, machines := range got.Unable {
 					reasons += fmt.Sprintf("%s: %s\n", machines, why)
 				}

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -22,10 +20,8 @@ import (
 )
 
 // SetSchedule implements ScheduleServiceHandler.
-func (k *Keeper) SetSchedule(
-	ctx context.Context, r *connect.Request[apipb.SetScheduleRequest],
-) (*connect.Response[apipb.Schedule], error) {
-	e, err := k.readRequest(ctx, r.Msg)
+func (k *Keeper) SetSchedule(ctx context.Context, r *apipb.SetScheduleRequest) (*apipb.Schedule, error) {
+	e, err := k.readRequest(ctx, r)
 	if err != nil {
 		return nil, err
 	}

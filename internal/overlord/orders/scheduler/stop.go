@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -16,14 +14,12 @@ import (
 )
 
 // StopSchedule implements ScheduleServiceHandler.
-func (k *Keeper) StopSchedule(
-	ctx context.Context, r *connect.Request[apipb.StopScheduleRequest],
-) (*connect.Response[apipb.Schedule], error) {
-	_, seen, err := k.findOwned(ctx, r.Msg.Name)
+func (k *Keeper) StopSchedule(ctx context.Context, r *apipb.StopScheduleRequest) (*apipb.Schedule, error) {
+	_, seen, err := k.findOwned(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	return k.applyStop(ctx, k.Storage.NewStopNote(unstoredstops.ScheduleRemove, caller.From(ctx).Actor(), r.Msg.Name), seen)
+	return k.applyStop(ctx, k.Storage.NewStopNote(unstoredstops.ScheduleRemove, caller.From(ctx).Actor(), r.Name), seen)
 }
 
 // RedoStop pauses or removes a schedule before any is offered; see Storage.RedoStops. A new version supersedes a
@@ -49,7 +45,7 @@ func (k *Keeper) RedoStop(ctx context.Context, note *unstoredstops.Note) {
 // applyStop puts a stop in force, and tells the machines while it is being stored. The caller was admitted for seen.
 func (k *Keeper) applyStop(
 	ctx context.Context, note *unstoredstops.Note, seen *entry,
-) (_ *connect.Response[apipb.Schedule], err error) {
+) (_ *apipb.Schedule, err error) {
 	name := note.Object
 	k.change(func(d *draft) {
 		e := d.findEntry(name)

@@ -8,8 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
@@ -43,11 +41,11 @@ func begin(command func() error) <-chan error {
 
 var stopsByState = map[string]func(*site) error{
 	paused: func(s *site) error {
-		_, err := s.PauseSchedule(s.asLocalRoot(), connect.NewRequest(&apipb.PauseScheduleRequest{Name: "ping"}))
+		_, err := s.PauseSchedule(s.asLocalRoot(), &apipb.PauseScheduleRequest{Name: "ping"})
 		return err
 	},
 	stopped: func(s *site) error {
-		_, err := s.StopSchedule(s.asLocalRoot(), connect.NewRequest(&apipb.StopScheduleRequest{Name: "ping"}))
+		_, err := s.StopSchedule(s.asLocalRoot(), &apipb.StopScheduleRequest{Name: "ping"})
 		return err
 	},
 }

@@ -96,8 +96,8 @@ func TestStreamEndsWhenItsCallerLosesTheRight(t *testing.T) {
 	g := newGuard(t)
 	const path = "/dominion.v1.NodeControlService/Boots"
 	type message = apipb.Notice
-	handler := connect.NewServerStreamHandler(path,
-		func(_ context.Context, _ *connect.Request[message], s *connect.ServerStream[message]) error {
+	handler := connect.NewServerStreamHandlerSimple(path,
+		func(_ context.Context, _ *message, s *connect.ServerStream[message]) error {
 			if err := s.Send(&message{Text: "before"}); err != nil {
 				return err
 			}

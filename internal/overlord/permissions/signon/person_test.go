@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/settings"
@@ -93,10 +91,10 @@ func TestAccessTokenIsWantedOnlyWithTheKeyUserInfo(t *testing.T) {
 	sso := s.setup.Load().SSOConfig
 	for _, sso.UserInfo = range []bool{false, true} {
 		noError(t, s.Configure(sso))
-		resp, err := s.Provider(t.Context(), connect.NewRequest(new(apipb.ProviderRequest)))
+		resp, err := s.Provider(t.Context(), new(apipb.ProviderRequest))
 		noError(t, err)
-		if resp.Msg.WantsAccessToken != sso.UserInfo {
-			t.Errorf("with userinfo: %t, the answer is %v", sso.UserInfo, resp.Msg)
+		if resp.WantsAccessToken != sso.UserInfo {
+			t.Errorf("with userinfo: %t, the answer is %v", sso.UserInfo, resp)
 		}
 	}
 }

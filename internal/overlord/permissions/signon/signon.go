@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
 	"golang.org/x/sync/semaphore"
 
 	"dominion/api/apipb"
@@ -138,39 +137,35 @@ func (s *Service) checkReady(c *setup) error {
 }
 
 // Provider implements SignOnServiceHandler.
-func (s *Service) Provider(
-	context.Context, *connect.Request[apipb.ProviderRequest],
-) (*connect.Response[apipb.ProviderResponse], error) {
+func (s *Service) Provider(context.Context, *apipb.ProviderRequest) (*apipb.ProviderResponse, error) {
 	c := s.setup.Load()
 	if err := s.checkReady(c); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ProviderResponse{
+	return &apipb.ProviderResponse{
 		Issuer: c.Issuer, ClientId: c.ClientID, Scopes: c.Scopes, RedirectPort: uint32(c.RedirectPort),
 		Authorities: c.authorities(), ClientSecret: c.ClientSecret, WantsAccessToken: c.UserInfo,
 		Challenge: s.makeChallenge(),
-	}), nil
+	}, nil
 }
 
 // SignOn implements SignOnServiceHandler.
-func (s *Service) SignOn(
-	ctx context.Context, r *connect.Request[apipb.SignOnRequest],
-) (*connect.Response[apipb.EnrolResponse], error) {
+func (s *Service) SignOn(ctx context.Context, r *apipb.SignOnRequest) (*apipb.EnrolResponse, error) {
 	c, p := s.setup.Load(), s.access.Policy()
 	if err := s.checkReady(c); err != nil {
 		return nil, err
 	}
-	token, err := c.verify(ctx, r.Msg.Token)
+	token, err := c.verify(ctx, r.Token)
 	if err != nil { // Anybody can cause this, so it stays off the audit log.
 		if more, ok := s.access.LogLimit.Take(); ok {
-			s.Log.Warn("login refused", "from", r.Peer().Addr, "error", err, "not_told_before", more)
+			s.Log.Warn("login refused", "from", caller.PeerAddress(ctx), "error", err, "not_told_before", more)
 		}
 		return nil, err
 	}
-	login, err := c.identify(ctx, token, r.Msg.AccessToken)
-	login.CSR, login.From = r.Msg.Csr, r.Peer().Addr
+	login, err := c.identify(ctx, token, r.AccessToken)
+	login.CSR, login.From = r.Csr, caller.PeerAddress(ctx)
 	var chain [][]byte
-	if err = cmp.Or(err, s.checkFresh(token, login.CSR), chooseLife(p, &login, r.Msg.LifeMs)); err == nil {
+	if err = cmp.Or(err, s.checkFresh(token, login.CSR), chooseLife(p, &login, r.LifeMs)); err == nil {
 		chain, err = s.Registrar.SignOn(ctx, login)
 	}
 	if err != nil {
@@ -179,7 +174,7 @@ func (s *Service) SignOn(
 			call.DetailOf(err)+"; from "+login.From)
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.EnrolResponse{State: apipb.EnrolResponse_GRANTED, Chain: chain}), nil
+	return &apipb.EnrolResponse{State: apipb.EnrolResponse_GRANTED, Chain: chain}, nil
 }
 
 // verify asks only a provider of the configuration.

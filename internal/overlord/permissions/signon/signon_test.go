@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/coreos/go-oidc/v3/oidc/oidctest"
 
@@ -110,11 +109,11 @@ func (s *site) newCSR() []byte {
 }
 
 func (s *site) signOn(token string, csr []byte) (*x509.Certificate, error) {
-	resp, err := s.SignOn(s.t.Context(), connect.NewRequest(&apipb.SignOnRequest{Token: token, Csr: csr}))
+	resp, err := s.SignOn(s.t.Context(), &apipb.SignOnRequest{Token: token, Csr: csr})
 	if err != nil {
 		return nil, err
 	}
-	return x509.ParseCertificate(resp.Msg.Chain[0])
+	return x509.ParseCertificate(resp.Chain[0])
 }
 
 func TestTokenGivesOneShortLoginWithItsTeams(t *testing.T) {
@@ -192,7 +191,7 @@ func TestOverlordThatIsNotReadyRefusesAndSaysSo(t *testing.T) {
 			tt.change(s)
 			_, err := s.signOn(s.signToken(s.key, nil), s.newCSR())
 			wantError(t, "SignOn", err, tt.code, tt.says)
-			_, err = s.Provider(t.Context(), connect.NewRequest(new(apipb.ProviderRequest)))
+			_, err = s.Provider(t.Context(), new(apipb.ProviderRequest))
 			wantError(t, "Provider", err, tt.code, tt.says)
 			if n := s.Notices(); len(n) != 1 || !n[0].IsProblem() || !strings.Contains(n[0].Text, tt.says) {
 				t.Errorf("the notices are %v", n)
@@ -226,9 +225,9 @@ func TestProviderThatCannotBeAskedIsAProblem(t *testing.T) {
 func TestOnlyANewChallengeAdmitsABackdatedTokenAfterARestore(t *testing.T) {
 	s := newSite(t)
 	askChallenge := func() string {
-		resp, err := s.Provider(t.Context(), connect.NewRequest(new(apipb.ProviderRequest)))
+		resp, err := s.Provider(t.Context(), new(apipb.ProviderRequest))
 		noError(t, err)
-		return resp.Msg.Challenge
+		return resp.Challenge
 	}
 	before := askChallenge()
 	restored := time.Now()

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/google/go-cmp/cmp"
 
 	"dominion/api/apipb"
@@ -28,12 +27,12 @@ import (
 
 func (h *host) wantNotice(level, text string) {
 	h.t.Helper()
-	resp, err := h.Conn.Fleet.Status(h.t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	resp, err := h.Conn.Fleet.Status(h.t.Context(), &apipb.StatusRequest{})
 	must(h.t, err)
-	if !slices.ContainsFunc(resp.Msg.Notices, func(n *apipb.Notice) bool {
+	if !slices.ContainsFunc(resp.Notices, func(n *apipb.Notice) bool {
 		return n.Subject == "backup" && n.Level == level && strings.Contains(n.Text, text)
 	}) {
-		h.t.Fatalf("notices %v; want %s with %q", resp.Msg.Notices, level, text)
+		h.t.Fatalf("notices %v; want %s with %q", resp.Notices, level, text)
 	}
 }
 

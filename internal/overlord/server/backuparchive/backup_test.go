@@ -15,7 +15,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
 	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/crypto/ssh"
@@ -89,17 +88,17 @@ func (h *host) start() { h.Fleet = fleettest.Start(h.t, h.config()) }
 func (h *host) setGroup(name string) {
 	h.t.Helper()
 	_, err := h.Conn.Fleet.SetGroup(h.t.Context(),
-		connect.NewRequest(&apipb.SetGroupRequest{Name: name, Members: "web1"}))
+		&apipb.SetGroupRequest{Name: name, Members: "web1"})
 	must(h.t, err)
 }
 
 // wantGroups checks which state the running overlord has.
 func (h *host) wantGroups(want ...string) {
 	h.t.Helper()
-	resp, err := h.Conn.Fleet.Groups(h.t.Context(), connect.NewRequest(&apipb.GroupsRequest{}))
+	resp, err := h.Conn.Fleet.Groups(h.t.Context(), &apipb.GroupsRequest{})
 	must(h.t, err)
 	var got []string
-	for _, g := range resp.Msg.Groups {
+	for _, g := range resp.Groups {
 		got = append(got, g.Name)
 	}
 	if slices.Sort(got); !slices.Equal(got, want) {

@@ -3,8 +3,6 @@ package backupstatus
 import (
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -17,21 +15,21 @@ import (
 type API struct{ *core.Core }
 
 // RecordBackup implements BackupServiceHandler.
-func (a API) RecordBackup(ctx context.Context, r *connect.Request[apipb.RecordBackupRequest],
-) (*connect.Response[apipb.RecordBackupResponse], error) {
+func (a API) RecordBackup(ctx context.Context, r *apipb.RecordBackupRequest,
+) (*apipb.RecordBackupResponse, error) {
 	c := caller.From(ctx)
 	if !c.Local {
 		return nil, call.Errorf(call.Denied, "only root on the overlord's host may create backups")
 	}
-	detail := "sha256:" + truncate.Bytes(r.Msg.Sha256, 64)
-	if r.Msg.Encrypted {
+	detail := "sha256:" + truncate.Bytes(r.Sha256, 64)
+	if r.Encrypted {
 		detail += ", encrypted"
 	}
 	err := a.Storage.Record(ctx, &auditpb.Record{
-		Actor: c.Actor(), Action: "overlord.backup", Subject: truncate.Bytes(r.Msg.File, 250), Detail: detail,
+		Actor: c.Actor(), Action: "overlord.backup", Subject: truncate.Bytes(r.File, 250), Detail: detail,
 	})
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.RecordBackupResponse{}), nil
+	return &apipb.RecordBackupResponse{}, nil
 }

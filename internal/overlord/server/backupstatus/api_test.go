@@ -3,8 +3,6 @@ package backupstatus
 import (
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -13,7 +11,7 @@ import (
 
 func TestRemoteOperatorCannotClaimBackup(t *testing.T) {
 	ctx := caller.With(t.Context(), caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: caller.Root}})
-	_, err := API{}.RecordBackup(ctx, connect.NewRequest(&apipb.RecordBackupRequest{File: "/backup"}))
+	_, err := API{}.RecordBackup(ctx, &apipb.RecordBackupRequest{File: "/backup"})
 	if call.CodeOf(err) != call.Denied {
 		t.Errorf("RecordBackup = %v; want it denied", err)
 	}

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/internal/overlord/shared/caller"
@@ -117,7 +115,7 @@ func TestBackupIsPutOnTheAuditLog(t *testing.T) {
 	for encrypted, want := range map[bool]string{false: "sha256:ab", true: "sha256:ab, encrypted"} {
 		faults.Sweep(t, "RecordBackup", func() error {
 			req := &apipb.RecordBackupRequest{File: "/mnt/a", Sha256: "ab", Encrypted: encrypted}
-			_, err := API{co}.RecordBackup(ctx, connect.NewRequest(req))
+			_, err := API{co}.RecordBackup(ctx, req)
 			return err
 		})
 		row, err := co.Storage.DB.Record(ctx, co.Storage.LogSize()-1)

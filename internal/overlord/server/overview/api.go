@@ -24,24 +24,24 @@ import (
 )
 
 // Resolve implements FleetServiceHandler.
-func (a *API) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
+func (a *API) Resolve(ctx context.Context, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	resolve := a.resolveHere
-	if r.Msg.Delegate {
+	if r.Delegate {
 		resolve = a.Routes.ResolveByMap
 	}
-	out, err := resolve(mapchoice.With(ctx, r.Header().Get(mapchoice.Header)), r.Msg)
+	out, err := resolve(mapchoice.With(ctx, caller.Header(ctx).Get(mapchoice.Header)), r)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.Routes.AddOffline(ctx, r.Msg, out); err != nil {
+	if err := a.Routes.AddOffline(ctx, r, out); err != nil {
 		return nil, err
 	}
-	out.Maintenance = a.Maintenance.DescribeForOrder(ctx, out.Names, r.Msg.Delegate)
-	if call.CheckMethod(r.Msg.Method) == nil {
-		out.Modules, _ = a.Jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
-		out.Delegate = a.Reporter.DelegatesByDefault(r.Header())
+	out.Maintenance = a.Maintenance.DescribeForOrder(ctx, out.Names, r.Delegate)
+	if call.CheckMethod(r.Method) == nil {
+		out.Modules, _ = a.Jobs.Methods.Modules(r.Method) // on an error the client calls Modules, which reports it
+		out.Delegate = a.Reporter.DelegatesByDefault(caller.Header(ctx))
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // resolveHere resolves a target among the machines that are directly below this overlord.
@@ -58,8 +58,8 @@ func (a *API) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*apipb.
 }
 
 // Minions implements FleetServiceHandler.
-func (a *API) Minions(ctx context.Context, r *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error) {
-	q := targets.QueryOf(r.Msg)
+func (a *API) Minions(ctx context.Context, r *apipb.MinionsRequest) (*apipb.MinionsResponse, error) {
+	q := targets.QueryOf(r)
 	q.Target = cmp.Or(q.Target, "*")
 	res, err := a.Targets.Select(ctx, q, 0)
 	if err != nil {
@@ -67,23 +67,23 @@ func (a *API) Minions(ctx context.Context, r *connect.Request[apipb.MinionsReque
 	}
 	a.Targets.OmitMembersBelow(q, &res)
 	out := &apipb.MinionsResponse{Unknown: target.Fold(res.Unknown), Unjudged: target.Fold(res.Unjudged)}
-	if r.Header().Get(frommemory.Header) != "" {
+	if caller.Header(ctx).Get(frommemory.Header) != "" {
 		for _, name := range res.Names {
 			out.Minions = append(out.Minions, &apipb.Minion{Name: name, Overlord: a.Fleet.IsSub(name)})
 		}
-	} else if out.Minions, err = a.Routes.Machines(ctx, res.Names, r.Msg.Facts, r.Msg.Certs); err != nil {
+	} else if out.Minions, err = a.Routes.Machines(ctx, res.Names, r.Facts, r.Certs); err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // SetMinion implements FleetServiceHandler.
-func (a *API) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error) {
-	name, err := input.Name(r.Msg.Name)
+func (a *API) SetMinion(ctx context.Context, r *apipb.SetMinionRequest) (*apipb.SetMinionResponse, error) {
+	name, err := input.Name(r.Name)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	if addr := r.Msg.DialAddress; addr != "" {
+	if addr := r.DialAddress; addr != "" {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			return nil, call.Errorf(call.Invalid, "%q is not a valid address; expected host:port", addr)
 		}
@@ -93,7 +93,7 @@ func (a *API) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMinionR
 		return nil, err
 	}
 	atSite := a.Directory.Now().FindOwners(caller.ViewOf(ctx), []string{name})
-	if err := atSite.Refuse("the address", owners.SpellWith("machines set", "address="+r.Msg.DialAddress)); err != nil {
+	if err := atSite.Refuse("the address", owners.SpellWith("machines set", "address="+r.DialAddress)); err != nil {
 		return nil, err
 	}
 	st, ok := a.Fleet.State(name)
@@ -104,32 +104,32 @@ func (a *API) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMinionR
 		return nil, call.Errorf(call.Invalid, "cannot set an address for %q: it is a sub-overlord, which always "+
 			"connects to its parent", name)
 	}
-	if err := a.Storage.SetDial(ctx, c, name, r.Msg.DialAddress); err != nil {
+	if err := a.Storage.SetDial(ctx, c, name, r.DialAddress); err != nil {
 		return nil, err
 	}
-	if err := a.Fleet.SetDial(name, r.Msg.DialAddress); err != nil {
+	if err := a.Fleet.SetDial(name, r.DialAddress); err != nil {
 		return nil, err
 	}
 	a.WakeDialer()
-	return connect.NewResponse(&apipb.SetMinionResponse{}), nil
+	return &apipb.SetMinionResponse{}, nil
 }
 
 // Modules implements FleetServiceHandler.
-func (a *API) Modules(_ context.Context, r *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error) {
-	out, err := a.Jobs.Methods.Modules(r.Msg.Name)
+func (a *API) Modules(_ context.Context, r *apipb.ModulesRequest) (*apipb.ModulesResponse, error) {
+	out, err := a.Jobs.Methods.Modules(r.Name)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // Ping implements FleetServiceHandler.
-func (a *API) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest], out *connect.ServerStream[apipb.PingEvent]) error {
-	res, err := a.Targets.Select(ctx, targets.QueryOf(r.Msg), r.Msg.Limit)
+func (a *API) Ping(ctx context.Context, r *apipb.PingRequest, out *connect.ServerStream[apipb.PingEvent]) error {
+	res, err := a.Targets.Select(ctx, targets.QueryOf(r), r.Limit)
 	if err != nil {
 		return err
 	}
-	below := a.Targets.OmitMembersBelow(targets.QueryOf(r.Msg), &res)
+	below := a.Targets.OmitMembersBelow(targets.QueryOf(r), &res)
 	counts := call.Counts{Targeted: len(res.Names) + len(res.Unknown)}
 	send := func(pongs []*apipb.Pong) error {
 		for _, p := range pongs {
@@ -147,7 +147,7 @@ func (a *API) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest], o
 			return err
 		}
 	}
-	timeout := cmp.Or(time.Duration(r.Msg.TimeoutMs)*time.Millisecond, sessiontable.DefaultPing)
+	timeout := cmp.Or(time.Duration(r.TimeoutMs)*time.Millisecond, sessiontable.DefaultPing)
 	if err := a.Fleet.Ping(ctx, a.CallID.Add(1), res.Names, timeout, send); err != nil {
 		return err
 	}

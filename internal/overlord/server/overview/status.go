@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/readrights"
@@ -26,17 +24,17 @@ import (
 const APILevel = 5
 
 // Status implements FleetServiceHandler.
-func (r *Reporter) Status(ctx context.Context, req *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
+func (r *Reporter) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb.StatusResponse, error) {
 	subs := len(r.Fleet.Subs())
-	delegates := r.DelegatesByDefault(req.Header())
+	delegates := r.DelegatesByDefault(caller.Header(ctx))
 	brief := &apipb.StatusResponse{
 		Level: APILevel, DelegateViews: r.Config.ShowsTreeByDefault(subs > 0), SubOverlords: uint64(subs),
 		StrictOrders: r.Config.StrictOrders, Name: r.Config.Name, Delegate: delegates, OneFleet: r.Config.OneFleet,
 	}
 	began := time.Now()
-	if req.Msg.Brief {
-		brief.Census = r.countMachines(ctx, req.Msg.Census, began)
-		return connect.NewResponse(brief), nil
+	if req.Brief {
+		brief.Census = r.countMachines(ctx, req.Census, began)
+		return brief, nil
 	}
 	known, up := r.Fleet.Count()
 	problem := cmp.Or(r.Storage.Problem(), r.Jobs.DiskProblem())
@@ -72,9 +70,9 @@ func (r *Reporter) Status(ctx context.Context, req *connect.Request[apipb.Status
 	out.Hosts = r.Hosts.ListHosts()
 	out.Notices = append(out.Notices, r.Jobs.Cleanups.ListNotices(ctx)...)
 	if problem == "" { // A store that is down would delay the status that says so.
-		out.Census = r.countMachines(ctx, req.Msg.Census, began)
+		out.Census = r.countMachines(ctx, req.Census, began)
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // measureStore returns the size of the store, or 0 if the store does not tell it in time.

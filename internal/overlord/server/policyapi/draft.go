@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/minion"
@@ -29,8 +27,8 @@ func NewPolicyPreview(a API) *PolicyPreview {
 
 // PreviewPolicy implements PreviewServiceHandler.
 func (p *PolicyPreview) PreviewPolicy(
-	ctx context.Context, r *connect.Request[apipb.PreviewPolicyRequest],
-) (*connect.Response[apipb.CheckPolicyResponse], error) {
+	ctx context.Context, r *apipb.PreviewPolicyRequest,
+) (*apipb.CheckPolicyResponse, error) {
 	if _, err := p.api.Access.Admit(ctx, policy.ShowPolicy, "draft"); err != nil {
 		return nil, err
 	}
@@ -45,7 +43,7 @@ func (p *PolicyPreview) PreviewPolicy(
 		return nil, context.Cause(ctx)
 	}
 
-	draft, err := policy.Parse(r.Msg.Draft)
+	draft, err := policy.Parse(r.Draft)
 	if err == nil {
 		err = minion.CheckPolicyArguments(draft)
 	}
@@ -54,12 +52,12 @@ func (p *PolicyPreview) PreviewPolicy(
 	}
 	draft = p.api.Access.BindPolicy(draft)
 
-	out, err := p.api.checkCall(ctx, cmp.Or(r.Msg.Check, new(apipb.CheckPolicyRequest)), draft)
+	out, err := p.api.checkCall(ctx, cmp.Or(r.Check, new(apipb.CheckPolicyRequest)), draft)
 	if err != nil {
 		return nil, err
 	}
 	out.Notes = append(out.Notes, p.api.Access.ListWarnings(draft)...)
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // checkDraftWork refuses a question that would keep a core busy for long. draft may be nil.

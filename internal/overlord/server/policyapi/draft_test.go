@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 )
@@ -26,8 +24,8 @@ func TestDraftNeedsBothRightsAndIsBounded(t *testing.T) {
 	} {
 		check := &apipb.CheckPolicyRequest{Target: tt.target, Method: "test.ping"}
 		resp, err := previews.PreviewPolicy(s.as(tt.by),
-			connect.NewRequest(&apipb.PreviewPolicyRequest{Check: check, Draft: []byte(tt.draft)}))
-		if call.CodeOf(err) != tt.want || err == nil && !resp.Msg.Verdicts[0].Allowed {
+			&apipb.PreviewPolicyRequest{Check: check, Draft: []byte(tt.draft)})
+		if call.CodeOf(err) != tt.want || err == nil && !resp.Verdicts[0].Allowed {
 			t.Errorf("%s on %s: %v, %v; want %v", tt.by, tt.target, resp, err, tt.want)
 		}
 	}

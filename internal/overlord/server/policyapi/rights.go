@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/label"
@@ -68,16 +66,14 @@ func (a API) findSubject(
 }
 
 // ShowPolicy implements AccessServiceHandler.
-func (a API) ShowPolicy(
-	ctx context.Context, r *connect.Request[apipb.ShowPolicyRequest],
-) (*connect.Response[apipb.ShowPolicyResponse], error) {
-	who, p, err := a.findSubject(ctx, r.Msg.Operator, nil)
+func (a API) ShowPolicy(ctx context.Context, r *apipb.ShowPolicyRequest) (*apipb.ShowPolicyResponse, error) {
+	who, p, err := a.findSubject(ctx, r.Operator, nil)
 	if err != nil {
 		return nil, err
 	}
 	out := &apipb.ShowPolicyResponse{
 		Operator: who.Name, Teams: p.TeamsOf(who), Unlimited: p == nil, ReadsAll: p.ViewOf(who) == nil,
-		All: r.Msg.All && a.Access.Allows(caller.From(ctx), policy.ShowPolicy.Name),
+		All: r.All && a.Access.Allows(caller.From(ctx), policy.ShowPolicy.Name),
 	}
 	lines := p.ListLinesOf(who)
 	if out.All {
@@ -86,18 +82,16 @@ func (a API) ShowPolicy(
 	for _, l := range lines {
 		out.Lines = append(out.Lines, &apipb.PolicyLine{Line: uint32(l.Line), Keys: l.Keys})
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // CheckPolicy implements AccessServiceHandler.
-func (a API) CheckPolicy(
-	ctx context.Context, r *connect.Request[apipb.CheckPolicyRequest],
-) (*connect.Response[apipb.CheckPolicyResponse], error) {
-	out, err := a.checkCall(ctx, r.Msg, nil)
+func (a API) CheckPolicy(ctx context.Context, r *apipb.CheckPolicyRequest) (*apipb.CheckPolicyResponse, error) {
+	out, err := a.checkCall(ctx, r, nil)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // checkCall asks a draft, or the policy in force if draft is nil.
@@ -287,15 +281,13 @@ func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string)
 }
 
 // Readmit implements AccessServiceHandler.
-func (a API) Readmit(
-	ctx context.Context, r *connect.Request[apipb.ReadmitRequest],
-) (*connect.Response[apipb.ReadmitResponse], error) {
-	c, err := a.Access.Admit(ctx, policy.Readmit, r.Msg.Operator)
+func (a API) Readmit(ctx context.Context, r *apipb.ReadmitRequest) (*apipb.ReadmitResponse, error) {
+	c, err := a.Access.Admit(ctx, policy.Readmit, r.Operator)
 	if err == nil {
-		err = a.Registrar.Readmit(ctx, c.Actor(), strings.ToLower(r.Msg.Operator), r.Msg.Unbind)
+		err = a.Registrar.Readmit(ctx, c.Actor(), strings.ToLower(r.Operator), r.Unbind)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ReadmitResponse{}), nil
+	return &apipb.ReadmitResponse{}, nil
 }

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/label"
@@ -79,12 +77,12 @@ func (s site) as(name string) context.Context {
 
 // check returns the verdicts as machines, answer and line, or else the code of the error.
 func (s site) check(by string, req *apipb.CheckPolicyRequest) (summary, reasons string) {
-	resp, err := s.CheckPolicy(s.as(by), connect.NewRequest(req))
+	resp, err := s.CheckPolicy(s.as(by), req)
 	if err != nil {
 		return call.CodeOf(err).String(), err.Error()
 	}
 	var verdicts []string
-	for _, v := range resp.Msg.Verdicts {
+	for _, v := range resp.Verdicts {
 		verdicts, reasons = append(verdicts, fmt.Sprint(v.Machines, " ", v.Allowed, " ", v.Line)), reasons+v.Reason
 	}
 	return strings.Join(verdicts, "; "), reasons
@@ -208,14 +206,14 @@ func TestOperatorSeesOnlyHerOwnLinesWithoutTheRight(t *testing.T) {
 		{by: "eve"},
 	} {
 		req := &apipb.ShowPolicyRequest{Operator: tt.operator, All: tt.all}
-		resp, err := s.ShowPolicy(s.as(tt.by), connect.NewRequest(req))
+		resp, err := s.ShowPolicy(s.as(tt.by), req)
 		var got []uint32
 		if err == nil {
-			for _, l := range resp.Msg.Lines {
+			for _, l := range resp.Lines {
 				got = append(got, l.Line)
 			}
 		}
-		if call.CodeOf(err) != tt.code || !slices.Equal(got, tt.want) || err == nil && resp.Msg.Unlimited {
+		if call.CodeOf(err) != tt.code || !slices.Equal(got, tt.want) || err == nil && resp.Unlimited {
 			t.Errorf("%s asks for %v: the lines %v, %v; want %v", tt.by, req, got, err, tt.want)
 		}
 	}
@@ -227,7 +225,7 @@ func TestRevokedAccountReturnsOnlyByTheRightToAddOperators(t *testing.T) {
 	_, err := s.Registrar.Revoke(t.Context(), "test", pki.Identity{Role: pki.Operator, Name: "sso.dora"}, "", "left")
 	noError(t, err)
 
-	req := connect.NewRequest(&apipb.ReadmitRequest{Operator: "SSO.Dora"})
+	req := &apipb.ReadmitRequest{Operator: "SSO.Dora"}
 	if _, err := s.Readmit(s.as("ann"), req); call.CodeOf(err) != call.Denied || s.signOn("db") == nil {
 		t.Errorf("ann has let her in again: %v", err)
 	}

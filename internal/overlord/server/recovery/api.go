@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -28,15 +26,15 @@ import (
 const minKeep = 4
 
 // Recover implements RecoveryServiceHandler.
-func (sv *Service) Recover(ctx context.Context, r *connect.Request[apipb.RecoverRequest]) (*connect.Response[apipb.RecoverResponse], error) {
-	out, err := sv.recover(ctx, r.Msg, r.Msg.Force)
-	if err == nil && out.Done && r.Msg.Force {
+func (sv *Service) Recover(ctx context.Context, r *apipb.RecoverRequest) (*apipb.RecoverResponse, error) {
+	out, err := sv.recover(ctx, r, r.Force)
+	if err == nil && out.Done && r.Force {
 		err = sv.overruleAhead(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // RecoverLog answers AuditService.Recover. As in the releases, a log with a known problem is always recovered.

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/audit"
 	"dominion/call"
@@ -21,11 +19,11 @@ type request = apipb.RecoverRequest
 
 func (o *site) tryRecover(r *request) (*apipb.RecoverResponse, error) {
 	defer settle()
-	out, err := o.Recover(o.asRoot(), connect.NewRequest(r))
+	out, err := o.Recover(o.asRoot(), r)
 	if err != nil {
 		return nil, err
 	}
-	return out.Msg, nil
+	return out, nil
 }
 
 func (o *site) mustRecover(r *request) *apipb.RecoverResponse {
@@ -65,7 +63,7 @@ func TestRefusedRequestLeavesTheHold(t *testing.T) {
 		token := o.makeToken()
 		o.hold()
 		remote := caller.With(t.Context(), caller.Caller{Identity: o.identity("operator/root")})
-		wantError(t, errorOf(o.Recover(remote, connect.NewRequest(&request{Confirm: true}))), call.Denied, "only root")
+		wantError(t, errorOf(o.Recover(remote, &request{Confirm: true})), call.Denied, "only root")
 		for text, r := range map[string]*request{
 			"at a time":           {Confirm: true, Lists: slices.Repeat([][]byte{o.signList(1)}, pki.MaxHeldLists+1)},
 			"bad revocation list": {Confirm: true, Lists: [][]byte{[]byte("damaged")}},

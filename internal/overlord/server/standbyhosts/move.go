@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -31,19 +29,19 @@ func commaList() meta.Encoding[[]string] {
 
 // AnnounceAddress implements MoveServiceHandler.
 func (hs *Host) AnnounceAddress(
-	ctx context.Context, r *connect.Request[apipb.AnnounceAddressRequest],
-) (*connect.Response[apipb.AnnounceAddressResponse], error) {
+	ctx context.Context, r *apipb.AnnounceAddressRequest,
+) (*apipb.AnnounceAddressResponse, error) {
 	c, err := hs.access.Admit(ctx, policy.Move, hs.Config.Name)
 	if err != nil {
 		return nil, err
 	}
-	addresses := strings.SplitN(r.Msg.Address, ",", maxHosts)
+	addresses := strings.SplitN(r.Address, ",", maxHosts)
 	for i, text := range addresses {
 		if addresses[i], err = install.ParseAddress(text, "51235"); err != nil {
 			return nil, call.Errorf(call.Invalid, "%v", err)
 		}
 	}
-	if text := strings.Join(addresses, ","); !r.Msg.DryRun {
+	if text := strings.Join(addresses, ","); !r.DryRun {
 		err = hs.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 			record := &auditpb.Record{Actor: c.Actor(), Action: policy.Move.Name, Subject: hs.Config.Name, Detail: text}
 			_, err := tx.Audit(record)
@@ -54,7 +52,7 @@ func (hs *Host) AnnounceAddress(
 		}
 		err = errors.Join(err, hs.LoadAnnounced(context.WithoutCancel(ctx)))
 	}
-	return connect.NewResponse(new(apipb.AnnounceAddressResponse)), err
+	return new(apipb.AnnounceAddressResponse), err
 }
 
 // LoadAnnounced reads the announced addresses from the store.

@@ -12,8 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/deploy/install"
@@ -125,7 +123,7 @@ func TestStandbyTellsDetailsOnlyOnItsSocket(t *testing.T) {
 	conn, err := client.Dial(t.Context(), client.Endpoint{State: h.Dir.Path()})
 	must(t, err)
 	defer conn.Close()
-	_, err = conn.Fleet.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
+	_, err = conn.Fleet.Status(t.Context(), &apipb.StatusRequest{})
 	wantError(t, err, "with 0 machines ready to fail over: the store is taken")
 	wantAnswer(t, answerOf(r.answer, postAs(t, nil, "/", nil)), 503, "connect to the active host")
 	script := postAs(t, nil, install.Path, nil)

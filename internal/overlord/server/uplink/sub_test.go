@@ -16,8 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/api/fleetpb"
@@ -166,13 +164,11 @@ func (p *parent) onEnrol(answer func(pki.OverlordRequest) (session.GrantResult, 
 }
 
 // Request implements apipbconnect.EnrolServiceHandler.
-func (p *parent) Request(
-	_ context.Context, r *connect.Request[apipb.EnrolRequest],
-) (*connect.Response[apipb.EnrolResponse], error) {
+func (p *parent) Request(_ context.Context, r *apipb.EnrolRequest) (*apipb.EnrolResponse, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	o := r.Msg.Overlord
-	g, err := p.enrols(pki.OverlordRequest{CSR: r.Msg.Csr, IssuingCSR: o.IssuingCsr, LogKey: o.LogKey, LogID: o.LogId})
+	o := r.Overlord
+	g, err := p.enrols(pki.OverlordRequest{CSR: r.Csr, IssuingCSR: o.IssuingCsr, LogKey: o.LogKey, LogID: o.LogId})
 	out := &apipb.EnrolResponse{
 		State: apipb.EnrolResponse_GRANTED, Chain: g.Chain, Issuing: g.Issuing, LogKey: g.LogKey,
 		Revocations: g.Revocations,
@@ -180,7 +176,7 @@ func (p *parent) Request(
 	if g.State == session.GrantRejected {
 		out.State = apipb.EnrolResponse_REJECTED
 	}
-	return connect.NewResponse(out), err
+	return out, err
 }
 
 // says sets the answer to a method of the session: a result or an error.

@@ -4,7 +4,10 @@ package caller
 import (
 	"context"
 	"crypto/x509"
+	"net/http"
 	"strings"
+
+	"connectrpc.com/connect"
 
 	"dominion/call"
 	"dominion/internal/deploy/upgrade"
@@ -104,4 +107,22 @@ func ViewOf(ctx context.Context) *policy.View {
 func ErrUnreadable(ctx context.Context, r policy.Reading, machines string) error {
 	return call.Errorf(call.Denied, "operator %q does not have the right \"read: %s\" on %.300s; see: dominion whoami",
 		From(ctx).Name, r, machines)
+}
+
+// Header returns the header of the API request that ctx belongs to. Outside a request it returns nil, which is empty.
+func Header(ctx context.Context) http.Header {
+	request, ok := connect.CallInfoForHandlerContext(ctx)
+	if !ok {
+		return nil
+	}
+	return request.RequestHeader()
+}
+
+// PeerAddress returns HOST:PORT of the client of the API request that ctx belongs to, or "".
+func PeerAddress(ctx context.Context) string {
+	request, ok := connect.CallInfoForHandlerContext(ctx)
+	if !ok {
+		return ""
+	}
+	return request.Peer().Addr
 }

@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/testing/protocmp"
 
@@ -174,7 +173,7 @@ func (v *views) addOutline(rows *apipb.TreeMinionsResponse) {
 func (v *views) addLists(ctx context.Context, top *site) {
 	for _, expr := range []string{"a1", "b*,db", "mid,low,top,none", "@all"} {
 		ask := &apipb.TreeMinionsRequest{Minions: &apipb.MinionsRequest{Target: expr, Facts: true}, Groups: true}
-		v.Lists = append(v.Lists, must(top.Minions(ctx, connect.NewRequest(ask))).Msg)
+		v.Lists = append(v.Lists, must(top.Minions(ctx, ask)))
 	}
 }
 
@@ -182,13 +181,13 @@ func (r *randomTree) viewByRows(ctx context.Context) (v views) {
 	r.isPlain.Store(true)
 	defer r.isPlain.Store(false)
 	view := caller.ViewOf(ctx)
-	rows := must(r.top.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{Groups: true}))).Msg
+	rows := must(r.top.Minions(ctx, &apipb.TreeMinionsRequest{Groups: true}))
 	v.addOutline(rows)
 	v.Status.CountTree(rows)
 	isHidden := func(m machinelist.Machine) bool { return !view.Has(policy.Facts, m.Name) }
 	v.LabelPaths = machinelist.LabelPaths(slices.DeleteFunc(machinelist.OfTree(rows), isHidden))
 
-	v.Summary = must(r.top.Summary(ctx, connect.NewRequest(new(apipb.TreeSummaryRequest)))).Msg
+	v.Summary = must(r.top.Summary(ctx, new(apipb.TreeSummaryRequest)))
 	if v.Summary.Conflicts != rows.Summary.Conflicts { // Only the summary reads the keys of all own machines.
 		r.t.Errorf("the list has the conflicts %q, and the summary %q", rows.Summary.Conflicts, v.Summary.Conflicts)
 	}

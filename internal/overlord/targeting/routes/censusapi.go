@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/caller"
@@ -66,11 +64,11 @@ func (a TreeAPI) countOwn(ctx context.Context, groups bool) (*apipb.Census, erro
 	if err != nil {
 		return nil, err
 	}
-	summary, err := a.Summary(ctx, connect.NewRequest(new(apipb.TreeSummaryRequest)))
+	summary, err := a.Summary(ctx, new(apipb.TreeSummaryRequest))
 	if err != nil {
 		return nil, err
 	}
-	out.Summary = summary.Msg
+	out.Summary = summary
 	return out, nil
 }
 

@@ -62,10 +62,10 @@ func TestCountsAndOneRowCostTheSameFromALargerSite(t *testing.T) {
 			}
 
 			for what, work := range map[string]func() bool{
-				"the summary": func() bool { return must(top.summary()).Msg.Below == uint64(len(names)) },
+				"the summary": func() bool { return must(top.summary()).Below == uint64(len(names)) },
 				"the census":  func() bool { return top.countTree().Summary.Below == uint64(len(names)) },
 				"one row": func() bool {
-					rows := must(top.list(&apipb.MinionsRequest{Target: names[7]})).Msg.Minions
+					rows := must(top.list(&apipb.MinionsRequest{Target: names[7]})).Minions
 					return len(rows) == 1 && rows[0].Minion.Problem != ""
 				},
 			} {
@@ -152,7 +152,7 @@ func TestSiteThatSendsForTooLongIsLeft(t *testing.T) {
 		}
 
 		began := time.Now()
-		got := must(top.list(nil)).Msg
+		got := must(top.list(nil))
 		const late = "no complete answer within 20s"
 		if old := got.Summary.Overlords[1]; !strings.Contains(old.Problem, late) || time.Since(began) != listTotal {
 			t.Errorf("after %s, the overlord without a census is %v", time.Since(began), old)
@@ -201,7 +201,7 @@ func TestBadCensusSpoilsOnlyItsBranch(t *testing.T) {
 			{counted("x", 0), "invalid key fingerprint"},
 		} {
 			census = tt.census
-			got := must(top.list(nil)).Msg
+			got := must(top.list(nil))
 			last := got.Minions[len(got.Minions)-1].Minion
 			problems := got.Summary.Overlords[0].Problem + last.Problem
 			if !got.Minions[0].Minion.Connected || !strings.Contains(problems, tt.want) || len(last.Fingerprint) == 4 {

@@ -6,8 +6,6 @@ import (
 	"runtime"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/storage"
@@ -37,7 +35,7 @@ func newSiteWithGroups(t *testing.T, machines int) *site {
 }
 
 func (s *site) listAllGroups() {
-	groups := must(s.targets.Groups(s.t.Context(), connect.NewRequest(new(apipb.GroupsRequest)))).Msg.Groups
+	groups := must(s.targets.Groups(s.t.Context(), new(apipb.GroupsRequest))).Groups
 	if len(groups) != costlyGroups || int(groups[0].Count) != len(s.Fleet.Names()) {
 		s.t.Fatalf("the groups are %v", groups)
 	}

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -23,25 +21,25 @@ type HealthAPI struct{ *Router }
 
 // ShowReadRights implements HealthServiceHandler.
 func (HealthAPI) ShowReadRights(
-	ctx context.Context, r *connect.Request[apipb.ShowReadRightsRequest],
-) (*connect.Response[apipb.ShowReadRightsResponse], error) {
-	view, name := caller.ViewOf(ctx), r.Msg.Machine
-	return connect.NewResponse(&apipb.ShowReadRightsResponse{
+	ctx context.Context, r *apipb.ShowReadRightsRequest,
+) (*apipb.ShowReadRightsResponse, error) {
+	view, name := caller.ViewOf(ctx), r.Machine
+	return &apipb.ShowReadRightsResponse{
 		Facts: view.Has(policy.Facts, name), Jobs: view.Has(policy.Jobs, name), AllJobs: view.HasAll(policy.Jobs),
-	}), nil
+	}, nil
 }
 
 // ProbeServices implements HealthServiceHandler.
 func (a HealthAPI) ProbeServices(
-	ctx context.Context, r *connect.Request[apipb.ProbeServicesRequest],
-) (*connect.Response[apipb.ProbeServicesResponse], error) {
-	name := r.Msg.Machine
+	ctx context.Context, r *apipb.ProbeServicesRequest,
+) (*apipb.ProbeServicesResponse, error) {
+	name := r.Machine
 	if !caller.ViewOf(ctx).Has(policy.Facts, name) {
 		return nil, caller.ErrUnreadable(ctx, policy.Facts, name)
 	}
 
 	find := InventoryAPI(a).findOwn
-	if r.Msg.Delegate {
+	if r.Delegate {
 		find = InventoryAPI(a).findInTree
 	}
 	found, err := find(ctx, &apipb.ResolveRequest{Target: name})
@@ -53,7 +51,7 @@ func (a HealthAPI) ProbeServices(
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(describeServices(report)), nil
+	return describeServices(report), nil
 }
 
 // probeFound probes one machine through the overlord that has it.

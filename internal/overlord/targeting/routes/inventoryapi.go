@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
@@ -34,22 +33,18 @@ const (
 type InventoryAPI struct{ *Router }
 
 // Inventory implements InventoryServiceHandler.
-func (a InventoryAPI) Inventory(
-	ctx context.Context, r *connect.Request[apipb.InventoryRequest],
-) (*connect.Response[apipb.InventoryResponse], error) {
-	return a.answer(ctx, r.Msg, false)
+func (a InventoryAPI) Inventory(ctx context.Context, r *apipb.InventoryRequest) (*apipb.InventoryResponse, error) {
+	return a.answer(ctx, r, false)
 }
 
 // Changes implements InventoryServiceHandler.
-func (a InventoryAPI) Changes(
-	ctx context.Context, r *connect.Request[apipb.InventoryRequest],
-) (*connect.Response[apipb.InventoryResponse], error) {
-	return a.answer(ctx, r.Msg, true)
+func (a InventoryAPI) Changes(ctx context.Context, r *apipb.InventoryRequest) (*apipb.InventoryResponse, error) {
+	return a.answer(ctx, r, true)
 }
 
 func (a InventoryAPI) answer(
 	ctx context.Context, r *apipb.InventoryRequest, forChanges bool,
-) (*connect.Response[apipb.InventoryResponse], error) {
+) (*apipb.InventoryResponse, error) {
 	q, err := inventories.NewQuestion(r, forChanges)
 	if err != nil {
 		return nil, err
@@ -91,7 +86,7 @@ func (a InventoryAPI) answer(
 	a.askStations(ctx, q, answer, found.below)
 	out := answer.Response()
 	out.Silent = target.Fold(found.silent)
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // holders has the machines of a question, sorted, by the overlord that keeps their inventory.

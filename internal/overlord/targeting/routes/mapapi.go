@@ -60,10 +60,8 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Router {
 }
 
 // Map implements MapServiceHandler.
-func (rt *Router) Map(
-	_ context.Context, r *connect.Request[apipb.MapRequest],
-) (*connect.Response[apipb.MapResponse], error) {
-	choice, out := r.Header().Get(mapchoice.Header), new(apipb.MapResponse)
+func (rt *Router) Map(ctx context.Context, r *apipb.MapRequest) (*apipb.MapResponse, error) {
+	choice, out := caller.Header(ctx).Get(mapchoice.Header), new(apipb.MapResponse)
 	routes, err := rt.findRoutes(nil, choice)
 	if err == nil && !rt.isLive(choice) {
 		_, out, err = rt.currentMap()
@@ -72,7 +70,7 @@ func (rt *Router) Map(
 		return nil, err
 	}
 	out.Map = encodeRoutes(routes, out.Map)
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // encodeRoutes returns a map for an operator, with the conflicts and cuts of its build. built may be nil.
@@ -108,7 +106,7 @@ func (rt *Router) currentMap() (delegation.Map, *apipb.MapResponse, error) {
 }
 
 // Build implements MapServiceHandler. Only one map is built at a time.
-func (rt *Router) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRequest], out *connect.ServerStream[apipb.BuildMapEvent]) error {
+func (rt *Router) Build(ctx context.Context, r *apipb.BuildMapRequest, out *connect.ServerStream[apipb.BuildMapEvent]) error {
 	c, err := rt.access.Admit(ctx, policy.MapBuild, "map")
 	if err != nil {
 		return err
@@ -117,7 +115,7 @@ func (rt *Router) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRe
 		return call.Errorf(call.Conflict, "the map is being built; try again when that is done")
 	}
 	defer rt.building.Unlock()
-	b := &mapBuild{rt: rt, req: r.Msg, out: out}
+	b := &mapBuild{rt: rt, req: r, out: out}
 	return serving.WithKeepalive(ctx, serving.KeepaliveEvery, func() error { return b.send(&apipb.BuildMapEvent{}) }, func(ctx context.Context) error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apimap"
@@ -103,7 +102,7 @@ func TestUnreadableFilesAreNotTakenForNoMap(t *testing.T) {
 	check(t, os.Remove(s.MapPath()))
 	coretest.WriteFile(t, s.Core, fileMap, "{a1}")
 	check(t, os.Symlink(fileMapFound, s.mapFoundPath()))
-	if _, err := s.Map(t.Context(), connect.NewRequest(new(apipb.MapRequest))); !errors.Is(err, syscall.ELOOP) {
+	if _, err := s.Map(t.Context(), new(apipb.MapRequest)); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("findings that are a link to themselves: %v", err)
 	}
 }
@@ -135,5 +134,5 @@ func TestNamesInConflictStayBarredInAnEditedMap(t *testing.T) {
 	wantLines(t, "by the map", slices.Compact(slices.Sorted(slices.Values(got))), "listed", "omitted")
 	got, _ = s.ExplainUnknown(&apipb.CallRequest{}, names)
 	wantLines(t, "without the map", got)
-	wantLines(t, "the map's conflicts", apimap.Conflicts(must(s.Map(t.Context(), connect.NewRequest(new(apipb.MapRequest)))).Msg.Map), "listed", "omitted")
+	wantLines(t, "the map's conflicts", apimap.Conflicts(must(s.Map(t.Context(), new(apipb.MapRequest))).Map), "listed", "omitted")
 }

@@ -29,7 +29,7 @@ func TestHungSubOverlordIsReportedInTime(t *testing.T) {
 		if got := must(s.targets.GroupsBelow(t.Context(), last)); got.Silent != "hung,low" {
 			t.Errorf("after the last hop %q is silent; want nobody asked", got.Silent)
 		}
-		row := must(s.list(&apipb.MinionsRequest{Target: "hung"})).Msg.Minions[0].Minion
+		row := must(s.list(&apipb.MinionsRequest{Target: "hung"})).Minions[0].Minion
 		if !row.Connected || !strings.HasPrefix(row.Problem, "cannot list its machines: ") {
 			t.Errorf("the list has %v; want it connected, with a problem", row)
 		}

@@ -16,8 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/api/fleetpb"
@@ -233,7 +231,7 @@ func (s *site) Do(r *http.Request) (*http.Response, error) {
 
 // ping returns all events of a ping of the tree as one.
 func (s *site) ping(r *apipb.PingRequest) (*apipb.PingEvent, error) {
-	events := must(apipbconnect.NewTreeServiceClient(s, "http://memory").Ping(s.t.Context(), connect.NewRequest(r)))
+	events := must(apipbconnect.NewTreeServiceClient(s, "http://memory").Ping(s.t.Context(), r))
 	defer events.Close()
 	all := new(apipb.PingEvent)
 	for events.Receive() {
@@ -243,12 +241,12 @@ func (s *site) ping(r *apipb.PingRequest) (*apipb.PingEvent, error) {
 	return all, events.Err()
 }
 
-func (s *site) list(q *apipb.MinionsRequest) (*connect.Response[apipb.TreeMinionsResponse], error) {
-	return s.Minions(s.t.Context(), connect.NewRequest(&apipb.TreeMinionsRequest{Minions: q, Groups: true}))
+func (s *site) list(q *apipb.MinionsRequest) (*apipb.TreeMinionsResponse, error) {
+	return s.Minions(s.t.Context(), &apipb.TreeMinionsRequest{Minions: q, Groups: true})
 }
 
-func (s *site) summary() (*connect.Response[apipb.TreeSummary], error) {
-	return s.Summary(s.t.Context(), connect.NewRequest(&apipb.TreeSummaryRequest{}))
+func (s *site) summary() (*apipb.TreeSummary, error) {
+	return s.Summary(s.t.Context(), &apipb.TreeSummaryRequest{})
 }
 
 func (s *site) byMap(target, where string) (*apipb.ResolveResponse, error) {

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apimap"
@@ -52,7 +51,7 @@ func TestListHasTheMachinesOfEveryLevel(t *testing.T) {
 		coretest.SetGroup(t, mid.Core, "rack", "b1", "c1", "a1")
 		coretest.AddMachine(t, mid.Core, "b1", `{"os":"debian"}`)
 		mid.Fleet.AddTwin("b1", "key", "it is cloned")
-		got := must(top.list(&apipb.MinionsRequest{Target: "a1,a2,b1,c1,d1,old,twin", Facts: true})).Msg
+		got := must(top.list(&apipb.MinionsRequest{Target: "a1,a2,b1,c1,d1,old,twin", Facts: true}))
 		var rows []string
 		for _, r := range got.Minions {
 			m := r.Minion
@@ -90,7 +89,7 @@ func TestNoticesSayWhatOrdersByTheMapWouldMiss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		top, _ := mixedTree(t)
 		const clash = ": 1 name cannot be routed, because machines with different keys share it"
-		wantLines(t, "the summary", noticeLines(must(top.summary()).Msg.Notices),
+		wantLines(t, "the summary", noticeLines(must(top.summary()).Notices),
 			apipb.NoticeAdvice+": 1 machine is missing from the map: c1",
 			apipb.NoticeAdvice+clash+": twin",
 			apipb.NoticeAdvice+": 1 machine in the map has left the fleet: gone")
@@ -110,12 +109,12 @@ func TestOverlordWithoutTreeAndMapHasNothingToSurvey(t *testing.T) {
 	s := newSite(t, "top")
 	s.Fleet.Enrolled("a1")
 	s.faults.FailAll("routes.(*Router).describe")
-	if got, err := s.summary(); err != nil || len(got.Msg.Notices) != 0 || s.CheckMap(t.Context()) != nil {
+	if got, err := s.summary(); err != nil || len(got.Notices) != 0 || s.CheckMap(t.Context()) != nil {
 		t.Errorf("Summary = %v, %v; want nothing, without the store", got, err)
 	}
 	s.faults.Mend()
 	s.Fleet.EnrolledSub("mid")
-	wantLines(t, "with a sub-overlord", noticeLines(must(s.summary()).Msg.Notices),
+	wantLines(t, "with a sub-overlord", noticeLines(must(s.summary()).Notices),
 		apipb.NoticeAdvice+": no map has been built, so orders routed by the map reach no machine")
 }
 
@@ -171,7 +170,7 @@ func TestConditionIsJudgedWhereTheFactsAre(t *testing.T) {
 		coretest.AddMachine(t, top.Core, "a2", `{"os":"debian"}`)
 		coretest.AddMachine(t, mid.Core, "b1", `{"os":"debian"}`)
 		req := &apipb.ResolveRequest{Target: "a1,a2,b1,c1,d1,twin", Where: `facts.os == "debian"`}
-		got := must(top.Resolve(t.Context(), connect.NewRequest(req))).Msg
+		got := must(top.Resolve(t.Context(), req))
 		if got.Names != "a2,b1" || got.Unjudged != "c1,d1,twin" || got.Conflicts != "" {
 			t.Errorf("Resolve = %v; want a2 and b1, and c1, d1 and twin unjudged", got)
 		}
@@ -201,10 +200,10 @@ func TestConflictIsRememberedBehindASilentOverlord(t *testing.T) {
 		}}))
 		pb := apimap.Encode(m)
 		check(t, top.writeMap(m, pb, must(proto.Marshal(&apipb.MapResponse{Map: pb, BuiltMs: 1}))))
-		if got := must(top.summary()).Msg; got.Conflicts != "twin" {
+		if got := must(top.summary()); got.Conflicts != "twin" {
 			t.Errorf("conflicts %q; want only twin", got.Conflicts)
 		}
-		rows := must(top.list(&apipb.MinionsRequest{Target: "moved"})).Msg.Minions
+		rows := must(top.list(&apipb.MinionsRequest{Target: "moved"})).Minions
 		if len(rows) != 1 || rows[0].Via != "mid" {
 			t.Errorf("rows %v; want the machine once, where it is now", rows)
 		}
@@ -222,7 +221,7 @@ func TestTreeRefusesABadSelection(t *testing.T) {
 	} {
 		coretest.WriteFile(t, s.Core, fileMap, "{a1}")
 		req := &apipb.ResolveRequest{Target: tt.target, Where: tt.where}
-		wantCode(t, errOf(s.Resolve(t.Context(), connect.NewRequest(req))), call.Invalid, tt.want)
+		wantCode(t, errOf(s.Resolve(t.Context(), req)), call.Invalid, tt.want)
 		wantCode(t, errOf(s.ResolveByMap(t.Context(), req)), call.Invalid, tt.want)
 		wantCode(t, errOf(s.list(&apipb.MinionsRequest{Target: tt.target, Where: tt.where})), call.Invalid, tt.want)
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/caller"
@@ -33,11 +31,9 @@ const detailClash = "machines with different keys share this name"
 type TreeAPI struct{ *Router }
 
 // Summary implements TreeServiceHandler.
-func (a TreeAPI) Summary(
-	ctx context.Context, _ *connect.Request[apipb.TreeSummaryRequest],
-) (*connect.Response[apipb.TreeSummary], error) {
+func (a TreeAPI) Summary(ctx context.Context, _ *apipb.TreeSummaryRequest) (*apipb.TreeSummary, error) {
 	if len(a.Fleet.Subs()) == 0 && len(a.noteGaps().listNotices(false)) == 0 {
-		return connect.NewResponse(&apipb.TreeSummary{}), nil // there is nothing to count or compare
+		return &apipb.TreeSummary{}, nil // there is nothing to count or compare
 	}
 	ask := session.MapArgs{Pending: true}
 	s, err := a.surveyTree(ctx, surveyOptions{ask: ask, wait: summaryWait, total: summaryTotal})
@@ -45,7 +41,7 @@ func (a TreeAPI) Summary(
 		return nil, err
 	}
 	narrowSurvey(ctx, s)
-	return connect.NewResponse(a.summarize(ctx, s, false)), nil
+	return a.summarize(ctx, s, false), nil
 }
 
 // summarize counts a survey's machines. detailed says that the survey asked for details.
@@ -101,26 +97,22 @@ func (a TreeAPI) selectInTree(
 }
 
 // Resolve implements TreeServiceHandler.
-func (a TreeAPI) Resolve(
-	ctx context.Context, r *connect.Request[apipb.ResolveRequest],
-) (*connect.Response[apipb.ResolveResponse], error) {
-	_, found, err := a.selectInTree(ctx, r.Msg, surveyOptions{wait: listWait, total: listTotal})
+func (a TreeAPI) Resolve(ctx context.Context, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
+	_, found, err := a.selectInTree(ctx, r, surveyOptions{wait: listWait, total: listTotal})
 	if err != nil {
 		return nil, err
 	}
-	out, err := a.targets.Respond(found.Describe(), r.Msg.Limit)
+	out, err := a.targets.Respond(found.Describe(), r.Limit)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // Minions implements TreeServiceHandler.
-func (a TreeAPI) Minions(
-	ctx context.Context, r *connect.Request[apipb.TreeMinionsRequest],
-) (*connect.Response[apipb.TreeMinionsResponse], error) {
-	q := r.Msg.GetMinions()
-	ask := session.MapArgs{Details: true, Facts: q.GetFacts(), Groups: r.Msg.Groups}
+func (a TreeAPI) Minions(ctx context.Context, r *apipb.TreeMinionsRequest) (*apipb.TreeMinionsResponse, error) {
+	q := r.GetMinions()
+	ask := session.MapArgs{Details: true, Facts: q.GetFacts(), Groups: r.Groups}
 	s, found, err := a.selectInTree(ctx, &apipb.ResolveRequest{
 		Target: cmp.Or(q.GetTarget(), "*"), Exclude: q.GetExclude(), Where: q.GetWhere(),
 		Narrow: q.GetNarrow(), Among: q.GetAmong(),
@@ -129,7 +121,7 @@ func (a TreeAPI) Minions(
 		return nil, err
 	}
 	names := nameset.Sort(slices.Concat(found.Names, found.Conflicts, found.Undecided))
-	if r.Msg.Groups {
+	if r.Groups {
 		if err := a.addOwnGroups(ctx, s, names); err != nil {
 			return nil, err
 		}
@@ -145,7 +137,7 @@ func (a TreeAPI) Minions(
 	for _, name := range names {
 		_, clashes := slices.BinarySearch(found.Conflicts, name)
 		for _, p := range s.places[name] {
-			row := s.describePlace(p, clashes, r.Msg.Groups)
+			row := s.describePlace(p, clashes, r.Groups)
 			addRecords(row.Minion, p)
 			row.Minion.Labels = label.Merge(row.Minion.Labels, a.Storage.Labels.Of(name))
 			row.Minion.Maintenance = cmp.Or(a.Storage.Maintenance().DescribeOne(name), row.Minion.Maintenance)
@@ -153,7 +145,7 @@ func (a TreeAPI) Minions(
 			out.Minions = append(out.Minions, row)
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // addOwnGroups adds this overlord's groups to its report. They may have members at every level.

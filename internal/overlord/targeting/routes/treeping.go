@@ -30,12 +30,10 @@ const (
 )
 
 // Ping implements TreeServiceHandler.
-func (a TreeAPI) Ping(
-	ctx context.Context, r *connect.Request[apipb.PingRequest], out *connect.ServerStream[apipb.PingEvent],
-) error {
-	timeout := cmp.Or(pingTimeout(r.Msg.TimeoutMs), sessiontable.DefaultPing)
+func (a TreeAPI) Ping(ctx context.Context, r *apipb.PingRequest, out *connect.ServerStream[apipb.PingEvent]) error {
+	timeout := cmp.Or(pingTimeout(r.TimeoutMs), sessiontable.DefaultPing)
 	s, found, err := a.selectInTree(ctx, &apipb.ResolveRequest{
-		Target: r.Msg.Target, Exclude: r.Msg.Exclude, Limit: r.Msg.Limit, Narrow: r.Msg.Narrow, Among: r.Msg.Among,
+		Target: r.Target, Exclude: r.Exclude, Limit: r.Limit, Narrow: r.Narrow, Among: r.Among,
 	}, surveyOptions{wait: min(max(timeout, summaryWait), listWait), total: pingSurveyTotal})
 	if err != nil {
 		return err

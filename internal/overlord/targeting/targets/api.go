@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -20,8 +18,8 @@ import (
 )
 
 // Groups implements FleetServiceHandler.
-func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error) {
-	name := r.Msg.Name
+func (tr *Resolver) Groups(ctx context.Context, r *apipb.GroupsRequest) (*apipb.GroupsResponse, error) {
+	name := r.Name
 	if _, _, ok := target.Source(name); ok {
 		var err error
 		if name, err = target.GroupRef(name); err != nil {
@@ -29,7 +27,7 @@ func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsR
 		}
 	}
 	list := tr.listOwnGroups
-	if r.Msg.Delegate && len(tr.Fleet.Subs()) > 0 {
+	if r.Delegate && len(tr.Fleet.Subs()) > 0 {
 		list = tr.listTreeGroups
 	}
 	out, err := list(ctx, name)
@@ -37,7 +35,7 @@ func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsR
 		return nil, err
 	}
 
-	if r.Msg.Sources && name == "" {
+	if r.Sources && name == "" {
 		list, err := tr.sources.List(ctx)
 		if err != nil {
 			return nil, call.Errorf(call.Failed, "%v", err)
@@ -50,7 +48,7 @@ func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsR
 			out.Sources = append(out.Sources, src)
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // listOwnGroups returns this overlord's group of a name, or all of them if name is empty.
@@ -91,8 +89,8 @@ func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
 }
 
 // SetGroup implements FleetServiceHandler.
-func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error) {
-	req, err := tr.admitGroupRequest(ctx, r.Msg)
+func (tr *Resolver) SetGroup(ctx context.Context, r *apipb.SetGroupRequest) (*apipb.SetGroupResponse, error) {
+	req, err := tr.admitGroupRequest(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -116,9 +114,9 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Condition != nil {
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Condition)
 	}
-	atSites, err := tr.checkMembersAtSites(ctx, r.Header(), req, false)
+	atSites, err := tr.checkMembersAtSites(ctx, caller.Header(ctx), req, false)
 	out.Hints = slices.Concat(out.Hints, req.hints, atSites)
-	return connect.NewResponse(out), err
+	return out, err
 }
 
 // groupRequest is a valid request to change a group, from a caller who may do that.
@@ -207,15 +205,15 @@ func parseGroupChange(r *apipb.SetGroupRequest) (string, *target.Expr, error) {
 }
 
 // DeleteGroup implements FleetServiceHandler.
-func (tr *Resolver) DeleteGroup(ctx context.Context, r *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error) {
-	c, err := tr.access.Admit(ctx, policy.GroupsDelete, r.Msg.Name)
+func (tr *Resolver) DeleteGroup(ctx context.Context, r *apipb.DeleteGroupRequest) (*apipb.DeleteGroupResponse, error) {
+	c, err := tr.access.Admit(ctx, policy.GroupsDelete, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	missing := tr.Storage.DeleteGroup(store.Important(ctx), c, r.Msg.Name)
+	missing := tr.Storage.DeleteGroup(store.Important(ctx), c, r.Name)
 	if missing != nil && call.CodeOf(missing) != call.NotFound {
 		return nil, missing
 	}
-	hints, err := tr.checkGroupAtSites(ctx, r.Header(), r.Msg.Name, false)
-	return connect.NewResponse(&apipb.DeleteGroupResponse{Hints: hints}), cmp.Or(err, missing)
+	hints, err := tr.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, false)
+	return &apipb.DeleteGroupResponse{Hints: hints}, cmp.Or(err, missing)
 }

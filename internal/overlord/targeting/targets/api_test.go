@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
@@ -72,22 +70,22 @@ func (s *site) alice() context.Context {
 }
 
 func (s *site) set(in *apipb.SetGroupRequest) error {
-	_, err := s.SetGroup(s.alice(), connect.NewRequest(in))
+	_, err := s.SetGroup(s.alice(), in)
 	return err
 }
 
 func (s *site) remove(name string) error {
-	_, err := s.DeleteGroup(s.alice(), connect.NewRequest(&apipb.DeleteGroupRequest{Name: name}))
+	_, err := s.DeleteGroup(s.alice(), &apipb.DeleteGroupRequest{Name: name})
 	return err
 }
 
 func (s *site) list(in *apipb.GroupsRequest) (string, error) {
-	out, err := s.Groups(s.t.Context(), connect.NewRequest(in))
+	out, err := s.Groups(s.t.Context(), in)
 	if err != nil {
 		return "", err
 	}
 	var groups []string
-	for _, g := range out.Msg.Groups {
+	for _, g := range out.Groups {
 		groups = append(groups, strings.TrimSpace(fmt.Sprintf("%s=%s %s %s", g.Name, g.Members, g.Live, g.Where)))
 	}
 	return strings.Join(groups, "; "), nil

@@ -5,8 +5,6 @@ import (
 	"path"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/machine/partial"
 	"dominion/internal/overlord/shared/caller"
@@ -16,9 +14,7 @@ import (
 )
 
 // FindOwners implements OwnerServiceHandler.
-func (tr *Resolver) FindOwners(
-	ctx context.Context, r *connect.Request[apipb.FindOwnersRequest],
-) (*connect.Response[apipb.FindOwnersResponse], error) {
+func (tr *Resolver) FindOwners(ctx context.Context, r *apipb.FindOwnersRequest) (*apipb.FindOwnersResponse, error) {
 	var sites []string
 	for _, via := range tr.listVisibleSites(ctx) {
 		sites = append(sites, path.Base(via))
@@ -26,12 +22,12 @@ func (tr *Resolver) FindOwners(
 	out := &apipb.FindOwnersResponse{Sites: target.Fold(nameset.Sort(sites))}
 
 	// The command that asks reports an invalid target itself, and may take a MAC address for one.
-	if e, invalid := ParseTarget(r.Msg.Target, r.Msg.Exclude); invalid == nil && len(sites) > 0 {
-		if err := tr.divideTarget(ctx, r.Msg, e, out); err != nil {
+	if e, invalid := ParseTarget(r.Target, r.Exclude); invalid == nil && len(sites) > 0 {
+		if err := tr.divideTarget(ctx, r, e, out); err != nil {
 			return nil, err
 		}
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // listVisibleSites returns the paths of the sub-overlords at every level that the caller may know.

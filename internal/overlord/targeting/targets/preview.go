@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
@@ -22,10 +20,10 @@ type GroupPreview struct{ Resolver *Resolver }
 
 // PreviewSetGroup implements PreviewServiceHandler.
 func (p GroupPreview) PreviewSetGroup(
-	ctx context.Context, r *connect.Request[apipb.SetGroupRequest],
-) (*connect.Response[apipb.PreviewGroupResponse], error) {
+	ctx context.Context, r *apipb.SetGroupRequest,
+) (*apipb.PreviewGroupResponse, error) {
 	tr, view := p.Resolver, caller.ViewOf(ctx)
-	req, err := tr.admitGroupRequest(ctx, r.Msg)
+	req, err := tr.admitGroupRequest(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +43,7 @@ func (p GroupPreview) PreviewSetGroup(
 	if next.Where != "" {
 		outcome.Hints = tr.hintAtLabels(ctx, req.live.Condition)
 	}
-	atSites, err := tr.checkMembersAtSites(ctx, r.Header(), req, true)
+	atSites, err := tr.checkMembersAtSites(ctx, caller.Header(ctx), req, true)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +61,7 @@ func (p GroupPreview) PreviewSetGroup(
 		return nil, err
 	}
 	outcome.Unchanged = !preview.Changes(changes)
-	return connect.NewResponse(&apipb.PreviewGroupResponse{Preview: changes, Outcome: outcome}), nil
+	return &apipb.PreviewGroupResponse{Preview: changes, Outcome: outcome}, nil
 }
 
 // tryLiveGroup makes the checks of setLiveGroup, and returns the members that the caller may know.
@@ -95,21 +93,19 @@ func (p GroupPreview) listVisibleMembers(ctx context.Context, g *storage.LiveGro
 }
 
 // PreviewDeleteGroup implements PreviewServiceHandler.
-func (p GroupPreview) PreviewDeleteGroup(
-	ctx context.Context, r *connect.Request[apipb.DeleteGroupRequest],
-) (*connect.Response[apipb.Preview], error) {
-	if _, err := p.Resolver.access.Admit(ctx, policy.GroupsDelete, r.Msg.Name); err != nil {
+func (p GroupPreview) PreviewDeleteGroup(ctx context.Context, r *apipb.DeleteGroupRequest) (*apipb.Preview, error) {
+	if _, err := p.Resolver.access.Admit(ctx, policy.GroupsDelete, r.Name); err != nil {
 		return nil, err
 	}
-	hints, err := p.Resolver.checkGroupAtSites(ctx, r.Header(), r.Msg.Name, true)
+	hints, err := p.Resolver.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, true)
 	if err != nil {
 		return nil, err
 	}
-	old, members, err := p.Resolver.Storage.FindGroup(ctx, r.Msg.Name)
+	old, members, err := p.Resolver.Storage.FindGroup(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	} else if old == nil {
-		return nil, storage.ErrNoGroup(r.Msg.Name)
+		return nil, storage.ErrNoGroup(r.Name)
 	}
 
 	changes, err := p.compareGroups(ctx, storage.GroupPlan{Old: old, Before: members}, nil)
@@ -117,7 +113,7 @@ func (p GroupPreview) PreviewDeleteGroup(
 		return nil, err
 	}
 	changes.Notes = append(changes.Notes, hints...)
-	return connect.NewResponse(changes), nil
+	return changes, nil
 }
 
 // compareGroups describes a plan. next is nil if the group would be deleted.

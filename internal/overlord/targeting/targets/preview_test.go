@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -33,9 +31,9 @@ func TestGroupPreviewTellsNothingOfHiddenMachines(t *testing.T) {
 		{Name: "big", Members: "db1"},
 		{Name: "new", Members: "*", Live: true, Where: "facts.memory_gb > 1"},
 	} {
-		resp, err := GroupPreview{s.Resolver}.PreviewSetGroup(caller.With(t.Context(), c), connect.NewRequest(in))
+		resp, err := GroupPreview{s.Resolver}.PreviewSetGroup(caller.With(t.Context(), c), in)
 		must(t, err)
-		got := resp.Msg.String()
+		got := resp.String()
 		tellsOfOthers := strings.Contains(got, "hidden machines")
 		if strings.Contains(got, "web1") || strings.Contains(got, "web[") || strings.Contains(got, "> 64") ||
 			tellsOfOthers != (in.Name == "web") {
@@ -59,18 +57,18 @@ func TestListingANodeOfThePrimaryGroupIsAChangeOnlyOnce(t *testing.T) {
 	must(t, s.Storage.LoadGroups(t.Context()))
 	s.version = s.Storage.Groups.Version()
 
-	previews, in := GroupPreview{s.Resolver}, connect.NewRequest(&apipb.SetGroupRequest{Name: "rack", Members: "n1"})
+	previews, in := GroupPreview{s.Resolver}, &apipb.SetGroupRequest{Name: "rack", Members: "n1"}
 	for _, want := range []bool{false, true} {
 		seen, err := previews.PreviewSetGroup(s.alice(), in)
 		must(t, err)
 		done, err := s.SetGroup(s.alice(), in)
 		must(t, err)
-		if seen.Msg.Outcome.Unchanged != want || done.Msg.Unchanged != want || s.countChanges() != 1 {
-			t.Errorf("preview %v, change %v, %d reviews; want unchanged = %v", seen.Msg, done.Msg, s.countChanges(), want)
+		if seen.Outcome.Unchanged != want || done.Unchanged != want || s.countChanges() != 1 {
+			t.Errorf("preview %v, change %v, %d reviews; want unchanged = %v", seen, done, s.countChanges(), want)
 		}
 	}
 
-	in.Msg.Live = true
+	in.Live = true
 	_, err := previews.PreviewSetGroup(s.alice(), in)
 	wantError(t, err, call.Conflict, "primary group of node n1")
 }

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
@@ -90,12 +88,12 @@ func TestQuery(t *testing.T) {
 			}
 		})
 	}
-	list, err := tr.Groups(t.Context(), connect.NewRequest(&apipb.GroupsRequest{Sources: true}))
-	if err != nil || len(list.Msg.Groups) != 2 || len(list.Msg.Sources) != 2 || list.Msg.Sources[1].Problem == "" {
+	list, err := tr.Groups(t.Context(), &apipb.GroupsRequest{Sources: true})
+	if err != nil || len(list.Groups) != 2 || len(list.Sources) != 2 || list.Sources[1].Problem == "" {
 		t.Errorf("Groups = %v, %v; want two groups and two sources, one of them broken", list, err)
 	}
-	one, err := tr.Groups(t.Context(), connect.NewRequest(&apipb.GroupsRequest{Name: "batch/idle"}))
-	if err != nil || one.Msg.Groups[0].Members != "db1,ghost,web2" {
+	one, err := tr.Groups(t.Context(), &apipb.GroupsRequest{Name: "batch/idle"})
+	if err != nil || one.Groups[0].Members != "db1,ghost,web2" {
 		t.Errorf("Groups of batch/idle = %v, %v", one, err)
 	}
 }

@@ -3,8 +3,6 @@ package targets
 import (
 	"context"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
@@ -17,13 +15,11 @@ import (
 const maxGroupChanges = 2000
 
 // SetGroups implements GroupServiceHandler.
-func (tr *Resolver) SetGroups(
-	ctx context.Context, r *connect.Request[apipb.SetGroupsRequest],
-) (*connect.Response[apipb.SetGroupsResponse], error) {
-	if n := len(r.Msg.Groups); n == 0 || n > maxGroupChanges {
+func (tr *Resolver) SetGroups(ctx context.Context, r *apipb.SetGroupsRequest) (*apipb.SetGroupsResponse, error) {
+	if n := len(r.Groups); n == 0 || n > maxGroupChanges {
 		return nil, call.Errorf(call.Invalid, "the request has %d groups; specify between 1 and %d", n, maxGroupChanges)
 	}
-	changes, unknown, err := tr.admitGroupChanges(ctx, r.Msg.Groups, call.MaxMachines)
+	changes, unknown, err := tr.admitGroupChanges(ctx, r.Groups, call.MaxMachines)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +36,7 @@ func (tr *Resolver) SetGroups(
 			Group: tr.groupPB(g.Name, members[g.Name]), Unknown: unknown[g.Name],
 		})
 	}
-	return connect.NewResponse(out), nil
+	return out, nil
 }
 
 // admitGroupChanges checks each change as SetGroup does. unknown has, by group, the folded names that no machine has.

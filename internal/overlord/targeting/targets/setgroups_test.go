@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"connectrpc.com/connect"
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/testing/protocmp"
 
@@ -16,8 +15,8 @@ import (
 	"dominion/internal/store"
 )
 
-func (s *site) setAll(groups ...*apipb.SetGroupRequest) (*connect.Response[apipb.SetGroupsResponse], error) {
-	return s.SetGroups(s.alice(), connect.NewRequest(&apipb.SetGroupsRequest{Groups: groups}))
+func (s *site) setAll(groups ...*apipb.SetGroupRequest) (*apipb.SetGroupsResponse, error) {
+	return s.SetGroups(s.alice(), &apipb.SetGroupsRequest{Groups: groups})
 }
 
 // dumpEffects returns the groups, their listed members, the nodes' primary groups, and the audit records.
@@ -70,13 +69,13 @@ func TestManyGroupsAtOnceEqualSingleOnes(t *testing.T) {
 
 	var want []*apipb.SetGroupResponse
 	for _, g := range changes {
-		resp, err := single.SetGroup(single.alice(), connect.NewRequest(g))
+		resp, err := single.SetGroup(single.alice(), g)
 		must(t, err)
-		want = append(want, resp.Msg)
+		want = append(want, resp)
 	}
 	got, err := batch.setAll(changes...)
 	must(t, err)
-	if diff := cmp.Diff(want, got.Msg.Groups, protocmp.Transform()); diff != "" || batch.countChanges() != 1 {
+	if diff := cmp.Diff(want, got.Groups, protocmp.Transform()); diff != "" || batch.countChanges() != 1 {
 		t.Errorf("after %d reviews of waiting work, the results differ:\n%s", batch.countChanges(), diff)
 	}
 	if diff := cmp.Diff(single.dumpEffects(changes), batch.dumpEffects(changes)); diff != "" {

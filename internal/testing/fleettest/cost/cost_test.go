@@ -9,7 +9,6 @@ import (
 	"slices"
 	"testing"
 
-	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apipb"
@@ -121,7 +120,7 @@ func TestChangeOfAGroupCostsTheSameAmongManyGroups(t *testing.T) {
 	f := fleettest.New(t, 0)
 	set := func(group int) error {
 		change := &apipb.SetGroupRequest{Name: fmt.Sprint("g", group), Members: "web1"}
-		_, err := f.Conn.Fleet.SetGroup(t.Context(), connect.NewRequest(change))
+		_, err := f.Conn.Fleet.SetGroup(t.Context(), change)
 		return err
 	}
 	alone := countAllocations(func() { noError(t, set(0)) })

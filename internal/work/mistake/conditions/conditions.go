@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
@@ -37,8 +35,8 @@ type Machines struct {
 }
 
 func (c Checker) isTooOld(ctx context.Context) bool {
-	status, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{Brief: true}))
-	return err == nil && status.Msg.GetLevel() < level
+	status, err := c.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
+	return err == nil && status.GetLevel() < level
 }
 
 // CheckText reports the mistakes in the text of a --where, which may be empty.
@@ -65,8 +63,8 @@ func (c Checker) TryOn(ctx context.Context, on Machines, condition string) {
 		resolve = c.Tree.Resolve
 	}
 	ask := &apipb.ResolveRequest{Target: on.Target, Narrow: on.Narrow, Among: on.Among, Where: condition}
-	if resp, err := resolve(ctx, connect.NewRequest(ask)); err == nil {
-		ReportAnswer(ctx, resp.Msg)
+	if resp, err := resolve(ctx, ask); err == nil {
+		ReportAnswer(ctx, resp)
 	}
 }
 
@@ -116,19 +114,19 @@ func (c Checker) CheckAgents(ctx context.Context, on Machines, needed, effect st
 func (c Checker) listRows(ctx context.Context, on Machines) (rows []*apipb.TreeMinion) {
 	ask := &apipb.MinionsRequest{Target: on.Target, Narrow: on.Narrow, Among: on.Among}
 	if c.Tree == nil {
-		resp, err := c.Fleet.Minions(ctx, connect.NewRequest(ask))
+		resp, err := c.Fleet.Minions(ctx, ask)
 		if err != nil {
 			return nil
 		}
-		for _, m := range resp.Msg.GetMinions() {
+		for _, m := range resp.GetMinions() {
 			rows = append(rows, &apipb.TreeMinion{Minion: m})
 		}
 		return rows
 	}
 
-	resp, err := c.Tree.Minions(ctx, connect.NewRequest(&apipb.TreeMinionsRequest{Minions: ask}))
+	resp, err := c.Tree.Minions(ctx, &apipb.TreeMinionsRequest{Minions: ask})
 	if err != nil {
 		return nil
 	}
-	return resp.Msg.GetMinions()
+	return resp.GetMinions()
 }

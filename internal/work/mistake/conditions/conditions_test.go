@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
-
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
@@ -22,25 +20,21 @@ type fleet struct {
 	refusal error
 }
 
-func (f fleet) Status(
-	context.Context, *connect.Request[apipb.StatusRequest],
-) (*connect.Response[apipb.StatusResponse], error) {
+func (f fleet) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
 	status := &apipb.StatusResponse{Level: level}
 	if f.isOld {
 		status.Level--
 	}
-	return connect.NewResponse(status), f.refusal
+	return status, f.refusal
 }
 
-func (f fleet) Minions(
-	context.Context, *connect.Request[apipb.MinionsRequest],
-) (*connect.Response[apipb.MinionsResponse], error) {
-	return connect.NewResponse(&apipb.MinionsResponse{Minions: []*apipb.Minion{
+func (f fleet) Minions(context.Context, *apipb.MinionsRequest) (*apipb.MinionsResponse, error) {
+	return &apipb.MinionsResponse{Minions: []*apipb.Minion{
 		{Name: "new", Connected: true, HasStringFunctions: true},
 		{Name: "offline", AgentVersion: "0.3.0"},
 		{Name: "old", Connected: true},
 		{Name: "unseen"},
-	}}), f.refusal
+	}}, f.refusal
 }
 
 func collectWarnings(t *testing.T, isForced bool) (context.Context, *strings.Builder) {
