@@ -23,17 +23,17 @@ const offerOpenSSL = `mkdir -p repo pack/DEBIAN tool/DEBIAN
 func TestInventoryOfRealMachines(t *testing.T) {
 	t.Parallel()
 	n := box.NewNetwork(t, "bookworm", "openssl")
-	server, web1, web2, old := add(t, n, "dc1", deb), add(t, n, "web1"), add(t, n, "web2"), add(t, n, "old")
+	server, web1, web2, off := add(t, n, "dc1", deb), add(t, n, "web1"), add(t, n, "web2"), add(t, n, "off")
 	line := server.line(setUpServer)
 	web1.run(offerOpenSSL + line)
 	web2.run(offerOpenSSL + line)
-	old.installRelease("minion", `{overlords: [192.0.2.1], pin: "`+strings.TrimSpace(server.run("sudo dominion pin"))+`"}`)
-	server.await("sudo dominion cert sign old")
+	off.run(line + "\necho 'inventory: off' | sudo tee -a /etc/dominion/minion.yaml; sudo systemctl restart dominion-minion")
+	server.await("sudo dominion inventory off packages 2>&1 | grep 'inventory: off'")
 	server.run("sudo dominion call 'web*' agent.inventory; sudo dominion inventory 'web*' updates", "3.99-1", "web[1,2]")
 	web2.Kill()
 
 	const outdated = ` --where 'pkg("openssl") < version("3.99-1")'`
-	server.run("sudo dominion machines"+outdated, "web2", "not have the inventory data that --where needs: old")
+	server.run("sudo dominion machines"+outdated, "web2", "not have the inventory data that --where needs: off")
 	web1.run(`sudo dpkg -i tool2.deb; sudo useradd -m -G sudo eve; sudo systemctl mask rsync
 		sudo touch /run/reboot-required; sudo mkdir ~eve/.ssh
 		echo 'command="login hunter2" ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI` + strings.Repeat("A", 43) + ` eve@home' |
@@ -48,6 +48,6 @@ func TestInventoryOfRealMachines(t *testing.T) {
 	}
 	n.Boot(web2.Box)
 	server.await("sudo dominion changes web2" + during)
-	server.await("sudo dominion ping old")
-	server.exits(3, "sudo dominion inventory '*' packages openssl", "web[1,2]", "unknown: old: the agent is too old")
+	server.await("sudo dominion ping off")
+	server.exits(3, "sudo dominion inventory '*' packages openssl", "web[1,2]", "unknown: off: ")
 }

@@ -32,16 +32,19 @@ func createSigningKey(t *testing.T) string {
 	return prepare
 }
 
-// packageRelease packs a release's program with its own scripts and units, and returns the deb.
-func packageRelease(t *testing.T, commit, version string) string {
+// lastPackage is the version of the last release's package.
+const lastPackage = "0.6.0"
+
+// packageRelease packs the last release's program with its own scripts and units, and returns the deb.
+func packageRelease(t *testing.T) string {
 	t.Helper()
 	dir, programs := t.TempDir(), "bin/linux-"+runtime.GOARCH
-	here(t, "git -C .. archive "+commit+" | tar -xC "+dir+"; cd "+dir+`
-		mkdir -p `+programs+`; touch bin/THIRD-PARTY-LICENCES `+programs+`/provisiond
-		for to in bin `+programs+`; do ln -s `+program.Release(t, commit)+` $to/dominion; done
-		MACOS= PACKAGE_VERSION=`+version+` SOURCE_DATE_EPOCH=$(date +%s) \
+	here(t, "cp -a "+program.LastReleaseSource(t)+"/. "+dir+"; cd "+dir+`
+		rm -rf bin; mkdir -p `+programs+`; touch bin/THIRD-PARTY-LICENCES `+programs+`/provisiond
+		for to in bin `+programs+`; do ln -s `+program.LastRelease(t)+` $to/dominion; done
+		MACOS= PACKAGE_VERSION=`+lastPackage+` SOURCE_DATE_EPOCH=$(date +%s) \
 			packaging/packages.sh dist `+runtime.GOARCH)
-	return dir + "/dist/dominion_" + version + "_" + runtime.GOARCH + ".deb"
+	return dir + "/dist/dominion_" + lastPackage + "_" + runtime.GOARCH + ".deb"
 }
 
 // changeFile replaces the first occurrence of a text in a file, until the returned function is called.
@@ -130,13 +133,13 @@ func (r servedRelease) installWithDnf() machine {
 	return m
 }
 
-// upgradeFleet starts an overlord and the agent old1 from the deb of a release, and upgrades both.
+// upgradeFleet starts an overlord and the agent old1 from the deb of the last release, and upgrades both.
 // A job runs during the overlord's upgrade.
-func (r servedRelease) upgradeFleet(commit, version string) machine {
-	server, agent, released := r.addClient("dc1"), r.addClient("old1"), packageRelease(r.t, commit, version)
+func (r servedRelease) upgradeFleet() machine {
+	server, agent, released := r.addClient("dc1"), r.addClient("old1"), packageRelease(r.t)
 	for _, m := range []machine{server, agent} {
 		m.Copy(released, "released.deb")
-		m.run("sudo apt install ./released.deb; dominion version", commit)
+		m.run("sudo apt install ./released.deb; dominion version", program.LastReleaseVersion(r.t))
 	}
 	server.run("sudo dominion setup overlord")
 	agent.run(server.line("sudo dominion token create --install"))
@@ -145,7 +148,7 @@ func (r servedRelease) upgradeFleet(commit, version string) machine {
 	agent.await("test -e /run/ran")
 
 	upgrade := func(m machine, unit string) {
-		m.run(r.readCommands("apt"), "over ("+version+")")
+		m.run(r.readCommands("apt"), "over ("+lastPackage+")")
 		m.await("sudo test /usr/bin/dominion -ef /proc/$(systemctl show -P MainPID " + unit + ")/exe")
 		server.await("sudo dominion ping old1")
 	}
@@ -161,7 +164,7 @@ func TestRepositoryInstallsAndUpgradesOnlyWhatWasSigned(t *testing.T) {
 	r := serveRelease(t)
 	r.checkSumsAndSBOM()
 	fresh := []machine{r.installWithApt(), r.installWithDnf()}
-	server := r.upgradeFleet(program.Release050, "0.5.0")
+	server := r.upgradeFleet()
 
 	for _, m := range fresh {
 		m.run(server.line("sudo dominion token create --install"))

@@ -12,12 +12,12 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// installRelease installs the first release and one of its units by hand, as its manual said.
+// installRelease installs the last release and one of its units by hand.
 func (m machine) installRelease(role, config string) {
 	m.t.Helper()
 	unit := "dominion-" + role + ".service"
-	source := program.ReleaseSource(m.t, program.Releases(m.t)[0])
-	m.Copy(program.Released(m.t), "released")
+	source := program.LastReleaseSource(m.t)
+	m.Copy(program.LastRelease(m.t), "released")
 	m.Copy(filepath.Join(source, "packaging/systemd", unit), unit)
 	m.run("sudo install released /usr/local/bin/dominion; sudo install -m 644 " + unit + " /etc/systemd/system; sudo mkdir /etc/dominion\n" +
 		"echo '" + config + "' | sudo tee /etc/dominion/" + role + ".yaml; sudo systemctl enable --now " + unit)
@@ -45,7 +45,7 @@ func TestUpgradePage(t *testing.T) {
 	old.run("sudo touch /run/end")
 	server.run("sudo dominion job watch "+job, "1 /run/ran")
 	server.run(page("--canary"), "changed: true")
-	server.run(survived + "; sudo dominion run old -- test ! -e /usr/local/lib/dominion-upgrade")
+	server.run(survived)
 	old.run("systemctl is-active dominion-minion; dominion help upgrade")
 
 	line := server.line("sudo dominion token create --install")

@@ -118,7 +118,7 @@ func TestUserDataOutlastsAnOutageAndAHold(t *testing.T) {
 
 	c.server.run("sudo dominion restore dominion.tar.gz --replace; sudo systemctl start dominion-overlord")
 	db.await("sudo journalctl -u dominion-install | grep 'restored from a backup'")
-	// This is the user data of 0.4.0, which runs only once.
+	// User data that is only the install line runs only once.
 	download, _, _ := strings.Cut(ephemeral[strings.Index(ephemeral, "printf 'Auth"):], ";")
 	web2.exits(3, "retries=5; "+download+" | sudo sh", "restored from a backup", "will keep trying to enrol")
 

@@ -171,16 +171,14 @@ func TestFleetAlertsOutlastATakeover(t *testing.T) {
 	wait.Until(t, "the other host delivers", func() bool { return web.Has("warning: m01: broken") })
 }
 
-func TestFleetHookAddWithoutANewOverlord(t *testing.T) {
+func TestFleetHookAddWithoutAnOverlord(t *testing.T) {
 	t.Parallel()
-	web, s := inbox.NewWeb(t, nil), newSite(t, program.OldestByDay(t, program.Release020))
+	web, s := inbox.NewWeb(t, nil), newSite(t, program.Today(t))
 	config := s.write("overlord.yaml", "hooks: {dir: "+t.TempDir()+"}\n")
 	s.up("--config", config)
-	s.install(program.Today(t))
-	s.login("alice").ends(1, "hook add slack https://chat.onion/").tells("too old", "upgrade it")
+	s.overlord.stop()
 	s.root.do("hook add slack " + web.URL + " --config " + config).prints("added slack")
-	s.root.do("hook test slack --config "+config).prints("sent a test").tells("sending the test from this command",
-		"too old")
+	s.root.do("hook test slack --config " + config).prints("sent a test").tells("sending the test from this command")
 
 	for _, path := range []string{settings.DefaultConfig, settings.DefaultState} {
 		if _, err := os.Stat(path); err == nil {

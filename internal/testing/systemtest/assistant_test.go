@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,7 +20,6 @@ import (
 
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/night"
-	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
 )
@@ -199,27 +199,21 @@ func TestFleetAssistantChangesNothingWithoutAnApproval(t *testing.T) {
 	ran.once(3)
 }
 
-func TestFleetCheckOfAnAssistantNamesSubOverlordsAndTheOutdatedOnes(t *testing.T) {
+func TestFleetCheckOfAnAssistantNamesSubOverlords(t *testing.T) {
 	t.Parallel()
 	s := newProposingSite(t)
 	s.bot.do("mcp check").lacks("sub-overlord")
-	sub := s.sub(s.site, "new")
+	s.sub(s.site, "new")
 	s.bot.do("mcp check").prints("a sub-overlord (new)", "mcp check --context assistant --overlord").lacks("upgrade")
+}
 
-	released := *sub
-	released.binary = program.NewestByDay(t, program.Release030)
-	released.sub(s.site, "old")
-	s.bot.sees("mcp check", "upgrade the sub-overlord old first")
-
-	const unknown = "its version is unknown"
-	const limits = "- {operators: 'alice,bob', methods: '*', targets: '*', read: '*'}\n" +
-		"- {operators: assistant, methods: test.ping, targets: '%s', read: facts}\n"
-	s.setPolicy(fmt.Sprintf(limits, "web*"))
-	s.bot.do("mcp check").prints(unknown, "WITHOUT APPROVAL")
-	s.setPolicy(fmt.Sprintf(limits, "*"))
-	s.bot.do("mcp check").prints("upgrade the sub-overlord old first").lacks(unknown)
-	sub.overlord.stop()
-	s.bot.sees("mcp check", unknown)
+// runIgnoringRoster runs a command that knows no roster, and so sends no personal signature.
+func (s *assistantSite) runIgnoringRoster(line string, args ...string) *command {
+	s.t.Helper()
+	unaware := s.user("unaware")
+	s.shell("cp -a " + s.bot.home + "/. " + unaware.home + "; rm -rf " + unaware.home + "/.config/dominion/known_rosters")
+	flags := s.editAnswers(unaware, func(_ string, resp *http.Response) { resp.Header.Del(roster.Header) })
+	return unaware.try(line+flags, args...)
 }
 
 func TestFleetKeepersAreWarnedThatALeaverNeedsNoApprovalWithoutTheRoster(t *testing.T) {
@@ -257,8 +251,7 @@ func TestFleetAssistantGainsNoRightWhenTheRosterStopsLimitingIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newProposingSite(t)
-			ran, old := s.ledger("ran"), *s.bot
-			old.binary = program.Released(t) // It ignores the roster, and sends no personal signature.
+			ran := s.ledger("ran")
 			s.bot.env = append(s.bot.env, "DOMINION_SSH_KEY="+s.setup.Key)
 			s.root.run("status").lacks("allow nothing")
 			s.bot.do("mcp check").lacks("no roster")
@@ -269,7 +262,7 @@ func TestFleetAssistantGainsNoRightWhenTheRosterStopsLimitingIt(t *testing.T) {
 			if name == "no roster" {
 				s.bot.do("mcp check").prints("proposes  nothing", "the overlord has no roster")
 			}
-			old.run("run", "web1", "--shell", "--", ran.command(0)).exits(1).tells("has roster: approvals, and")
+			s.runIgnoringRoster("run web1 --shell", "--", ran.command(0)).exits(1).tells("has roster: approvals, and")
 			s.bot.run("run", "db1,web1", "--shell", "--", ran.command(0))
 			ran.once(0)
 		})
@@ -393,10 +386,8 @@ func useLoginOnCommandLine(s *assistantSite, sub *site, ran *ledger) {
 		c.tells("denied")
 	}
 
-	// A program that ignores the roster sends no personal signature, and web1 would accept that.
-	old := *s.bot
-	old.binary = program.Released(s.t)
-	old.run("run", "web1", "--shell", "--", script).exits(1).tells("roster")
+	// The machine web1 would accept an order without a personal signature.
+	s.runIgnoringRoster("run web1 --shell", "--", script).exits(1).tells("roster")
 }
 
 func TestFleetAssistantsAnswersStaySmallAndCountEveryFailure(t *testing.T) {

@@ -36,7 +36,7 @@ type route struct {
 
 func (r route) run(line string) { r.sh.run("-c", line).exits(0) }
 
-// routes has today's program and version 0.3.0, each by the operator's link and by the agent's, and ssh.
+// routes has today's program and the last release, each by the operator's link and by the agent's, and ssh.
 type routes struct {
 	t           *testing.T
 	today, past [2]route
@@ -48,7 +48,7 @@ func startRoutes(t *testing.T) *routes {
 	t.Helper()
 	needPrograms(t, "rsync", "scp")
 	r := &routes{t: t, today: startRoutesOf(t, program.Today(t))}
-	r.past = startRoutesOf(t, program.Baseline(t, program.Release030))
+	r.past = startRoutesOf(t, program.LastRelease(t))
 
 	r.ssh = startSSHBeside(t, r.today[0])
 	return r

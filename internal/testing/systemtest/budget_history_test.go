@@ -19,7 +19,6 @@ import (
 	"dominion/internal/store"
 	"dominion/internal/store/storetest"
 	"dominion/internal/testing/fleettest/budget"
-	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/trust/pki"
 )
 
@@ -95,14 +94,13 @@ func installed(t *testing.T, binary string) string {
 	return to
 }
 
-// The first release has no inventory, and keeps no readable line of an order.
-func TestBenchBesideFirstRelease(t *testing.T) {
-	const orders, release = 40, "version 0.1.0"
-	sites, agents := startBesideRelease(t, program.Release010)
+func TestBenchCallBesideLastRelease(t *testing.T) {
+	const orders = 40
+	sites, agents := startBesideLastRelease(t)
 
 	took := budget.Alternate(41, 2, func(i int) time.Duration { return sites[i].root.do("call m01 test.ping").took })
 	budget.Overlord.Time(t, "`call m01 test.ping` as root, to a real agent", took[0], 15*time.Millisecond)
-	budget.Itself.Compare(t, "`call m01 test.ping`", took[0], release, took[1], budget.NoGoal)
+	budget.Itself.Compare(t, "`call m01 test.ping`", took[0], lastRelease, took[1], budget.NoGoal)
 
 	cost := budget.Alternate(11, 2, func(i int) time.Duration {
 		c, err := sites[i].conn.Target("m01", client.Options{})
@@ -118,5 +116,5 @@ func TestBenchBesideFirstRelease(t *testing.T) {
 		}
 		return (cpu(t, sites[i].overlord, agents[i]) - before) / orders
 	})
-	budget.Itself.Compare(t, "CPU of an order, overlord and agent", cost[0], release, cost[1], 1.05)
+	budget.Itself.Compare(t, "CPU of an order, overlord and agent", cost[0], lastRelease, cost[1], noSlower)
 }

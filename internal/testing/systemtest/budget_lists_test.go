@@ -16,9 +16,9 @@ import (
 
 func TestDistantLists(t *testing.T) {
 	machines := budget.Size(8000, 20)
-	lines := []string{"status --delegate", "minions --delegate a0007"}
+	lines := []string{"status --delegate", "machines --delegate a0007"}
 	var bytes [2][]int64
-	for i, binary := range []string{program.Today(t), program.Baseline(t, program.Release030)} {
+	for i, binary := range []string{program.Today(t), program.LastRelease(t)} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) { // The crowd of one version ends before that of the other begins.
 			top, link := startSite(t, binary, 0), delay.New(t)
 			top.startCrowdBelow(link, machines)
@@ -39,7 +39,6 @@ func TestDistantLists(t *testing.T) {
 	}
 
 	for i, line := range lines {
-		line = strings.Replace(line, "minions", "machines", 1) // Version 0.3.0 knows only the older name.
 		work := fmt.Sprintf("`%s`, from a site of %s", line, budget.FormatCount(machines))
 		reportTraffic(t, work, bytes[0][i], 10e3, bytes[1][i], "none", "")
 	}
@@ -52,7 +51,7 @@ func TestDistantDatabase(t *testing.T) {
 		groups          int
 		goal            float64
 	}{
-		{program.Baseline(t, program.Release030), ", version 0.3.0", few, budget.NoGoal},
+		{program.LastRelease(t), ", last release", few, budget.NoGoal},
 		{program.Today(t), "", few, budget.NoGoal},
 		{program.Today(t), "", many, 200},
 	} {

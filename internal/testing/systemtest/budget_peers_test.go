@@ -127,7 +127,7 @@ func measureManyAgents(t *testing.T, machines int) {
 func TestBenchBesideScp(t *testing.T) { compareWithScp(t, 200e6) }
 func TestScaleBesideScp(t *testing.T) { compareWithScp(t, 500e6) }
 
-// makeFileLine gives each round another size, or a released client would first look for a file that it has sent.
+// makeFileLine gives each round another size, so that no tool can reuse a file that it has sent.
 func makeFileLine(name string, size int64) string {
 	return fmt.Sprintf("head -c $((%d + ROUND)) /dev/urandom >%s", size, name)
 }
@@ -162,7 +162,7 @@ func compareWithScp(t *testing.T, size int64) {
 func TestBenchLargeOutput(t *testing.T) {
 	size := budget.Size[int64](200e6, 1e6)
 	var ways []func(line, check string) time.Duration
-	for _, binary := range []string{program.Today(t), program.Baseline(t, program.Release050)} {
+	for _, binary := range []string{program.Today(t), program.LastRelease(t)} {
 		s := startSite(t, binary, 0)
 		s.config = s.write("minion.yaml", "inventory: off") // Its scans would count.
 		agent := s.minion("m01")
@@ -184,7 +184,7 @@ func TestBenchLargeOutput(t *testing.T) {
 	} {
 		used := budget.Alternate(5, len(ways), func(way int) time.Duration { return ways[way](c.line, c.check) })
 		work := fmt.Sprintf("CPU of all processes in `%s` of %s", c.name, budget.FormatBytes(size))
-		budget.Itself.Compare(t, work, used[0], "version 0.5.0", used[1], 0.7)
+		budget.Itself.Compare(t, work, used[0], lastRelease, used[1], noSlower)
 	}
 }
 

@@ -13,37 +13,41 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// startBesideRelease starts two sites of one machine each: today's, and that of a release.
-func startBesideRelease(t *testing.T, commit string) (sites [2]*site, agents [2]*daemon) {
+// lastRelease names the baseline in a row.
+const lastRelease = "last release"
+
+// noSlower is the goal for a ratio to the last release. It allows for the noise of a measurement.
+const noSlower = 1.05
+
+// startBesideLastRelease starts two sites of one machine each: today's, and that of the last release.
+func startBesideLastRelease(t *testing.T) (sites [2]*site, agents [2]*daemon) {
 	t.Helper()
-	for i, binary := range []string{program.Today(t), program.Baseline(t, commit)} {
+	for i, binary := range []string{program.Today(t), program.LastRelease(t)} {
 		sites[i] = startSite(t, installed(t, binary), 0)
 		agents[i] = sites[i].minion("m01")
 		sites[i].await(1)
+		sites[i].root.do("call m01 agent.inventory") // The first scan would disturb the measurement.
 	}
 	return sites, agents
 }
 
 func TestBenchSystemCallsOfAnOrder(t *testing.T) {
-	sites, agents := startBesideRelease(t, program.Release030)
-	for i, which := range []string{"", ", version 0.3.0"} {
-		sites[i].root.do("call m01 agent.inventory")
+	sites, agents := startBesideLastRelease(t)
+	for i, which := range []string{"", ", " + lastRelease} {
 		calls, syncs := sites[i].traceOrders(agents[i], budget.Rounds(21))
 		budget.Agent.Number(t, "system calls for `run -- true`, without Go's own"+which, float64(calls), float64(120*(1-i)))
 		budget.Agent.Number(t, "syncs among them"+which, float64(syncs), float64(2*(1-i)))
 	}
 }
 
-// Version 0.2.0 has no inventory.
-func TestBenchOrderBesideSecondRelease(t *testing.T) {
-	sites, _ := startBesideRelease(t, program.Release020)
-	sites[0].root.do("call m01 agent.inventory")
+func TestBenchOrderBesideLastRelease(t *testing.T) {
+	sites, _ := startBesideLastRelease(t)
 	took := budget.Alternate(101, 2, func(i int) time.Duration { return sites[i].root.do("run m01 -- true").took })
-	budget.Itself.Compare(t, "`run m01 -- true`", took[0], "version 0.2.0", took[1], 1)
+	budget.Itself.Compare(t, "`run m01 -- true`", took[0], lastRelease, took[1], noSlower)
 }
 
-func TestBenchCopyBesideThirdRelease(t *testing.T) {
-	sites, _ := startBesideRelease(t, program.Release030)
+func TestBenchCopyBesideLastRelease(t *testing.T) {
+	sites, _ := startBesideLastRelease(t)
 	shells := [2]*user{sites[0].login("alice").shell(), sites[1].login("alice").shell()}
 	large, files := budget.Size[int64](100e6, 1e6), budget.Size(5000, 20)
 
@@ -65,6 +69,6 @@ func TestBenchCopyBesideThirdRelease(t *testing.T) {
 			shells[i].run("-c", "diff -r from to && rm -r from to").exits(0)
 			return took
 		})
-		budget.Itself.Compare(t, "`copy` of "+c.what, took[0], "version 0.3.0", took[1], 1)
+		budget.Itself.Compare(t, "`copy` of "+c.what, took[0], lastRelease, took[1], noSlower)
 	}
 }

@@ -60,51 +60,32 @@ func (s *site) awaitMissingCleanup(machines string) {
 	})
 }
 
-func TestFleetMaintenanceUndrainsOrNamesOldPrograms(t *testing.T) {
+func TestFleetMaintenanceUndrainsAcrossRestarts(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	older := *s
-	older.binary = program.Release(t, program.Release030)
-	low, oldLow := s.sub(s, "low"), older.sub(s, "oldlow")
-	oldLow.install(s.binary)
+	low := s.sub(s, "low")
 	direct := s.minion("m01")
 	low.minion("low-1")
-	oldLow.minion("oldlow-1")
-	low.install(older.binary)
-	low.minion("low-2")
-	s.await(3)
-	low.await(2)
-	oldLow.await(1)
-	s.root.do("map build")
+	s.await(2)
+	low.await(1)
 
-	const all, old = " m01,low-[1-2],oldlow-1 --delegate", "low-2,oldlow-1"
+	const all = " m01,low-1 --delegate"
 	p := s.writePatchFile("patch")
-	job := s.root.do("steps --async " + p.path + all).tells("steps marked with always would be skipped on " +
-		old).word()
-	p.awaitPatching(4)
-	s.root.do("maintenance --for 1h"+all).prints("on low-1,m01: the current step", "NO CLEANUP", "on "+
-		old+": the agent")
+	job := s.root.do("steps --async " + p.path + all).word()
+	p.awaitPatching(2)
+	s.root.do("maintenance --for 1h" + all).prints("on low-1,m01: the current step")
 
 	// Neither the restarts nor the repeated stop make it final.
 	s.overlord.kill()
 	s.up()
-	s.await(3)
 	s.root.do("maintenance --for 2h" + all)
 	direct.kill()
 	s.minion("m01")
 	p.patch.release()
-	s.root.ends(3, "job watch "+job).prints("NO CLEANUP").tells("denied")
+	s.root.ends(3, "job watch "+job).tells("denied")
 	p.undrain.once(2)
 	p.check.once(0)
-	s.awaitMissingCleanup(old)
-
-	s.root.do("maintenance --end" + all)
-	s.root.do("status")
-	s.root.ends(3, "status --strict")
-	s.root.do("job rerun " + job + " --steps " + p.path)
-	s.awaitMissingCleanup("")
-	s.root.do("status --strict")
 }
 
 func TestFleetMaintenanceUndrainsDespiteRestarts(t *testing.T) {

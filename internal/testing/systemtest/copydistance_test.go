@@ -102,20 +102,18 @@ func TestFleetUploadOfALogIsCompressed(t *testing.T) {
 }
 
 // Batches, compressed uploads, hints and lists of files each need both sides.
-func TestFleetCopyFallsBackForEachReleasedProgram(t *testing.T) {
+func TestFleetCopyWorksWithTheLastReleaseInEachRole(t *testing.T) {
 	t.Parallel()
-	for _, release := range program.Releases(t) {
-		for _, old := range []string{"client", "top", "sub", "agent"} {
-			t.Run(release+" "+old, func(t *testing.T) {
-				t.Parallel()
-				copyThroughVersions(t, func(role string) string {
-					if role == old {
-						return program.Release(t, release)
-					}
-					return program.Today(t)
-				})
+	for _, old := range []string{"client", "top", "sub", "agent"} {
+		t.Run(old, func(t *testing.T) {
+			t.Parallel()
+			copyThroughVersions(t, func(role string) string {
+				if role == old {
+					return program.LastRelease(t)
+				}
+				return program.Today(t)
 			})
-		}
+		})
 	}
 }
 

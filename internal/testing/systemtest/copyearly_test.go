@@ -32,9 +32,8 @@ func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string
 	earlier, _ := filepath.Glob(filepath.Join(s.dir, machine, "incoming/*.part"))
 	c.command = u.start("copy", "--delegate", c.from, machine+":"+c.to)
 	s.until("the machine has 10 MB", func() bool {
-		parts, _ := filepath.Glob(filepath.Join(filepath.Dir(c.to), ".dominion-copy-*")) // Up to 0.3.0 it is there.
 		staged, _ := filepath.Glob(filepath.Join(s.dir, machine, "incoming/*.part"))
-		for _, part := range append(parts, staged...) {
+		for _, part := range staged {
 			if slices.Contains(earlier, part) {
 				continue
 			}
@@ -50,17 +49,15 @@ func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string
 func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
-	s.install(program.NewestByDay(t, program.Release020))
 	low := s.sub(s, "low")
 	low.minion("low-1")
 	low.await(1)
-	s.install(program.Today(t))
 	s.root.run("map", "build").exits(0)
 	line := fleettest.NewProxy(t, s.address, 1)
 	alice, sh := s.loginAt(line.Address(), "alice"), s.root.shell()
 	arrived := func(c heldCopy) { sh.run("-c", fmt.Sprintf("cmp %s %s && rm %[2]s", c.from, c.to)).exits(0) }
 
-	c := startHeldCopy(low, alice, line, "through-released-programs", "low-1")
+	c := startHeldCopy(low, alice, line, "through-a-sub-overlord", "low-1")
 	c.release()
 	c.exits(0)
 	arrived(c)

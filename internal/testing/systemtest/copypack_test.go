@@ -13,55 +13,39 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// A tree of small files arrives whichever program on its way is a released one. Each hop carries it once.
-func TestFleetSmallFilesPassEveryVersion(t *testing.T) {
+// Each hop carries a tree of small files once, in packs.
+func TestFleetSmallFilesTravelInPacks(t *testing.T) {
 	t.Parallel()
-	for _, old := range []string{"none", "client", "top", "sub", "agent"} {
-		t.Run(old, func(t *testing.T) {
-			t.Parallel()
-			binary := func(role string) string {
-				if role == old {
-					return program.OldestByDay(t, program.Release020)
-				}
-				return program.Today(t)
-			}
-			top := startSite(t, binary("top"), 0)
-			top.install(binary("sub"))
-			low := top.sub(top, "low")
-			low.install(binary("agent"))
-			low.minion("low-1")
-			low.install(program.Today(t))
-			low.minion("low-2")
-			low.await(2)
-			top.install(binary("client"))
-			top.root.run("map", "build").exits(0)
+	top := startSite(t, program.Today(t), 0)
+	low := top.sub(top, "low")
+	low.minion("low-1")
+	low.minion("low-2")
+	low.await(2)
+	top.root.run("map", "build").exits(0)
 
-			const files, size = 90, 2000 // A smaller tree would travel with each order.
-			src := filepath.Join(top.dir, "src")
-			if err := os.MkdirAll(filepath.Join(src, "sub"), 0o755); err != nil {
-				t.Fatal(err)
-			}
-			for i := range files {
-				top.write(fmt.Sprint([]string{"src/", "src/sub/"}[i%2], i), strings.Repeat(fmt.Sprintf("%04d", i), size/4))
-			}
-			top.write("src/empty", "")
-			for _, m := range []string{"low-1", "low-2"} {
-				top.root.run("copy", "--delegate", src, m+":"+filepath.Join(top.dir, m)).exits(0)
-				if got, want := listing(t, filepath.Join(top.dir, m)), listing(t, src); got != want {
-					t.Errorf("%s has\n%swant\n%s", m, got, want)
-				}
-			}
-			if sent := top.metric("dominion_blob_sent_bytes_total"); sent < files*size || sent > 1.3*files*size {
-				t.Errorf("the top has sent %.0f bytes of a manifest and %d in files", sent, files*size)
-			}
-			blobs, err := os.ReadDir(filepath.Join(low.state, "blobs"))
-			if packed := len(blobs) < files/4; err != nil || packed != (old == "none" || old == "agent") {
-				t.Errorf("the sub-overlord has %d blobs: %v", len(blobs), err)
-			}
-			top.root.run("fetch", "--delegate", "low-1:"+src, "back").exits(0)
-			top.root.shell().run("-c", `diff -r src "back/low-1$0"`, src).exits(0)
-		})
+	const files, size = 90, 2000 // A smaller tree would travel with each order.
+	src := filepath.Join(top.dir, "src")
+	if err := os.MkdirAll(filepath.Join(src, "sub"), 0o755); err != nil {
+		t.Fatal(err)
 	}
+	for i := range files {
+		top.write(fmt.Sprint([]string{"src/", "src/sub/"}[i%2], i), strings.Repeat(fmt.Sprintf("%04d", i), size/4))
+	}
+	top.write("src/empty", "")
+	for _, m := range []string{"low-1", "low-2"} {
+		top.root.run("copy", "--delegate", src, m+":"+filepath.Join(top.dir, m)).exits(0)
+		if got, want := listing(t, filepath.Join(top.dir, m)), listing(t, src); got != want {
+			t.Errorf("%s has\n%swant\n%s", m, got, want)
+		}
+	}
+	if sent := top.metric("dominion_blob_sent_bytes_total"); sent < files*size || sent > 1.3*files*size {
+		t.Errorf("the top has sent %.0f bytes of a manifest and %d in files", sent, files*size)
+	}
+	if blobs, err := os.ReadDir(filepath.Join(low.state, "blobs")); err != nil || len(blobs) >= files/4 {
+		t.Errorf("the sub-overlord has %d blobs: %v", len(blobs), err)
+	}
+	top.root.run("fetch", "--delegate", "low-1:"+src, "back").exits(0)
+	top.root.shell().run("-c", `diff -r src "back/low-1$0"`, src).exits(0)
 }
 
 // Batches keep files open and old versions on the disk, which must not fail work that fits without them.

@@ -7,55 +7,30 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
-func TestFleetReleasedProgramsNeitherDeleteNorSendExcludedFiles(t *testing.T) {
+func TestFleetFilesAreSelectedBelowASubOverlord(t *testing.T) {
 	t.Parallel()
-	program.EachReleaseBefore(t, program.Release040, func(t *testing.T, commit string) {
-		released, today := program.Release(t, commit), program.Today(t)
-		top := startSite(t, today, 0, "--name", "top")
-		top.startMinionOf(released)
-		top.minion("m02")
-		_, token := top.token("mid.sub", "--role", "overlord", "--name", "mid")
-		mid, flags := top.below("mid", "--token-file", token)
-		mid.install(released)
-		mid.up(flags...)
-		mid.install(today)
-		mid.minion("mid-1")
-		top.await(3)
-		mid.await(1)
-		top.root.do("map build")
+	top := startSite(t, program.Today(t), 0)
+	mid := top.sub(top, "mid")
+	mid.minion("mid-1")
+	mid.await(1)
+	top.root.do("map build")
 
-		alice, atMid := top.login("alice"), " --context alice --overlord "+mid.address
-		to, from := top.plantDeployment(), top.dir+"/logs"
-		top.shell("mkdir logs; head -c 20000 /dev/urandom >logs/a.log; touch logs/b.gz 'logs/[x].txt'")
-		top.root.ends(3, "copy site m01:"+to+" --delete").tells("too old for --delete")
-		alice.ends(1, "copy site mid-1:"+to+" --delete"+atMid).tells("overlord is too old for --delete")
-		top.shell("test -e srv/site/extra; test ! -e srv/site/index")
-		top.root.do("copy site m01:" + to + " --exclude-files *.log")
-		top.root.do("copy --delegate site mid-1:" + to + " --delete").prints("deleted_paths: extra")
+	to, from := top.plantDeployment(), top.dir+"/logs"
+	top.shell("mkdir logs; head -c 20000 /dev/urandom >logs/a.log; touch logs/b.gz 'logs/[x].txt'")
+	top.root.do("copy --delegate site mid-1:" + to + " --exclude-files *.log")
+	top.root.do("copy --delegate site mid-1:" + to + " --delete").prints("deleted_paths: extra")
+	top.root.do("fetch --delegate mid-1:" + from + "/*.log got").prints("files: 1")
+	top.root.do("fetch --delegate mid-1:" + from + "/[x].txt got")
+	top.shell("test -e 'got/mid-1" + from + "/[x].txt'")
 
-		top.root.ends(3, "fetch m01:"+from+" got --exclude-files *.gz").tells("too old for --exclude-files")
-		top.root.ends(3, "fetch m01:"+from+"/*.log got").tells("not expanded: the agent on m01 is too old")
-		top.root.ends(3, "fetch m0*:"+from+"/*.log got").tells("too old for wildcards")
-		alice.ends(3, "fetch mid-1:"+from+"/*.log got"+atMid).tells("not expanded: the overlord is too old")
-		top.shell("test ! -e got/m01; test -e got/m02" + from + "/a.log")
-		top.root.do("fetch --delegate mid-1:" + from + "/*.log got").prints("files: 1")
-
-		literal := top.root.do("fetch -o json m0*:" + from + "/[x].txt got")
-		if counts := literal.readKey("counts"); !strings.Contains(counts, "answered:2") {
-			t.Errorf("a name with brackets gives %s", literal.out)
-		}
-		for range 2 {
-			top.root.do("fetch m01:" + from + "/a.log got").lacks("unchanged")
-		}
-		alice.do("fetch mid-1:" + from + "/a.log got" + atMid).prints("unchanged: 1")
-	})
+	atMid := " --context alice --overlord " + mid.address
+	top.login("alice").do("fetch mid-1:" + from + "/a.log got" + atMid).prints("unchanged: 1")
 }
 
 func TestFleetPatternNeedsTheRightToItsDirectory(t *testing.T) {

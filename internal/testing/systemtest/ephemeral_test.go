@@ -240,27 +240,3 @@ func TestFleetConnectedLeavesOutEveryOfflineMachine(t *testing.T) {
 	top.await(1)
 	top.root.do("call * --delegate --connected test.ping -o json").tells("low-[1,2]").account("m01")
 }
-
-func TestFleetReleasedProgramsMeetEphemeralMachines(t *testing.T) {
-	t.Parallel()
-	released := program.OldestByDay(t, program.Release030)
-	top := startSite(t, released, 0)
-	today := top.user("today", "DOMINION_STATE="+top.state)
-	today.binary = program.Today(t)
-	today.ends(1, "token create --name e* --ephemeral 15m").tells("too old")
-	top.root.do("token list").lacks("e*")
-
-	// A released parent hears nothing of ephemeral machines, and a released agent can be one.
-	newer := *top
-	newer.binary = program.Today(t)
-	low := newer.sub(top, "low")
-	p := low.createPool(nil, low.root, "--name e* --ephemeral 15m")
-	low.binary = released
-	p.start("e1")
-	top.root.do("map build")
-	top.root.do("call --delegate e1 test.ping")
-	today.ends(1, "call --delegate e1 --connected test.ping").tells("too old")
-	if !low.machine("e1").Ephemeral || strings.Contains(low.overlord.said(), "background task failed") {
-		t.Errorf("e1 is %v; the sub-overlord's log:\n%s", low.machine("e1"), low.overlord.tail())
-	}
-}

@@ -106,10 +106,10 @@ print(s.jobs.job_status(id), s.jobs.get_progress(id))`
 	}
 }
 
-// Released overlords pass on the schemas, arguments and results of such modules.
+// Overlords of the last release pass on the schemas, arguments and results of such modules.
 func TestFleetReleasedPassFuncModules(t *testing.T) {
 	t.Parallel()
-	top := newSite(t, program.NewestByDay(t, program.Release020))
+	top := newSite(t, program.LastRelease(t))
 	top.up("--name", "top")
 	top.sub(top, "mid").sub(top, "low").startFuncMachine("low-1")
 	top.install(program.Today(t)) // Only the commands are new.

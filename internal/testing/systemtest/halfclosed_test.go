@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"dominion/client"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -46,13 +45,6 @@ func dialAndRead(t *testing.T, address string) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// releasedMinion starts an agent with a release's program.
-func (s *site) releasedMinion(name, binary string) {
-	defer s.install(s.binary)
-	s.install(binary)
-	s.minion(name)
-}
-
 func (s *site) awaitNoOpenJob() {
 	s.t.Helper()
 	s.until("no job is open", func() bool {
@@ -64,16 +56,12 @@ func (s *site) awaitNoOpenJob() {
 func TestFleetHalfClosedTunnelLosesNoByte(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
-	s.releasedMinion("m02", program.NewestByDay(t, program.Release020))
-	s.await(2)
 	port, got := halfClosedServer(t)
-	for _, machine := range []string{"m01", "m02"} {
-		// The rest of the input comes only after the reader has seen the end of the output, and after a pause.
-		s.root.shell().run("-c", `rm -f over; mkfifo over; (echo aaa; cat over; sleep 1; echo bbb) |
-			(exec dominion connect `+machine+":"+port+` >over)`).exits(0)
-		if r := <-got; r.text != "aaa\nhello\nbbb\n" || r.err != nil {
-			t.Errorf("the server of connect to %s reads %q, %v", machine, r.text, r.err)
-		}
+	// The rest of the input comes only after the reader has seen the end of the output, and after a pause.
+	s.root.shell().run("-c", `mkfifo over; (echo aaa; cat over; sleep 1; echo bbb) |
+		(exec dominion connect m01:`+port+` >over)`).exits(0)
+	if r := <-got; r.text != "aaa\nhello\nbbb\n" || r.err != nil {
+		t.Errorf("the server of connect reads %q, %v", r.text, r.err)
 	}
 	_, local := s.root.forward("m01:" + port)
 	c := dialAndRead(t, local)
@@ -182,13 +170,4 @@ func TestFleetTunnelReachesOwnAddresses(t *testing.T) {
 	s.root.run("connect", "m01:"+port, "--address", "127.0.1.2").exits(0).prints("127.0.1.2:")
 	s.root.run("connect", "m01:"+port, "--address", "127.0.1.3").exits(1).tells("nothing listens")
 	s.root.run("connect", "m01:"+port, "--address", "db1").exits(2)
-}
-
-func TestFleetOldAgentRefusesTheAddressOfATunnel(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	s.releasedMinion("m01", program.Release(t, program.Release020))
-	s.await(1)
-	s.root.run("connect", "m01:"+echoServer(t), "--address", "127.0.0.1").exits(1).tells("too old for --address")
 }

@@ -3,7 +3,6 @@
 package systemtest_test
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,11 +24,9 @@ func TestFleetKeyStaysInSoftHSM(t *testing.T) {
 	s := newSite(t, program.Clock(t), env...)
 	s.up("--autosign", "m*")
 	s.minion("m01")
-	for i, commit := range program.Releases(t) {
-		old := *s
-		old.binary = program.Release(t, commit)
-		old.minion(fmt.Sprint("m1", i))
-	}
+	old := *s
+	old.binary = program.LastRelease(t)
+	old.minion("m02")
 	agent := s.process("ssh-agent", "ssh-agent", "-D", "-a", dir+"/agent")
 	s.until("ssh-agent listens", func() bool { return fleettest.Exists(dir + "/agent") })
 	s.shell("export " + env[0] + " " + env[1] + `; module=/usr/lib/softhsm/libsofthsm2.so
@@ -48,9 +45,8 @@ ssh-keygen -q -N '' -t ed25519 -f edwards; ssh-keygen -q -N '' -t ecdsa -f unloa
 	login("unloaded").exits(2).tells("private key")
 	login("unloaded.pub").exits(1).tells("ssh-agent does not have the key")
 	login("token.pub").exits(0)
-	machines := 1 + len(program.Releases(t))
-	s.await(machines)
-	ann.do("run * -- echo signed").prints(fmt.Sprintf("(%d)", machines), "signed")
+	s.await(2)
+	ann.do("run * -- echo signed").prints("(2)", "signed")
 	ann.onTerminal("run", "-t", "m01", "--shell", "--", "echo $((6*7))").shows("42")
 	ann.do("rule set * never --when false")
 	ann.do("schedule set rare m01 --every 300d -- true")

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"dominion/internal/testing/fleettest"
-	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
 )
 
@@ -68,24 +67,4 @@ func TestFleetRolloutWatchesRealMachines(t *testing.T) {
 		t.Error("a bad change has reached m6")
 	}
 	f.says(f.startCommand("ping", "m6")(), "exit status 0")
-}
-
-func TestFleetReleasedPeersAreOnlyPingedOrRefuseTheCheck(t *testing.T) {
-	t.Parallel()
-	released := program.Release(t, program.Release050)
-	top := startSite(t, program.Today(t), 0, "--autosign", "m*")
-	low := top.subWith(top, "low", released, "")
-	low.minion("low-1")
-	top.install(released)
-	top.minion("m01")
-	top.install(program.Today(t))
-	top.await(2)
-	low.await(1)
-	top.root.do("map build")
-
-	const flags = " test.ping --batch 1 --healthy-for 1s"
-	top.root.do("call --delegate m01,low-1"+flags).tells("its agent is too old", "overlord/low, or one above it")
-
-	low.root.binary = program.Today(t)
-	low.root.try("call low-1" + flags).exits(1).tells("too old for --healthy-for")
 }

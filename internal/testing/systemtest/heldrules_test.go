@@ -11,7 +11,6 @@ import (
 	"slices"
 	"testing"
 
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 import "dominion/internal/minion/rules"
@@ -73,29 +72,4 @@ func TestFleetRulesStopDuringAHold(t *testing.T) {
 	s.root.do("rule remove * gone")
 	s.root.do("recover --confirm")
 	s.awaitRules("m01", "good")
-}
-
-func TestFleetOldAgentKeepsItsRulesDuringAHold(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s := startSite(t, program.Today(t), 1)
-	s.releasedMinion("m02", program.Release(t, program.Release030))
-	s.await(2)
-	for _, name := range []string{"bad", "gone", "good"} {
-		s.root.do("rule set * " + name + " --when true --every 1s")
-	}
-	s.root.do("backup backup.tar.gz")
-	s.root.do("rule remove * gone")
-	s.awaitRules("m01", "bad", "good")
-	s.awaitRules("m02", "bad", "good")
-
-	s.restoreInPlace()
-	s.await(2)
-	s.root.do("rule remove * bad").tells("m02 are too old to stop a rule")
-	s.awaitRules("m01", "good")
-	s.awaitRules("m02", "bad", "good")
-
-	s.root.do("rule remove * gone")
-	s.root.do("recover --confirm")
-	s.awaitRules("m02", "good")
 }

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"testing"
 
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -102,24 +101,4 @@ func TestFleetBrakesWorkDuringTheHold(t *testing.T) {
 	confirmed.last.once(0)
 	s.root.do("recover --confirm")
 	confirmed.awaitCleanup(s)
-}
-
-func TestFleetBrakesReachAnOldAgentDuringTheHold(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s := startSite(t, program.Today(t), 1)
-	s.releasedMinion("m02", program.Release(t, program.Release030))
-	s.await(2)
-
-	revert := s.snapshotOverlord()
-	lost, lostOld := s.beginHeldSteps("m01"), s.beginHeldSteps("m02")
-	s.root.do("group set some m01")
-	revert()
-
-	s.await(2)
-	s.root.sees("recover", lost.job).prints("m02 cannot report")
-	s.root.do("job cancel " + lostOld.job).prints("told to end on 1 machine: m02")
-	lostOld.awaitCleanup(s)
-	s.root.do("maintenance m02 --for 1h --reason disk").prints("MAY RUN", "any schedule on m02")
-	lost.wantOnlyCleanup(s)
 }

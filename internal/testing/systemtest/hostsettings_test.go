@@ -70,7 +70,7 @@ func TestFleetStandbyInheritsOrderKeys(t *testing.T) {
 
 func TestFleetReleasedHostJoinsAndIsJoined(t *testing.T) {
 	t.Parallel()
-	today, released := program.Today(t), program.Release(t, program.Release050)
+	today, released := program.Today(t), program.LastRelease(t)
 	for _, binaries := range [][2]string{{today, released}, {released, today}} {
 		url := pgtest.New(t).Database()
 		first, second := newSite(t, binaries[0]), newSite(t, binaries[1])

@@ -126,30 +126,6 @@ func TestFleetAlertmanagerGetsOneAlertWithItsStartForAnOutage(t *testing.T) {
 	am.awaitFiring(wait.Patience)
 }
 
-func TestFleetIncidentsOfAReleaseResolveUnderTheirKeys(t *testing.T) {
-	t.Parallel()
-	night.Only(t)
-	s, am := startPagingSite(t, program.Release(t, program.Release030))
-	s.root.do("hook add alertmanager --stored " + am.url)
-	s.loseMachines("m1", "m2", "m3")
-	am.awaitFiring(wait.Patience, "m1", "m2", "m3")
-
-	s.install(program.Today(t))
-	s.root.ends(1, "hook add alertmanager --stored --merge-offline 1 "+am.url).tells("too old")
-	s.overlord.stop()
-	s.up()
-	s.root.do("hook set alertmanager --merge-offline 1")
-	s.minion("m1")
-	for _, a := range am.awaitFiring(wait.Patience, "m2", "m3") {
-		if a.StartsAt.After(time.Now()) {
-			t.Errorf("%s still starts at %s", a.Labels.Instance, a.StartsAt)
-		}
-	}
-	s.minion("m2")
-	s.minion("m3")
-	am.awaitFiring(wait.Patience)
-}
-
 // The outage begins after the backup, and is over before the restored overlord could notice it.
 func TestFleetRestoredOverlordResolvesAnOutageThatItNeverSaw(t *testing.T) {
 	t.Parallel()

@@ -31,7 +31,7 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			}
 			s.up("--autosign", "m*", "--config", s.write("overlord.yaml", config))
 			agent, file := s.observedMinion("m01"), s.write("watched", "one")
-			s.releasedMinion("m02", program.OldestByDay(t, program.Release020))
+			s.minion("m02", "--config", s.write("off.yaml", "inventory: off"))
 			s.await(2)
 			s.root.do("rule set * by-hand --outside files --every 1s")
 			s.root.do("call m01 track.add", file)
@@ -51,7 +51,7 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			s.await(1)
 			s.root.do("inventory m01 files --as-of", before).prints("7692c3ad3540")
 			s.root.ends(3, "inventory * files -o csv").prints("3fc4ccfe7458", "m02,,,,").
-				tells("unknown: m02: the agent is too old", "offline or not responding: m01")
+				tells("unknown: m02: ", "offline or not responding: m01")
 			s.root.ends(3, "inventory m01 ports").tells("inventory_skip")
 			s.root.ends(3, "inventory m01 security").tells("inventory_skip")
 
@@ -69,7 +69,7 @@ func TestFleetAgentWithoutInventoryKeepsItsOtherRules(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
-	s.releasedMinion("m02", program.Release(t, program.Release020))
+	s.minion("m02", "--config", s.write("off.yaml", "inventory: off"))
 	s.await(2)
 	s.root.do("rule set * by-hand --outside files --every 1s").tells("m02 cannot detect")
 	s.root.do("rule set * always --when true --every 1s")

@@ -63,28 +63,14 @@ func TestFleetOnlyLabelsCarryRights(t *testing.T) {
 	bob.ends(1, "call m01 test.ping")
 }
 
-func TestFleetLabelsAfterAnUpgrade(t *testing.T) {
+func TestFleetLabelsAndMaintenanceOutlastAKill(t *testing.T) {
 	t.Parallel()
-	released := program.OldestByDay(t, program.Release020)
-	s := startSite(t, released, 2)
-	s.token("token", "--name", "spare")
-	s.install(program.Today(t))
-	for _, line := range []string{"changes", "label set m01 a=b", "maintenance m01 --for 1h", "token create --name x --label a=b"} {
-		s.root.ends(1, line).tells("too old")
-	}
-	s.overlord.stop()
-	s.up()
-	s.root.do("token list").prints("spare")
+	s := startSite(t, program.Today(t), 2)
 	s.root.do("label set m01,m02 env=prod")
 	s.root.do("maintenance m02 --for 1h")
 	s.overlord.kill()
 	s.up()
-	s.await(2)
-	s.root.ends(3, "changes").tells("unknown: m[01-02] (2): the agent is too old")
-	const order = `run * --where labels.env=="prod" -- echo done`
-	s.root.do(order).prints("m01").tells("left out m02")
-	s.install(released)
-	s.root.ends(3, order).tells("m02: denied: the machine is in maintenance")
+	s.root.do(`run * --where labels.env=="prod" -- echo done`).prints("m01").tells("left out m02")
 }
 
 func TestFleetOwnFactsReachTheOverlord(t *testing.T) {

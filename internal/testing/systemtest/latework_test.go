@@ -112,14 +112,9 @@ func TestFleetLateWorkRunsInItsOrder(t *testing.T) {
 	s.root.do("audit verify --fleet")
 }
 
-// With a program before 0.5.0 on its way, late work runs in any order. But it still runs, and only once.
-func TestFleetLateWorkRunsInAMixedFleet(t *testing.T) {
+func TestFleetLateWorkRunsOnceInAMixedFleet(t *testing.T) {
 	t.Parallel()
-	program.EachRelease(t, testLateWorkBesideRelease)
-}
-
-func testLateWorkBesideRelease(t *testing.T, commit string) {
-	today, released := program.Today(t), program.Release(t, commit)
+	today, released := program.Today(t), program.LastRelease(t)
 	for _, c := range []struct{ name, top, sub, agent string }{
 		{"released agent", today, today, released},
 		{"released sub-overlord", today, released, today},

@@ -141,29 +141,25 @@ func TestFleetSiteSendsCountsInPlaceOfRows(t *testing.T) {
 }
 
 // A released overlord stands between two of today's, and the commands of each version ask the other.
-func TestFleetListsWorkWithEachRelease(t *testing.T) {
+func TestFleetListsWorkWithTheLastRelease(t *testing.T) {
 	t.Parallel()
-	program.EachRelease(t, func(t *testing.T, commit string) {
-		released, today := program.Release(t, commit), program.Today(t)
-		top := startSite(t, today, 0)
-		top.binary = released
-		mid := top.sub(top, "mid")
-		mid.binary = today
-		low := mid.sub(top, "low")
-		low.minion("low-1")
-		low.await(1)
+	released, today := program.LastRelease(t), program.Today(t)
+	top := startSite(t, today, 0)
+	top.binary = released
+	mid := top.sub(top, "mid")
+	mid.binary = today
+	low := mid.sub(top, "low")
+	low.minion("low-1")
+	low.await(1)
 
-		top.root.sees("status --delegate", "3 connected of 3")
-		top.root.do("minions --delegate low-1").prints("mid/low")
-		mid.root.binary = today
-		mid.root.do("status").prints("1 connected of 1", " on 1: low")
-		mid.importNumberedGroups(3)
-		if !program.IsBefore(t, commit, program.Release030) {
-			mid.root.do("status --delegate").prints("2 connected of 2")
-			top.root.binary = released
-			top.root.do("status --delegate").prints("3 connected of 3")
-		}
-	})
+	top.root.sees("status --delegate", "3 connected of 3")
+	top.root.do("minions --delegate low-1").prints("mid/low")
+	mid.root.binary = today
+	mid.root.do("status --delegate=false").prints("1 connected of 1", " on 1: low")
+	mid.importNumberedGroups(3)
+	mid.root.do("status --delegate").prints("2 connected of 2")
+	top.root.binary = released
+	top.root.do("status --delegate").prints("3 connected of 3")
 }
 
 // importNumberedGroups imports groups from g1 on, from a site of Func with one machine.

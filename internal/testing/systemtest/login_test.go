@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
 )
@@ -81,18 +80,8 @@ func TestFleetLoginHasLimitsAndEnvironment(t *testing.T) {
 		s.root.run("run", "-t", "m01", "--user", "ann", "--", "cat", "/proc/self/loginuid").exits(0).prints("54321")
 	}
 
-	s.install(program.NewestByDay(t, program.Release020))
+	s.install(program.LastRelease(t))
 	s.root.onTerminal("run", "-t", "m01", "--shell", "--", "seq 30000; ulimit -Hn").shows("\n30000\r\n1999").exits(0)
-}
-
-func TestFleetOldAgentTakesLoginOnlyOnATerminal(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	s.releasedMinion("m01", program.Release(t, program.Release020))
-	s.await(1)
-	s.root.run("run", "m01", "--login", "--", "true").exits(3).tells("too old for --login")
-	s.root.onTerminal("run", "-t", "m01", "--login", "--", "seq", "30000").shows("\n30000").exits(0)
 }
 
 func TestFleetTerminalHasOperatorsModes(t *testing.T) {

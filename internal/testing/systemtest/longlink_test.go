@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"dominion/internal/testing/fleettest/delay"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -75,32 +74,25 @@ func TestFleetLongLinksGetLargeWindowsAndCompression(t *testing.T) {
 	}
 }
 
-// A program before 0.4.0 takes large credit or a compressed frame for a breach, and reports no arrivals.
-func TestFleetReleasedPeersWorkOverLongLinks(t *testing.T) {
+func TestFleetLastReleaseWorksOverLongLinks(t *testing.T) {
 	t.Parallel()
 	content := makeNoiseText(1<<20) + makeAccessLog(1<<20)
-	releases, roles := program.Releases(t), []string{"overlord", "agent", "command"}
-	for row, commit := range releases {
-		for column, role := range roles {
-			if !night.Samples(row, len(releases), column, len(roles)) {
-				continue
-			}
-			t.Run(commit+"/"+role, func(t *testing.T) {
-				t.Parallel()
-				today := program.Today(t)
-				binaries := map[string]string{"overlord": today, "agent": today, "command": today}
-				binaries[role] = program.Release(t, commit)
-				s, link := startSite(t, binaries["overlord"], 0), delay.New(t)
-				address := link.To(s.address)
-				s.binary = binaries["agent"]
-				s.agent("m01", "--overlord", address)
-				s.binary = binaries["command"]
-				alice := s.loginAt(address, "alice")
-				s.await(1)
+	for _, role := range []string{"overlord", "agent", "command"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			today := program.Today(t)
+			binaries := map[string]string{"overlord": today, "agent": today, "command": today}
+			binaries[role] = program.LastRelease(t)
+			s, link := startSite(t, binaries["overlord"], 0), delay.New(t)
+			address := link.To(s.address)
+			s.binary = binaries["agent"]
+			s.agent("m01", "--overlord", address)
+			s.binary = binaries["command"]
+			alice := s.loginAt(address, "alice")
+			s.await(1)
 
-				link.Set(longTrip/3, 0)
-				alice.copyAndRead(s, "m01", content)
-			})
-		}
+			link.Set(longTrip/3, 0)
+			alice.copyAndRead(s, "m01", content)
+		})
 	}
 }

@@ -20,17 +20,12 @@ import (
 	"dominion/internal/testing/fleettest/wait"
 )
 
-// startMixedSite starts the machines m01, m02 with a released agent, and low-1 below the sub-overlord low.
-func startMixedSite(t *testing.T) (s, low *site) {
+// startSiteWithSub starts the machine m01, and low-1 below the sub-overlord low.
+func startSiteWithSub(t *testing.T) (s, low *site) {
 	t.Helper()
 	s = startSite(t, program.Today(t), 1)
 	low = s.sub(s, "low")
 	low.minion("low-1")
-	today := s.binary
-	s.binary = program.Released(t)
-	s.minion("m02")
-	s.binary = today
-	s.await(3)
 	low.await(1)
 	s.root.do("map build")
 	return s, low
@@ -52,7 +47,7 @@ func (s *site) untilFile(name string) string {
 // Watchers fall silent in several ways at once, so that the test waits for the 45 s only once.
 func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	t.Parallel()
-	s, _ := startMixedSite(t)
+	s, _ := startSiteWithSub(t)
 	// The flood must exceed all windows on its way, even if a busy host passes for a distant one and compresses it.
 	megabytes, pause := night.Or(24, 50), night.Or("0", "1.2")
 	const last = "\nthe last line\n"
@@ -63,10 +58,9 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	}
 	hasEnded := func(name string) bool { _, err := os.Stat(filepath.Join(s.dir, name)); return err == nil }
 	line := fleettest.NewProxy(t, s.address, 1)
-	alice, released := s.loginAt(line.Address(), "alice"), *s.root
+	alice := s.loginAt(line.Address(), "alice")
 	reader := s.login("bob.only.command.shell")
-	released.binary = program.Released(t)
-	for _, u := range []*user{alice, reader, s.root, &released} {
+	for _, u := range []*user{alice, reader, s.root} {
 		u.hang = 3 * hang
 	}
 	pager, toPager, err := os.Pipe()
@@ -84,13 +78,11 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	s.until("the terminal shows the first line", func() bool { return strings.Contains(screen.Screen(), "begun") })
 	screen.Type("\x13") // Ctrl-S
 	stopped := s.root.start("run", "low-1", "--delegate", "--raw", "--shell", "--", flood("stopped"))
-	old := released.start("run", "m02", "--fold=false", "--shell", "--", flood("old"))
 	cut := alice.start("run", "m01", "--fold=false", "--shell", "--", flood("cut"))
-	for _, c := range []*command{stopped, old, cut} {
+	for _, c := range []*command{stopped, cut} {
 		c.awaitPrints("begun")
 	}
 	stopped.signal(syscall.SIGSTOP)
-	old.signal(syscall.SIGSTOP)
 	if night.Or(false, true) {
 		s.write("go", "")
 		time.Sleep(5 * time.Second)
@@ -99,7 +91,7 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	defer thaw()
 	s.write("go", "")
 
-	for _, name := range []string{"cut", "stopped", "old", "frozen"} {
+	for _, name := range []string{"cut", "stopped", "frozen"} {
 		wait.Within(t, 45*time.Second+2*wait.Patience, name+" ends", func() bool { return hasEnded(name) })
 		if name == "cut" {
 			wait.Promise(t, fmt.Sprintf("%d MB after a cut", megabytes), time.Since(cut.began), 2*time.Minute)
@@ -107,12 +99,10 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	}
 	thaw()
 	stopped.signal(syscall.SIGCONT)
-	old.signal(syscall.SIGCONT)
 	screen.Type("\x11")
 	frozen.exits(0).tells("output may be missing")
 	cut.exits(0).tells("output may be missing").prints("bytes left out]\n", "m01: the last line\n")
 	stopped.exits(1).tells("output is missing")
-	old.exits(0).tells("is not shown")
 
 	// The pager has now paused for longer than the others were silent.
 	if hasEnded("paged") {
@@ -126,10 +116,10 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 
 func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 	t.Parallel()
-	s, low := startMixedSite(t)
+	s, low := startSiteWithSub(t)
 	script := "seq 100000; echo first $DOMINION_MACHINE; printf 'a \\033[2J warning\\n' >&2; " + s.untilFile("second") +
 		"echo second $DOMINION_MACHINE; " + s.untilFile("secret") + "echo Hunter2; " + s.untilFile("end") + "echo last"
-	job := s.root.do("run m01,m02,low,low-1 --delegate --async --timeout 2h --shell --", script).
+	job := s.root.do("run m01,low,low-1 --delegate --async --timeout 2h --shell --", script).
 		tells("each machine stops the job after 2h\n").word()
 	results := func(u *user, flags ...string) *command {
 		return u.run(append([]string{"job", "results", job}, flags...)...)
@@ -137,8 +127,7 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 	var shown *command
 	s.until("job results shows each machine", func() bool {
 		shown = results(s.root).exits(3)
-		return strings.Count(shown.out.String(), `stderr: a \x1b[2J warning`) == 3 &&
-			strings.Contains(shown.err.String(), "cannot show the recent output of m02: the agent is too old")
+		return strings.Count(shown.out.String(), `stderr: a \x1b[2J warning`) == 3
 	})
 	shown.prints("m01: awaited: its output so far\n    (", "    100000\n    first m01\n", "first low\n", "first low-1\n")
 	var doc struct {
@@ -171,9 +160,8 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 			t.Errorf("the first line of %s was shown %d times; want once", name, n)
 		}
 	}
-	watch.awaitTells("cannot show the recent output of m02: the agent")
 	s.root.do("audit redact " + job)
-	watch.awaitTells("m[01-02]: the job has been redacted") // An earlier problem of m02 does not hide this one.
+	watch.awaitTells("m01: the job has been redacted")
 	watch.signal(syscall.SIGINT)
 	watch.exits(130).silent()
 

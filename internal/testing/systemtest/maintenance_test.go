@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -27,33 +26,15 @@ func TestFleetMachineRefusesChangesInItsOwnMaintenance(t *testing.T) {
 	s.root.sees("run m01 -- expr 6 * 7", "42")
 }
 
-func TestFleetMaintenanceTellsTheTruthAboutOlderAgents(t *testing.T) {
+func TestFleetMaintenanceLetsARunningCommandFinish(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	s.releasedMinion("m01", program.OldestByDay(t, program.Release020))
-	s.await(1)
+	s := startSite(t, program.Today(t), 1)
 	running := s.ledger("running")
 	job := s.root.do("run m01 --async --timeout 1h --shell --", running.held()).word()
 	s.until("the command runs", func() bool { return len(running.lines()) == 1 })
 	s.root.do("maintenance m01 --for 1h").lacks("MAY RUN")
 	running.release()
 	s.root.do("job watch " + job)
-	s.root.do("maintenance --here --for 1h --state " + filepath.Join(s.dir, "m01")).tells("no agent of this release")
-}
-
-func TestFleetOlderOverlordKeepsLongerMaintenanceAndPlansNone(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s := startSite(t, program.Release(t, program.Release030), 2)
-	s.install(program.Today(t))
-	bob := s.login("bob")
-	s.root.do("maintenance m01 --for 7d --reason board")
-
-	bob.do("maintenance * --for 1h").tells("kept the maintenance of m01")
-	bob.do("maintenance * --end").prints("ended the maintenance of m02")
-	bob.ends(1, "maintenance m02 --at +1h --for 1h").tells("too old")
-	bob.ends(1, "maintenance m01 --cancel").tells("too old")
-	bob.do("maintenance --list").prints("board").lacks("m02")
 }
 
 func TestFleetPythonKnowsLabelsAndMaintenance(t *testing.T) {

@@ -299,10 +299,10 @@ func TestFleetNameWithDeadAddress(t *testing.T) {
 	}
 }
 
-// Heartbeats do not keep a stream from being idle, and a peer of 0.2.0 gets none.
+// Heartbeats do not keep a stream from being idle.
 func TestFleetStreamHeartbeats(t *testing.T) {
 	t.Parallel()
-	today, released := program.Today(t), program.NewestByDay(t, program.Release020)
+	today, released := program.Today(t), program.LastRelease(t)
 	for name, programs := range map[string][2]string{
 		"Today": {today, today}, "OldOverlord": {released, today}, "OldOperator": {today, released},
 	} {
@@ -318,45 +318,4 @@ func TestFleetStreamHeartbeats(t *testing.T) {
 			alice.quietTerminal("echo begun; sleep 9999").exits(255).prints("begun").tells("idle for 20s")
 		})
 	}
-}
-
-// A released program leaves the server's name out of sessions and terminals. The manual has two rules for that.
-func TestFleetReleasedThroughBalancer(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	needPrograms(t, "/usr/sbin/haproxy", "unshare")
-	s, released := newSite(t, program.Today(t)), program.Release(t, program.Release020)
-	s.up("--autosign", "m*")
-	config := "defaults\n mode tcp\n timeout connect 60s\n timeout client 60s\n timeout server 60s\n" +
-		"backend dominion\n server top " + s.address + "\n"
-	manual := string(readFile(t, "../../../docs/operate/networks.md"))
-	var fronts []string
-	for i, rule := range []string{"if { req.ssl_alpn fleet/1 }", "if !{ req.ssl_sni -m found }"} {
-		if !strings.Contains(manual, "use_backend dominion "+rule) {
-			t.Errorf("the manual lacks the rule %q", rule)
-		}
-		fronts = append(fronts, freeport.Address(t, "tcp"))
-		config += fmt.Sprintf(`frontend f%d
- bind %s
- tcp-request inspect-delay 60s
- tcp-request content accept if { req.ssl_hello_type 1 }
- use_backend dominion if { req.ssl_sni -i top.test }
- use_backend dominion %s
-`, i, fronts[i], rule)
-	}
-	haproxy := s.process("haproxy", "/usr/sbin/haproxy", "-db", "-f", s.write("haproxy.cfg", config))
-	office := s.withHosts("office", "127.0.0.1 top.test\n")
-	for i, at := range fronts {
-		s.awaitListener(haproxy, at)
-		name := "m" + strconv.Itoa(i)
-		s.process(name, office, released, "minion", "--state", s.dir+"/"+name, "--name", name,
-			"--config", s.config, "--pin", s.pin, "--overlord", "top.test:"+portOf(at))
-	}
-	s.await(2)
-
-	token := s.write("token", s.root.do("operator add alice").out.String())
-	alice := s.user("alice")
-	alice.binary = s.executable("old/dominion", fmt.Appendf(nil, "#!/bin/sh\nexec %s %s \"$@\"\n", office, released))
-	alice.do("login alice --overlord top.test:" + portOf(fronts[1]) + " --pin " + s.pin + " --token-file " + token)
-	alice.do("run -t m0 -- echo through").prints("through")
 }

@@ -33,11 +33,11 @@ func TestFleetPowerCutLosesNoRecordOfTheMachinesLog(t *testing.T) {
 	agent.awaitSaid("audit log restored from the journal", `"records":3`)
 	s.root.do("audit verify --fleet")
 
-	// A released agent opens the journal. Version 0.3.0 skips the copy in it.
+	// The last release opens the journal, as after a rollback.
 	s.root.do("run m01 -- true")
 	agent.stop()
 	s.await(0)
-	s.binary = program.NewestByDay(t, program.Release030)
+	s.binary = program.LastRelease(t)
 	s.minion("m01")
 	s.await(1)
 	s.root.do("run m01 -- true")

@@ -151,7 +151,7 @@ func TestFleetStatusNamesMachinesThatRefusedTheirFiles(t *testing.T) {
 // A unit outlives a downgrade, and a package replaces the program of a daemon that runs.
 func TestFleetUnitReloadsReleasedAgent(t *testing.T) {
 	t.Parallel()
-	today, released := program.Today(t), program.Released(t)
+	today, released := program.Today(t), program.LastRelease(t)
 	s := startSite(t, released, 0)
 	agent := s.minion("m01")
 	s.await(1)
@@ -168,10 +168,6 @@ func TestFleetUnitReloadsReleasedAgent(t *testing.T) {
 			t.Fatalf("with %s: %v: %s", installed, err, out)
 		}
 		s.until("the agent reloads", func() bool { return strings.Count(agent.said(), `"present":false`) == i+1 })
-	}
-	out, err := exec.Command(today, "reload", strconv.Itoa(agent.pid())).Output()
-	if err != nil || string(out) != "minion: asked to reload\n" {
-		t.Errorf("reload prints %q, %v; want no claim of an outcome", out, err)
 	}
 }
 

@@ -104,33 +104,22 @@ func TestFleetPowerEndsWithItsRight(t *testing.T) {
 	}
 }
 
-// One BMC takes 35 s and one hangs, which is longer than a released command waits.
+// One BMC takes 35 s, and one hangs.
 func TestFleetPowerOutwaitsBMCs(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	today, released := program.Today(t), program.Release(t, program.Release020)
-	for name, x := range map[string]struct{ overlord, command, prints string }{
-		"Today":       {today, today, "n[001-008,010-300]: on\n"},
-		"OldOverlord": {released, today, "n[001-008,010-300]: on\n"},
-		"OldCommand":  {today, released, "n[001-006,008,010-300]: on\nn[007,009]: failed: its BMC has not finished"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s, k := startRack(t, x.overlord, 300, "n009")
-			ready := sync.OnceValue(func() time.Time { return time.Now().Add(35 * time.Second) })
-			k.change(func() { k.slow = func(node string) bool { return node == "n007" && time.Now().Before(ready()) } })
-			s.root.binary = x.command
-			c := s.root.run("node", "power", "on", "n*", "--yes-count", "300").exits(3).prints(x.prints)
-			t.Logf("%s\n%s%s", c.took, c.out, c.err)
-			s.root.sees("audit list --action node.power.result --subject n007", "the power is on")
-		})
-	}
+	s, k := startRack(t, program.Today(t), 300, "n009")
+	ready := sync.OnceValue(func() time.Time { return time.Now().Add(35 * time.Second) })
+	k.change(func() { k.slow = func(node string) bool { return node == "n007" && time.Now().Before(ready()) } })
+	c := s.root.run("node", "power", "on", "n*", "--yes-count", "300").exits(3).prints("n[001-008,010-300]: on\n")
+	t.Logf("%s\n%s%s", c.took, c.out, c.err)
+	s.root.sees("audit list --action node.power.result --subject n007", "the power is on")
 }
 
 // A password that the release has stored outlasts a new path, and today's command works with that release.
 func TestFleetPowerAcrossAnUpgrade(t *testing.T) {
 	t.Parallel()
-	s, k := startRack(t, program.NewestByDay(t, program.Release020), 2, "")
+	s, k := startRack(t, program.LastRelease(t), 2, "")
 	s.root.binary = program.Today(t)
 	s.root.do("node power on n001").prints("n001: on\n")
 	s.overlord.stop()

@@ -117,49 +117,43 @@ func TestFleetLastSeen(t *testing.T) {
 
 func TestFleetClones(t *testing.T) {
 	t.Parallel()
-	for name, agent := range map[string]func(testing.TB) string{"Today": program.Today, "Released": program.Released} {
-		t.Run(name, func(t *testing.T) {
-			s := startSite(t, program.Today(t), 0)
-			s.binary = agent(t)
-			s.away("m01")
-			state := filepath.Join(s.dir, "m02")
-			if out, err := exec.Command("cp", "-a", filepath.Join(s.dir, "m01"), state).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-			// A machine whose old connection hangs is no clone.
-			line := newCable(t, s.address)
-			first := s.agent("m01", "--overlord", line.Addr().String())
-			s.await(1)
-			address := s.machine("m01").Address
-			line.pulled.Store(true)
-			first.kill()
-			s.minion("m01")
-			s.until("it has a new session", func() bool { return s.machine("m01").Address != address })
-			s.root.do("run m01 -- sleep 1")
-			s.root.do("status").lacks("CLONED")
-
-			address, began := s.machine("m01").Address, time.Now()
-			clone := s.minion("m02", "--name", "m01")
-			s.root.sees("events --open", "cloned")
-			wait.Promise(t, "finding a clone", time.Since(began), time.Minute)
-			s.root.do("minions --state cloned").prints("at " + address + " and " + s.machine("m01").Address)
-			s.root.do("status").prints("CLONED")
-			s.root.ends(3, "inventory m01").tells("two machines use this name")
-			s.root.run("run", "m01", "--", "true").exits(3).tells("--new-identity")
-			s.root.run("minion", "reset", "--state", state).exits(1).tells("stop it")
-			clone.stop()
-			s.overlord.stop()
-			s.binary = program.Today(t)
-			s.up()
-			s.await(1)
-			s.root.run("run", "m01", "--", "true").exits(3).tells("two machines")
-			s.root.do("minion reset --state " + state)
-			s.minion("m02")
-			s.root.sees("events", "no longer used by a second machine")
-			s.root.do("run m01,m02 -- true")
-			s.root.do("audit verify --fleet")
-		})
+	s := startSite(t, program.Today(t), 0)
+	s.away("m01")
+	state := filepath.Join(s.dir, "m02")
+	if out, err := exec.Command("cp", "-a", filepath.Join(s.dir, "m01"), state).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
 	}
+	// A machine whose old connection hangs is no clone.
+	line := newCable(t, s.address)
+	first := s.agent("m01", "--overlord", line.Addr().String())
+	s.await(1)
+	address := s.machine("m01").Address
+	line.pulled.Store(true)
+	first.kill()
+	s.minion("m01")
+	s.until("it has a new session", func() bool { return s.machine("m01").Address != address })
+	s.root.do("run m01 -- sleep 1")
+	s.root.do("status").lacks("CLONED")
+
+	address, began := s.machine("m01").Address, time.Now()
+	clone := s.minion("m02", "--name", "m01")
+	s.root.sees("events --open", "cloned")
+	wait.Promise(t, "finding a clone", time.Since(began), time.Minute)
+	s.root.do("minions --state cloned").prints("at " + address + " and " + s.machine("m01").Address)
+	s.root.do("status").prints("CLONED")
+	s.root.ends(3, "inventory m01").tells("two machines use this name")
+	s.root.run("run", "m01", "--", "true").exits(3).tells("--new-identity")
+	s.root.run("minion", "reset", "--state", state).exits(1).tells("stop it")
+	clone.stop()
+	s.overlord.stop()
+	s.up()
+	s.await(1)
+	s.root.run("run", "m01", "--", "true").exits(3).tells("two machines")
+	s.root.do("minion reset --state " + state)
+	s.minion("m02")
+	s.root.sees("events", "no longer used by a second machine")
+	s.root.do("run m01,m02 -- true")
+	s.root.do("audit verify --fleet")
 }
 
 func TestFleetAgentOnAFullDisk(t *testing.T) {

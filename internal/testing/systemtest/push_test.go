@@ -135,10 +135,9 @@ func pushNames(s *site) {
 	}
 }
 
-// Plain copies work between all versions, and a new feature names the program that lacks it.
-func TestFleetPushReleased(t *testing.T) {
+func TestFleetCopyAndFetchWorkWithTheLastRelease(t *testing.T) {
 	t.Parallel()
-	released, today := program.Released(t), program.Today(t)
+	released, today := program.LastRelease(t), program.Today(t)
 	for old, programs := range map[string][2]string{"agent": {today, released}, "overlord": {released, today}} {
 		t.Run(old, func(t *testing.T) {
 			t.Parallel()
@@ -154,16 +153,8 @@ func TestFleetPushReleased(t *testing.T) {
 				s.fileHas("got/m01"+s.dir+"/there", s.root.binary)
 				s.root.run("fetch", "m01:"+s.dir+"/src", "got").exits(0)
 			}
-			s.root.run("copy", "src", "m01:"+s.dir+"/tree").exits(3).tells("too old for names that are not UTF-8")
-			dry := s.root.run("copy", s.write("motd", "new\n"), there, "--diff", "--dry-run").exits(0)
-			mode := s.root.run("copy", "motd", there, "--mode", "0644")
-			if old == "agent" {
-				dry.prints("too old to show a diff")
-				mode.exits(3).tells("is too old for --mode and has done nothing")
-			} else {
-				dry.prints("+new")
-				mode.exits(1).tells("the overlord is too old for --mode")
-			}
+			s.root.run("copy", "src", "m01:"+s.dir+"/tree").exits(0)
+			s.root.run("copy", s.write("motd", "new\n"), there, "--diff", "--dry-run").exits(0).prints("+new")
 		})
 	}
 }

@@ -183,37 +183,6 @@ func TestFleetHeldTimedOrderIsWithdrawn(t *testing.T) {
 	never.once(0)
 }
 
-// A released agent cannot return its list, and would drop it for any with a higher number.
-func TestFleetReleasedAgentKeepsItsRevocationsAfterARestore(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	s.binary = program.Released(t)
-	old := s.minion("m01")
-	s.binary = program.Today(t)
-	bob := s.login("bob")
-	s.login("x1")
-	s.login("x2")
-	s.await(1)
-	s.copyByHand()
-	s.root.do("cert revoke operator/bob")
-	old.awaitSaid(`"number":1`)
-	s.overlord.kill()
-	s.shell(putBackByHand + "; cp ../m01/revoked ../list")
-	s.up()
-	s.await(1)
-	s.root.do("cert revoke operator/x1")
-	s.root.do("cert revoke operator/x2")
-	s.overlord.stop() // by its number alone, the agent is now behind
-	s.up()
-	s.await(1)
-	s.root.run("recover", "--confirm").exits(1).tells("m01", "--revocations")
-	s.shell("cmp m01/revoked list")
-	s.root.do("recover --confirm --revocations " + filepath.Join(s.dir, "list")).prints("operator/bob")
-	old.awaitSaid(`"number":3,"entries":3`)
-	bob.run("call", "m01", "test.ping").exits(1).tells("revoked")
-	s.root.do("status --strict")
-}
-
 // A machine that was away during the recovery may remember more than it gave up, and more revocations.
 func TestFleetLateMachineCompletesARecovery(t *testing.T) {
 	t.Parallel()

@@ -13,20 +13,14 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// An agent of the release masks neither its errors nor most of these forms, so the overlords must.
 func TestFleetTypedSecretsAreMaskedEverywhere(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
 	low := s.sub(s, "low")
-	today := s.binary
-	s.binary, low.binary = program.Released(t), program.Released(t)
-	s.minion("m02")
 	low.minion("low-1")
-	s.binary, low.binary = today, today
-	s.await(3)
 	low.await(1)
 	s.root.do("map build")
-	const all, secret = "m01,m02,low-1", "Hun#ter&2x"
+	const all, secret = "m01,low-1", "Hun#ter&2x"
 	s.root.run("run", "--delegate", all, "--", "PGPASSWORD="+secret, "psql").exits(3).tells("PGPASSWORD=***")
 	s.root.run("run", "--delegate", all, "--", secret, "--password", secret).exits(3).tells(`"***": not found`)
 	s.root.run("run", "m01", "--", "PGPASSWORD=Only#new&2x", "psql").exits(3)

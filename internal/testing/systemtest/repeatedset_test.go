@@ -96,43 +96,6 @@ func TestFleetRestoredSettingsAreSetAgain(t *testing.T) {
 	s.root.do(rule).tells(nothingChanged)
 }
 
-func TestFleetPreviewChangesNothingAtAReleasedOverlord(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s, set := startSite(t, program.Release(t, program.Release030), 1), setTrimLine()
-	s.root.do("group set web m01")
-	s.root.do(set + " -- true")
-	ann := s.login("ann")
-	ann.binary = program.Today(t)
-	records := s.root.do("audit list").out.String()
-
-	for _, line := range []string{
-		"group set web m02 --diff", "group delete web --diff", "rule set * first --when false --diff",
-		set + " --diff -- false", "schedule remove trim --diff", "alert add webhook http://" + s.address + " --diff",
-		"alert remove webhook --diff", "policy check ann m01 test.ping --draft /dev/null",
-	} {
-		ann.try(line).exits(1).tells("too old")
-	}
-	ann.do("label set m01 rack=a3 --diff").prints("would change the labels of 1 machine")
-	if after := s.root.do("audit list").out.String(); after != records {
-		t.Errorf("the audit log has changed:\n%s", after)
-	}
-
-	ann.do(set + " -- true")
-	ann.do(set + " -- true").tells("replaced the schedule")
-}
-
-func TestFleetPreviewChangesNoGroupAtTheFirstRelease(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Released(t), 1)
-	s.root.do("group set web m01")
-	s.install(program.Today(t))
-
-	s.root.ends(1, "group set web m02 --diff").tells("too old")
-	s.root.ends(1, "group delete web --diff").tells("too old")
-	s.root.do("group show web").prints("m01").lacks("m02")
-}
-
 func TestFleetEachJobOfACIRunnerFindsItsScheduleSet(t *testing.T) {
 	night.Only(t)
 	t.Parallel()

@@ -10,14 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
 // forgetOneJob starts the site's only machine, and reverts it to a snapshot from before a job.
-func (s *site) forgetOneJob(start func() *daemon) {
+func (s *site) forgetOneJob() {
 	s.t.Helper()
-	state, agent := filepath.Join(s.dir, "m01"), start()
+	state, agent := filepath.Join(s.dir, "m01"), s.minion("m01")
 	s.await(1)
 	agent.stop()
 	s.await(0)
@@ -25,7 +24,7 @@ func (s *site) forgetOneJob(start func() *daemon) {
 		s.t.Fatal(err, string(out))
 	}
 
-	agent = start()
+	agent = s.minion("m01")
 	s.await(1)
 	s.root.do("run m01 -- true")
 	agent.stop()
@@ -35,29 +34,14 @@ func (s *site) forgetOneJob(start func() *daemon) {
 	}
 }
 
-// startMinionOf starts m01 with another program than the site's.
-func (s *site) startMinionOf(binary string) *daemon {
-	own := s.binary
-	defer func() { s.binary = own }()
-	s.binary = binary
-	return s.minion("m01")
-}
-
 func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	startReleased := func() *daemon { return s.startMinionOf(program.OldestByDay(t, program.Release030)) }
-	s.forgetOneJob(startReleased)
-	agent, alice := startReleased(), s.login("alice")
+	s.forgetOneJob()
+	agent, alice := s.minion("m01"), s.login("alice")
 	s.await(1)
 	alice.ends(1, "audit verify --fleet").prints("does not have that job").tells("audit explain m01")
 	alice.ends(2, "audit explain m01").tells("(command.run)", "add --answers 1")
-	alice.ends(3, "audit explain m01 --answers 1").tells("too old")
-
-	agent.stop()
-	s.await(0)
-	agent = s.minion("m01")
-	s.await(1)
 	alice.ends(1, "audit explain m01 --since "+time.Now().Format(time.RFC3339Nano)).tells("has no missing results")
 	alice.do("audit explain m01 --answers 1 --comment T-17")
 	alice.do("audit verify --fleet").prints("m01 was reverted and lost 1 result", "operator alice", "T-17").
@@ -66,7 +50,7 @@ func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 
 	agent.stop()
 	s.await(0)
-	s.forgetOneJob(func() *daemon { return s.minion("m01") })
+	s.forgetOneJob()
 	s.minion("m01")
 	s.await(1)
 	alice.ends(1, "audit verify --fleet").prints("lost 1 result").tells("1 difference")
@@ -74,47 +58,31 @@ func TestFleetOperatorExplainsARevertedMachine(t *testing.T) {
 
 func TestFleetStatusShowsTheHoldOfASubOverlord(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"Today", "Released"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			binary := program.Today(t)
-			if name == "Released" {
-				night.Only(t)
-				binary = program.Release(t, program.Release030)
-			}
+	top := newSite(t, program.Today(t))
+	top.up("--name", "top")
+	mid := top.sub(top, "mid")
+	low := mid.sub(top, "low")
+	low.minion("low-1")
+	low.await(1)
+	mid.await(1)
+	top.await(1)
+	top.root.do("status --strict --delegate").lacks("unknown")
+	top.root.do("group set web low-1").tellsNothing()
+	top.root.do("group set web low-1,typo").tells("not enrolled: typo")
 
-			top := newSite(t, program.Today(t))
-			top.up("--name", "top")
-			mid := top.sub(top, "mid")
-			mid.binary = binary
-			low := mid.sub(top, "low")
-			low.minion("low-1")
-			low.await(1)
-			mid.await(1)
-			top.await(1)
-			if c := top.root.do("status --strict --delegate"); name == "Today" {
-				c.lacks("unknown")
-			} else {
-				c.prints("mid/low: runs an older version, so only problems that raise an event")
-			}
-			top.root.do("group set web low-1").tellsNothing()
-			top.root.do("group set web low-1,typo").tells("not enrolled: typo")
-
-			low.overlord.stop()
-			restore := low.backUp()
-			low.up()
-			low.root.do("group set later low-1")
-			low.overlord.stop()
-			restore()
-			low.up()
-			top.root.sees("status --delegate", "mid/low: restore: the store was restored")
-			top.root.do("status --delegate")
-			top.root.ends(3, "status --strict --delegate").prints("SUB-OVERLORD", "next there: dominion recover")
-		})
-	}
+	low.overlord.stop()
+	restore := low.backUp()
+	low.up()
+	low.root.do("group set later low-1")
+	low.overlord.stop()
+	restore()
+	low.up()
+	top.root.sees("status --delegate", "mid/low: restore: the store was restored")
+	top.root.do("status --delegate")
+	top.root.ends(3, "status --strict --delegate").prints("SUB-OVERLORD", "next there: dominion recover")
 }
 
-func TestFleetChangeDuringADowngradeHasNoCause(t *testing.T) {
+func TestFleetChangeWhileTheInventoryIsOffHasNoCause(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
 	agent, file := s.observedMinion("m01"), s.write("watched", "one")
@@ -123,7 +91,7 @@ func TestFleetChangeDuringADowngradeHasNoCause(t *testing.T) {
 	agent.stop()
 	s.await(0)
 
-	agent = s.startMinionOf(program.OldestByDay(t, program.Release020))
+	agent = s.minion("m01", "--config", s.write("off.yaml", "inventory: off"))
 	s.await(1)
 	s.root.do("run m01 -- chmod 604", file)
 	agent.stop()

@@ -8,20 +8,12 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// The oldest overlord keeps no line of an order, so its jobs are refused for another reason.
-func TestFleetRerunLosesNoArgumentAtAReleasedOverlord(t *testing.T) {
+func TestFleetRerunLosesNoArgument(t *testing.T) {
 	t.Parallel()
-	program.EachRelease(t, func(t *testing.T, commit string) {
-		s := startSite(t, program.Release(t, commit), 1)
-		s.root.binary = program.Today(t)
-		job := s.root.try("run m01 -o json --dir /usr -- false").exits(3).readKey("job")
-		s.root.onTerminal("job", "rerun", job, "--", "pwd").shows(" dir").shows("nothing was sent").exits(2)
-		again := "job rerun " + job + " --dir /usr"
-		if commit == program.Releases(t)[0] {
-			again += " --as-given"
-		}
-		s.root.do(again + " -- pwd").prints("/usr")
-	})
+	s := startSite(t, program.Today(t), 1)
+	job := s.root.try("run m01 -o json --dir /usr -- false").exits(3).readKey("job")
+	s.root.onTerminal("job", "rerun", job, "--", "pwd").shows(" dir").shows("nothing was sent").exits(2)
+	s.root.do("job rerun " + job + " --dir /usr -- pwd").prints("/usr")
 }
 
 func TestFleetRerunWithARosterShowsWhatItKeeps(t *testing.T) {

@@ -91,15 +91,6 @@ func TestFleetRevokeDryRun(t *testing.T) {
 	s.neverRan(job, l, "the machine was revoked")
 }
 
-// The release would ignore a flag that it does not know, and revoke.
-func TestFleetRevokeDryRunAtTheRelease(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Released(t), 1)
-	s.install(program.Today(t))
-	s.root.run("cert", "revoke", "m01", "--dry-run").exits(1).tells("too old for --dry-run")
-	s.root.run("cert", "revoke", "m01").exits(0).prints("revoked 1 certificate of m01; revocation list 1")
-}
-
 func TestFleetRevokeBelow(t *testing.T) {
 	t.Parallel()
 	top := startSite(t, program.Today(t), 0)

@@ -77,7 +77,7 @@ func TestFleetStageAwaitsAMachineThatIsOfflineForLong(t *testing.T) {
 	s.until("the first stage runs", func() bool { return len(l.lines()) == 1 })
 	first.signal(syscall.SIGSTOP)
 	line.CutAll()
-	time.Sleep(33 * time.Second) // Released overlords give up after 30 s.
+	time.Sleep(33 * time.Second) // That is longer than the 30 s for which a job awaits a lost machine.
 	if n := len(l.lines()); n != 1 {
 		t.Errorf("%d machines work at once; want 1", n)
 	}

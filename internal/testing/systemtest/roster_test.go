@@ -198,36 +198,23 @@ func TestFleetRemovedPersonIsNeitherHalfGoneNorMisled(t *testing.T) {
 	carol.run("run", "db1", "--", "true").exits(1).tells("roster")
 }
 
-func TestFleetRosterNamesWhatOldProgramsLeaveOpen(t *testing.T) {
+func TestFleetRosterNamesTheMachinesThatItLeavesOpen(t *testing.T) {
 	t.Parallel()
 	s := newRosterSite(t, guardedLines)
-	low, old := s.sub(s.site, "low"), *s.site
+	low := s.sub(s.site, "low")
 	low.startConfigured("low-1")
-	for i, commit := range []string{program.Release010, program.Release020} { // Later releases know the roster.
-		old.binary = program.OldestByDay(t, commit)
-		old.minion(fmt.Sprint("old", i))
-	}
-	far := old.sub(s.site, "far")
-	far.binary = s.binary
-	far.startConfigured("far-1")
-	s.await(6)
+	s.minion("open1")
+	s.await(4)
 	low.await(1)
-	far.await(1)
 	s.root.do("map build")
-	s.bob.run("roster", "adopt", "--delegate", "*").exits(3).tells("too old")
-	s.awaitProtection(map[string]string{"protected": "db1,low,low-1,web1", "unprotected": "far,far-1,old[0,1]"})
-	s.root.do("status").prints("the roster does not protect far,old")
-	s.root.do("run --delegate old*,far-1 -- true")
+	s.bob.do("roster adopt --delegate * -x open1")
+	s.awaitProtection(map[string]string{"protected": "db1,low,low-1,web1", "unprotected": "open1"})
+	s.root.do("status").prints("the roster does not protect open1")
+	s.root.do("run open1 -- true")
 	low.root.run("run", "low-1", "--", "true").exits(1)
 	s.alice.do("call --delegate * test.ping")
-	for _, name := range []string{"old0", "old1", "far-1"} {
-		s.alice.run("run", "--delegate", name, "--", "true").exits(1).tells("too old to check")
-	}
-	released := *s.alice
-	released.binary = old.binary
-	released.run("run", "old1", "--", "true").exits(1).tells("personal signature")
-	s.publish(rt.Next(s.version, "exempt", "old*"))
-	s.approve(s.alice.start("run", "--delegate", "old*,low-1", "--", "true")).exits(0)
+	s.publish(rt.Next(s.version, "exempt", "open*"))
+	s.approve(s.alice.start("run", "--delegate", "open1,low-1", "--", "true")).exits(0)
 }
 
 func TestFleetDamagedRosterRefusesUntilItIsMended(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	rt "dominion/internal/trust/roster/rostertest"
 )
 
-// A machine without the roster stands for a released agent: neither looks at the time while a terminal is open.
+// A machine without the roster does not look at the time while a terminal is open.
 func TestFleetOverlordEndsTerminalWithTheRostersWindow(t *testing.T) {
 	t.Parallel()
 	s := newRosterSite(t, openLine)

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/testing/fleettest/night"
-	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
 )
@@ -288,14 +286,4 @@ func TestFleetMachineOfAnEarlierRosterHoldsUpNoEdit(t *testing.T) {
 	s.bob.do("roster status").prints("another roster", "only root on the machine")
 	s.bob.run("policy", "check", "bob", "db1", "test.ping").exits(3).prints("denied", "another roster")
 	s.bob.do("roster edit --file " + s.writeDraft("exempt", "a")).prints("needs 1 more")
-}
-
-func TestFleetEditSaysThatAReleasedOverlordCannotListTheWork(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s := startWithRoster(newSite(t, program.Release(t, program.Release030)), openLine)
-	s.alice.binary = program.Today(t)
-	s.alice.do("roster edit --file " + s.writeDraft("exempt", "old1")).tells("the overlord is too old").
-		prints("needs 1 more")
-	s.alice.do("policy check alice db1 command.run").prints("the roster allows it").lacks("may still deny")
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"dominion/internal/testing/fleettest/clock"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -60,16 +59,6 @@ func (f *hourlyFleet) awaitLogged(text string, times int) {
 	}
 }
 
-// wantScheduledRuns waits for so many runs, and gives a wrong one the time to start.
-func (s *site) wantScheduledRuns(l *ledger, want int) {
-	s.t.Helper()
-	s.until("the schedule has run", func() bool { return len(l.lines()) >= want })
-	time.Sleep(2 * time.Second)
-	if got := len(l.lines()); got != want {
-		s.t.Fatalf("%s has %d runs; want %d", l.path, got, want)
-	}
-}
-
 // copyMachines copies the state directories from one suffix to another.
 func (f *hourlyFleet) copyMachines(from, to string) {
 	for _, dir := range []string{f.dir + "/m01", f.low.dir + "/low-1"} {
@@ -81,82 +70,6 @@ func (f *hourlyFleet) snapshotMachines() {
 	f.killAgents()
 	f.copyMachines("", ".copy")
 	f.startAgents()
-}
-
-// prepareHold takes a snapshot of the overlord. The function puts it back, and waits for the hold.
-func (s *site) prepareHold(peers int) (revert func()) {
-	s.overlord.stop()
-	s.shell("cp -a overlord overlord.copy")
-	s.up()
-	s.await(peers)
-	return func() {
-		s.overlord.stop()
-		s.shell("cp overlord/store.mark overlord.copy; rm -r overlord; mv overlord.copy overlord")
-		s.up()
-		s.awaitHold()
-		s.await(peers)
-	}
-}
-
-// startWithReleasedAgent returns a site whose m01 has version 0.3.0, and a function that starts that agent.
-func startWithReleasedAgent(t *testing.T) (s *site, start func() *daemon) {
-	t.Parallel()
-	s = startSite(t, program.Today(t), 0)
-	released := *s
-	released.binary = program.Release(t, program.Release030)
-	return s, func() *daemon {
-		defer s.await(1)
-		return released.minion("m01")
-	}
-}
-
-func TestFleetSchedulesNameWhatAReleasedAgentLacks(t *testing.T) {
-	night.Only(t)
-	s, start := startWithReleasedAgent(t)
-	agent := start()
-	slow, undrained := s.ledger("slow"), s.ledger("undrained")
-	file := s.write("patch.yaml", fmt.Sprintf("- {run: [sh, -c, %q]}\n- {run: [sh, -c, %q], always: true}\n",
-		slow.held(), undrained.command(0)))
-	s.root.do("schedule set patch m01 --every 10s --steps " + file)
-	s.root.sees("schedule show patch", "may repeat a run after a snapshot").prints("skips the cleanup steps")
-	revert := s.prepareHold(1)
-
-	s.until("the run has begun", func() bool { return len(slow.lines()) > 0 })
-	s.root.do("maintenance m01 --for 1h")
-	agent.awaitSaid("steps told to stop")
-	slow.release()
-	s.root.sees("events --open", "cleanup")
-	undrained.once(0)
-	s.root.do("maintenance m01 --end")
-	s.root.do("schedule set later m01 --every 1h test.ping")
-	agent.awaitSaid("later")
-
-	revert()
-	dropped := strings.Count(agent.said(), "schedule dropped")
-	s.root.run("schedule", "stop", "patch").prints("MAY RUN", "m01")
-	s.root.ends(1, "schedule stop later").tells("MAY RUN", "m01")
-	if strings.Count(agent.said(), "schedule dropped") != dropped {
-		t.Error("the agent has dropped a schedule during the hold")
-	}
-}
-
-func TestFleetRevertedReleasedAgentRepeatsNoRun(t *testing.T) {
-	night.Only(t) // The release follows only the real clock.
-	s, start := startWithReleasedAgent(t)
-	agent, ran := start(), s.ledger("ran")
-	slot := time.Now().UTC().Add(90 * time.Second).Truncate(time.Minute)
-	s.root.do("schedule set patch m01 --zone UTC --shell --cron", slot.Format("4 15 * * *"), "--", ran.command(0))
-	agent.stop()
-	s.shell("cp -a m01 m01.copy")
-	agent = start()
-	time.Sleep(time.Until(slot))
-	s.root.sees("schedule show patch", "1 ok; job")
-
-	agent.stop()
-	s.shell("rm -r m01; mv m01.copy m01")
-	start()
-	s.until("m01 has the schedule again", func() bool { return strings.Count(agent.said(), "schedule taken") == 2 })
-	s.wantScheduledRuns(ran, 1)
 }
 
 // awaitStoredStart waits until an overlord knows of a first scheduled run, which no command shows.

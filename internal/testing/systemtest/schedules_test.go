@@ -176,21 +176,14 @@ func (y *nightly) checkRevocationLasts(day time.Time) {
 	y.awaitRuns()
 }
 
-func TestFleetSchedulesAfterAnUpgrade(t *testing.T) {
+func TestFleetScheduleReachesANewSiteAfterAKill(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.OldestByDay(t, program.Release020), 1)
-	s.install(program.Today(t))
-	file := s.write("steps.yaml", "- call: test.ping")
-	s.root.ends(1, "schedule list").tells("too old")
-	s.overlord.stop()
-	s.up()
-	s.await(1)
-	s.root.ends(3, "steps "+file+" m01").tells("not found")
-	s.root.do("schedule set ping * --every 10s --steps " + file).prints("m01: the agent is too old")
+	s := startSite(t, program.Today(t), 1)
+	s.root.do("schedule set ping *-1,m* --every 10s --steps " + s.write("steps.yaml", "- call: test.ping"))
 	s.overlord.kill()
 	s.up()
 	s.sub(s, "low").minion("low-1")
-	s.root.sees("schedule show ping", "1 ok; job").prints("low-1")
+	s.root.sees("schedule show ping", "2 ok; job").prints("low-1")
 }
 
 func TestFleetRemovalEndsAScheduledCommand(t *testing.T) {

@@ -9,24 +9,19 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
+func TestFleetScheduleOfTheLastReleaseCanBePausedAndRun(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	s := startSite(t, program.Release(t, program.Release030), 1)
+	s := startSite(t, program.LastRelease(t), 1)
 	ran := s.ledger("ran")
 	s.root.do("group set g m01")
 	awaitShortSlot()
 	s.root.do("schedule set old @g --every 10s --shell --", ran.held())
 
 	s.install(program.Today(t))
-	s.root.do("schedule set typed @g --every 300d test.ping").tells("too old to report that").lacks("unable")
-	s.root.ends(1, "schedule pause old").tells("too old")
-	s.root.try("minions rename m01 m02 --dry-run").tells("cannot determine which schedules")
 	s.overlord.stop()
 	s.up()
 	s.await(1)
-	s.root.do("schedule sign typed").prints("typed as", "version 0.3.0")
-	s.root.do("schedule stop typed")
 
 	s.until("a run has begun", func() bool { return len(ran.lines()) == 1 })
 	s.root.sees("schedule show old", "1 awaited")
@@ -42,8 +37,7 @@ func TestFleetReleasedScheduleCanBePausedAndRun(t *testing.T) {
 		t.Errorf("the command has run %d times; want 2", got)
 	}
 
-	s.root.do("group delete g").tellsNothing()
-	s.root.do("schedule sign old").lacks("typed as")
+	s.root.do("schedule sign old")
 	s.root.do("schedule resume old")
 	s.until("the agent has it again", func() bool { return s.keepsSchedule("m01") })
 }

@@ -201,12 +201,10 @@ func TestFleetSignOnRefusesWrongTokens(t *testing.T) {
 func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t)
-	for i, commit := range program.Releases(t) {
-		old := *c.site
-		old.binary = program.Release(t, commit)
-		old.minion(fmt.Sprint("m1", i))
-		c.await(2 + i)
-	}
+	old := *c.site
+	old.binary = program.LastRelease(t)
+	old.minion("m02")
+	c.await(2)
 	u := c.user("ann")
 	c.signOn(u, "--token-file", c.signToken("ann", nil), "--for", "2d").exits(1).tells("may log in for at most 12h")
 	c.signOn(u, "--token-file", c.signToken("ann", nil)).exits(0)

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"dominion/internal/testing/fleettest/freeport"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -71,17 +70,6 @@ func TestFleetSignOnWithClaimsOnlyAtUserInfo(t *testing.T) {
 	c.wantNoAccessTokenKept(ann, 4)
 }
 
-func TestFleetOldCommandCannotSignOnByUserInfo(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	c := newOffice(t, program.Today(t), "client_id: dominion, userinfo: true, userinfo_any_client: true")
-	c.startProvider("thin")
-	released := c.user("bob")
-	released.binary = program.Release(t, program.Release030)
-	c.submitForms(c.signOn(released), "bob+web").exits(1).tells("newer than 0.3.0")
-	c.wantNoAccessTokenKept(released, 1)
-}
-
 // wantNoAccessTokenKept expected a number of issued tokens, and none of them in the files of the overlord or the user.
 func (c *company) wantNoAccessTokenKept(u *user, count int) {
 	c.t.Helper()
@@ -97,7 +85,7 @@ func (c *company) wantNoAccessTokenKept(u *user, count int) {
 
 func TestFleetSignOnWorksWithTheReleaseOnEitherSide(t *testing.T) {
 	t.Parallel()
-	today, release := program.Today(t), program.NewestByDay(t, program.Release030)
+	today, release := program.Today(t), program.LastRelease(t)
 	c := newOffice(t, release, "client_id: dominion")
 	c.startProvider()
 	ann := c.user("ann")
@@ -116,7 +104,7 @@ func TestFleetSignOnWorksWithTheReleaseOnEitherSide(t *testing.T) {
 	c.submitForms(c.signOn(ann), "ann+web").exits(0)
 
 	c.changeSignOn("client_id: dominion, userinfo: true")
-	bob := c.user("bob") // Since 0.4.0, ann would have to accept the changed provider first.
+	bob := c.user("bob") // Ann would have to accept the changed provider first.
 	bob.binary = release
 	c.submitForms(c.signOn(bob), "bob+web").exits(0)
 }

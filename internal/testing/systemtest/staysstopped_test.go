@@ -91,35 +91,16 @@ func TestFleetReplacedMachineDropsTimedOrder(t *testing.T) {
 func TestFleetHeldBackOrderRaisesNoAlarm(t *testing.T) {
 	t.Parallel()
 	top := startSite(t, program.Today(t), 0)
-	old := *top
-	old.binary = program.Release(t, program.Release010)
-	low := old.sub(top, "low")
+	low := top.sub(top, "low")
 	low.minion("low-1")
 	low.await(1)
 	top.root.do("map build")
-	job := top.login("bob").do("run --delegate low-1 --at +2h -- true").word()
+	job := top.login("bob").do("run --delegate low-1 --batch 1 --at +2h -- true").tells("holds the order").word()
 	top.root.do("cert revoke operator/bob")
 	top.root.run("job", "watch", job).exits(3).tells("revoked", "it never started")
 	if text := top.noticesOf("unreached"); text != "" {
 		t.Errorf("status says %q; want no machine named", text)
 	}
-}
-
-func TestFleetStatusSaysThatAgentIsTooOld(t *testing.T) {
-	t.Parallel()
-	s, change := withPolicy(t, bobMay("*"))
-	old := *s
-	old.binary, old.config = program.OldestByDay(t, program.Release020), s.write("m01.yaml", "max_running: 1\n")
-	old.minion("m01")
-	s.await(1)
-	busy := s.ledger("busy")
-	s.root.do("run m01 --async --shell --", busy.held())
-	s.until("m01 is busy", func() bool { return len(busy.lines()) == 1 })
-	job := s.login("bob").do("run m01 --async -- true").word()
-	s.root.do("ping m01") // The call has been sent by now.
-	change(bobMay("other"))
-	s.root.sees("status", "may still run").prints("too old", "dominion job cancel "+job).lacks("reconnect")
-	busy.release()
 }
 
 func TestFleetCancelNamesOrphanedCommand(t *testing.T) {

@@ -103,20 +103,3 @@ func TestFleetOneDeniedStepMeansNone(t *testing.T) {
 	bob.do("steps " + file + " m01")
 	ran.once(1)
 }
-
-func TestFleetMaintenanceStopsStepsBelowAnOlderOverlord(t *testing.T) {
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	older := *s
-	older.binary = program.OldestByDay(t, program.Release020)
-	low := older.sub(s, "low")
-	low.install(s.binary)
-	low.minion("low-1")
-	low.await(1)
-	s.root.do("map build")
-	h := s.beginHeldSteps("low-1", "--delegate")
-	h.last.release()
-	s.root.do("maintenance low-1 --delegate --for 1h")
-	s.root.ends(3, "job watch "+h.job).tells("maintenance")
-	h.second.once(0)
-}

@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"dominion/internal/testing/fleettest/clock"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 )
 
@@ -186,36 +185,6 @@ func TestFleetUnreachedMachineIsToldLater(t *testing.T) {
 	s.root.run("job", "watch", denied).exits(3).tells("denied: the policy no longer lets")
 	s.awaitDrop("m01", cancelled)
 	s.until("status names nobody", func() bool { return s.noticesOf("unreached") == "" })
-}
-
-// An older sub-overlord cannot stop one machine, so its part of the job is cancelled, and the results say why.
-func TestFleetReleasedSubOverlordGivesWay(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	top, change := withPolicy(t, bobMay("*"))
-	old := *top
-	old.binary = program.Release(t, program.Release020)
-	low := old.sub(top, "low")
-	low.minion("low-1")
-	low.minion("low-2")
-	top.minion("m01")
-	low.await(2)
-	top.await(2)
-	top.root.do("map build")
-	bob := top.login("bob")
-	timed := bob.do("run --delegate m01,low-* --at +2h -- true").word()
-	staged := bob.do("run --delegate m01,low-* --batch 2 --pause 1s --at +2h -- true").word()
-	top.until("all keep the order", func() bool {
-		return low.keepsTimed("low-1", timed) && low.keepsTimed("low-2", timed) && top.keepsTimed("m01", timed)
-	})
-	change(bobMay("*!low-1"))
-	low.awaitDrop("low-1", timed)
-	top.root.sees("job results -o json "+timed, "on low is too old to stop it for a single machine")
-	top.root.sees("job results -o json "+timed, "denied: the policy")
-	top.root.sees("job results -o json "+staged, "denied: the policy").lacks("too old")
-	if !top.keepsTimed("m01", timed) {
-		t.Error("m01 has dropped the order too")
-	}
 }
 
 func TestFleetCopiedMachineDropsTimedOrders(t *testing.T) {

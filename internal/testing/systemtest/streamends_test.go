@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"dominion/internal/sys/linux"
-	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
 )
@@ -61,23 +60,6 @@ func TestFleetForwardPassesOnAReset(t *testing.T) {
 		}
 		st.Close()
 	}
-}
-
-func TestFleetForwardPassesOnAResetOfOldAgents(t *testing.T) {
-	night.Only(t)
-	t.Parallel()
-	s := startSite(t, program.Today(t), 0)
-	s.releasedMinion("m01", program.Release(t, program.Release020))
-	s.await(1)
-	_, local := s.root.forward("m01:" + resettingServer(t, 1000))
-	wait.Until(t, "a client gets the data and the reset", func() bool { // A slow agent's report may come too late.
-		c, err := net.Dial("tcp", local)
-		noError(t, err)
-		defer c.Close()
-		io.WriteString(c, "?")
-		got, err := io.ReadAll(c)
-		return len(got) == 1000 && errors.Is(err, syscall.ECONNRESET)
-	})
 }
 
 func TestFleetEscapeFollowsAnUnreadPaste(t *testing.T) {

@@ -18,7 +18,6 @@ import (
 	"dominion/client"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/freeport"
-	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
 	"dominion/internal/wire/session"
@@ -50,16 +49,11 @@ func TestFleetThiefWithTheOverlordsProgramRunsNothing(t *testing.T) {
 	s.shell(fmt.Sprintf(`umask 077; mkdir acl modules; echo '* = *' >acl/a.acl
 		echo "listen: '%s'\nfunc: {enabled: true, acl_dir: $PWD/acl}\nmodules_push: true" >>db1.yaml
 		echo "modules_dir: $PWD/modules" >>db1.yaml`, port))
-	older := *s.site
-	older.binary = program.OldestByDay(t, program.Release020)
-	if agent := older.startConfigured("db1"); agent.code() == 0 || !strings.Contains(agent.tail(), "roster") {
-		t.Errorf("a released agent starts: %s", agent.tail())
-	}
-	older.binary = s.executable("bin/dominion", readFile(t, s.binary))
-	older.startConfigured("db1")
+	upgradable := *s.site
+	upgradable.binary = s.executable("bin/dominion", readFile(t, s.binary))
+	upgradable.startConfigured("db1")
 	s.startConfigured("open1")
 	s.await(3)
-	s.alice.run("upgrade", "db1", "--program", program.Released(t)).exits(3)
 	s.root.do("roster forget --yes")
 	thief := s.poseAs("alice")
 	rt.WriteKey(thief.home, "eve")

@@ -246,7 +246,7 @@ func TestFleetSignOnRefusesAnotherProvider(t *testing.T) {
 	c.submitForms(c.signOn(ann), "ann+web").exits(0).
 		tells("will remember the provider", c.issuer, `application  "dominion"`)
 	released := *ann
-	released.binary = program.NewestByDay(t, program.Release030)
+	released.binary = program.LastRelease(t)
 	released.do("login --list").prints("sso.ann")
 	released.do("call m01 test.ping")
 

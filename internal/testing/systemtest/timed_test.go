@@ -5,7 +5,6 @@ package systemtest_test
 import (
 	"fmt"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -67,26 +66,17 @@ func TestFleetTimedOrders(t *testing.T) {
 	s.root.do("audit verify --fleet")
 }
 
-// A released agent or sub-overlord would start an order up to five minutes early.
 func TestFleetTimedOrdersAreHeld(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, program.Today(t), 1)
-	s.binary = program.Released(t)
-	s.minion("m02")
+	s := startSite(t, program.Today(t), 2)
 	low := s.sub(s, "low")
 	low.minion("low-1")
 	low.await(1)
-	s.await(3)
 	s.root.do("map build")
-	s.root.do("job cancel " + s.root.do("run --delegate m*,low-1 --at +4m -- true").tells("holds the order for low,m02").word()).prints("3 skipped")
+	s.root.do("job cancel " + s.root.do("run --delegate m*,low-1 --at +4m -- true").word()).prints("3 skipped")
 	s.root.do("job cancel " + s.root.do("run m01 --batch 1 --at +4m -- true").tells("holds the order for m01").word()).prints("1 skipped")
 	for _, how := range []string{"--delegate m*,low-1", "m* --batch 1"} {
 		s.root.do("run "+how+" --at +3s --async=false --shell --", fmt.Sprintf("test $(date +%%s) -ge %d", time.Now().Unix()+3))
-	}
-	old := startSite(t, s.binary, 1)
-	old.root.binary = program.Today(t)
-	for _, line := range []string{"run m01 --at +1m -- true", "job list m01", "audit list --machine m01", "group set g m* --live"} {
-		old.root.run(strings.Fields(line)...).exits(1).tells("too old")
 	}
 }
 
@@ -138,7 +128,6 @@ func TestFleetLateStartEndsAsTimeout(t *testing.T) {
 	low, slow := s.sub(s, "low"), s.sub(s, "slow")
 	held := []*daemon{s.minion("m01"), low.minion("low-1"), slow.overlord}
 	slow.minion("slow-1")
-	s.binary = program.Released(t)
 	held = append(held, s.minion("m02"))
 	low.await(1)
 	slow.await(1)

@@ -51,7 +51,7 @@ func listTopologies() []topology {
 		{name: "List", hosts: 2, addresses: "192.0.2.1:51235,192.0.2.2:51235"},
 		{
 			name: "HAProxyWithReleasedAgents", hosts: 2, addresses: balancerAddress, between: prepareHAProxy,
-			clients: func(t *testing.T) string { return program.NewestByDay(t, program.Release040) },
+			clients: func(t *testing.T) string { return program.LastRelease(t) },
 		},
 		{name: "HAProxy", hosts: 2, addresses: balancerAddress, between: prepareHAProxy},
 		{name: "Traefik", hosts: 2, addresses: balancerAddress, between: prepareTraefik, atNight: true},

@@ -30,7 +30,7 @@ func TestFleetTunnels(t *testing.T) {
 	binary := program.Today(t)
 	for name, test := range map[string]func(*testing.T, string){
 		"ConnectAndForward": testConnectAndForward, "Rights": testTunnelRights, "Limits": testTunnelLimits, "MachineKeys": testMachineKeys,
-		"SSH": testSSH, "Released": testTunnelReleased,
+		"SSH": testSSH,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -244,21 +244,6 @@ func testMachineKeys(t *testing.T, binary string) {
 	alice.run("connect", remote).exits(0).tells("WARNING: the key of m01 has changed", first, s.machine("m01").Fingerprint)
 	bob.run("connect", remote).exits(1).silent().tells("you have pinned " + first)
 	alice.run("audit", "verify").exits(0)
-}
-
-func testTunnelReleased(t *testing.T, today string) {
-	released := program.Released(t)
-	s := startSite(t, released, 1)
-	s.install(today)
-	s.minion("m02")
-	s.await(2)
-	echo := ":" + echoServer(t)
-	s.root.run("connect", "m02"+echo).exits(1).tells("the overlord's program is too old")
-	s.overlord.stop()
-	s.up()
-	s.await(2)
-	s.root.run("connect", "m01"+echo).exits(1).tells("the agent of m01 is too old")
-	s.root.run("connect", "m02"+echo).exits(0).prints("hello")
 }
 
 func needPrograms(t *testing.T, programs ...string) {

@@ -219,20 +219,18 @@ func TestFleetDeadSpareCostsNoConnection(t *testing.T) {
 	}
 }
 
-// Each program on the way of a tunnel is today's or a release.
+// Each program on the way of a tunnel is today's or the last release.
 func TestFleetTunnelsAmongReleases(t *testing.T) {
 	t.Parallel()
-	for _, commit := range program.ReleasesSince(t, program.Release020) {
-		programs := map[string]string{"new": program.Today(t), "old": program.Release(t, commit)}
-		for top, other := range map[string]string{"new": "old", "old": "new"} {
-			t.Run(commit+"/"+top, func(t *testing.T) {
-				t.Parallel()
-				if top == "old" {
-					night.Only(t)
-				}
-				testTunnelsAmong(t, programs, top, night.Or([]string{other}, []string{other, top}))
-			})
-		}
+	programs := map[string]string{"new": program.Today(t), "old": program.LastRelease(t)}
+	for top, other := range map[string]string{"new": "old", "old": "new"} {
+		t.Run(top, func(t *testing.T) {
+			t.Parallel()
+			if top == "old" {
+				night.Only(t)
+			}
+			testTunnelsAmong(t, programs, top, night.Or([]string{other}, []string{other, top}))
+		})
 	}
 }
 

@@ -196,7 +196,7 @@ func TestFleetUpgrade(t *testing.T) {
 	now := clock.New(t, 1)
 	s := newUpgradeSite(t, program.Clock(t), now.Env())
 	for range night.Or(1, 20) {
-		s.add(program.Released(t), supervised)
+		s.add(program.LastRelease(t), supervised)
 	}
 	s.await(len(s.names))
 	var released string
@@ -212,9 +212,6 @@ func TestFleetUpgrade(t *testing.T) {
 	s.answered(job)
 	s.runs(s.binary)
 	s.root.run("status").exits(0).prints(fmt.Sprintf("%s on %d: m", s.status().Version, len(s.names)))
-	if _, err := os.Stat(filepath.Join(s.dir, "dominion-upgrade")); err == nil {
-		t.Error("the upload is still there")
-	}
 
 	s.all(s.upgrade("*", "--program", s.crashing()).exits(3), "failed", "rolled back to the old program: the new "+
 		"program exited 3 times: exit status 2: broken build")
@@ -273,7 +270,7 @@ func (s *upgradeSite) passUntilBack(now *clock.Clock) {
 func TestFleetUpgradeBackToRelease(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	released, today := program.Released(t), program.Today(t)
+	released, today := program.LastRelease(t), program.Today(t)
 	for name, overlord := range map[string]string{"today": today, "released": released} {
 		t.Run(name, func(t *testing.T) {
 			s := newUpgradeSite(t, overlord)
@@ -292,7 +289,7 @@ func TestFleetUpgradeBackToRelease(t *testing.T) {
 			s.root.run("audit", "verify", "--fleet").exits(0)
 
 			s.upgrade("m02").exits(0)
-			s.upgrade("m02", "--program", released).exits(3).tells("too old for dominion upgrade")
+			s.upgrade("m02", "--program", released).exits(0).prints(`"changed": true`)
 			next := s.another("next")
 			s.all(s.upgrade("*", "--batch", "1", "--program", next).exits(0), "answered", `"changed":true`)
 			s.runs(next)

@@ -44,22 +44,16 @@ func TestFleetUpgradeEvilOverlord(t *testing.T) {
 	t.Parallel()
 	s := newUpgradeSite(t, program.Today(t))
 	s.add(s.binary, "")
-	s.add(program.Released(t), "")
-	s.await(2)
+	s.await(1)
 	mark, ran := s.marks("ran")
 	evil := []byte("#!/bin/sh\necho >>" + mark + "\n")
 	signed := bytes.Repeat([]byte("#"), len(evil))
 	file := s.executable("signed", signed)
-	swap := func() { // After a failure the overlord verifies the file, and takes it again.
-		if _, err := s.conn.Send(t.Context(), file, client.SendOptions{}); err != nil {
-			t.Fatal(err)
-		}
-		s.swapBlob(signed, evil)
+	if _, err := s.conn.Send(t.Context(), file, client.SendOptions{}); err != nil {
+		t.Fatal(err)
 	}
-	swap()
+	s.swapBlob(signed, evil)
 	s.upgrade("m01", "--program", runtime.GOARCH+"="+file).exits(3).tells("not the one that the order names")
-	swap()
-	s.upgrade("m02", "--program", runtime.GOARCH+"="+file).exits(3).tells("not copied to m02", "other bytes came")
 
 	order := func(program []byte) string {
 		return fmt.Sprintf(`{"programs":{%q:"sha256:%x"},"manifest":"sha256:%064d","manifest_size":1}`, runtime.GOARCH, sha256.Sum256(program), 0)

@@ -15,7 +15,7 @@ import (
 
 func TestFleetUpgradeEndsStreams(t *testing.T) {
 	t.Parallel()
-	released := program.NewestByDay(t, program.Release020)
+	released := program.LastRelease(t)
 	for name, agent := range map[string]string{"Today": program.Today(t), "Released": released} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -48,9 +48,7 @@ func TestFleetUpgradeEndsStreams(t *testing.T) {
 
 			ending := s.upgrade("*", "--program", next, "--wait-idle", "0s", "--end-streams")
 			s.all(ending.exits(0), "answered", `"changed":true`)
-			if tunnel.exits(1); agent == s.binary {
-				tunnel.tells("is upgrading this machine's agent")
-			}
+			tunnel.exits(1).tells("is upgrading this machine's agent")
 			if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("the tunnel's server reads %v; want a reset", err)
 			}

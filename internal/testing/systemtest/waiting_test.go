@@ -370,7 +370,7 @@ type trial struct {
 	change
 	rows     []*work
 	timed    *work
-	released *work // released is a timed order on the agents of an earlier release.
+	released *work // released is a timed order on the agents of the last release.
 	running  *work // running is a command that has started.
 }
 
@@ -492,7 +492,7 @@ func (x *trial) awaitDropped(p place) {
 		}
 	}
 	for _, m := range x.released.on {
-		// A revoked machine gets no session, and an older agent does not ask why.
+		// A revoked machine gets no session.
 		if m.place == p && x.hits(recheck.TimedOrder, m) && (p == connected || x.ground != recheck.MachineRevoked) {
 			x.until(m.name+" drops the timed order", func() bool { return !x.keepsTimed(m.name, x.released.job) })
 		}
@@ -578,7 +578,7 @@ func (x *trial) checkReason(k recheck.Kind, m *member, r row) {
 	}
 }
 
-// checkReleased looks at the older agents. Their clocks do not move, so they keep an order that is to run.
+// checkReleased looks at the agents of the last release. Their clocks do not move, so they keep an order that is to run.
 func (x *trial) checkReleased() {
 	for _, m := range x.released.on {
 		hit, has := x.hits(recheck.TimedOrder, m), x.keepsTimed(m.name, x.released.job) || m.runs(x.released.ran) > 0

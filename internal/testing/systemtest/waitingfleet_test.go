@@ -138,9 +138,7 @@ func (f *waitingFleet) switchOn(m *member) {
 	}
 	config := cheapInventory()
 	if m.released {
-		// Version 0.2.0 is the first that keeps timed orders. It can only cancel them.
-		s.binary = program.NewestByDay(f.t, program.Release020)
-		config = night.Or(config, "") // It has no inventory.
+		s.binary = program.LastRelease(f.t)
 	}
 	if !m.streams {
 		config += "max_running: 1\n"

@@ -183,39 +183,6 @@ func TestFleetTreeHasTwinsAndTwoWays(t *testing.T) {
 	top.root.do("ping --delegate dc1-1").prints("dc1-1: alive via dc2")
 }
 
-func TestFleetTreeWithReleasedOverlords(t *testing.T) {
-	t.Parallel()
-	today, released := program.Today(t), program.OldestByDay(t, program.Release020)
-	top := newSite(t, today)
-	top.up("--name", "top")
-	top.binary = released
-	old := top.sub(top, "old")
-	top.binary, old.binary = today, today
-	low := old.sub(top, "low")
-	old.minion("old-1")
-	gone := low.minion("low-1")
-	old.await(2)
-	low.await(1)
-	gone.stop()
-	low.await(0)
-	top.wantTree("low connected old, low-1 lost old/low, old connected, old-1 connected old").
-		tells("only machine names and states were received from low,old")
-	top.root.run("ping", "--delegate", "*").exits(3).
-		prints("old: alive, ", "low,old-1 (2): connected via old, but not pinged").
-		tells("low-1: ", "agent stopped, at low")
-	top.root.do("ping --delegate old-1 -o jsonl").prints(`"rtt_ms":null`)
-	top.root.do("status --delegate").prints("3 connected of 4",
-		"old: 2 connected of 2; their versions and refusals are unknown",
-		"old, old/low: runs an older version, so only problems that raise an event")
-
-	atOld := *old.root
-	atOld.binary = today
-	for _, words := range []string{"minions", "ping *", "status"} {
-		atOld.do(words).tellsNothing()
-		atOld.run(append(strings.Fields(words), "--delegate")...).exits(1).silent().tells("too old for --delegate")
-	}
-}
-
 // Overlord and agent both take the host's name by default.
 func TestFleetMapHasTheOverlordsHosts(t *testing.T) {
 	t.Parallel()

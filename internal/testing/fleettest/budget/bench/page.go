@@ -27,9 +27,9 @@ var layouts = []layout{
 	{budget.Peers, "Beside other tools", "work | Dominion | the other tool | its time | ratio | goal"},
 	{
 		budget.RoundTrips, "Round trips at 50 ms: the operator's link; the agent's",
-		"work | Dominion | goal | version 0.3.0 | the other tool | its round trips | ratio of times",
+		"work | Dominion | goal | last release | the other tool | its round trips | ratio of times",
 	},
-	{budget.Traffic, "Bytes on a slow link", "work | Dominion | goal | version 0.3.0 | the other tool | its bytes"},
+	{budget.Traffic, "Bytes on a slow link", "work | Dominion | goal | last release | the other tool | its bytes"},
 	{budget.Itself, "Dominion beside itself", "work | time | compared with | its time | ratio | goal"},
 	{budget.Overlord, "The overlord", valueColumns},
 	{budget.Agent, "The agent", valueColumns},
