@@ -3,14 +3,11 @@ package fleet
 import (
 	"cmp"
 	"context"
-	"errors"
-	"path"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/deploy/upgrade"
@@ -33,10 +30,6 @@ instead.
 
 Agents that already run the program are not changed. Sub-overlords are skipped;
 upgrade each on its own host. dominion status shows the versions.
-
-All machines of TARGET are upgraded with the methods copy.put and command.run
-instead if any of them has an agent of version 0.1.0, or if you use
---end-streams and any agent is too old for that flag.
 
 ` + cli.TargetHelp + `
 
@@ -67,19 +60,12 @@ func (a *app) upgradeCmd() *cobra.Command {
 			return err
 		}
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{Target: words[0], Options: opt})
-		u.Sender, u.Request, u.Version = &o.Sender, o.Request, a.Program.Version
+		u.Sender = &o.Sender
+		u.Request = o.Request
 		if err := a.checkUpgrade(cmd, &u, files); err != nil {
 			return err
 		}
-		err = o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-			o.View.Reshape = func(g *client.Group) { u.Explain(ctx, g) }
-			return u.Send(ctx)
-		})
-		if dir := u.Leftovers(); dir != "" && (how.Async || !jobIsOver(err) || removeLeftovers(ctx, o, &u) != nil) {
-			o.View.Tell("the uploaded files remain in %s on the machines; you can remove them when the job has "+
-				"finished", dir)
-		}
-		return err
+		return o.Follow(ctx, u.Send)
 	})
 	flags.Register(cmd, "time limit for each machine, a `DURATION` (default: --wait-idle plus 25m)")
 	how.Register(cmd)
@@ -91,17 +77,13 @@ func (a *app) upgradeCmd() *cobra.Command {
 		"fail a machine if its other jobs are still running after this `DURATION`")
 	fl.BoolVar(&u.Patience.EndStreams, "end-streams", false,
 		"close terminals and tunnels that are still open after --wait-idle")
-	fl.StringVar(&u.UploadDir, "upload-dir", "/usr/local/lib", "`DIR` in which agents of version 0.1.0 store the uploaded program")
 	return cmd
 }
 
 // checkUpgrade validates the flags and finds the programs.
 func (a *app) checkUpgrade(cmd *cobra.Command, u *order.Upgrade, files []string) error {
-	switch {
-	case u.Patience.Wait < 0 || u.Patience.Wait > 24*time.Hour:
+	if u.Patience.Wait < 0 || u.Patience.Wait > 24*time.Hour {
 		return cli.Usagef("--wait-idle %s: expected a duration from 0 to 24h", u.Patience.Wait)
-	case !path.IsAbs(u.UploadDir):
-		return cli.Usagef("--upload-dir %q: expected an absolute path", u.UploadDir)
 	}
 	u.Programs = upgrade.Programs{}
 	for _, word := range files {
@@ -113,7 +95,7 @@ func (a *app) checkUpgrade(cmd *cobra.Command, u *order.Upgrade, files []string)
 		return nil
 	}
 	var outdated []string
-	if u.Programs, outdated = order.OwnPrograms(u.Version); len(outdated) > 0 {
+	if u.Programs, outdated = order.OwnPrograms(a.Program.Version); len(outdated) > 0 {
 		a.Note("%s: these programs are not sent, because their version differs from this command's: %s",
 			cmd.CommandPath(), strings.Join(outdated, ", "))
 	}
@@ -122,19 +104,4 @@ func (a *app) checkUpgrade(cmd *cobra.Command, u *order.Upgrade, files []string)
 			"--program FILE")
 	}
 	return nil
-}
-
-// removeLeftovers removes an upgrade's upload over a new connection, since the job's is closed.
-func removeLeftovers(ctx context.Context, o *jobview.Ordering, u *order.Upgrade) error {
-	if err := o.Connect(ctx); err != nil {
-		return err
-	}
-	defer o.Sender.Conn.Close()
-	return u.RemoveLeftovers(ctx)
-}
-
-// jobIsOver reports whether the error of ordering.follow means that the job has closed.
-func jobIsOver(err error) bool {
-	e, ok := errors.AsType[*cli.ExitError](err)
-	return err == nil || ok && e.Code == cli.ExitIncomplete
 }

@@ -85,6 +85,7 @@ var flags = []struct {
 	{"--last --after --from", FlagAdvice{Flag: "since"}},
 	{"--duration", FlagAdvice{Flag: "for"}},
 	{"--expires --expiry --duration", FlagAdvice{Flag: "ttl"}},
+	{"--upload-dir", FlagAdvice{"wait-idle", "omit it: each agent stores the new program beside the installed one"}},
 	{"--active --running --firing", FlagAdvice{Flag: "open"}},
 }
 

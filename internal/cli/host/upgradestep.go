@@ -6,13 +6,10 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"dominion/blob"
 	"dominion/internal/cli"
 	"dominion/internal/deploy/upgrade"
 	"dominion/internal/minion"
@@ -24,12 +21,6 @@ import (
 // upgradeStepCmd returns the commands that an upgrade runs on machines.
 func (a *app) upgradeStepCmd() *cobra.Command {
 	const example = "  dominion " + upgrade.StepCommand + " version"
-	replace := &cobra.Command{
-		Use: "replace FILE WAIT", Short: "Upgrade the agent that runs this command", Hidden: true,
-		Args:    cli.Args(2, 2, "a file and a duration"),
-		Example: "  dominion " + upgrade.StepCommand + " replace DIR/SHA256 5m", RunE: a.Action(a.replaceAgent),
-	}
-	replace.Flags().Bool("end-streams", false, "close terminals and tunnels that are still open after WAIT")
 	jobs := &cobra.Command{
 		Use: "jobs DIR", Short: "List the jobs that a restart would kill", Hidden: true,
 		Args:    cli.Args(1, 1, "an agent's state directory"),
@@ -45,7 +36,7 @@ func (a *app) upgradeStepCmd() *cobra.Command {
 			Use: "version", Short: "Print only the version",
 			Example: example, Hidden: true, Args: cli.Args(0, 0, "nothing"),
 			RunE: a.Action(func(context.Context, *cobra.Command, []string) error { return a.Text("%s\n", a.Program.Version) }),
-		}, replace, jobs, check)
+		}, jobs, check)
 	cmd.Hidden = true
 	return cmd
 }
@@ -63,25 +54,6 @@ func checkRestart(ctx context.Context, _ *cobra.Command, words []string) error {
 		return cli.ExitWith(cli.ExitFailed, "warning: "+err.Error())
 	}
 	return nil
-}
-
-func (a *app) replaceAgent(ctx context.Context, cmd *cobra.Command, words []string) error {
-	want, err := blob.ParseDigest("sha256:" + filepath.Base(words[0]))
-	if err != nil {
-		return cli.Usagef("the name of the file %s is not a SHA-256 digest", words[0])
-	}
-	patience := upgrade.Patience{EndStreams: cmd.Flags().Changed("end-streams")}
-	if patience.Wait, err = time.ParseDuration(words[1]); err != nil {
-		return cli.Usagef("%v", err)
-	}
-	result, err := upgrade.Replace(ctx, words[0], want, patience)
-	switch {
-	case err != nil:
-		return cli.ExitWith(cli.ExitFailed, err.Error()+"; nothing was changed")
-	case result.Changed:
-		return nil // the agent that read the output is gone
-	}
-	return json.NewEncoder(a.Stdout).Encode(result)
 }
 
 // runAgent runs the agent in its part of an upgrade, if it has one. configure reads the configuration.
@@ -124,7 +96,7 @@ func watchUpgrade(ctx context.Context, a *cli.App) (stopped bool, err error) {
 	defer stopHangups()
 	err = upgrade.Watch(ctx, self, upgrade.WatchOptions{
 		Log:    func(format string) *slog.Logger { return a.DaemonLog(new(slog.LevelVar), config.LogFormat(format)) },
-		Stderr: a.Stderr, Reload: hangups, Answer: upgrader.AnswerUpgrade,
+		Stderr: a.Stderr, Reload: hangups,
 	})
 	return ctx.Err() != nil, err
 }

@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/internal/text/errtext"
 	"dominion/internal/wire/stream"
+	"dominion/internal/work/journal"
 )
 
 // maxListed is the number of jobs that a message names.
@@ -37,8 +38,8 @@ func (p Patience) Blocking(jobs []OtherJob, late bool) []OtherJob {
 	return slices.DeleteFunc(jobs, func(j OtherJob) bool { return late && p.EndStreams && j.isStream() })
 }
 
-// ListJobs names the oldest jobs with their kinds and operators.
-func ListJobs(jobs []OtherJob) string {
+// listJobs names the oldest jobs with their kinds and operators.
+func listJobs(jobs []OtherJob) string {
 	slices.SortFunc(jobs, func(a, b OtherJob) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	var names []string
 	for _, j := range jobs[:min(len(jobs), maxListed)] {
@@ -69,18 +70,18 @@ func (p Patience) StillBusy(jobs []OtherJob) error {
 	if slices.ContainsFunc(jobs, func(j OtherJob) bool { return !j.isStream() }) {
 		advice = append(advice, "see dominion job list, or raise --wait-idle")
 	}
-	return fmt.Errorf("%s%s: %s; %s", errtext.StillBusy, p.Wait, ListJobs(jobs), strings.Join(advice, "; "))
-}
-
-// IsBusyWithoutOperators reports whether a result's detail is that of StillBusy, and names no operator. Only
-// released agents send such a detail, and it has no code of its own, so this matches the text.
-func IsBusyWithoutOperators(detail string) bool {
-	return strings.HasPrefix(detail, errtext.StillBusy) && !strings.Contains(detail, errtext.OfOperator)
+	return fmt.Errorf("%s%s: %s; %s", errtext.StillBusy, p.Wait, listJobs(jobs), strings.Join(advice, "; "))
 }
 
 // ListWork names the running jobs in an agent's state directory, except terminals and tunnels, which may never end.
 func ListWork(state string) (string, error) {
-	jobs, err := blockingJobs(filepath.Join(state, "journal"), Patience{EndStreams: true}, true)
+	methods, err := journal.Unfinished(filepath.Join(state, "journal"))
+	var jobs []OtherJob
+	for id, method := range methods {
+		if !stream.Opens(method) {
+			jobs = append(jobs, OtherJob{ID: id, Method: method})
+		}
+	}
 
 	// The runs of schedules are not in the journal.
 	trails, _ := os.ReadDir(filepath.Join(state, "steps")) // The first list creates it.
@@ -90,5 +91,5 @@ func ListWork(state string) (string, error) {
 			jobs = append(jobs, OtherJob{ID: id, Method: "a schedule"})
 		}
 	}
-	return ListJobs(jobs), err
+	return listJobs(jobs), err
 }

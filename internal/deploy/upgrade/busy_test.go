@@ -18,8 +18,8 @@ func TestOnlyStreamsAreEndedAndOnlyAfterTheWait(t *testing.T) {
 	if !strings.Contains(late, "0s: command.run of operator/bob (job") || strings.Contains(late, "terminal") {
 		t.Errorf("after the wait the error is %q; want it to name only the command", late)
 	}
-	if list := ListJobs(slices.Repeat(jobs, 10)); !strings.HasSuffix(list, "and 25 more") {
-		t.Errorf("ListJobs = %q; want five jobs and a number", list)
+	if list := listJobs(slices.Repeat(jobs, 10)); !strings.HasSuffix(list, "and 25 more") {
+		t.Errorf("listJobs = %q; want five jobs and a number", list)
 	}
 }
 
@@ -31,21 +31,19 @@ func TestAdviceFitsTheJobsThatStillRun(t *testing.T) {
 	}{
 		{terminal, "a terminal (job", errtext.EndStreamsAdvice},
 		{tunnel, "a tunnel (job", errtext.EndStreamsAdvice},
-		{OtherJob{Method: MethodRun}, "command.run (job", "see dominion job list, or raise --wait-idle"},
+		{OtherJob{Method: "command.run"}, "command.run (job", "see dominion job list, or raise --wait-idle"},
 	} {
 		got := Patience{}.StillBusy([]OtherJob{tt.job}).Error()
-		if !strings.Contains(got, tt.kind) || !strings.HasSuffix(got, "); "+tt.advice) || !IsBusyWithoutOperators(got) {
+		if !strings.Contains(got, tt.kind) || !strings.HasSuffix(got, "); "+tt.advice) {
 			t.Errorf("StillBusy(%s) = %q; want %q and only %q", tt.job.Method, got, tt.kind, tt.advice)
 		}
 	}
 }
 
-func TestOwnJobIsLeftOutOnlyIfItIsKnown(t *testing.T) {
-	own, other := OtherJob{Method: MethodRun}, OtherJob{Method: "packages.install"}
-	if got := withoutOwnJob([]OtherJob{own, other}); !slices.Equal(got, []OtherJob{other}) {
-		t.Errorf("beside another method, the others are %v", got)
-	}
-	if got := withoutOwnJob([]OtherJob{own, own}); len(got) != 2 {
-		t.Errorf("beside another command, the others are %v; want both", got)
+func TestListedWorkLeavesOutTerminalsAndTunnels(t *testing.T) {
+	state := t.TempDir()
+	job := startJobs(t, state, "package.install", "terminal.open", "tunnel.connect")
+	if got, err := ListWork(state); err != nil || got != "package.install (job "+job.String()+")" {
+		t.Errorf("ListWork = %q, %v; want only the installation", got, err)
 	}
 }

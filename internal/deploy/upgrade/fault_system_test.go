@@ -15,7 +15,7 @@ func TestNewProgramGetsTheOwnerOfTheInstalledOne(t *testing.T) {
 	if err := os.Chown(agent.Program, nobody, nobody); err != nil {
 		t.Skipf("SKIPPED %s: it needs root: %v", t.Name(), err)
 	}
-	beginTrial(t, agent, onTrial(":"), false)
+	beginTrial(t, agent, onTrial(":"))
 	info, err := os.Stat(filepath.Join(agent.trialDir(), fileNew))
 	must(t, err)
 	if owner := info.Sys().(*syscall.Stat_t); owner.Uid != nobody || owner.Gid != nobody {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 )
 
@@ -57,7 +56,7 @@ func TestTrialHoldsItsLockUntilItBegins(t *testing.T) {
 
 func TestProgramThatCannotStartCountsAsACrash(t *testing.T) {
 	agent := installAgent(t)
-	beginTrial(t, agent, onTrial(reportsSession), false)
+	beginTrial(t, agent, onTrial(reportsSession))
 	w := openWatchdog(t, agent)
 	defer w.Discard()
 	must(t, os.Chmod(w.path(fileNew), 0o600))
@@ -68,7 +67,7 @@ func TestProgramThatCannotStartCountsAsACrash(t *testing.T) {
 
 func TestProgramThatCannotBeInstalledHasFailed(t *testing.T) {
 	agent := installAgent(t)
-	beginTrial(t, agent, onTrial(`rm "$0"; `+reportsSession), false)
+	beginTrial(t, agent, onTrial(`rm "$0"; `+reportsSession))
 	w := openWatchdog(t, agent)
 	defer w.Discard()
 	if err := w.decide(t.Context()); !errors.Is(err, fs.ErrNotExist) {
@@ -77,22 +76,16 @@ func TestProgramThatCannotBeInstalledHasFailed(t *testing.T) {
 	wantInstalled(t, agent, oldProgram)
 }
 
-func TestOldProgramReturnsThoughNothingCanBeRecorded(t *testing.T) {
+func TestOldProgramStaysThoughNothingCanBeRecorded(t *testing.T) {
 	agent := installAgent(t)
-	beginTrial(t, agent, onTrial(":"), true)
+	beginTrial(t, agent, onTrial(":"))
 	w, log := openWatchdog(t, agent), new(strings.Builder)
 	w.log = slog.New(slog.NewTextHandler(log, nil))
-	w.opt.Answer = func(string, Outcome) error { return syscall.ENOSPC }
 	obstruct(t, w.path(filePlan))
 	must(t, os.Chmod(agent.Dir, 0o777))
-	if !w.finish(errNoSession) {
-		t.Error("the old program does not take over")
-	}
+	w.finish(errNoSession)
 	wantInstalled(t, agent, oldProgram)
-	for _, want := range []string{
-		"cannot save the state of the upgrade", "cannot save the result of the upgrade", "the rollback to the old " +
-			"program is incomplete",
-	} {
+	for _, want := range []string{"cannot save the state of the upgrade", "cannot save the result of the upgrade"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log lacks %q:\n%s", want, log)
 		}

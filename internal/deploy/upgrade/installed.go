@@ -7,10 +7,10 @@ import (
 )
 
 // CheckInstalled has the installed program read this agent's configuration, if a package has replaced the running one.
-// It reports whether it has asked that program. The first release cannot be asked.
+// It reports whether it has asked that program.
 func CheckInstalled(ctx context.Context) (isAsked bool, err error) {
 	self, unknown := ProcessOf(os.Getpid())
-	if unknown != nil || !self.isReplaced() || !knowsTrials(ctx, self.Program) {
+	if unknown != nil || !self.isReplaced() {
 		return false, nil //nolint:nilerr // Without /proc, the caller checks the files itself.
 	}
 	if _, err := settingsOf(ctx, self, self.Program); err != nil {
@@ -24,9 +24,4 @@ func (p Process) isReplaced() bool {
 	running, errRunning := os.Stat(p.proc("exe"))
 	installed, errInstalled := os.Stat(p.Program)
 	return errRunning == nil && errInstalled == nil && !os.SameFile(running, installed)
-}
-
-func knowsTrials(ctx context.Context, program string) bool {
-	_, err := trialVersion(ctx, program)
-	return err == nil
 }

@@ -1,10 +1,7 @@
 package upgrade
 
 import (
-	"bytes"
 	"encoding/hex"
-	"maps"
-	"slices"
 	"time"
 
 	"dominion/blob"
@@ -14,7 +11,6 @@ import (
 const (
 	MethodUpgrade = "agent.upgrade"
 	MethodProgram = "agent.program"
-	MethodRun     = "command.run" // stands in for both on agents of the first release
 )
 
 // MaxProgram limits the size of a program, in bytes.
@@ -43,30 +39,3 @@ type Program struct {
 
 // FileName returns the name under which a program is uploaded.
 func FileName(d blob.Digest) string { return hex.EncodeToString(d[:]) }
-
-// replaceScript runs Replace, in whichever of the signed programs was copied to this machine.
-const replaceScript = `d=$1 w=$2; shift 2
-for p; do
-	[ -O "$d" ] && [ -f "$d/${p%:*}" ] && [ "$(sha256sum <"$d/${p%:*}")" = "${p%:*}  -" ] &&
-		exec "$d/${p%:*}" ` + StepCommand + ` replace "$d/${p#*:}" $w
-done
-echo "the program of this order is not in $d; run dominion upgrade again" >&2; exit 1`
-
-// ReplaceCommand returns the argv of the command.run that upgrades an agent of the first release. By
-// architecture, programs has the new program and watchdogs the one that installs it. All are in dir.
-func ReplaceCommand(dir string, patience Patience, programs, watchdogs map[string]blob.Digest) []string {
-	words := patience.Wait.String()
-	if patience.EndStreams {
-		words += " --end-streams"
-	}
-	argv := []string{"sh", "-c", replaceScript, "sh", dir, words}
-	for _, arch := range slices.Sorted(maps.Keys(programs)) {
-		argv = append(argv, FileName(watchdogs[arch])+":"+FileName(programs[arch]))
-	}
-	return argv
-}
-
-// IsReplaceCommand reports whether an order runs a ReplaceCommand, and so takes the agent down.
-func IsReplaceCommand(method string, args []byte) bool {
-	return method == MethodRun && bytes.Contains(args, []byte(" "+StepCommand+" replace "))
-}

@@ -29,7 +29,7 @@ func TestTrialTimeRunsOnlyWhileTheProgramCouldConnect(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			agent := installAgent(t)
-			beginTrial(t, agent, onTrial(":"), false)
+			beginTrial(t, agent, onTrial(":"))
 			if !tt.damaged {
 				must(t, os.WriteFile(filepath.Join(agent.Dir, "root.crt"), pki.MarshalCerts(root.Cert), 0o600))
 			}

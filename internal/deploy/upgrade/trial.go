@@ -19,16 +19,15 @@ import (
 	"dominion/internal/deploy/fapolicyd"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/selinux"
+	"dominion/internal/text/release"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/dial"
 )
 
 // Files in the directory of a trial.
 const (
-	filePlan     = "plan"     // the trial is pending while it exists
-	fileNew      = "dominion" // the kernel names the process after it
-	fileOld      = "old"      // only for an agent of the first release, like the next one
-	fileWatchdog = "watchdog"
+	filePlan = "plan"     // the trial is pending while it exists
+	fileNew  = "dominion" // the kernel names the process after it
 )
 
 // Settings are the parts of an agent's configuration that the watchdog needs.
@@ -38,7 +37,7 @@ type Settings struct {
 	Proxy     dial.Proxy `json:"proxy,omitzero"`
 	Listen    string     `json:"listen"`
 	LogFormat string     `json:"log_format"`
-	// KnowsRosters is false in the answer of a program that would ignore a roster.
+	// KnowsRosters is always true. It is part of the answer that other releases read.
 	KnowsRosters bool `json:"knows_rosters,omitempty"`
 }
 
@@ -49,8 +48,6 @@ type plan struct {
 	From, To string // versions
 	// Old is the program that ran, New the one on trial, and Installed the file at the start of the trial.
 	Old, New, Installed blob.Digest
-	Released            bool          // the old program is fileOld, and knows nothing of trials
-	Begun               bool          // a watchdog has taken over
 	Counted             time.Duration // without a session, while an overlord was active
 	Failure             string        // the trial has failed for this reason
 }
@@ -94,7 +91,7 @@ func Prepare(ctx context.Context, agent Process, want blob.Digest, fetch func(io
 	}
 	t.plan.New = want
 	if err = t.dir.Remove(filePlan); err == nil {
-		err = t.store(fileNew, want, fetch)
+		err = t.storeNew(want, fetch)
 	}
 	if err == nil {
 		err = t.checkNew(ctx)
@@ -108,16 +105,16 @@ func Prepare(ctx context.Context, agent Process, want blob.Digest, fetch func(io
 
 func (t *Trial) path(name string) string { return filepath.Join(t.dir.Path(), name) }
 
-// store writes a program durably, with the owner, mode and SELinux label of the installed one.
-func (t *Trial) store(name string, want blob.Digest, fetch func(io.Writer) error) error {
+// storeNew writes the new program durably, with the owner, mode and SELinux label of the installed one.
+func (t *Trial) storeNew(want blob.Digest, fetch func(io.Writer) error) error {
 	installed, err := os.Stat(t.agent.Program)
 	if err != nil {
 		return err
 	}
-	if err := t.dir.Remove(name); err != nil {
+	if err := t.dir.Remove(fileNew); err != nil {
 		return err
 	}
-	f, err := t.dir.Root().OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := t.dir.Root().OpenFile(fileNew, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -149,13 +146,16 @@ func fromFile(path string) func(io.Writer) error {
 }
 
 func (t *Trial) checkNew(ctx context.Context) (err error) {
-	t.plan.To, err = trialVersion(ctx, t.path(fileNew))
+	t.plan.To, err = askVersion(ctx, t.path(fileNew))
 	if errors.Is(err, syscall.EPERM) && fapolicyd.IsRunning() && !fapolicyd.IsListed(t.agent.Program) {
 		return fmt.Errorf(`fapolicyd does not let the agent start the new program; run "%s" there to trust the agent`,
 			fapolicyd.DescribeStep(t.agent.Program))
 	}
 	if err != nil {
-		return fmt.Errorf("the new program does not run here, or is too old for dominion upgrade: %w", err)
+		return fmt.Errorf("the new program does not run here: %w", err)
+	}
+	if release.IsUnsupported(t.plan.To) {
+		return fmt.Errorf("the new program has version %s, but %s or later is required", t.plan.To, release.Oldest)
 	}
 	if _, err := settingsOf(ctx, t.agent, t.path(fileNew)); err != nil {
 		return fmt.Errorf("the new program rejects the configuration: %w", err)
@@ -163,8 +163,8 @@ func (t *Trial) checkNew(ctx context.Context) (err error) {
 	return nil
 }
 
-// trialVersion returns the version of a program. It fails if the program knows nothing of trials.
-func trialVersion(ctx context.Context, path string) (string, error) {
+// askVersion has a program print its version.
+func askVersion(ctx context.Context, path string) (string, error) {
 	out, err := output(ctx, &exec.Cmd{Path: path, Args: []string{"dominion", StepCommand, "version"}})
 	if err == nil && (len(out) == 0 || len(out) > maxWords) {
 		err = errors.New("the program did not print a valid version")
@@ -194,14 +194,9 @@ func (t *Trial) Settings(ctx context.Context) (Settings, error) {
 // Begin makes the agent's next start a trial, and closes t. from and old describe the running program.
 func (t *Trial) Begin(job call.JobID, s Settings, from string, old blob.Digest) (err error) {
 	t.plan.Job, t.plan.Settings, t.plan.From, t.plan.Old = job.String(), s, from, old
-	if !t.plan.Released {
-		t.plan.Installed, err = digestOf(t.agent.Program)
-	}
+	t.plan.Installed, err = digestOf(t.agent.Program)
 	if err == nil {
 		err = t.save()
-	}
-	if err == nil && t.plan.Released {
-		err = t.install(fileWatchdog)
 	}
 	if err == nil {
 		t.dir.Close()
@@ -225,9 +220,9 @@ func readPlan(agent Process) (p plan, err error) {
 	return p, err
 }
 
-// install moves a program into the place of the installed one.
-func (t *Trial) install(name string) error {
-	if err := os.Rename(t.path(name), t.agent.Program); err != nil {
+// installNew moves the new program into the place of the installed one.
+func (t *Trial) installNew() error {
+	if err := os.Rename(t.path(fileNew), t.agent.Program); err != nil {
 		return err
 	}
 	_ = fileop.SyncDir(os.Open, filepath.Dir(t.agent.Program)) // at worst, a power cut brings the other program back

@@ -76,7 +76,8 @@ func TestPrepareRefusesBadProgramsAndLeavesNothing(t *testing.T) {
 		{"a broken download", onTrial(":"), "download the new program: EOF", func(io.Writer) error { return io.EOF }},
 		{"no version", script(":", "echo {}", ":"), "did not print a valid version", nil},
 		{"an endless version", script("printf %0501d 0", "echo {}", ":"), "did not print a valid version", nil},
-		{"a crash", script("echo no libc >&2; exit 1", "echo {}", ":"), "too old for dominion upgrade: exit status 1: no libc", nil},
+		{"a crash", script("echo no libc >&2; exit 1", "echo {}", ":"), "run here: exit status 1: no libc", nil},
+		{"an unsupported release", script("echo 0.5.0", "echo {}", ":"), "version 0.5.0, but 0.6.0 or later", nil},
 		{"an unknown key", script("echo v2", "echo bad key >&2; exit 2", ":"), "configuration: exit status 2: bad key", nil},
 		{"no settings", script("echo v2", "echo hello", ":"), "rejects the configuration", nil},
 	} {
@@ -91,6 +92,18 @@ func TestPrepareRefusesBadProgramsAndLeavesNothing(t *testing.T) {
 			}
 			wantInstalled(t, agent, oldProgram)
 		})
+	}
+}
+
+func TestPrepareAcceptsSupportedReleases(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"0.5.0+373.g4938506", "0.6.0", "devel"} {
+		program := script("echo "+version, "echo {}", ":")
+		trial, err := Prepare(t.Context(), installAgent(t), sumOf(program), fromText(program))
+		if err != nil {
+			t.Fatalf("Prepare of version %s = %v", version, err)
+		}
+		trial.Discard()
 	}
 }
 
@@ -119,18 +132,11 @@ func TestOpenTrialKeepsOthersOut(t *testing.T) {
 
 // The tests that begin a trial are not parallel. A child that another test has just forked would share the lock.
 
-// beginTrial makes the agent's next start a trial of program. With released, the agent is of the first release.
-func beginTrial(t *testing.T, agent Process, program string, released bool) call.JobID {
+// beginTrial makes the agent's next start a trial of program.
+func beginTrial(t *testing.T, agent Process, program string) call.JobID {
 	t.Helper()
 	trial, err := Prepare(t.Context(), agent, sumOf(program), fromText(program))
 	must(t, err)
-	if released {
-		const watchdog = "the watchdog"
-		trial.plan.Released, trial.plan.Installed = true, sumOf(watchdog)
-		must(t, trial.store(fileOld, sumOf(oldProgram), fromText(oldProgram)))
-		must(t, trial.store(fileWatchdog, sumOf(watchdog), fromText(watchdog)))
-		defer wantInstalled(t, agent, watchdog)
-	}
 	job := call.NewJobID(time.Now())
 	must(t, trial.Begin(job, Settings{State: agent.Dir}, "v1", sumOf(oldProgram)))
 	return job
@@ -151,16 +157,14 @@ func TestWatchdogInstallsOnlyAProgramThatConnected(t *testing.T) {
 	replace := func(w *watchdog) { must(t, os.WriteFile(w.agent.Program, []byte(foreign), 0o700)) }
 	for _, tt := range []struct {
 		name, trial string
-		released    bool
 		before      func(*watchdog)
 		runs        int
 		failure     string
 		installed   string // If it is empty, the new program is installed.
 	}{
 		{name: "a session", trial: reportsSession, runs: 1},
-		{name: "a session after a released agent", trial: reportsSession, released: true, runs: 1},
 		{
-			name: "no session", trial: "echo bye >&2", released: true,
+			name: "no session", trial: "echo bye >&2",
 			runs: maxCrashes, failure: "exited 3 times: exit status 0: bye", installed: oldProgram,
 		},
 		{
@@ -171,9 +175,9 @@ func TestWatchdogInstallsOnlyAProgramThatConnected(t *testing.T) {
 			name: "a failure before a reboot", trial: reportsSession, before: func(w *watchdog) { w.plan.Failure = "earlier" },
 			failure: "earlier", installed: oldProgram,
 		},
-		{name: "installed before a reboot", trial: "exit 1", before: func(w *watchdog) { must(t, w.install(fileNew)) }},
+		{name: "installed before a reboot", trial: "exit 1", before: func(w *watchdog) { must(t, w.installNew()) }},
 		{
-			name: "replaced before the trial", trial: reportsSession, released: true, before: replace,
+			name: "replaced before the trial", trial: reportsSession, before: replace,
 			failure: errReplaced.Error(), installed: foreign,
 		},
 		{
@@ -184,21 +188,20 @@ func TestWatchdogInstallsOnlyAProgramThatConnected(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			agent, program := installAgent(t), onTrial(count+tt.trial)
 			must(t, Outcome{Installed: "an earlier job"}.save(agent.Dir))
-			job := beginTrial(t, agent, program, tt.released).String()
-			w, answered := openWatchdog(t, agent), false
-			w.opt.Answer = func(string, Outcome) error { answered = true; return nil }
+			job := beginTrial(t, agent, program).String()
+			w := openWatchdog(t, agent)
 			if tt.before != nil {
 				tt.before(w)
 			}
-			takesOver := w.finish(w.decide(t.Context()))
+			w.finish(w.decide(t.Context()))
 
-			restored, lastInstalled := tt.released && tt.installed == oldProgram, "an earlier job"
+			lastInstalled := "an earlier job"
 			if tt.installed == "" {
 				tt.installed, lastInstalled = program, job
 			}
 			wantInstalled(t, agent, tt.installed)
-			if answered != restored || takesOver != (restored || tt.failure == "") || Pending(agent) {
-				t.Errorf("answered %t, another program takes over %t, pending %t", answered, takesOver, Pending(agent))
+			if Pending(agent) {
+				t.Error("the trial is still pending")
 			}
 			if runs, _ := os.ReadFile(filepath.Join(agent.Dir, "runs")); len(runs) != tt.runs {
 				t.Errorf("the new program ran %d times; want %d", len(runs), tt.runs)
@@ -216,13 +219,13 @@ func TestWatchdogInstallsOnlyAProgramThatConnected(t *testing.T) {
 
 func TestInterruptedTrialStaysPending(t *testing.T) {
 	agent := installAgent(t)
-	beginTrial(t, agent, onTrial("exit 1"), false)
+	beginTrial(t, agent, onTrial("exit 1"))
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	quiet := func(string) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	must(t, Watch(ctx, agent, WatchOptions{Log: quiet, Stderr: io.Discard}))
-	if p, err := readPlan(agent); err != nil || !p.Begun || p.Failure != "" || LastOutcome(agent.Dir) != (Outcome{}) {
-		t.Errorf("the plan is %+v, %v; want it begun and without an outcome", p, err)
+	if p, err := readPlan(agent); err != nil || p.Failure != "" || LastOutcome(agent.Dir) != (Outcome{}) {
+		t.Errorf("the plan is %+v, %v; want it without an outcome", p, err)
 	}
 }
 

@@ -41,8 +41,6 @@ type WatchOptions struct {
 	Log    func(format string) *slog.Logger // makes the log, in the format of Settings.LogFormat
 	Stderr io.Writer                        // receives the log of the program on trial
 	Reload <-chan os.Signal                 // passed on to the program on trial
-	// Answer concludes the job in the journal of a released agent, which does not read outcomes.
-	Answer func(state string, o Outcome) error
 }
 
 // Pending reports whether Watch has a trial to run.
@@ -58,7 +56,7 @@ type watchdog struct {
 	dialled bool // an overlord dialled during the last pause of the trial
 }
 
-// Watch runs the pending trial of agent, which is this process. If another program must go on as the agent,
+// Watch runs the pending trial of agent, which is this process. If the new program passes,
 // Watch executes it. If ctx ends, the trial stays pending. The only error is ErrBusy: whatever else
 // happens, the caller must start the agent.
 func Watch(ctx context.Context, agent Process, opt WatchOptions) error {
@@ -83,8 +81,9 @@ func Watch(ctx context.Context, agent Process, opt WatchOptions) error {
 		t.dir.Close()
 		return nil
 	}
-	if !w.finish(err) {
-		return nil
+	w.finish(err)
+	if err != nil {
+		return nil //nolint:nilerr // The outcome has the failure, and this program goes on as the agent.
 	}
 	if err := fapolicyd.RefreshTrust(context.WithoutCancel(ctx), agent.Program); err != nil {
 		w.log.Warn("cannot update fapolicyd's trust for the installed program", "error", err)
@@ -105,8 +104,6 @@ func (w *watchdog) decide(ctx context.Context) error {
 	if _, missing := os.Stat(w.path(fileNew)); err != nil || installed && missing != nil {
 		return err // if nil, an earlier watchdog ended just after the installation
 	}
-	w.plan.Begun = true
-	w.keep()
 	w.log.Info("upgrade: trying the new program", "job", w.plan.Job)
 	if err := w.tryNew(ctx); err != nil {
 		return err
@@ -114,7 +111,7 @@ func (w *watchdog) decide(ctx context.Context) error {
 	if _, err := w.installedIsNew(); err != nil {
 		return err
 	}
-	return w.install(fileNew)
+	return w.installNew()
 }
 
 var errReplaced = errors.New("somebody installed another program during the upgrade")
@@ -197,9 +194,8 @@ func (w *watchdog) runOnce(ctx context.Context) error {
 	}
 }
 
-// finish puts the old program back after a failure, and records the outcome. It reports whether the
-// installed program must take over from this one.
-func (w *watchdog) finish(failure error) bool {
+// finish records the outcome, and removes the trial.
+func (w *watchdog) finish(failure error) {
 	state := w.plan.Settings.State
 	o := Outcome{Job: w.plan.Job, From: w.plan.From, To: w.plan.To, Installed: w.plan.Job}
 	if failure == nil {
@@ -213,12 +209,5 @@ func (w *watchdog) finish(failure error) bool {
 	if err := o.save(state); err != nil {
 		w.log.Error("cannot save the result of the upgrade", "error", err)
 	}
-	restore := failure != nil && w.plan.Released && !errors.Is(failure, errReplaced)
-	if restore {
-		if err := errors.Join(w.opt.Answer(state, o), w.install(fileOld)); err != nil {
-			w.log.Error("the rollback to the old program is incomplete", "error", err)
-		}
-	}
 	w.Discard()
-	return failure == nil || restore
 }

@@ -98,14 +98,6 @@ func (a *Agent) saveNotes() error {
 // m. The method derives the result from its note. Without a note the result is Unknown. resume returns nil
 // if the job is still running.
 func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Result {
-	for _, part := range a.parts {
-		if part.ConcludeLost == nil {
-			continue
-		}
-		if r, isClaimed := part.ConcludeLost(lost); isClaimed {
-			return r
-		}
-	}
 	if lost.Method == steps.Method {
 		return &fleetpb.Result{Code: lost.Result.Code, Detail: lost.Result.Detail + "; " + detailLostSteps}
 	}

@@ -8,7 +8,6 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/internal/sys/statefile"
 	"dominion/internal/wire/session"
-	"dominion/internal/work/journal"
 	"dominion/module"
 )
 
@@ -57,8 +56,6 @@ type Hooks struct {
 	BeginChange func(ctx context.Context, w *Work) (end func())
 	// EndRead is called after any other call, and must not block.
 	EndRead func(ctx context.Context, w *Work)
-	// ConcludeLost may claim a job that ran when the agent went down. A nil result says that the job goes on.
-	ConcludeLost func(lost journal.Lost) (r *fleetpb.Result, isClaimed bool)
 	// ResumeSteps may claim a list that Agent.StartSteps began in an earlier process, and otherwise returns nil.
 	ResumeSteps func(w *Work) Finisher
 	// MayBeginSteps may refuse a list just before its first step. It is asked about one list at a time.

@@ -102,9 +102,6 @@ func (a *Agent) recordLost(wanted func(method string) bool) {
 			continue
 		}
 		m.Code, m.Detail = r.Code, m.Detail+r.Detail
-		if m.ArgsDigest == nil { // without a note the record can vouch for no result: see Hooks.ConcludeLost
-			m.Code = uint32(call.Unknown)
-		}
 		if a.own.log != nil {
 			if _, err := a.own.log.Append(m); err != nil {
 				a.own.keep(m, true, err) // written before the next call starts

@@ -57,7 +57,7 @@ func (o Options) open(a *agent.Agent) (agent.Hooks, error) {
 	upgrade.FileOutcome.Restore(a.Dir(), a.Log()) // This only warns of damage. Each use reads the file again.
 
 	u := &upgrader{Options: o, agent: a, state: a.Dir().Path(), stopLater: make(chan struct{}, 1)}
-	hooks := agent.Hooks{Value: u, ConcludeLost: u.lostCommand}
+	hooks := agent.Hooks{Value: u}
 	if o.Trial != "" {
 		hooks.Opened, hooks.Run = sync.OnceFunc(u.endTrial), u.stopAfterJobs
 	}
@@ -92,7 +92,7 @@ func (u *upgrader) program(_ context.Context, env *module.Env, _ struct{}) (upgr
 func (u *upgrader) wanted(env *module.Env, in upgrade.Input) (blob.Digest, error) {
 	switch {
 	case u != nil && u.agent.IsEmbedded():
-		return blob.Digest{}, upgrade.ErrOverlord
+		return blob.Digest{}, errors.New("this is a sub-overlord; back up its store and upgrade it on its host")
 	case u == nil || !u.IsAllowed || env.Keep == nil:
 		return blob.Digest{}, errors.New("this agent is embedded in another program, so it cannot upgrade itself")
 	case u.Trial != "":
@@ -147,9 +147,6 @@ func (u *upgrader) begin(
 	settings, err := trial.Settings(ctx)
 	if err != nil {
 		return err
-	}
-	if !settings.KnowsRosters && u.agent.Roster() != nil {
-		return errors.New("the new program would ignore this machine's roster")
 	}
 	if err := u.agent.StopWhenIdle(ctx, env.Job, patience); err != nil {
 		return err

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"dominion/api/fleetpb"
-	"dominion/audit"
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/deploy/upgrade"
@@ -24,7 +22,6 @@ import (
 	"dominion/internal/minion/miniontest/parttest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
-	"dominion/internal/work/journal"
 	"dominion/module"
 )
 
@@ -128,6 +125,7 @@ func TestUpgradeChangesNothingUntilItsTrialCanBegin(t *testing.T) {
 		env.Job = call.NewJobID(time.Now().Add(-2 * time.Hour))
 	})
 	try("#!/bin/sh\nexit 1\n", "does not run here", same)
+	try("#!/bin/sh\necho 0.2.0\n", "0.6.0 or later is required; nothing was changed", same)
 	PutFile(t, brokenConfig, "")
 	try(good, "would fail to restart", same)
 	WantNil(t, os.Remove(brokenConfig))
@@ -186,52 +184,5 @@ func TestUpgradeIsAnsweredByItsOutcome(t *testing.T) {
 	u.Trial = job.String()
 	if _, err := u.resume(t.Context(), env, nil); !errors.Is(err, module.ErrLater) {
 		t.Errorf("during the trial: %v; want no answer yet", err)
-	}
-}
-
-func TestCommandThatReplacedTheAgentEndsWithTheTrial(t *testing.T) {
-	t.Parallel()
-	s := newStation(t)
-	s.Stop()
-	job := LoseJob(t, s.Path("journal"), upgrade.MethodRun)
-	s.restartWith(Options{Trial: job.String()})
-	if state, _, _ := s.Options.Journal.Find(job); state != call.Started {
-		t.Errorf("during the trial the job is %v; want it to run", state)
-	}
-	s.putOutcome(upgrade.Outcome{Job: job.String(), Error: "no session"})
-	s.restartWith(Options{})
-	_, r, _ := s.Options.Journal.Find(job)
-	if call.Code(r.GetCode()) != call.Failed || !bytes.Contains(r.GetOutput(), []byte(`"exit":1`)) {
-		t.Errorf("result = %v; want that of a command that failed", r)
-	}
-}
-
-func TestWatchdogAnswersOnlyTheJobOfItsUpgrade(t *testing.T) {
-	t.Parallel()
-	s := newStation(t)
-	s.Stop()
-	job := LoseJob(t, s.Path("journal"), upgrade.MethodRun)
-	find := func() (r *fleetpb.Result, records int64) {
-		j := Must[*journal.Journal](t)(journal.Open(s.Path("journal"), journal.Options{}))
-		own := Must[*audit.FileLog](t)(audit.OpenFileLog(s.Path("log"), audit.FileLogOptions{}))
-		_, r, err := j.Find(job)
-		records = own.Size()
-		WantNil(t, errors.Join(err, j.Close(), own.Close()))
-		return r, records
-	}
-	WantNil(t, AnswerUpgrade(s.Dir().Path(), upgrade.Outcome{Job: "another"}))
-	if r, records := find(); call.Code(r.Code) != call.Unknown || records != 0 {
-		t.Errorf("after another job's outcome: %v with %d records", r, records)
-	}
-	WantNil(t, AnswerUpgrade(s.Dir().Path(), upgrade.Outcome{Job: job.String(), To: "2.0"}))
-	if r, records := find(); r.Code != 0 || !bytes.Contains(r.Output, []byte("2.0")) || records != 1 {
-		t.Errorf("after its outcome: %v with %d records", r, records)
-	}
-	WantNil(t, s.Dir().Lock())
-	WantError(t, AnswerUpgrade(s.Dir().Path(), upgrade.Outcome{}), "in use")
-	WantNil(t, s.Dir().Close())
-	for _, name := range []string{"journal", "log", ""} { // The last is opened first.
-		PutFile(t, s.Path(name), "")
-		WantError(t, AnswerUpgrade(s.Dir().Path(), upgrade.Outcome{}), s.Path(name)+": ")
 	}
 }

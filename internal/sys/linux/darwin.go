@@ -62,9 +62,8 @@ func Unacknowledged(fd int) (int, error) {
 	return unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_NWRITE)
 }
 
-func CopyDescriptor(int, int) (int, error) { return -1, errors.ErrUnsupported }
-func ForbidNewPrivileges() error           { return errors.ErrUnsupported }
-func SetFileUser(int, int, []int) error    { return errors.ErrUnsupported }
+func ForbidNewPrivileges() error        { return errors.ErrUnsupported }
+func SetFileUser(int, int, []int) error { return errors.ErrUnsupported }
 
 const (
 	GetTermios        = unix.TIOCGETA

@@ -140,17 +140,6 @@ func transferNow(trap, fd uintptr, p []byte) (int, error) {
 // The end of the output counts as one.
 func Unacknowledged(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.SIOCOUTQ) }
 
-// CopyDescriptor returns a descriptor for a file that another process has open (pidfd_getfd(2)).
-func CopyDescriptor(pid, fd int) (int, error) {
-	process, err := unix.PidfdOpen(pid, 0)
-	if err != nil {
-		return -1, err
-	}
-	own, err := unix.PidfdGetfd(process, fd, 0)
-	_ = unix.Close(process) // Nothing was written.
-	return own, err
-}
-
 // These differ between the systems' termios(3).
 const (
 	GetTermios        = unix.TCGETS // It is the request for ioctl(2).

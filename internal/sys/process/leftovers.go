@@ -73,6 +73,9 @@ func (s *leftoverSearch) selectProcesses(table []listedProcess) (found []listedP
 	return found
 }
 
+// parentOf returns the parent of a process, or 0.
+func parentOf(pid int) int { return readStat(pid).PPID }
+
 // killLeftovers sends SIGKILL to the processes of the programs. It reports whether all that this user may signal have
 // exited within leftoverTime.
 func killLeftovers(of programs) bool {

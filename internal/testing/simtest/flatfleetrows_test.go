@@ -154,7 +154,7 @@ const takeNoTarget = `alert list, alert remove, alert set, alert test, approve, 
 	roster show, roster sign, roster status, schedule list, schedule pause, schedule resume,
 	setup minion, setup overlord, status, store copy, token list, token revoke, version,
 	vnfs clone, vnfs export, vnfs import, vnfs list, vnfs remove, vnfs unpack, whoami,
-	alert send, completion bash, completion fish, completion zsh, upgrade-step jobs, upgrade-step replace,
+	alert send, completion bash, completion fish, completion zsh, upgrade-step jobs,
 	upgrade-step check, upgrade-step version,
 	perceus configure, perceus contact, perceus info, perceus init, perceus module, perceus vnfs`
 

@@ -10,7 +10,6 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/deploy/upgrade"
 	"dominion/internal/text/private"
 	"dominion/internal/work/job"
 	"dominion/internal/work/steps"
@@ -140,7 +139,7 @@ func (c *Catalogue) NewPlan(req job.Request) (*job.Plan, error) {
 	p.MaskError = c.errorMaskOf(p)
 	if m, ok := c.Lookup(p.Order.Method); ok {
 		p.Read = m.Effect() == module.Read
-		p.Restarts = m.builtin.Resumes() || upgrade.IsReplaceCommand(p.Order.Method, p.Args)
+		p.Restarts = m.builtin.Resumes()
 	}
 	return p, nil
 }
