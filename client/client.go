@@ -323,7 +323,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 // startJob has an order confirmed, signed and approved, and sends it.
 func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, raw []byte, r Resolved) (*Job, error) {
 	calls.Report(ctx, schema.Name, raw, !c.opt.At.IsZero())
-	if err := c.conn.refuseMistakes(ctx, schema, raw); err != nil {
+	if err := refuseMistakes(ctx, schema, raw); err != nil {
 		return nil, err
 	}
 	method := schema.Name

@@ -12,13 +12,13 @@ import (
 	"dominion/rollout"
 )
 
-// refuseMistakes stops a change after a likely mistake, if the overlord has strict_orders. An order that only reads,
-// and a dry run, show the operator what the mistake does, so they go ahead.
-func (c *Conn) refuseMistakes(ctx context.Context, schema module.Schema, args []byte) error {
+// refuseMistakes stops a change after a likely mistake. An order that only reads, and a dry run, show the
+// operator what the mistake does, so they go ahead.
+func refuseMistakes(ctx context.Context, schema module.Schema, args []byte) error {
 	if schema.Effect == module.Read {
 		return nil
 	}
-	refusal := mistake.Refuse(ctx, c.Fleet)
+	refusal := mistake.Refuse(ctx)
 	if refusal == nil {
 		return nil
 	}

@@ -386,5 +386,5 @@ func (c *Client) chooseMachines(
 	if doc.Target, doc.Exclude = c.target, c.opt.Exclude; !isPattern {
 		doc.Target, doc.Exclude = target.Fold(names), ""
 	}
-	return r, names, mistake.Refuse(ctx, c.conn.Fleet)
+	return r, names, mistake.Refuse(ctx)
 }

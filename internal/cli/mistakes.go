@@ -11,10 +11,9 @@ import (
 	"dominion/internal/work/mistake"
 )
 
-const forceUsage = "proceed despite a warning about a likely mistake, even if the overlord's setting strict_orders " +
-	"would refuse the command"
+const forceUsage = "proceed despite a likely mistake, such as an exclusion that matches no machine"
 
-// ForceFlag gives --force to a command whose change strict_orders can refuse.
+// ForceFlag gives --force to a command whose change is refused after a likely mistake.
 func ForceFlag(cmd *cobra.Command) {
 	if cmd.Flags().Lookup("force") == nil {
 		cmd.Flags().Bool("force", false, forceUsage)
@@ -79,13 +78,13 @@ func (a *App) findEmptyFlags(cmd *cobra.Command) (texts []string) {
 	return texts
 }
 
-// WithStrictConn is WithConn for a change that strict_orders refuses after an empty flag. It gives cmd --force.
+// WithStrictConn is WithConn for a change that is refused after an empty flag. It gives cmd --force.
 func (a *App) WithStrictConn(
 	cmd *cobra.Command, f func(ctx context.Context, conn *client.Conn, words []string) error,
 ) func(*cobra.Command, []string) error {
 	ForceFlag(cmd)
 	return a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
+		if err := mistake.Refuse(ctx); err != nil {
 			return err
 		}
 		return f(ctx, conn, words)

@@ -111,7 +111,7 @@ func (t *targetRemoval) run(ctx context.Context, _ *cobra.Command, words []strin
 		return cmp.Or(t.show(plan, dry), judgeRemoval(plan))
 	}
 
-	if err = mistake.Refuse(ctx, conn.Fleet); err == nil {
+	if err = mistake.Refuse(ctx); err == nil {
 		err = t.confirm(ctx, plan)
 	}
 	if err != nil {

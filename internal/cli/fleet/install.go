@@ -204,7 +204,7 @@ func (a *app) install(ctx context.Context, f *installFlags, words []string) erro
 		return err
 	}
 	defer r.conn.Close()
-	if err := mistake.Refuse(ctx, r.conn.Fleet); err != nil {
+	if err := mistake.Refuse(ctx); err != nil {
 		return err
 	}
 	if err := r.findOverlord(ctx); err != nil {

@@ -90,7 +90,7 @@ func (a *app) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, 
 		}
 		names, err := jobview.ResolveNames(ctx, a.App, cmd, conn, &which, words[0])
 		if err == nil {
-			err = mistake.Refuse(ctx, conn.Fleet)
+			err = mistake.Refuse(ctx)
 		}
 		if err != nil {
 			return err

@@ -103,7 +103,7 @@ func (a *app) importLabels(
 	if err != nil {
 		return explainTableError(file, err)
 	}
-	if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
+	if err := mistake.Refuse(ctx); err != nil {
 		return err
 	}
 

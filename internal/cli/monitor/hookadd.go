@@ -19,6 +19,7 @@ import (
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
 	"dominion/internal/sys/hook"
+	"dominion/internal/work/mistake"
 	"dominion/target"
 )
 
@@ -108,7 +109,7 @@ overlord.alerts, or the right to read the facts of all machines.`,
 			trustsDescription := to.Kind() == notify.Mail || slices.Contains(h.a.Words, "hook")
 			reportReplacedHook(ctx, p.listed.GetDestinations(), to.Describe(words[0], ""), trustsDescription)
 		}
-		if err := p.refuseMistakes(ctx); err != nil {
+		if err := mistake.Refuse(ctx); err != nil {
 			return err
 		}
 		if name = cmp.Or(name, words[0]); event.CheckName(name) != nil {

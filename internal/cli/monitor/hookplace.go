@@ -161,11 +161,3 @@ func reportReplacedHook(
 		}
 	}
 }
-
-// refuseMistakes applies strict_orders, if an overlord answers.
-func (p *hookPlace) refuseMistakes(ctx context.Context) error {
-	if p.conn == nil {
-		return nil
-	}
-	return mistake.Refuse(ctx, p.conn.Fleet)
-}

@@ -345,5 +345,5 @@ func checkRuleConditions(ctx context.Context, conn *client.Conn, group string, r
 	if err := checker.CheckAgents(ctx, members, needed, "will drop all rules of "+members.Target); err != nil {
 		return err
 	}
-	return mistake.Refuse(ctx, conn.Fleet)
+	return mistake.Refuse(ctx)
 }

@@ -47,7 +47,7 @@ func (a *app) changeNodes(change nodeAction) func(*cobra.Command, []string) erro
 		if err := checkTarget(ctx, conn, words[0], ""); err != nil {
 			return err
 		}
-		if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
+		if err := mistake.Refuse(ctx); err != nil {
 			return err
 		}
 		return change(ctx, conn, words)

@@ -112,7 +112,7 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 	case p.dryRun:
 		return cmp.Or(p.preview(names, plan.GetGuarded()), unknown)
 	}
-	if err := mistake.Refuse(ctx, conn.Fleet); err != nil {
+	if err := mistake.Refuse(ctx); err != nil {
 		return err
 	}
 	if err := p.confirm(ctx, names, plan.GetGuarded()); err != nil {

@@ -170,7 +170,7 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	}
 	r, err := c.Sender.ResolveAhead(ctx, &c.Request) // fail before the upload if no machine matches
 	if err == nil && !c.Request.DryRun {
-		err = mistake.Refuse(ctx, c.Sender.Conn.Fleet)
+		err = mistake.Refuse(ctx)
 	}
 	if err != nil {
 		return order.Outcome{}, err

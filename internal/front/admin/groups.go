@@ -110,7 +110,7 @@ func checkGroupChange(ctx context.Context, conn *client.Conn, r *apipb.SetGroupR
 	return checkGroupMembers(ctx, conn, r.Members, isFile)
 }
 
-// checkGroupMembers reports members that are probably not the intended ones, and applies strict_orders. A group takes
+// checkGroupMembers reports members that are probably not the intended ones, and refuses them. A group takes
 // names that have not enrolled, so it would also take the file that the shell has put in place of a pattern.
 func checkGroupMembers(ctx context.Context, conn *client.Conn, members string, isFile bool) error {
 	lookups := mistake.AskFleet(conn.Fleet, nil)
@@ -127,7 +127,7 @@ func checkGroupMembers(ctx context.Context, conn *client.Conn, members string, i
 			"pattern; "+
 			"put the pattern in quotes", members))
 	}
-	return mistake.Refuse(ctx, conn.Fleet)
+	return mistake.Refuse(ctx)
 }
 
 // checkRemovedMembers warns of a name that neither the group nor a machine has, because the machine that was meant
@@ -142,5 +142,5 @@ func checkGroupCondition(ctx context.Context, conn *client.Conn, r *apipb.SetGro
 	checker := conditions.Checker{Fleet: conn.Fleet}
 	checker.CheckText(ctx, r.GetWhere())
 	checker.TryOn(ctx, conditions.Machines{Target: r.GetMembers()}, r.GetWhere())
-	return mistake.Refuse(ctx, conn.Fleet)
+	return mistake.Refuse(ctx)
 }

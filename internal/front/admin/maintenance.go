@@ -127,7 +127,7 @@ func (m *Maintainer) Begin(
 	}
 	earlier, replaced := m.before.SelectMachines(machines), m.before.FindReplaced(machines, next)
 	mistake.Report(ctx, findShortened(replaced, next)...)
-	if err := mistake.Refuse(ctx, m.conn.Fleet); err != nil {
+	if err := mistake.Refuse(ctx); err != nil {
 		return out, err
 	}
 
@@ -188,7 +188,7 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 	e.By = m.operator
 	meant := m.before.FindEnded(e)
 	mistake.Report(ctx, findStrayEnds(e, meant, m.before.SelectMachines(e.Machines).Without(meant))...)
-	if err := mistake.Refuse(ctx, m.conn.Fleet); err != nil {
+	if err := mistake.Refuse(ctx); err != nil {
 		return out, err
 	}
 

@@ -77,10 +77,9 @@ func (s *Server) propose(ctx context.Context, c *session, in proposeArguments) (
 			"only read; see: dominion mcp setup %[1]s", c.access.Operator), tellPerson)
 	}
 
-	c.mistakes.IsStrict = true // The approver would not see a warning.
 	o, err := c.prepareProposal(ctx, in)
 	if err == nil {
-		err = mistake.Refuse(ctx, c.conn.Fleet)
+		err = mistake.Refuse(ctx)
 	}
 	if err != nil {
 		return nil, err

@@ -124,11 +124,10 @@ func (s *Server) withSession(ctx context.Context, run func(context.Context, *ses
 	c := &session{conn: conn}
 	note := func(text string) { c.Tell("%s", text) }
 	conn.OnNotice(note)
-	c.mistakes = &mistake.Collector{
+	ctx = mistake.WithCollector(ctx, &mistake.Collector{
 		Warn: func(text string) { note("likely mistake: " + text) }, Note: note,
 		HowToForce: "ask a person to give the order",
-	}
-	ctx = mistake.WithCollector(ctx, c.mistakes)
+	})
 
 	var answer any
 	if c.access, err = CheckAccess(ctx, conn); err == nil {
@@ -147,9 +146,8 @@ func (s *Server) withSession(ctx context.Context, run func(context.Context, *ses
 
 // session is the connection of one tool call. It implements order.Face.
 type session struct {
-	conn     *client.Conn
-	access   *Access
-	mistakes *mistake.Collector
+	conn   *client.Conn
+	access *Access
 
 	mu    sync.Mutex
 	notes []string

@@ -20,9 +20,9 @@ func (d *draft) collectMistakes(ctx context.Context) context.Context {
 }
 
 // weighMistakes sets NeedsForce, and reports whether the operator has overridden a refusal.
-func (c *Console) weighMistakes(ctx context.Context, d *draft) bool {
+func (d *draft) weighMistakes(ctx context.Context) bool {
 	if d.Schema.Effect != module.Read {
-		d.refusal = mistake.Refuse(ctx, c.conn.Fleet)
+		d.refusal = mistake.Refuse(ctx)
 	}
 	d.NeedsForce = d.refusal != nil
 	return d.NeedsForce && d.IsForced()

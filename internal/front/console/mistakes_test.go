@@ -13,7 +13,7 @@ import (
 
 func TestLikelyMistakeNeedsItsOwnTick(t *testing.T) {
 	t.Parallel()
-	f := fleettest.Start(t, settings.Config{StrictOrders: true, Autosign: []settings.AutosignRule{{Names: "web2"}}})
+	f := fleettest.Start(t, settings.Config{Autosign: []settings.AutosignRule{{Names: "web2"}}})
 	f.Enrol("web2", minion.Config{})
 	f.Await(1)
 	asked := make(chan Question, 3) // There is room for each of the requests.

@@ -56,7 +56,7 @@ type draft struct {
 	Problem        string // It says why the order cannot be sent.
 	Notes          notes
 	Mistakes       notes
-	NeedsForce     bool // NeedsForce reports whether strict_orders refuses the order unless the operator insists.
+	NeedsForce     bool // NeedsForce reports whether the order is refused unless the operator insists.
 	Count          int
 	Names, Unknown string
 	Away           string // These machines of the order are not connected.
@@ -141,7 +141,7 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	if err := cmp.Or(optErr, c.resolveDraft(ctx, l, d), argsErr); err != nil {
 		d.Problem = ui.Shorten(describeError(err), 1500)
 	}
-	if !dryRun && c.weighMistakes(ctx, d) {
+	if !dryRun && d.weighMistakes(ctx) {
 		flags = append(flags, "--force")
 	}
 	if d.Guarded && !dryRun {

@@ -106,12 +106,11 @@ func listMachineSituations() []situation {
 		fields: map[string]string{"for": "1h", "reason": "disk"}, asks: true,
 		says: "only the cleanup steps .always. run", state: "maintenance list", want: "m01 .* root +disk",
 	}, {
-		name: "shorten a maintenance despite strict_orders", meanwhile: runLines(first),
-		configure: func(_ *testing.T, cfg *settings.Config) { cfg.StrictOrders = true },
-		command:   "maintenance set m01 --for 1h --reason fan",
-		page:      "/machines/m01", route: "/maintenance", button: "Start maintenance",
+		name: "shorten a maintenance", meanwhile: runLines(first),
+		command: "maintenance set m01 --for 1h --reason fan",
+		page:    "/machines/m01", route: "/maintenance", button: "Start maintenance",
 		fields: map[string]string{"for": "1h", "reason": "fan"}, asks: true,
-		fails: true, says: "this shortens(?s:.*)strict_orders refuses", state: "maintenance list", want: "root +disk",
+		fails: true, says: "this shortens(?s:.*)because of a likely mistake", state: "maintenance list", want: "root +disk",
 	}, {
 		name: "end one of two maintenances",
 		prepare: func(tr *trial) {

@@ -92,7 +92,7 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 	u.Request.Method = upgrade.MethodUpgrade
 	r, err := u.Sender.Resolve(ctx, &u.Request)
 	if err == nil && !u.Request.DryRun {
-		err = mistake.Refuse(ctx, u.Sender.Conn.Fleet)
+		err = mistake.Refuse(ctx)
 	}
 	if err != nil {
 		return nil, err

@@ -115,7 +115,7 @@ func commandTable() table {
 				says:   `--shell -- touch -h`,
 			},
 			{
-				name:    "several lines under strict_orders",
+				name:    "several lines that are no likely mistake",
 				given:   `echo '- run: "cd /opt/row\ntouch f"' >s.yaml`,
 				line:    `dominion steps "$@" s.yaml m1`,
 				method:  "command.shell",

@@ -2,8 +2,8 @@
 // name that no machine has.
 //
 // A front end puts a [Collector] into the context of one command or request. Whatever reads the input calls [Report],
-// which shows a warning. Whatever changes something calls [Refuse] first, which fails if there was a mistake and the
-// overlord has strict_orders. Without a Collector, as in a daemon or a user's Go program, both do nothing.
+// which shows a warning. Whatever changes something calls [Refuse] first, which fails if there was a mistake.
+// Without a Collector, as in a daemon, both do nothing.
 package mistake
 
 import (
@@ -12,7 +12,6 @@ import (
 	"slices"
 	"sync"
 
-	"dominion/api/apipb"
 	"dominion/call"
 )
 
@@ -22,10 +21,8 @@ type Collector struct {
 	Warn func(text string)
 	// Note shows a doubt about input that has a common honest use, and is therefore never refused. Note may be nil.
 	Note func(text string)
-	// IsForced lets changes go ahead despite strict_orders.
+	// IsForced lets changes go ahead despite mistakes.
 	IsForced bool
-	// IsStrict refuses mistakes even without strict_orders.
-	IsStrict bool
 	// HowToForce completes the sentence "If you mean it, ...", as in "add --force".
 	HowToForce string
 
@@ -91,39 +88,20 @@ func (c *Collector) List() []string {
 	return slices.Clone(c.found)
 }
 
-// An overlord tells its settings. The field Fleet of client.Conn is the real one.
-type overlord interface {
-	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
-}
-
-// Refuse returns an error with the code Invalid if a change must not go ahead. It asks the overlord only after a
-// mistake, so a correct command costs no request.
-func Refuse(ctx context.Context, o overlord) error {
+// Refuse returns an error with the code Invalid if a mistake was reported, unless the operator insists.
+func Refuse(ctx context.Context) error {
 	c := findCollector(ctx)
 	if c == nil || c.IsForced {
 		return nil
 	}
-	count := len(c.List())
-	if count == 0 {
-		return nil
-	}
-	if c.IsStrict {
-		return call.Errorf(call.Invalid, "nothing was changed, because of a likely mistake. If you mean it, %s",
-			c.HowToForce)
-	}
-
-	status, err := o.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil {
-		return fmt.Errorf("ask for strict_orders: %w", err)
-	}
-	if !status.GetStrictOrders() {
+	found := c.List()
+	if len(found) == 0 {
 		return nil
 	}
 
 	what := "a likely mistake"
-	if count > 1 {
-		what = fmt.Sprintf("%d likely mistakes", count)
+	if len(found) > 1 {
+		what = fmt.Sprintf("%d likely mistakes", len(found))
 	}
-	return call.Errorf(call.Invalid, "nothing was changed: strict_orders refuses %s. If you mean it, %s",
-		what, c.HowToForce)
+	return call.Errorf(call.Invalid, "nothing was changed, because of %s. If you mean it, %s", what, c.HowToForce)
 }

@@ -7,17 +7,6 @@ import (
 	"dominion/api/apipb"
 )
 
-func (r *Reporter) adviseStrictOrders() []*apipb.Notice {
-	if r.Config.StrictOrders {
-		return nil
-	}
-	return []*apipb.Notice{{
-		Subject: "mistakes", Level: apipb.NoticeAdvice,
-		Text: "likely mistakes in orders only cause a warning; to refuse such orders, set strict_orders: true in " +
-			"overlord.yaml and restart",
-	}}
-}
-
 // RaiseNotices keeps one event open for each subject that has a problem.
 func (r *Reporter) RaiseNotices(ctx context.Context) error {
 	r.UpdateSettled()

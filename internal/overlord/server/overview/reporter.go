@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"dominion/api/apipb"
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/provisioning"
 	"dominion/internal/overlord/monitoring/eventstore"
@@ -44,7 +43,7 @@ func NewReporter(co *core.Core, parts ReporterParts) *Reporter {
 // Part adds the overlord's own problems to the daemon.
 func (r *Reporter) Part() core.Part {
 	return core.Part{
-		Notices: func() []*apipb.Notice { return append(r.adviseStrictOrders(), r.adviseAddress()...) },
+		Notices: r.adviseAddress,
 		Tasks: []core.Task{core.Every(time.Second, "raise events for the problems in dominion status",
 			r.RaiseNotices)},
 		Collect: func(ctx context.Context, s *core.Scrape) {
