@@ -2,8 +2,6 @@ package overlord
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -41,26 +39,23 @@ func TestResolveTellsOfUnknownAndUnjudgedMachines(t *testing.T) {
 	}
 }
 
-// The configuration says what commands do that are not told.
-func TestDelegateByDefault(t *testing.T) {
+// Commands of release 0.6.0 act on these fields.
+func TestStatusSaysThatATreeIsOneFleet(t *testing.T) {
 	t.Parallel()
-	file := filepath.Join(t.TempDir(), "overlord.yaml")
-	if err := os.WriteFile(file, []byte("delegate: true\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cfg, err := settings.LoadConfig(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []bool{true, false} {
-		cfg.Delegate = cfg.Delegate && want
-		o := opened(t)
-		o.Config.Delegate = cfg.Delegate
-		st, err := o.status.Status(t.Context(), &apipb.StatusRequest{})
-		if err != nil || st.Delegate != want {
-			t.Errorf("Status = %v, %v; want delegate %v", st, err, want)
+	top := started(t, settings.Config{Name: "top"})
+	wantStatus := func(hasSubs bool) {
+		t.Helper()
+		for _, isBrief := range []bool{true, false} {
+			st, err := top.status.Status(t.Context(), &apipb.StatusRequest{Brief: isBrief})
+			if err != nil || !st.OneFleet || !st.StrictOrders || st.Delegate != hasSubs || st.DelegateViews != hasSubs {
+				t.Errorf("Status = %v, %v; want one_fleet and strict_orders, and delegation %t", st, err, hasSubs)
+			}
 		}
 	}
+
+	wantStatus(false)
+	below(t, top, top, "mid")
+	wantStatus(true)
 }
 
 // Groups are asked for at every level; whoever answers counts for what is below him.

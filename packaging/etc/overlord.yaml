@@ -27,12 +27,6 @@
 # If an order changes more than this number of machines, the operator has to confirm it.
 #guard: 100
 
-# Refuse a change with a likely mistake, such as a mistyped name after -x, unless the command has --force.
-#strict_orders: true
-
-# Treat the machines below sub-overlords like those that connect to this overlord.
-#one_fleet: true
-
 # How long the results of jobs are kept, and the maximum total size of their outputs.
 #retention: {results: 8760h, outputs: 2G}
 

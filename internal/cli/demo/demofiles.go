@@ -16,8 +16,6 @@ import (
 // demoTopConfig lets '*' reach the whole tree, without a question. The shell runs node scripts even if the folder is
 // mounted with noexec.
 const demoTopConfig = `guard: 1000
-one_fleet: true
-strict_orders: true
 provision: {enabled: true, listen: "127.0.0.1:0", shell: /bin/sh}
 `
 

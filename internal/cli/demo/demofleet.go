@@ -146,7 +146,7 @@ func (d *demo) startSite(ctx context.Context, site demoSite) error {
 		return err
 	}
 	flags := []string{"--name", site.name, "--parent", parent, "--pin", d.pin, "--token-file", token}
-	if err := d.spawnDaemon("overlord", site.name, "one_fleet: true\n", flags...); err != nil {
+	if err := d.spawnDaemon("overlord", site.name, "", flags...); err != nil {
 		return err
 	}
 

@@ -101,7 +101,7 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 	if _, err := os.Stat(want.TokenFile); want.TokenFile != "" && err != nil {
 		return cli.Usagef("--token-file: the service must be able to read the token from a file: %v", err)
 	}
-	file, err := setup.Configure[settings.Config](settings.DefaultConfig, append([]setup.Key{
+	file, err := setup.Configure[settings.Config](settings.DefaultConfig, []setup.Key{
 		{Name: "name", Value: want.Name},
 		{Name: "address", Value: want.Address},
 		{Name: "listen", Value: want.Listen},
@@ -113,7 +113,7 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		{Name: "join", Value: want.Join},
 		{Name: "pin", Value: want.Pin},
 		{Name: "token_file", Value: absolute(want.TokenFile)},
-	}, s.listKeysForNewOverlord(want)...)...)
+	}...)
 	if err != nil {
 		return cli.BadConfig(err)
 	}
@@ -151,28 +151,6 @@ func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 		return err
 	}
 	return s.awaitOverlord(ctx, state)
-}
-
-// listKeysForNewOverlord returns the safer settings that only a new overlord gets, because existing scripts must keep
-// working. A standby host inherits them instead. A sub-overlord gets no strict_orders, since its fleet may be old.
-func (s *setupRun) listKeysForNewOverlord(want settings.Config) []setup.Key {
-	file, err := setup.Configure[settings.Config](settings.DefaultConfig)
-	if err != nil {
-		return nil // The caller reads the file too, and reports its error.
-	}
-
-	state := cmp.Or(s.a.State, file.Value.State, settings.DefaultState)
-	_, err = os.Stat(filepath.Join(state, statedir.TLSCert))
-	isNew := errors.Is(err, fs.ErrNotExist)
-	if !isNew || cmp.Or(want.Join, file.Value.Join) != "" {
-		return nil
-	}
-
-	keys := []setup.Key{{Name: "one_fleet", Value: true, Yield: true}}
-	if cmp.Or(want.Parent, file.Value.Parent) == "" {
-		keys = append(keys, setup.Key{Name: "strict_orders", Value: true, Yield: true})
-	}
-	return keys
 }
 
 // confineNewOverlord leaves an overlord that has run before as it is, because its hooks may need anything.

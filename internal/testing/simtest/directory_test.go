@@ -9,9 +9,8 @@ import (
 // newsTime covers the way of a site's news to the top.
 const newsTime = 5 * time.Second
 
-// startLiveTree starts a top with live_map, and the sites east and west.
+// startLiveTree starts a top, and the sites east and west.
 func startLiveTree(top *site) (east, west *site) {
-	top.config.Delegate, top.config.LiveMap = true, true
 	top.start(0)
 	return top.sub("east"), top.sub("west")
 }
@@ -77,7 +76,7 @@ func TestLabelledNameChangesItsBranchOnlyByABuild(t *testing.T) {
 	})
 }
 
-func TestFuncAndAGivenMapIgnoreLiveMap(t *testing.T) {
+func TestFuncAndAGivenMapReachOnlyTheirMap(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		east, _ := startLiveTree(top)
 		east.enrol("far1")

@@ -18,7 +18,7 @@ import (
 	"dominion/target"
 )
 
-// The flat fleet is the specification of a tree with one_fleet.
+// The flat fleet is the specification of a tree.
 func TestTreeBehavesAsAFlatFleet(t *testing.T) {
 	seed := night.Seed(t)
 	for round := range night.Or[uint64](2, 40) {
@@ -109,7 +109,6 @@ esac
 `
 
 func startComparedFleet(top *site, l *layout, isTree bool) *comparedFleet {
-	top.useOneFleet()
 	top.enableHooks()
 	top.start(0)
 	overlords := l.build(top, isTree)

@@ -139,16 +139,14 @@ func (l *layout) String() string {
 		l.parent, l.tier, l.token, l.labels, l.groups, l.maintenances)
 }
 
-// useOneFleet turns one_fleet on. Call it before start.
-func (s *site) useOneFleet() { s.config.OneFleet = true }
-
 // enableProvisioning lets the overlord have nodes. Call it before start.
 func (s *site) enableProvisioning() {
 	s.config.Provision.Enabled = true
 	s.config.Provision.Listen = s.root.host.Address(51237)
 }
 
-// subLikeTop is sub for an overlord with the top's keys for delegation. A ledger records it under its name.
+// subLikeTop is sub for an overlord with the top's keys for presence and provisioning.
+// A ledger records it under its name.
 func (s *site) subLikeTop(name string) *site {
 	s.t.Helper()
 	low := newSite(s.t, s.bubble, name, name+"-*")
@@ -156,8 +154,6 @@ func (s *site) subLikeTop(name string) *site {
 	c, above := &low.config, s.config
 	c.State = low.path(name)
 	c.Parent, c.Pin, c.Presence = s.Address, s.Pin, above.Presence
-	c.OneFleet, c.Delegate = above.OneFleet, above.Delegate
-	c.DelegateViews, c.LiveMap = above.DelegateViews, above.LiveMap
 	c.Token = low.top.root.do("token create --role overlord --name " + name).word()
 	low.root.state, low.root.host = c.State, s.bubble.Host(c.State)
 	if above.Provision.Enabled {

@@ -168,7 +168,6 @@ func TestLifeCycle(t *testing.T) {
 }
 
 func beginLife(top *site, depth int, isEphemeral bool) *life {
-	top.config.Delegate, top.config.DelegateViews, top.config.LiveMap = true, true, true
 	top.config.Policy = top.write("policy.yaml", `- {operators: alice, methods: "test.*", targets: "@web"}`+"\n")
 	top.start(0)
 	l := &life{top: top, at: top}

@@ -9,7 +9,6 @@ import (
 
 func TestOrderThatWaitedForASiteSeesItsNewLabels(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		top.useOneFleet()
 		top.config.Policy = top.write("policy.yaml", excludingPolicy)
 		east := startTwoSites(top)
 		east.enrolWith("web5", "iron", "")
@@ -31,7 +30,6 @@ func TestOrderThatWaitedForASiteSeesItsNewLabels(t *testing.T) {
 
 func TestNewMachineGetsNoScheduleBeforeItsRecord(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
-		top.useOneFleet()
 		top.config.Policy = top.write("policy.yaml", excludingPolicy)
 		east := startTwoSites(top)
 		top.login("alice").do("schedule set often east-* --every 10s --shell --", top.ledger("scheduled").Line)
@@ -118,7 +116,6 @@ func TestOrderRightAfterADeepEnrolmentWaitsForTheSiteBetween(t *testing.T) {
 
 func TestEventsOfAGroupIncludeTheMachinesOfASilentSite(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		top.useOneFleet()
 		east := startTwoSites(top)
 		top.root.do("rule set * always --when true --every 1s")
 		top.root.sees("events @fast --open", "web2").lacks("web3")
@@ -129,7 +126,6 @@ func TestEventsOfAGroupIncludeTheMachinesOfASilentSite(t *testing.T) {
 
 // startDeepSite starts web1 and web2 at the site rack, below east. The top's policy excludes the label env=prod.
 func startDeepSite(top *site) (east, rack *site) {
-	top.useOneFleet()
 	top.config.Policy = top.write("policy.yaml", excludingPolicy)
 	top.start(0)
 	east = top.subLikeTop("east")

@@ -14,8 +14,7 @@ const pingOnlyPolicy = `- {operators: root, methods: "*", targets: "*"}
 
 // startTreeWithPolicy starts a top whose policy has no teams, conditions or rights to read, and two levels of sites
 // without a policy.
-func startTreeWithPolicy(top *site, isOneFleet bool) (mid, low *site) {
-	top.config.OneFleet = isOneFleet
+func startTreeWithPolicy(top *site) (mid, low *site) {
 	top.config.Policy = top.write("policy.yaml", pingOnlyPolicy)
 	top.start(0)
 	mid = top.sub("mid")
@@ -24,9 +23,9 @@ func startTreeWithPolicy(top *site, isOneFleet bool) (mid, low *site) {
 	return mid, low
 }
 
-func TestOneFleetClosesSitesWithoutAPolicy(t *testing.T) {
+func TestPolicyAtTheTopClosesSitesWithoutOne(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		mid, low := startTreeWithPolicy(top, true)
+		mid, low := startTreeWithPolicy(top)
 		dev := top.login("dev")
 		dev.do("call app1 test.ping")
 		dev.try("call mid-1 test.ping --context dev --overlord", mid.Address).tells("no policy as strict as its " +
@@ -41,16 +40,8 @@ func TestOneFleetClosesSitesWithoutAPolicy(t *testing.T) {
 	})
 }
 
-func TestPlainPolicyLeavesSitesOpenWithoutOneFleet(t *testing.T) {
-	simulate(t, func(_ *testing.T, top *site) {
-		_, low := startTreeWithPolicy(top, false)
-		top.login("dev").do("call app1 test.ping --context dev --overlord", low.Address)
-	})
-}
-
 func TestPushedModuleIsKnownAtTheTopAtOnce(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
-		top.config.OneFleet = true
 		top.start(0)
 		low := top.sub("mid").sub("low")
 		low.minionWith("low-1", minion.Config{ModulesDir: low.makeDir("pushed"), ModulesPush: true})
@@ -71,7 +62,7 @@ func TestPushedModuleIsKnownAtTheTopAtOnce(t *testing.T) {
 }
 
 func TestOldMapMakesNoRemovedMachineExist(t *testing.T) {
-	withAndWithoutOneFleet(t, func(_ *testing.T, top *site) {
+	simulate(t, func(_ *testing.T, top *site) {
 		startTwoSites(top)
 		top.enrolWith("web9", "iron", "")
 		top.root.do("map build")
@@ -79,5 +70,24 @@ func TestOldMapMakesNoRemovedMachineExist(t *testing.T) {
 
 		top.root.do("label import --enrolled", top.write("rooms.csv", "name,room\nweb1,a\nweb3,b\nweb9,c\n"))
 		top.root.do("label list").prints("web1").prints("web3").lacks("web9")
+	})
+}
+
+func TestTreeWithoutAnyConfigurationIsOneFleet(t *testing.T) {
+	simulate(t, func(t *testing.T, top *site) {
+		top.start(1)
+		east := top.sub("east")
+		east.enrol("far1")
+		east.root.do("label set far1 env=prod")
+		top.root.do("group set prod * --dynamic --where", `labels.env == "prod"`)
+
+		top.root.do("call * test.ping -o json").account("east", "far1", "m01")
+		top.root.do("call @prod test.ping -o json").account("far1")
+		top.root.do("machines").prints("far1")
+		top.root.do("call * test.ping -o json --delegate=false").account("east", "m01")
+
+		ran := top.ledger("ran")
+		top.root.try("run far*!far01 --shell --", ran.Line).exits(2).tells("likely mistake")
+		ran.ranOn("")
 	})
 }

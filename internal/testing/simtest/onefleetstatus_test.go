@@ -9,32 +9,22 @@ import (
 )
 
 func TestStatusNamesSitesWithoutAPolicy(t *testing.T) {
-	for name, tt := range map[string]struct {
-		isOneFleet bool
-		text       string
-	}{
-		"closed": {isOneFleet: true, text: "no policy as strict as this overlord's"},
-		"open":   {isOneFleet: false, text: "no policy, so every operator"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T, top *site) {
-				mid, low := startTreeWithPolicy(top, tt.isOneFleet)
-				top.root.do("status").prints("mid, mid/low: " + tt.text)
+	simulate(t, func(t *testing.T, top *site) {
+		const text = "no policy as strict as this overlord's"
+		mid, low := startTreeWithPolicy(top)
+		top.root.do("status").prints("mid, mid/low: " + text)
 
-				noError(t, os.WriteFile(filepath.Join(mid.config.State, statedir.Policy), []byte(pingOnlyPolicy), 0o600))
-				mid.restart()
-				top.root.sees("status", " mid/low: "+tt.text).lacks("mid, ")
+		noError(t, os.WriteFile(filepath.Join(mid.config.State, statedir.Policy), []byte(pingOnlyPolicy), 0o600))
+		mid.restart()
+		top.root.sees("status", " mid/low: "+text).lacks("mid, ")
 
-				low.Down()
-				top.root.try("status").lacks("no policy")
-			})
-		})
-	}
+		low.Down()
+		top.root.try("status").lacks("no policy")
+	})
 }
 
-func TestFuncKeepsItsMeaningWithOneFleet(t *testing.T) {
+func TestFuncNeedsItsOwnDelegateAndAMap(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		top.config.OneFleet = true
 		top.start(1)
 		east := top.sub("east")
 		east.enrol("far1")
@@ -48,5 +38,15 @@ func TestFuncKeepsItsMeaningWithOneFleet(t *testing.T) {
 		east.enrol("far2")
 		top.root.do("func * call test ping").lacks("far1")
 		top.root.do("func * call --delegate test ping").prints("far1").lacks("far2")
+	})
+}
+
+func TestWrittenDelegateTakesFuncBelowSites(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		top.config.Delegate = true
+		top.start(1)
+		top.sub("east").enrol("far1")
+		top.root.do("map build")
+		top.root.do("func * call test ping").prints("m01", "far1")
 	})
 }

@@ -16,27 +16,24 @@ func startOwningTree(top *site) (low *site) {
 }
 
 func TestRemovalAtTheTopTakesNoSilentSiteForOneWithoutEntries(t *testing.T) {
-	for isOneFleet, status := range map[bool]int{false: 0, true: 1} {
-		simulate(t, func(_ *testing.T, top *site) {
-			top.config.OneFleet = isOneFleet
-			low := startOwningTree(top)
-			top.root.do("group set web m01,dc1-b")
-			top.root.do("label remove dc1-b env").neverTells("dc1")
-			low.Down()
-			time.Sleep(newsTime)
+	simulate(t, func(_ *testing.T, top *site) {
+		low := startOwningTree(top)
+		top.root.do("group set web m01,dc1-b")
+		top.root.do("label remove dc1-b env").neverTells("dc1")
+		low.Down()
+		time.Sleep(newsTime)
 
-			top.root.ends(1, "label remove dc1-a env").
-				tells("no answer from dc1", "there: dominion label remove dc1-a env")
-			for _, line := range []string{
-				"label remove dc1-b env", "maintenance remove dc1-b", "group remove web dc1-b", "group delete web",
-			} {
-				top.root.ends(status, line).tells("no answer from dc1")
-			}
-			top.root.do("label remove m01 env").neverTells("dc1")
-			top.root.do("cert pending").tells("cannot determine whether requests are pending at dc1")
-			top.root.try("status").prints("0 requests for certificates; unknown at dc1")
-		})
-	}
+		top.root.ends(1, "label remove dc1-a env").
+			tells("no answer from dc1", "there: dominion label remove dc1-a env")
+		for _, line := range []string{
+			"label remove dc1-b env", "maintenance remove dc1-b", "group remove web dc1-b", "group delete web",
+		} {
+			top.root.ends(1, line).tells("no answer from dc1")
+		}
+		top.root.do("label remove m01 env").neverTells("dc1")
+		top.root.do("cert pending").tells("cannot determine whether requests are pending at dc1")
+		top.root.try("status").prints("0 requests for certificates; unknown at dc1")
+	})
 }
 
 func TestStatusCountsTheRequestsThatWaitAtSites(t *testing.T) {
@@ -74,7 +71,6 @@ func TestStatusCountsTheRequestsThatWaitAtSites(t *testing.T) {
 
 func TestLineForASiteTakesAMachineOutOfItsDynamicGroup(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
-		top.useOneFleet()
 		low := startOwningTree(top)
 		low.enrolWith("dc1-c", "", "env=prod")
 		low.root.do("group set prod dc1-* --dynamic --where", `labels.env == "prod"`)
@@ -93,7 +89,6 @@ func TestLineForASiteTakesAMachineOutOfItsDynamicGroup(t *testing.T) {
 
 func TestRefusalNamesNoMachineThatItsCallerMayNotRead(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		top.useOneFleet()
 		top.config.Policy = top.write("policy.yaml", `
 - {operators: ann, read: facts, targets: dc1-a}
 - {operators: ann, methods: "groups.set,minion.set,token.create", targets: "*"}`)

@@ -30,23 +30,6 @@ func startTwoSites(top *site) (east *site) {
 	return east
 }
 
-// useDelegation sets the keys that one_fleet implies, but not one_fleet.
-func (s *site) useDelegation() {
-	s.config.Delegate, s.config.DelegateViews, s.config.LiveMap = true, true, true
-}
-
-// withAndWithoutOneFleet runs a test twice, each time with a top that has not started.
-func withAndWithoutOneFleet(t *testing.T, test func(t *testing.T, top *site)) {
-	for name, configure := range map[string]func(*site){"with": (*site).useOneFleet, "without": (*site).useDelegation} {
-		t.Run(name+" one_fleet", func(t *testing.T) {
-			simulate(t, func(t *testing.T, top *site) {
-				configure(top)
-				test(t, top)
-			})
-		})
-	}
-}
-
 // silence stops a direct sub-overlord, and waits until the top has noticed.
 func (s *site) silence(low *site) {
 	s.t.Helper()
@@ -94,7 +77,6 @@ func (u *user) wantReach(want reach) *command {
 // The last record of web2 keeps it out of a target that excludes it, so then only web3 is unknown.
 func TestUnknownMachinesCountAsUnreachableAndTheOthersGetTheOrder(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		top.useOneFleet()
 		top.silence(startTwoSites(top))
 		for _, want := range []reach{
 			{target: `web* --where facts.site.tier=="gold"`, ran: "web1 web4", unreachable: "web2 web3"},
@@ -116,7 +98,6 @@ func TestUnknownMachinesCountAsUnreachableAndTheOthersGetTheOrder(t *testing.T) 
 
 func TestUnknownMachineGetsNothingWhenItsSiteReturns(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		top.useOneFleet()
 		east := startTwoSites(top)
 		top.silence(east)
 
@@ -134,7 +115,6 @@ func TestInclusionFollowsTheLastRecordsOfASilentSite(t *testing.T) {
 	for _, when := range []string{"at once", "after a restart of the top"} {
 		t.Run(when, func(t *testing.T) {
 			simulate(t, func(_ *testing.T, top *site) {
-				top.useOneFleet()
 				east := startTwoSites(top)
 				top.silence(east)
 				if when != "at once" {
@@ -166,7 +146,6 @@ func TestInclusionFollowsTheLastRecordsOfASilentSite(t *testing.T) {
 
 func TestWhatTheTopSettlesIsNeverUnknown(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
-		top.useOneFleet()
 		east := startTwoSites(top)
 		top.root.do("label set web2,web3 env=prod")
 		top.root.do("label set web1,web4 env=test")
@@ -188,7 +167,7 @@ const excludingPolicy = `
 `
 
 func TestLabelOfASiteTakesARightAway(t *testing.T) {
-	withAndWithoutOneFleet(t, func(_ *testing.T, top *site) {
+	simulate(t, func(_ *testing.T, top *site) {
 		top.config.Policy = top.write("policy.yaml", excludingPolicy)
 		east := startTwoSites(top)
 		for _, name := range []string{"alice", "bob"} {
@@ -208,7 +187,7 @@ func TestLabelOfASiteTakesARightAway(t *testing.T) {
 }
 
 func TestLabelsAndGroupsOfASiteGiveNoRight(t *testing.T) {
-	withAndWithoutOneFleet(t, func(_ *testing.T, top *site) {
+	simulate(t, func(_ *testing.T, top *site) {
 		top.config.Policy = top.write("policy.yaml", `
 - {operators: alice, methods: "*", targets: "@prod"}
 - {operators: alice, methods: "*", targets: "@eastern"}
@@ -227,7 +206,7 @@ func TestLabelsAndGroupsOfASiteGiveNoRight(t *testing.T) {
 }
 
 func TestWaitingWorkLosesARightByTheLabelOfASite(t *testing.T) {
-	withAndWithoutOneFleet(t, func(_ *testing.T, top *site) {
+	simulate(t, func(_ *testing.T, top *site) {
 		top.config.Policy = top.write("policy.yaml", excludingPolicy)
 		east := startTwoSites(top)
 		east.away("east-1")
@@ -252,7 +231,7 @@ func TestWaitingWorkLosesARightByTheLabelOfASite(t *testing.T) {
 }
 
 func TestWaitingWorkOutlastsMissingRecords(t *testing.T) {
-	withAndWithoutOneFleet(t, func(_ *testing.T, top *site) {
+	simulate(t, func(_ *testing.T, top *site) {
 		top.config.Policy = top.write("policy.yaml", excludingPolicy)
 		east := startTwoSites(top)
 		alice, waiting, scheduled := top.login("alice"), top.ledger("waiting"), top.ledger("scheduled")
@@ -273,25 +252,8 @@ func TestWaitingWorkOutlastsMissingRecords(t *testing.T) {
 	})
 }
 
-func TestWithoutOneFleetASiteOnlyNarrowsATarget(t *testing.T) {
-	simulate(t, func(_ *testing.T, top *site) {
-		top.useDelegation()
-		east := startTwoSites(top)
-		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web4"})
-		top.root.wantReach(reach{target: "web* -x @prod", ran: "web1 web3 web4"})
-
-		top.root.do("label set web1 env=prod")
-		top.root.wantReach(reach{target: "@prod", ran: "web1"}).tells("web2")
-		top.root.do("call @prod test.ping").tells("web2")
-
-		top.silence(east)
-		top.root.wantReach(reach{target: "web*!@prod", ran: "web4", unreachable: "web3"})
-	})
-}
-
 func TestDeadSiteAlertsTheDestinationsOfItsMachines(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
-		top.useOneFleet()
 		top.enableHooks()
 		top.config.Presence.After = settings.Duration(2 * time.Second)
 		east := startTwoSites(top)

@@ -20,7 +20,6 @@ type siteLife struct {
 }
 
 func startSiteLife(top *site) *siteLife {
-	top.useOneFleet()
 	top.start(0)
 	f := &siteLife{site: top, east: top.subLikeTop("east"), west: top.subLikeTop("west"), runs: top.ledger("tick")}
 	f.deep = f.east.subLikeTop("deep")

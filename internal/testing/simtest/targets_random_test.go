@@ -31,7 +31,6 @@ func TestEveryCommandCoversATargetOrNamesTheRest(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			simulate(t, func(t *testing.T, top *site) {
 				random := rand.New(rand.NewPCG(seed, 1))
-				top.config.LiveMap, top.config.Delegate = seed%2 == 0, seed < 4
 				all := growRandomTree(top, random)
 				for round := range 3 {
 					pattern := []string{"web*", "dbs?", "???" + fmt.Sprint(random.IntN(9)), "*b*"}[random.IntN(4)]
@@ -66,19 +65,18 @@ func growRandomTree(top *site, random *rand.Rand) (names []string) {
 
 // checkCommands compares what each command covers, and what it names on standard error, with the matching machines.
 func checkCommands(t *testing.T, top *site, id, pattern string, want nameset.Set) {
-	reachesAll, delegates := top.config.Delegate && top.config.LiveMap, top.config.Delegate
 	for _, tt := range []struct {
 		line, result string // The output of result, or else of line, has the covered machines.
 		coversAll    bool
 	}{
-		{"call TARGET test.ping -o json", "", reachesAll},
-		{"call TARGET test.ping -o json --delegate", "", top.config.LiveMap},
-		{"run TARGET --dry-run -o json -- true", "", reachesAll},
-		{"ssh-config TARGET", "", reachesAll},
-		{"group set ID TARGET", "group show ID", delegates},
-		{"group set live-ID TARGET --dynamic", "call @live-ID test.ping -o json", reachesAll},
-		{"label set TARGET ID=yes", "machines --delegate --where has(labels.ID)", delegates},
-		{"maintenance set TARGET --for 5s", "", delegates},
+		{"call TARGET test.ping -o json", "", true},
+		{"call TARGET test.ping -o json --delegate=false", "", false},
+		{"run TARGET --dry-run -o json -- true", "", true},
+		{"ssh-config TARGET", "", true},
+		{"group set ID TARGET", "group show ID", true},
+		{"group set live-ID TARGET --dynamic", "call @live-ID test.ping -o json", true},
+		{"label set TARGET ID=yes", "machines --delegate --where has(labels.ID)", true},
+		{"maintenance set TARGET --for 5s", "", true},
 		{"machines remove TARGET --dry-run --overlord-hosts", "", false},
 		{"policy check root TARGET test.ping", "", true},
 		{"schedule set ID TARGET --every 300d -- true", "schedule show ID", true},

@@ -11,8 +11,6 @@ const undecidedNote = "unreachable, because east did not say whether the target 
 
 // startLabelledTree starts one fleet with web1 below east, and web2 below west. The group prod has neither.
 func startLabelledTree(top *site) (east, west *site) {
-	top.config.OneFleet = true
-	top.config.DelegateViews = true
 	east, west = startLiveTree(top)
 	east.enrol("web1")
 	west.enrol("web2")

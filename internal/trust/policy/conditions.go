@@ -16,9 +16,6 @@ func (p *Policy) HasConditions() bool {
 	return p != nil && slices.ContainsFunc(p.lines, func(l line) bool { return l.when != nil })
 }
 
-// HasTeamsOrConditions reports whether a line has one of these keys.
-func (p *Policy) HasTeamsOrConditions() bool { return p != nil && p.hasTeamsOrConditions }
-
 // ReadsTime reports whether a right can come or go with the time.
 // Agents and overlords close a terminal or tunnel when its window is over, in a policy as in a roster.
 func (p *Policy) ReadsTime() bool { return p != nil && p.readsTime }

@@ -136,7 +136,6 @@ func (p *Policy) add(l line) {
 		return
 	}
 	p.limitsReading = p.limitsReading || l.read != 0
-	p.hasTeamsOrConditions = p.hasTeamsOrConditions || l.teams != nil || l.when != nil
 	p.readsTime = p.readsTime || l.when != nil && l.when.ReadsTime
 	p.readsSites = p.readsSites || l.namesGroups() || l.readsLabels()
 	if l.showsNames() {

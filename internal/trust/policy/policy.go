@@ -57,16 +57,15 @@ type Policy struct {
 	group  func(name string) (members []string, ok bool) // nil: groups are not known
 	live   LiveGroups                                    // nil: no group is live
 
-	teams                []line // These lines give teams their members.
-	limitsReading        bool
-	hasTeamsOrConditions bool
-	readsTime            bool
-	readsSites           bool
-	findSites            func(machines []string) Sites // It is nil on a machine.
-	schemas              func(method string) []module.Schema
-	labels               func(machine string) label.Set // It is nil on a machine.
-	members              *Members                       // It is nil outside a roster.
-	findRoster           func() *Policy                 // It is nil on a machine.
+	teams         []line // These lines give teams their members.
+	limitsReading bool
+	readsTime     bool
+	readsSites    bool
+	findSites     func(machines []string) Sites // It is nil on a machine.
+	schemas       func(method string) []module.Schema
+	labels        func(machine string) label.Set // It is nil on a machine.
+	members       *Members                       // It is nil outside a roster.
+	findRoster    func() *Policy                 // It is nil on a machine.
 }
 
 // line is one entry of the file.

@@ -1,10 +1,10 @@
 // Package mapchoice lets a command choose among which machines the overlord resolves a target with delegate. The
-// choice travels in a context and in a header. Without one, the overlord's key live_map decides.
+// choice travels in a context and in a header. Without one, every machine counts.
 package mapchoice
 
 import "context"
 
-// Header is the HTTP header of a choice. An overlord up to 0.4.0 ignores it, and uses its file.
+// Header is the HTTP header of a choice.
 const Header = "Dominion-Map"
 
 // The choices.

@@ -63,9 +63,9 @@ func (s *Service) SetLabels(ctx context.Context, r *apipb.SetLabelsRequest) (*ap
 	if err != nil {
 		return nil, err
 	}
-	hints, err := s.checkLabelsAtSites(ctx, changes, r.DryRun)
+	err = s.checkLabelsAtSites(ctx, changes, r.DryRun)
 	return &apipb.SetLabelsResponse{
-		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)), Hints: hints,
+		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
 	}, err
 }
 

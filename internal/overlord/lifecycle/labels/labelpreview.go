@@ -38,8 +38,7 @@ func (p LabelPreview) PreviewSetLabels(
 		return nil, err
 	}
 
-	hints, err := s.checkLabelsAtSites(ctx, changes, true)
-	if err != nil {
+	if err := s.checkLabelsAtSites(ctx, changes, true); err != nil {
 		return nil, err
 	}
 
@@ -48,7 +47,7 @@ func (p LabelPreview) PreviewSetLabels(
 	return &apipb.PreviewLabelsResponse{
 		Preview: compareLabels(before, after, hidden),
 		Outcome: &apipb.SetLabelsResponse{
-			Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)), Hints: hints,
+			Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
 		},
 	}, nil
 }

@@ -64,9 +64,7 @@ func (t labelTable) describe() (labels []*apipb.Label) {
 }
 
 // checkLabelsAtSites returns an error if a sub-overlord has a label that some changes remove.
-func (s *Service) checkLabelsAtSites(
-	ctx context.Context, changes []storage.LabelChange, isDryRun bool,
-) (hints []string, _ error) {
+func (s *Service) checkLabelsAtSites(ctx context.Context, changes []storage.LabelChange, isDryRun bool) error {
 	var all []string
 	byKey := make(map[string][]string)
 	for _, c := range changes {
@@ -76,7 +74,7 @@ func (s *Service) checkLabelsAtSites(
 		}
 	}
 	if len(all) == 0 || len(s.Fleet.Subs()) == 0 {
-		return nil, nil
+		return nil
 	}
 
 	left := s.targets.AskForLeftovers(ctx, nameset.Sort(all))

@@ -122,9 +122,7 @@ func (s *Service) EndMaintenance(ctx context.Context, r *apipb.EndMaintenanceReq
 		return nil, err
 	}
 
-	out := storage.DescribeTable(ended)
-	out.Hints, err = s.checkMaintenanceAtSites(ctx, r, names)
-	return out, err
+	return storage.DescribeTable(ended), s.checkMaintenanceAtSites(ctx, r, names)
 }
 
 func readTime(ms int64) time.Time {

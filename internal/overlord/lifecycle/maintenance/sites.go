@@ -82,11 +82,11 @@ func (s *Service) describeLongest(f *groupmembers.Finder, machines []string) []*
 	return all
 }
 
-// DescribeForOrder returns the maintenances for which an order leaves out some folded machines. With one_fleet, those
-// of sub-overlords count too. It asks only the sub-overlords whose last records have one.
+// DescribeForOrder returns the maintenances for which an order leaves out some folded machines, including those of
+// sub-overlords. It asks only the sub-overlords whose last records have one.
 func (s *Service) DescribeForOrder(ctx context.Context, folded string, delegates bool) []*apipb.Maintenance {
 	d := s.Directory.Last()
-	readsSites := delegates && s.Config.OneFleet && d.HasMaintenance()
+	readsSites := delegates && d.HasMaintenance()
 	if !readsSites && s.Storage.Maintenance().IsEmpty() {
 		return nil
 	}
@@ -108,9 +108,9 @@ func (s *Service) DescribeForOrder(ctx context.Context, folded string, delegates
 // checkMaintenanceAtSites returns an error if a sub-overlord has a maintenance that a request means.
 func (s *Service) checkMaintenanceAtSites(
 	ctx context.Context, r *apipb.EndMaintenanceRequest, machines []string,
-) (hints []string, _ error) {
+) error {
 	if len(s.Fleet.Subs()) == 0 {
-		return nil, nil
+		return nil
 	}
 
 	left := s.targets.AskForLeftovers(ctx, nameset.Sort(machines))

@@ -90,8 +90,7 @@ func (k *Keeper) findGroupBelow(ctx context.Context, d rules.Opened) groupBelow 
 	live := k.Storage.LiveGroup(d.Group)
 	named, _ := k.Storage.Group(d.Group)
 	var found []string
-	readsRecords := k.Config.OneFleet || (live != nil && live.ByLabels())
-	if readsRecords && len(tree.ListSites()) > 0 {
+	if len(tree.ListSites()) > 0 {
 		group, _ := k.targets.FindByRecords(ctx, d.Group, tree.Names.List()) // A group that is gone has no members.
 		found = group.Members
 	}
@@ -126,7 +125,7 @@ func (k *Keeper) passConditionDown(d rules.Opened) *rules.DynamicGroup {
 	case d.Signed.Dynamic != nil:
 		group = compileParentsGroup(d.Signed.Dynamic)
 		inherited = d.Signed.Dynamic.Labels
-	case group == nil || !k.Config.OneFleet:
+	case group == nil:
 		return nil
 	}
 	if group.Invalid != nil || group.Condition == nil || group.ByLabels() {

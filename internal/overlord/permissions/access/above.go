@@ -20,8 +20,7 @@ import (
 var metaLimits = meta.NewKey[session.PolicyLimits]("limits_above", meta.JSON, meta.Fail)
 
 // An operator's certificate is valid at every overlord. A sub-overlord without a policy would so be a way around the
-// teams of its parent, and it therefore serves no operators while the parent has them. With one_fleet, that holds for
-// any policy.
+// policy of its parent, and it therefore serves no operators while the parent has one.
 
 type limits struct {
 	above  atomic.Value // It holds a session.PolicyLimits.
@@ -35,8 +34,7 @@ func (ac *Control) limitsAbove() session.PolicyLimits {
 
 func (ac *Control) limitsForSubs() session.PolicyLimits {
 	above, p := ac.limitsAbove(), ac.Policy()
-	limitsCalls := p.HasTeamsOrConditions() || (ac.Config.OneFleet && p != nil)
-	return session.PolicyLimits{Calls: above.Calls || limitsCalls, Reading: above.Reading || p.LimitsReading()}
+	return session.PolicyLimits{Calls: above.Calls || p != nil, Reading: above.Reading || p.LimitsReading()}
 }
 
 func (ac *Control) useLimits(text []byte) error {
@@ -92,7 +90,7 @@ func (ac *Control) newLimitSender() *delivery.Sender {
 func (ac *Control) checkLimitsAbove() error {
 	if above, p := ac.limitsAbove(), ac.Policy(); above.Calls && p == nil || above.Reading && !p.LimitsReading() {
 		return call.Errorf(call.Denied, "overlord/%s has no policy as strict as its parent's, so it serves only "+
-			"root and the parent; go through the parent with --delegate, or copy the policy here", ac.Config.Name)
+			"root and the parent; go through the parent, or copy the policy here", ac.Config.Name)
 	}
 	return nil
 }

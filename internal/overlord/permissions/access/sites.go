@@ -43,12 +43,8 @@ func (ac *Control) ListSiteNotices(ctx context.Context, states map[string]sessio
 		}
 	}
 
-	advice := "copy the policy there"
-	if !ac.Config.OneFleet {
-		advice += ", or set one_fleet: true here"
-	}
 	add(session.PolicyOpen, apipb.NoticeWarning,
-		"no policy, so every operator who connects there may do everything; "+advice)
+		"no policy, so every operator who connects there may do everything; copy the policy there")
 	add(session.PolicyClosed, apipb.NoticeAdvice,
 		"no policy as strict as this overlord's, so nobody can send orders there while the link is down; copy the "+
 			"policy there")

@@ -15,8 +15,6 @@ func NarrowStatus(co *core.Core, v *policy.View, all *apipb.StatusResponse) *api
 		Name: all.Name, Version: all.Version, StartedAtMs: all.StartedAtMs, TimeMs: all.TimeMs, LogId: all.LogId,
 		LogSize: all.LogSize, RevocationNumber: all.RevocationNumber, RootKeyHere: all.RootKeyHere, Pin: all.Pin,
 		Parent: all.Parent, RootHost: all.RootHost, Delegate: all.Delegate, Level: all.Level,
-		DelegateViews: all.DelegateViews, SubOverlords: all.SubOverlords, StrictOrders: all.StrictOrders,
-		OneFleet: all.OneFleet,
 		Notices: []*apipb.Notice{{
 			Subject: "policy", Level: apipb.NoticeInfo, Text: "you can see only part of the fleet; see: dominion " +
 				"whoami",

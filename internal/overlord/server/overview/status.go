@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/readrights"
@@ -28,8 +30,9 @@ func (r *Reporter) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb
 	subs := len(r.Fleet.Subs())
 	delegates := r.DelegatesByDefault(caller.Header(ctx))
 	brief := &apipb.StatusResponse{
-		Level: APILevel, DelegateViews: r.Config.ShowsTreeByDefault(subs > 0), SubOverlords: uint64(subs),
-		StrictOrders: r.Config.StrictOrders, Name: r.Config.Name, Delegate: delegates, OneFleet: r.Config.OneFleet,
+		Level: APILevel, DelegateViews: subs > 0, SubOverlords: uint64(subs),
+		Name: r.Config.Name, Delegate: delegates,
+		OneFleet: true, StrictOrders: true, // A command of release 0.6.0 acts safely only if it reads these.
 	}
 	began := time.Now()
 	if req.Brief {
@@ -57,16 +60,15 @@ func (r *Reporter) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb
 		Parent: r.Parent.Status(), RootHost: r.rootHostPB(), Delegate: delegates, Nodes: nodes,
 		Level: APILevel, NextEnd: next, Ending: late, PolicyWarnings: r.Hosts.PolicyWarnings(), Notices: r.AllParts.ListNotices(),
 	}
-	out.OneFleet = brief.OneFleet
 	out.StoreBytes = r.measureStore(ctx)
 	out.Notices = append(out.Notices, r.Events.NoticesFromBelow(ctx)...)
-	out.DelegateViews, out.SubOverlords, out.StrictOrders = brief.DelegateViews, brief.SubOverlords, brief.StrictOrders
 	r.Fleet.AddRefusals(out)
 	r.Fleet.AddPresence(out, r.ListExcused()...)
 	if view := caller.ViewOf(ctx); !view.HasAll(policy.Facts) {
 		out = readrights.NarrowStatus(r.Core, view, out)
 		out.RunningJobs = r.Jobs.CountVisible(ctx)
 	}
+	proto.Merge(out, brief) // Every caller may know these.
 	out.Hosts = r.Hosts.ListHosts()
 	out.Notices = append(out.Notices, r.Jobs.Cleanups.ListNotices(ctx)...)
 	if problem == "" { // A store that is down would delay the status that says so.
@@ -86,9 +88,13 @@ func (r *Reporter) measureStore(ctx context.Context) uint64 {
 	return uint64(size)
 }
 
-// DelegatesByDefault reports whether a request's targets include the machines of sub-overlords by default.
+// DelegatesByDefault reports whether a request's targets include the machines of sub-overlords by default. A flat fleet
+// says no, which saves its clients a request.
 func (r *Reporter) DelegatesByDefault(request http.Header) bool {
-	return r.Config.DelegatesByDefault(len(r.Fleet.Subs()) > 0, request.Get(mapchoice.Header) == mapchoice.File)
+	if isFunc := request.Get(mapchoice.Header) == mapchoice.File; isFunc {
+		return r.Config.Delegate
+	}
+	return len(r.Fleet.Subs()) > 0
 }
 
 // countMachines returns the census for a status, or nil. The status is open to callers who may list no machines: one

@@ -47,16 +47,16 @@ func (h *testHost) wantSettingsNotice(want string) {
 
 func TestJoinedHostKeepsInheritedSettingsAcrossARestart(t *testing.T) {
 	t.Parallel()
-	first, next := freshHost(t).startWith("one_fleet: true\nguard: 7"), freshHost(t)
+	first, next := freshHost(t).startWith("delegate: true\nguard: 7"), freshHost(t)
 	next.write(fileInherited, []byte("{}"))
 	swapSettings(next.startWith(""), first)
 	first.wantSettingsNotice("")
 
 	next.startWith("guard: 9")
-	next.settings.learnFromAnswer("dc1:7", http.Header{}) // A released host sends no settings.
+	next.settings.learnFromAnswer("dc1:7", http.Header{}) // An answer without settings changes nothing.
 	next.settings.applyInherited(&next.Config)
-	if c := next.Config; !c.LiveMap || c.Guard != 9 {
-		t.Errorf("live_map is %t and guard %d; want true and its own 9", c.LiveMap, c.Guard)
+	if c := next.Config; !c.Delegate || c.Guard != 9 {
+		t.Errorf("delegate is %t and guard %d; want true and its own 9", c.Delegate, c.Guard)
 	}
 
 	swapSettings(next, first)
@@ -64,15 +64,15 @@ func TestJoinedHostKeepsInheritedSettingsAcrossARestart(t *testing.T) {
 	next.wantSettingsNotice("dc1:7 has different values for guard")
 }
 
-func TestHostThatJoinedWithAReleaseInheritsNothing(t *testing.T) {
+func TestHostWithoutTheInheritedFileInheritsNothing(t *testing.T) {
 	t.Parallel()
-	first, next := freshHost(t).startWith("delegate: true\nstrict_orders: true"), freshHost(t).startWith("")
+	first, next := freshHost(t).startWith("delegate: true"), freshHost(t).startWith("")
 	swapSettings(next, first)
 	next.settings.applyInherited(&next.Config)
 	if next.Config.Delegate {
 		t.Error("the upgrade has turned delegate on")
 	}
-	first.wantSettingsNotice("dc2:7 has different values for delegate, strict_orders")
+	first.wantSettingsNotice("dc2:7 has different values for delegate")
 }
 
 func TestDamagedInheritedSettingsAreFetchedAgain(t *testing.T) {

@@ -95,23 +95,17 @@ func (d Claims) judgeClaim(m Machine, rivals, holders machines) bool {
 		return true
 	case m.Via != "" && isOurs:
 		return d.isMapped(m) // Only the map gives an own machine a second route.
-	case m.IsEphemeral && (slices.ContainsFunc(rivals, isPermanentElsewhere) || d.isMappedElsewhere(m)):
+	case m.IsEphemeral && slices.ContainsFunc(rivals, isPermanentElsewhere):
 		return false
 	case len(holders) == 0 || !d.isPinned(m.Name):
 		return true
 	case m.IsEphemeral || holders[0].IsEphemeral:
 		return false // A successor gets the name once the keeper has stripped it.
 	case !slices.ContainsFunc(holders, rivals.has):
-		return !d.isLive || d.isMapped(m) // Without live_map, orders follow the file anyway.
+		return d.isMapped(m)
 	}
 	// The holder is still there, although its site may be silent. So this is a conflict, or a second route.
-	return m.Via != "" && (!d.isLive || d.isMapped(m) && slices.ContainsFunc(holders, d.isMapped))
-}
-
-// isMappedElsewhere reports whether orders by the map's file would take a machine for one of another branch.
-func (s *sources) isMappedElsewhere(m Machine) bool {
-	branches := s.listMappedBranches(m.Name)
-	return !s.isLive && slices.ContainsFunc(branches, func(branch string) bool { return branch != m.Branch() })
+	return m.Via != "" && d.isMapped(m) && slices.ContainsFunc(holders, d.isMapped)
 }
 
 // buildNext returns the directory that follows d.
@@ -127,7 +121,6 @@ func (d Claims) buildNext(src sources, now time.Time) *Directory {
 	})
 
 	next.ByFile, next.Live = sync.OnceValues(next.routeByFile), sync.OnceValues(next.routeAll)
-	next.Gaps = sync.OnceValue(next.findGaps)
 	return next
 }
 

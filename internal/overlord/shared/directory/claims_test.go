@@ -16,7 +16,7 @@ import (
 // readSources reads places such as a/x. After # comes the age of an ephemeral machine, and after = a key. A place that
 // ends in a slash is a sub-overlord, and a word in braces is the map's file.
 func readSources(t *testing.T, words string) sources {
-	src := sources{isLive: true, pools: map[string][]Machine{}}
+	src := sources{pools: map[string][]Machine{}}
 	src.sites = make(map[string]Site)
 	for word := range strings.FieldsSeq("a/ b/ " + words) {
 		if word[0] == '{' {

@@ -108,8 +108,6 @@ type Directory struct {
 	ByFile func() (*Routes, error)
 	// Live returns the routes to all machines.
 	Live func() (*Routes, error)
-	// Gaps returns how the map's file differs. It needs a File.
-	Gaps func() Gaps
 }
 
 // Find returns the places of a name. The caller must not change them.

@@ -90,7 +90,7 @@ func (k *Keeper) readStamp() stamp {
 
 func (k *Keeper) publishLocked(last *Directory, src sources) *Directory {
 	k.stamp = k.readStamp()
-	src.self, src.isLive = k.config.Name, k.config.LiveMap
+	src.self = k.config.Name
 	src.own, src.subs = nameset.Of(k.fleet.Names()...), nameset.Of(k.fleet.Subs()...)
 
 	src.reports = maps.Clone(src.reports)

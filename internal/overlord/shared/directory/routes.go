@@ -3,7 +3,6 @@ package directory
 import (
 	"path"
 	"slices"
-	"strings"
 
 	"dominion/delegation"
 	"dominion/internal/text/nameset"
@@ -77,21 +76,4 @@ func (d *Directory) Complete(built *Routes) (r *Routes, err error) {
 		r.LeftOut, err = d.addRoutes(delegation.Map{}, leftOut, d.Conflicts)
 	}
 	return r, err
-}
-
-// Gaps are the differences between the tree and the map's file.
-type Gaps struct {
-	Missing nameset.Set // The file has no true route to these permanent machines.
-	Gone    nameset.Set // Only the file has these machines.
-}
-
-func (d *Directory) findGaps() Gaps {
-	routed := d.accepted.selectNames(func(m Machine) bool {
-		_, isThere := d.File.Map.Find(strings.Split(m.Path(), "/")...)
-		return m.IsEphemeral || isThere && !d.File.Barred.Has(m.Name)
-	})
-	return Gaps{
-		Missing: d.Names.Without(routed).Without(d.Conflicts).Without(d.Awaited),
-		Gone:    nameset.Of(d.File.Index.Names()...).Without(d.Names),
-	}
 }

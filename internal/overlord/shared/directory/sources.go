@@ -53,7 +53,6 @@ type sources struct {
 	File *Routes
 
 	self      string
-	isLive    bool
 	builds    int // builds counts the runs of dominion map build.
 	own, subs nameset.Set
 	pools     map[string][]Machine // pools has the ephemeral machines by Via.

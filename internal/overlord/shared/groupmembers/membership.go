@@ -85,11 +85,6 @@ func (f *Finder) ListBelow() nameset.Set {
 	return f.selectMachines(func(r Route) bool { return !r.IsSecond })
 }
 
-// ListBehindSilent returns the machines whose orders go through a silent sub-overlord.
-func (f *Finder) ListBehindSilent() nameset.Set {
-	return f.selectMachines(func(r Route) bool { return f.isStale(r, f.Directory.ListWords(r.Via)) })
-}
-
 func (f *Finder) selectMachines(fits func(Route) bool) nameset.Set {
 	var names []string
 	for _, r := range f.Routes {

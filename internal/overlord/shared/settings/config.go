@@ -94,29 +94,22 @@ type Config struct {
 	// If an order changes more than this number of machines, the operator must confirm it.
 	// Default: `100`. Example: `20`.
 	Guard int `yaml:"guard"`
-	// If true, a tree of overlords behaves as one fleet: the labels and groups of sub-overlords count in every target,
-	// and `delegate`, `delegate_views` and `live_map` are true unless you set them to false. With a policy here, a
-	// sub-overlord that has none refuses operators who connect to it. `dominion setup` turns this on for new fleets and
-	// new sub-overlords. See docs/operate/sub-overlords.md.
-	// Default: `false`. Example: `true`.
-	OneFleet bool `yaml:"one_fleet"`
-	// By default, also send orders to the machines below sub-overlords, by the routes in the map. A command can turn
-	// this off with `--delegate=false`. Func's programs obey this key only if it is written. See
-	// docs/operate/sub-overlords.md.
-	// Default: the value of `one_fleet`. Example: `true`.
+	// Lets Func's programs reach the machines below sub-overlords without their own `--delegate`. All other commands
+	// always do. Only `true` is accepted. See docs/migrate/from-func.md.
+	// Default: none. Example: `true`.
 	Delegate bool `yaml:"delegate"`
-	// By default, include the machines below sub-overlords in `dominion machines`, `ping` and `status`. A command can
-	// turn this off with `--delegate=false`.
-	// Default: the value of `one_fleet`. Example: `true`.
+	// A tree of overlords always behaves as one fleet, so only `true` is accepted. An overlord with sub-overlords reads
+	// this key once, when it upgrades its store. See docs/operate/upgrade.md.
+	// Default: none. Example: `true`.
+	OneFleet bool `yaml:"one_fleet"`
+	// Has no effect, because views always include the machines below sub-overlords. Only `true` is accepted.
+	// Default: none. Example: `true`.
 	DelegateViews bool `yaml:"delegate_views"`
-	// If true, orders with `--delegate` reach new machines without `dominion map build`. Func's programs keep to the
-	// map's file. See docs/operate/sub-overlords.md.
-	// Default: the value of `one_fleet`. Example: `true`.
+	// Has no effect, because orders always reach new machines. Only `true` is accepted.
+	// Default: none. Example: `true`.
 	LiveMap bool `yaml:"live_map"`
-	// If true, the command line and the console refuse a change that contains a likely mistake, such as excluding a
-	// name that no machine has. `--force` overrides the refusal. If false, they only warn. `dominion setup` turns this
-	// on for new fleets. See docs/daily/orders.md.
-	// Default: `false`. Example: `true`.
+	// Has no effect, because a likely mistake is always refused. Only `true` is accepted.
+	// Default: none. Example: `true`.
 	StrictOrders bool `yaml:"strict_orders"`
 
 	// External groups: your own programs list the members of groups that are named `@SOURCE/GROUP`. See
@@ -287,7 +280,10 @@ func (c Config) WithDefaults() (Config, error) {
 	c.Grace = cmp.Or(c.Grace, Duration(30*time.Second))
 	c.MaxJobs = cmp.Or(c.MaxJobs, 1000)
 	c.Version = cmp.Or(c.Version, "devel")
-	c.applyOrderDefaults()
+	c.Guard = cmp.Or(c.Guard, defaultGuard)
+	if err := c.refuseFalseSwitches(); err != nil {
+		return c, err
+	}
 	if err := c.SSO.check(c.Parent != ""); err != nil {
 		return c, fmt.Errorf("sso: %w", err)
 	}

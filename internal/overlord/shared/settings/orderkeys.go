@@ -1,11 +1,9 @@
 package settings
 
 import (
-	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
-	"reflect"
-	"slices"
 
 	"dominion/internal/text/config"
 )
@@ -15,18 +13,6 @@ const defaultGuard = 100
 // OrderKeys has the JSON values that a file gives to the keys that change what an order means. A key that the file does
 // not write is missing.
 type OrderKeys map[string]json.RawMessage
-
-// listOrderFields returns a pointer to the field of each key that changes what an order means.
-func (c *Config) listOrderFields() map[string]any {
-	return map[string]any{
-		"one_fleet":      &c.OneFleet,
-		"delegate":       &c.Delegate,
-		"delegate_views": &c.DelegateViews,
-		"live_map":       &c.LiveMap,
-		"strict_orders":  &c.StrictOrders,
-		"guard":          &c.Guard,
-	}
-}
 
 // findWrittenKeys returns the top-level keys to which a valid configuration file gives a value.
 func findWrittenKeys(text []byte) (map[string]bool, error) {
@@ -46,72 +32,67 @@ func findWrittenKeys(text []byte) (map[string]bool, error) {
 	return written, nil
 }
 
-// applyOrderDefaults fills in guard, and turns on the keys that one_fleet implies, except those that the file writes.
-func (c *Config) applyOrderDefaults() {
-	c.Guard = cmp.Or(c.Guard, defaultGuard)
-	if !c.OneFleet {
-		return
+// refuseFalseSwitches returns an error if the file sets a key to false that can only be true.
+func (c *Config) refuseFalseSwitches() error {
+	const ownMachines = "to limit a command to this overlord's own machines, give it --delegate=false"
+	switches := []struct {
+		key, step string
+		isOn      bool
+	}{
+		{key: "one_fleet", isOn: c.OneFleet, step: ownMachines},
+		{key: "delegate", isOn: c.Delegate, step: ownMachines},
+		{key: "delegate_views", isOn: c.DelegateViews, step: ownMachines},
+		{key: "live_map", isOn: c.LiveMap, step: "to limit an order to the machines of a map, give it --map FILE"},
+		{key: "strict_orders", isOn: c.StrictOrders, step: "to run a command despite a likely mistake, give it --force"},
 	}
-	c.Delegate = c.Delegate || !c.written["delegate"]
-	c.DelegateViews = c.DelegateViews || !c.written["delegate_views"]
-	c.LiveMap = c.LiveMap || !c.written["live_map"]
-}
-
-// DelegatesByDefault reports whether an order without --delegate goes below sub-overlords. What one_fleet implies holds
-// only if there are some, so that a flat fleet saves a request. Func's programs follow the map's file, which one_fleet
-// does not need, so they obey only a delegate that is written.
-func (c *Config) DelegatesByDefault(hasSubs, isFunc bool) bool {
-	if c.OneFleet && !c.written["delegate"] {
-		return hasSubs && !isFunc
-	}
-	return c.Delegate
-}
-
-// ShowsTreeByDefault is DelegatesByDefault for the commands that only show machines.
-func (c *Config) ShowsTreeByDefault(hasSubs bool) bool {
-	if c.OneFleet && !c.written["delegate_views"] {
-		return hasSubs
-	}
-	return c.DelegateViews
-}
-
-// ListOrderKeys returns the order keys that c writes or has inherited.
-func (c *Config) ListOrderKeys() OrderKeys {
-	keys := make(OrderKeys)
-	for key, field := range c.listOrderFields() {
-		if c.written[key] {
-			keys[key], _ = json.Marshal(field) // A bool or an int cannot fail.
+	for _, s := range switches {
+		if c.written[s.key] && !s.isOn {
+			return fmt.Errorf("%s: false is not supported; remove this line, and %s", s.key, s.step)
 		}
+	}
+	return nil
+}
+
+// ListOrderKeys returns the order keys that c writes or has inherited. A host of release 0.6.0 behaves like this one
+// only if it inherits one_fleet and strict_orders, so they are always there.
+func (c *Config) ListOrderKeys() OrderKeys {
+	on := json.RawMessage("true")
+	keys := OrderKeys{"one_fleet": on, "strict_orders": on}
+	if c.Delegate {
+		keys["delegate"] = on
+	}
+	if c.written["guard"] {
+		keys["guard"], _ = json.Marshal(c.Guard) // An int cannot fail.
 	}
 	return keys
 }
 
-// InheritOrderKeys treats the keys of another host as written, unless c writes them itself. It skips a key or a value
-// that only a later release knows.
+// InheritOrderKeys takes guard, delegate and one_fleet from another host, unless c writes them itself. It skips a value
+// that it cannot read.
 func (c *Config) InheritOrderKeys(other OrderKeys) {
-	written := make(map[string]bool)
-	maps.Copy(written, c.written) // Copies of c share the old map.
-	for key, field := range c.listOrderFields() {
-		if !written[key] {
-			written[key] = json.Unmarshal(other[key], field) == nil
-		}
+	c.OneFleet = c.OneFleet || string(other["one_fleet"]) == "true"
+	c.Delegate = c.Delegate || string(other["delegate"]) == "true"
+
+	var guard int
+	if c.written["guard"] || json.Unmarshal(other["guard"], &guard) != nil || guard == 0 {
+		return
 	}
-	c.written = written
-	c.applyOrderDefaults()
+	c.Guard = guard
+	c.written = maps.Collect(maps.All(c.written)) // Copies of c share the old map.
+	c.written["guard"] = true
 }
 
 // CompareOrderKeys returns the sorted keys that have another value on a host that writes other. WithDefaults must have
 // completed c.
 func (c *Config) CompareOrderKeys(other OrderKeys) (differing []string) {
-	var there Config
+	there := Config{Guard: defaultGuard}
 	there.InheritOrderKeys(other)
 
-	theirs := there.listOrderFields()
-	for key, field := range c.listOrderFields() {
-		if !reflect.DeepEqual(field, theirs[key]) {
-			differing = append(differing, key)
-		}
+	if there.Delegate != c.Delegate {
+		differing = append(differing, "delegate")
 	}
-	slices.Sort(differing)
+	if there.Guard != c.Guard {
+		differing = append(differing, "guard")
+	}
 	return differing
 }

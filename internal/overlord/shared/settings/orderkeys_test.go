@@ -1,85 +1,98 @@
 package settings
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// loadText returns the configuration that a daemon would have with the given file.
-func loadText(t *testing.T, text string) Config {
+// readText returns the configuration that a daemon would have with the given file.
+func readText(t *testing.T, text string) (Config, error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "overlord.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c, err := LoadConfig(path)
-	if err == nil {
-		c, err = c.WithDefaults()
+	if err != nil {
+		return c, err
 	}
+	return c.WithDefaults()
+}
+
+func loadText(t *testing.T, text string) Config {
+	t.Helper()
+	c, err := readText(t, text)
 	if err != nil {
 		t.Fatalf("%q: %v", text, err)
 	}
 	return c
 }
 
-func TestOneFleetImpliesKeysThatAreNotWrittenAsFalse(t *testing.T) {
+func TestSwitchesAreAcceptedOnlyIfTrue(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string][3]bool{
-		"":                                       {false, false, false},
-		"# only a comment":                       {false, false, false},
-		"---":                                    {false, false, false},
-		"one_fleet: false\nlive_map: true":       {false, false, true},
-		"one_fleet: true":                        {true, true, true},
-		"one_fleet: true\ndelegate: true":        {true, true, true},
-		"one_fleet: true\ndelegate:":             {true, true, true},
-		"one_fleet: true\ndelegate: false":       {false, true, true},
-		"delegate_views: off\none_fleet: yes":    {true, false, true},
-		"one_fleet: true\n<<: {live_map: false}": {true, true, false},
+	for key, step := range map[string]string{
+		"one_fleet": "--delegate=false", "delegate": "--delegate=false", "delegate_views": "--delegate=false",
+		"live_map": "--map FILE", "strict_orders": "--force",
 	} {
-		c, err := loadText(t, text).WithDefaults() // A second call must change nothing.
-		if got := [3]bool{c.Delegate, c.DelegateViews, c.LiveMap}; err != nil || got != want {
-			t.Errorf("%q: delegate, delegate_views and live_map = %v, %v; want %v", text, got, err, want)
-		}
-	}
-}
-
-func TestOneFleetImpliesKeysWithoutAFile(t *testing.T) {
-	t.Parallel()
-	c, err := Config{OneFleet: true}.WithDefaults()
-	if got := [3]bool{c.Delegate, c.DelegateViews, c.LiveMap}; err != nil || got != [3]bool{true, true, true} {
-		t.Errorf("delegate, delegate_views and live_map = %v, %v; want all true", got, err)
-	}
-}
-
-func TestOneFleetLeavesAFlatFleetAsItIs(t *testing.T) {
-	t.Parallel()
-	implied, written := loadText(t, "one_fleet: true"), loadText(t, "one_fleet: true\ndelegate: true\ndelegate_views: true")
-	if implied.DelegatesByDefault(false, false) || implied.ShowsTreeByDefault(false) || !implied.ShowsTreeByDefault(true) {
-		t.Error("one_fleet must delegate and show the tree only if there are sub-overlords")
-	}
-	if !written.DelegatesByDefault(false, false) || !written.ShowsTreeByDefault(false) {
-		t.Error("written keys must hold without sub-overlords too")
-	}
-}
-
-func TestFuncObeysOnlyAWrittenDelegate(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string][2]bool{
-		"":                                 {false, false},
-		"delegate: true":                   {true, true},
-		"one_fleet: true":                  {true, false},
-		"one_fleet: true\ndelegate: true":  {true, true},
-		"one_fleet: true\ndelegate: false": {false, false},
-	} {
-		first, standby := loadText(t, text), loadText(t, "")
-		standby.InheritOrderKeys(first.ListOrderKeys())
-		for _, c := range []Config{first, standby} {
-			if got := [2]bool{c.DelegatesByDefault(true, false), c.DelegatesByDefault(true, true)}; got != want {
-				t.Errorf("%q: dominion and func delegate = %v; want %v", text, got, want)
+		loadText(t, key+": true")
+		loadText(t, key+":")
+		for _, text := range []string{key + ": false", key + ": off", "<<: {" + key + ": false}"} {
+			_, err := readText(t, text)
+			if err == nil || !strings.HasPrefix(err.Error(), key+": false") || !strings.Contains(err.Error(), step) {
+				t.Errorf("%q: %v; want an error that names the key and %s", text, err, step)
 			}
 		}
+	}
+}
+
+func TestOneFleetIsSetOnlyIfItIsWrittenOrInherited(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		file, inherited string
+		want            bool
+	}{
+		{file: "", inherited: "", want: false},
+		{file: "", inherited: "false", want: false},
+		{file: "", inherited: "true", want: true},
+		{file: "one_fleet: true", inherited: "false", want: true},
+	} {
+		c := loadText(t, tt.file)
+		c.InheritOrderKeys(OrderKeys{"one_fleet": json.RawMessage(tt.inherited)})
+		if c.OneFleet != tt.want {
+			t.Errorf("OneFleet is %t with the file %q, after inheriting %q", c.OneFleet, tt.file, tt.inherited)
+		}
+	}
+}
+
+func TestHostInheritsDelegateOnlyIfItIsWrittenAsTrue(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]bool{
+		`{}`:                  false,
+		`{"one_fleet": true}`: false,
+		`{"delegate": true}`:  true,
+		`{"delegate": false, "one_fleet": false, "strict_orders": false, "live_map": false}`: false,
+	} {
+		var keys OrderKeys
+		if err := json.Unmarshal([]byte(text), &keys); err != nil {
+			t.Fatal(err)
+		}
+		c := loadText(t, "")
+		c.InheritOrderKeys(keys)
+		if err := c.Check(); err != nil || c.Delegate != want {
+			t.Errorf("after inheriting %s, delegate is %t, %v; want %t", text, c.Delegate, err, want)
+		}
+	}
+}
+
+func TestOtherHostsAreToldOfOneFleetAndStrictOrders(t *testing.T) {
+	t.Parallel()
+	c := loadText(t, "")
+	const want = `{"one_fleet":true,"strict_orders":true}`
+	if got, err := json.Marshal(c.ListOrderKeys()); err != nil || string(got) != want {
+		t.Errorf("the keys are %s, %v; want %s", got, err, want)
 	}
 }
 
@@ -88,12 +101,9 @@ func TestHostInheritsOnlyKeysThatItDoesNotWrite(t *testing.T) {
 	for _, tt := range []struct{ first, standby, differing string }{
 		{first: "one_fleet: true\nstrict_orders: true\nguard: 7"},
 		{first: "delegate: true\ndelegate_views: true\nlive_map: true"},
-		{first: "one_fleet: true\ndelegate: false", standby: "one_fleet: true"},
-		{first: "guard: 100\nlive_map: false", standby: "strict_orders: false"},
-		{first: "guard: 7\nstrict_orders: true", standby: "guard: 100", differing: "guard"},
-		{first: "one_fleet: true", standby: "live_map: false", differing: "live_map"},
-		{first: "one_fleet: true", standby: "one_fleet: false", differing: "delegate delegate_views live_map one_fleet"},
-		{first: "delegate: true", standby: "one_fleet: true", differing: "delegate_views live_map one_fleet"},
+		{first: "guard: 100", standby: "one_fleet: true"},
+		{first: "guard: 7", standby: "guard: 100", differing: "guard"},
+		{standby: "delegate: true\nguard: 7", differing: "delegate guard"},
 	} {
 		first, file := loadText(t, tt.first), loadText(t, tt.standby)
 		standby, before := file, len(file.ListOrderKeys())
@@ -112,7 +122,7 @@ func TestKeysOfALaterReleaseAreNotInherited(t *testing.T) {
 	t.Parallel()
 	c := loadText(t, "")
 	c.InheritOrderKeys(OrderKeys{"later": []byte("true"), "guard": []byte(`"10%"`), "state": []byte(`"/elsewhere"`)})
-	if keys := c.ListOrderKeys(); len(keys) > 0 || c.Guard != defaultGuard || c.State != DefaultState {
+	if keys := c.ListOrderKeys(); keys["later"] != nil || c.Guard != defaultGuard || c.State != DefaultState {
 		t.Errorf("it has inherited %s, with guard %d and state %s; want nothing", keys, c.Guard, c.State)
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 // CountMachines returns the census of the machines that the caller may know.
 func (rt *Router) CountMachines(ctx context.Context, r *apipb.CensusRequest) (*apipb.Census, error) {
-	isWhole := rt.Config.ShowsTreeByDefault(len(rt.Fleet.Subs()) > 0)
+	isWhole := len(rt.Fleet.Subs()) > 0
 	if r.Delegate != nil {
 		isWhole = *r.Delegate
 	}

@@ -63,7 +63,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Router {
 func (rt *Router) Map(ctx context.Context, r *apipb.MapRequest) (*apipb.MapResponse, error) {
 	choice, out := caller.Header(ctx).Get(mapchoice.Header), new(apipb.MapResponse)
 	routes, err := rt.findRoutes(nil, choice)
-	if err == nil && !rt.isLive(choice) {
+	if err == nil && choice == mapchoice.File {
 		_, out, err = rt.currentMap()
 	}
 	if err != nil {
@@ -298,7 +298,6 @@ func (rt *Router) writeMap(m delegation.Map, pb *apipb.FleetMap, found []byte) e
 		return call.Errorf(call.Failed, "%v", err)
 	}
 	rt.index.forget()
-	rt.notices.Store(nil)
 	_, err := rt.readDirectory()
 	return err
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"dominion/api/apipb"
-	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/target"
@@ -16,41 +15,19 @@ const (
 	maxNoticeNames = 200 // bytes of folded names in a notice
 )
 
-// gaps are the differences between the tree and what orders reach.
+// gaps are the names that orders do not reach, or that need an operator's decision.
 type gaps struct {
-	directory.Gaps
 	conflicts, refused, departed, awaited nameset.Set
-
-	problem string // problem says why there is no usable map.
-	level   string // level is a warning only where orders go below sub-overlords by default.
 }
 
 func (rt *Router) findGaps() gaps {
-	d, err := rt.readDirectory()
-	g := gaps{conflicts: d.Conflicts, refused: d.ListRefused(), departed: d.ListDeparted(), level: apipb.NoticeAdvice}
-	g.awaited = d.Awaited
-	if rt.Config.Delegate {
-		g.level = apipb.NoticeWarning
-	}
-
-	switch {
-	case err != nil:
-		g.problem = truncate.Line(err.Error(), maxDetailText)
-	case rt.Config.LiveMap:
-	case d.File != nil:
-		g.Gaps = d.Gaps()
-	case len(rt.Fleet.Subs()) > 0 || rt.Config.Delegate:
-		g.problem = "no map has been built, so orders routed by the map reach no machine; run: dominion map build"
-	}
-	return g
+	d := rt.Directory.Now()
+	return gaps{conflicts: d.Conflicts, refused: d.ListRefused(), departed: d.ListDeparted(), awaited: d.Awaited}
 }
 
 // listNotices returns the lines for the status. Without named, they only count the machines.
 func (g gaps) listNotices(named bool) (out []*apipb.Notice) {
-	if g.problem != "" {
-		out = append(out, &apipb.Notice{Subject: subjectMap, Level: g.level, Text: g.problem})
-	}
-	add := func(level string, names nameset.Set, one, many, next string) {
+	add := func(names nameset.Set, one, many, next string) {
 		text := fmt.Sprintf("%d %s", names.Len(), many)
 		switch names.Len() {
 		case 0:
@@ -61,27 +38,23 @@ func (g gaps) listNotices(named bool) (out []*apipb.Notice) {
 		if named {
 			text += ": " + truncate.Marked(target.Readable(names.String()), maxNoticeNames)
 		}
-		out = append(out, &apipb.Notice{Subject: subjectMap, Level: level, Text: text + "; " + next})
+		out = append(out, &apipb.Notice{Subject: subjectMap, Level: apipb.NoticeWarning, Text: text + "; " + next})
 	}
 
-	add(g.level, g.Missing, "machine is missing from the map", "machines are missing from the map",
-		"run: dominion map build --append")
-	add(g.level, g.conflicts, "name cannot be routed, because machines with different keys share it",
-		"names cannot be routed, because machines with different keys share them", "see: dominion machines --delegate")
-	add(g.level, g.refused, "machine is excluded, because it claims the name of another machine",
+	add(g.conflicts, "name cannot be routed, because machines with different keys share it",
+		"names cannot be routed, because machines with different keys share them", "see: dominion machines")
+	add(g.refused, "machine is excluded, because it claims the name of another machine",
 		"machines are excluded, because they claim the names of other machines",
 		"rename it, or remove the other; if it has moved, run: dominion map build")
-	add(g.level, g.departed, "machine has left its site, but labels, groups or maintenance are still set for its "+
+	add(g.departed, "machine has left its site, but labels, groups or maintenance are still set for its "+
 		"name here",
 		"machines have left their sites, but labels, groups or maintenance are still set for their names here",
 		"remove those settings with: dominion machines remove NAME; or confirm a new machine of that name with: "+
 			"dominion map build")
-	add(g.level, g.awaited, "machine has not enrolled again at its rebuilt site",
+	add(g.awaited, "machine has not enrolled again at its rebuilt site",
 		"machines have not enrolled again at their rebuilt sites",
 		"sign their enrolment requests at the site, or remove the machines that will not return with: dominion "+
 			"machines remove NAME")
-	add(apipb.NoticeAdvice, g.Gone, "machine in the map has left the fleet",
-		"machines in the map have left the fleet", "run: dominion map build")
 	return out
 }
 
@@ -89,13 +62,11 @@ func (g gaps) listNotices(named bool) (out []*apipb.Notice) {
 // method can read the status.
 func (rt *Router) noteGaps() gaps {
 	g := rt.findGaps()
-	if rt.Config.Delegate {
-		rt.notices.Store(new(g.listNotices(false)))
-	}
+	rt.notices.Store(new(g.listNotices(false)))
 	return g
 }
 
-// Notices says what was last found wrong with the map, if orders use it by default.
+// Notices says what was last found wrong with the names in the tree.
 func (rt *Router) Notices() []*apipb.Notice {
 	if n := rt.notices.Load(); n != nil {
 		return *n

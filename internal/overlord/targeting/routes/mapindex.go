@@ -86,22 +86,17 @@ func (rt *Router) readDirectory() (*directory.Directory, error) {
 	return rt.Directory.SetFile(x.file), cmp.Or(mapErr, foundErr, x.err)
 }
 
-// isLive reports whether a request with a choice of package mapchoice goes by the whole directory.
-func (rt *Router) isLive(choice string) bool {
-	return choice == mapchoice.Live || rt.Config.LiveMap && choice != mapchoice.File
-}
-
 func errNoMap() error {
 	return call.Errorf(call.NotFound, "this overlord has no map yet; create one with: dominion map build")
 }
 
-// findRoutes returns the routes of a map that came with a request, or this overlord's if text is empty. Without a map
-// the error has the code NotFound.
+// findRoutes returns the routes of a map that came with a request, or the directory's if text is empty. For the choice
+// of the map's file, the error has the code NotFound if there is none.
 func (rt *Router) findRoutes(text []byte, choice string) (*directory.Routes, error) {
 	switch d, err := rt.readDirectory(); {
 	case len(text) > 0:
 		return rt.parseRoutes(text, cmp.Or(d.File, new(directory.Routes)).Barred)
-	case rt.isLive(choice):
+	case choice != mapchoice.File:
 		return d.Live()
 	case err != nil || d.File == nil:
 		return nil, cmp.Or(err, errNoMap())

@@ -26,7 +26,7 @@ func (rt *Router) Part() core.Part {
 		Notices: rt.Notices,
 		Tasks: []core.Task{
 			core.Every(time.Second, "store the list of machines below sub-overlords", rt.settleDirectory),
-			core.Every(time.Minute, "check that the map is up to date", rt.CheckMap),
+			core.Every(time.Minute, "check the names in the tree", rt.CheckMap),
 		},
 		FromMachines: []session.Route{session.HandleJSON(session.MethodMoves, rt.answerMoves)},
 		FromParent: []session.Route{

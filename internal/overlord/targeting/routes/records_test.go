@@ -89,7 +89,6 @@ func TestRecordsCostLittleMemoryAndAChangeMovesOnlyItself(t *testing.T) {
 		t.Errorf("the top has %v; want env=prod beside the other labels, for at most 2000 bytes", labels)
 	}
 
-	top.Config.OneFleet = true
 	top.setLiveGroup("prod", "*", `labels.env == "prod"`)
 	if got := top.resolveLive("@prod").Count; int(got) != sites*each/2+1 {
 		t.Errorf("@prod has %d machines; want half of them, and the changed one", got)
@@ -100,7 +99,6 @@ func TestTargetAsksForRecordsOnlyAfterAChange(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		top, mid := newSite(t, "top"), newSite(t, "mid")
-		top.Config.OneFleet = true
 		var groupQuestions, recordQuestions atomic.Int32
 		top.join("mid", func(ctx context.Context, method string, args []byte) (any, error) {
 			switch method {
@@ -146,7 +144,6 @@ func TestSecondRouteOnlyExcludesAMachine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		top, east, west := newSite(t, "top"), newSite(t, "east"), newSite(t, "west")
-		top.Config.OneFleet = true
 		top.join("east", east.answer, nil)
 		top.join("west", west.answer, nil)
 		for _, name := range []string{"db1", "db2", "db3"} {

@@ -33,7 +33,6 @@ func TestLimitedViewGetsNoTextOfASubOverlord(t *testing.T) {
 func TestSilentSubOverlordClearsNoGapOfTheMap(t *testing.T) {
 	t.Parallel()
 	rt := newSite(t, "top")
-	rt.Config.Delegate = true
 	rt.Fleet.EnrolledSub("site")
 	coretest.WriteFile(t, rt.Core, fileMap, "{site}")
 

@@ -167,7 +167,7 @@ func (p *prober) buildSurvey(ctx context.Context) (*survey, error) {
 		return nil, err
 	}
 
-	known, _ := p.rt.readDirectory() // The summary reports an unreadable map.
+	known := p.rt.Directory.Now()
 	if p.hasSetSites {
 		addAwaited(&live.Self, "", known)
 	}

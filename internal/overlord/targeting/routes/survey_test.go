@@ -95,7 +95,6 @@ func TestNoticesSayWhatOrdersByTheMapWouldMiss(t *testing.T) {
 			apipb.NoticeAdvice+": 1 machine in the map has left the fleet: gone")
 		wantLines(t, "the status of an overlord that does not delegate", noticeLines(top.Notices()))
 
-		top.Config.Delegate = true
 		check(t, top.CheckMap(t.Context()))
 		wantLines(t, "the status", noticeLines(top.Notices()),
 			apipb.NoticeWarning+": 1 machine is missing from the map",

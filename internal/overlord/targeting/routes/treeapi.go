@@ -46,8 +46,7 @@ func (a TreeAPI) Summary(ctx context.Context, _ *apipb.TreeSummaryRequest) (*api
 
 // summarize counts a survey's machines. detailed says that the survey asked for details.
 func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb.TreeSummary {
-	g := a.noteGaps()
-	out := &apipb.TreeSummary{Notices: g.listNotices(true), Missing: g.Missing.String()}
+	out := &apipb.TreeSummary{Notices: a.noteGaps().listNotices(true)}
 	out.Conflicts = target.Fold(s.ix.Unrouted(s.ix.Names()))
 	for _, places := range s.places {
 		out.Below += uint64(len(places))
@@ -150,7 +149,7 @@ func (a TreeAPI) Minions(ctx context.Context, r *apipb.TreeMinionsRequest) (*api
 
 // addOwnGroups adds this overlord's groups to its report. They may have members at every level.
 func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) error {
-	coversTree := a.Config.OneFleet && len(s.subs) > 0
+	coversTree := len(s.subs) > 0
 	all, err := a.targets.ListMembers(ctx, among, coversTree, s.answered)
 	s.reports[""].groups = nameset.Invert(all)
 	s.hasTreeGroups = coversTree

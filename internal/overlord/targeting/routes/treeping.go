@@ -59,7 +59,7 @@ func (a TreeAPI) Ping(ctx context.Context, r *apipb.PingRequest, out *connect.Se
 		return err
 	}
 	c := p.counts
-	return out.Send(&apipb.PingEvent{Hints: append(found.ListHints(), s.listBlindSpots(target.Fold(found.Silent))...), Closed: &apipb.Counts{
+	return out.Send(&apipb.PingEvent{Hints: s.listBlindSpots(target.Fold(found.Silent)), Closed: &apipb.Counts{
 		Targeted: uint64(c.Done()), Answered: uint64(c.Answered),
 		Failed: uint64(c.Failed), Unreachable: uint64(c.Unreachable),
 	}})
@@ -82,7 +82,7 @@ func (a TreeAPI) planPings(
 		settle(name, "", call.UnknownName, cmp.Or(a.groupHint(ctx, name), "no machine of that name is enrolled"))
 	}
 	for _, name := range found.Conflicts {
-		settle(name, "", call.UnknownName, detailClash+"; see: dominion machines --delegate")
+		settle(name, "", call.UnknownName, detailClash+"; see: dominion machines")
 	}
 	for _, name := range found.Undecided {
 		p := s.places[name][0]

@@ -25,7 +25,6 @@ func narrowSummary(ctx context.Context, s *survey, out *apipb.TreeSummary) {
 		return
 	}
 	out.Notices, out.Below = nil, 0
-	out.Missing, _ = view.SelectFolded(policy.Names, out.Missing)
 	out.Conflicts, _ = view.SelectFolded(policy.Names, out.Conflicts)
 	for i, sub := range s.subs {
 		var names []string

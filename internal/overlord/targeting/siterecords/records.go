@@ -173,7 +173,6 @@ func (k *Keeper) listDue(incomplete []string) (due []string, pause time.Duration
 // planQuestion returns how long after the last question to a sub-overlord the next one is due, if any.
 func (k *Keeper) planQuestion(s *site, r *directory.Records, isIncomplete bool) (wait time.Duration, isWanted bool) {
 	isReleased := r != nil && r.Version == ""
-	isNeeded := k.Config.OneFleet || k.access.Policy().ReadsSites()
 	switch {
 	case s.failures > 0:
 		return min(time.Second<<min(s.failures-1, 6), pollPause), true
@@ -181,10 +180,10 @@ func (k *Keeper) planQuestion(s *site, r *directory.Records, isIncomplete bool) 
 		return 0, true
 	case !isReleased: // It sends news.
 		return 0, false
-	case isIncomplete && isNeeded:
+	case isIncomplete:
 		return time.Second, true
 	}
-	return pollPause, isIncomplete || isNeeded
+	return pollPause, true
 }
 
 // Refresh asks the sub-overlords at some paths what has changed. It returns the sorted names of those that fail.

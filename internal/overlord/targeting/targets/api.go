@@ -12,7 +12,6 @@ import (
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
-	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )
@@ -115,7 +114,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *apipb.SetGroupRequest) (*ap
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Condition)
 	}
 	atSites, err := tr.checkMembersAtSites(ctx, caller.Header(ctx), req, false)
-	out.Hints = slices.Concat(out.Hints, req.hints, atSites)
+	out.Hints = append(out.Hints, atSites...)
 	return out, err
 }
 
@@ -125,7 +124,6 @@ type groupRequest struct {
 	members *target.Expr
 	live    *storage.LiveGroup // live is nil unless the group is to be dynamic.
 	unknown []string           // unknown has the given names that no machine or node has.
-	hints   []string
 }
 
 func (tr *Resolver) admitGroupRequest(ctx context.Context, m *apipb.SetGroupRequest) (groupRequest, error) {
@@ -159,11 +157,6 @@ func (tr *Resolver) admitAmong(
 		members, _ := tr.Storage.Group(name)
 		hidden, _ := e.Resolve(target.Env{Known: members}) // It has just been resolved.
 		req.Named = nameset.Sort(append(req.Named, hidden.Names...))
-	}
-	below := tr.MatchBelow(ctx, e).Without(nameset.Of(req.Named...))
-	if below.Len() > 0 && !m.Live && m.Mode != apipb.SetGroupRequest_REMOVE {
-		req.hints = []string{"left out, because they are below sub-overlords: " + phrase.ReadableNames(below.List()) +
-			"; name them, or use --dynamic"}
 	}
 	switch {
 	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
@@ -214,6 +207,6 @@ func (tr *Resolver) DeleteGroup(ctx context.Context, r *apipb.DeleteGroupRequest
 	if missing != nil && call.CodeOf(missing) != call.NotFound {
 		return nil, missing
 	}
-	hints, err := tr.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, false)
-	return &apipb.DeleteGroupResponse{Hints: hints}, cmp.Or(err, missing)
+	err = tr.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, false)
+	return &apipb.DeleteGroupResponse{}, cmp.Or(err, missing)
 }

@@ -48,7 +48,7 @@ func TestConditionBelow(t *testing.T) {
 			"others' machines", says("db1,web1,mail2,x", "mail1,web2"), says("db2,mail1", ""),
 			"db1,mail1", "mail2", "ns1", "",
 		},
-		{"an older one", nil, says("web[1,2]", ""), "mail1,web[1,2]", "mail2", "db[1,2],ns1", "dc1"},
+		{"no verdicts", nil, says("web[1,2]", ""), "mail1,web[1,2]", "mail2", "db[1,2],ns1", "dc1"},
 		{"one that cannot", &session.MatchResult{Problem: "no"}, says("", ""), "mail1", "mail2", "db[1,2],ns1", "dc1"},
 		{"no names", says("web*", ""), says("web1", ""), "mail1,web1", "mail2", "db[1,2],ns1", "dc1"},
 	} {
@@ -63,7 +63,7 @@ func TestConditionBelow(t *testing.T) {
 			machines := nameset.Of("db1", "db2", "mail1", "mail2", "ns1", "web1", "web2")
 			judged, err := s.matchCondition(t.Context(), compile(`facts.os == "debian"`), machines)
 			must(t, err)
-			result := judged.wide.Intersect(judged.narrow)
+			result := judged.result
 			got := []string{result.In.String(), judged.lacking.String(), result.Unknown.String(), target.Fold(s.main.silent())}
 			if want := []string{tt.names, tt.unjudged, tt.unknown, tt.silent}; !slices.Equal(got, want) {
 				t.Errorf("in, unjudged, unknown and silent are %q; want %q", got, want)

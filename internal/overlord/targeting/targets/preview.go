@@ -47,7 +47,7 @@ func (p GroupPreview) PreviewSetGroup(
 	if err != nil {
 		return nil, err
 	}
-	outcome.Hints = slices.Concat(outcome.Hints, req.hints, atSites)
+	outcome.Hints = append(outcome.Hints, atSites...)
 	if view.HasAll(policy.Names) {
 		outcome.Unknown = target.Fold(req.unknown)
 	}
@@ -97,8 +97,7 @@ func (p GroupPreview) PreviewDeleteGroup(ctx context.Context, r *apipb.DeleteGro
 	if _, err := p.Resolver.access.Admit(ctx, policy.GroupsDelete, r.Name); err != nil {
 		return nil, err
 	}
-	hints, err := p.Resolver.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, true)
-	if err != nil {
+	if err := p.Resolver.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, true); err != nil {
 		return nil, err
 	}
 	old, members, err := p.Resolver.Storage.FindGroup(ctx, r.Name)
@@ -112,7 +111,6 @@ func (p GroupPreview) PreviewDeleteGroup(ctx context.Context, r *apipb.DeleteGro
 	if err != nil {
 		return nil, err
 	}
-	changes.Notes = append(changes.Notes, hints...)
 	return changes, nil
 }
 

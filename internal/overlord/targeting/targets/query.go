@@ -76,12 +76,7 @@ func CheckLimit(limit uint64, machines int) error {
 }
 
 // listReached returns the sorted machines that orders reach by default, and that the pattern of a group means.
-func (tr *Resolver) listReached() []string {
-	if tr.Config.Delegate {
-		return tr.Directory.Now().Names.List()
-	}
-	return tr.Fleet.Names()
-}
+func (tr *Resolver) listReached() []string { return tr.Directory.Now().Names.List() }
 
 // machinesAndNodes returns the possible members of a group: enrolled machines and nodes yet to enrol.
 func (tr *Resolver) machinesAndNodes(ctx context.Context) ([]string, error) {

@@ -14,14 +14,9 @@ import (
 	"dominion/internal/machine/where"
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/text/nameset"
-	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )
-
-// A target is evaluated twice for the machines below sub-overlords. The narrow result is that of release 0.5.0: a
-// dynamic group reads only its own overlord's labels and facts. The wide result has the word of all overlords on a
-// machine's route. With one_fleet the wide result counts, and otherwise a machine must be in both.
 
 // Scope has the machines among which a target is resolved. The zero value stands for this overlord's own machines.
 type Scope struct {
@@ -43,8 +38,6 @@ type Selection struct {
 	Unjudged  []string // Unjudged has the machines that lack a label or fact of the condition.
 	Undecided []string // Undecided has those that may match, but for which a sub-overlord's word is missing.
 	Conflicts []string // Conflicts has the matching names that machines with different keys share.
-	// OnlyWide has the machines that are left out because one_fleet is off.
-	OnlyWide []string
 
 	Silent []string // Silent has the sub-overlords that were asked in vain.
 	Advice where.Advice
@@ -59,17 +52,8 @@ func (s Selection) Describe() *apipb.ResolveResponse {
 		Unknown: target.Fold(unknown), UnknownCount: uint64(len(unknown)),
 		Unjudged: target.Fold(unjudged), UnjudgedCount: uint64(len(unjudged)),
 		Conflicts: target.Fold(s.Conflicts), Silent: target.Fold(s.Silent), UsesGroups: s.UsedGroups,
-		Hints: s.ListHints(), LabelHints: s.Advice.List(), WhereMistakes: s.Advice.Mistakes,
+		LabelHints: s.Advice.List(), WhereMistakes: s.Advice.Mistakes,
 	}
-}
-
-// ListHints names the machines that are left out because one_fleet is off.
-func (s Selection) ListHints() []string {
-	if len(s.OnlyWide) == 0 {
-		return nil
-	}
-	return []string{"left out, because the labels and facts of sub-overlords do not count for group membership: " +
-		phrase.ReadableNames(s.OnlyWide) + "; to include them, set one_fleet: true in overlord.yaml"}
 }
 
 // Respond returns a complete copy of a result of Describe, unless it has more machines than limit.
@@ -110,17 +94,17 @@ func (tr *Resolver) SelectIn(ctx context.Context, q query, scope Scope) (Selecti
 		return Selection{}, call.Errorf(call.Invalid, "%v%s", err, s.main.silentSuffix(err))
 	}
 	groupAdvice := s.undecided.Advise(e, env, out.Names)
-	narrow, wide, err := s.matchTarget(ctx, e, q.limitNames(env.Known), out.Names)
+	result, err := s.matchTarget(ctx, e, q.limitNames(env.Known), out.Names)
 	if err != nil {
 		return Selection{}, err
 	}
 
-	conflicts := s.findConflicts(e, wide.ListPossible())
+	conflicts := s.findConflicts(e, result.ListPossible())
 	out.Conflicts = conflicts.List()
 	out.Unknown = nameset.Subtract(out.Unknown, out.Conflicts)
-	wide = partial.Result{In: wide.In.Without(conflicts), Unknown: wide.Unknown.Without(conflicts)}
+	result = partial.Result{In: result.In.Without(conflicts), Unknown: result.Unknown.Without(conflicts)}
 	if cond != nil {
-		judged, err := s.matchCondition(ctx, cond, wide.ListPossible())
+		judged, err := s.matchCondition(ctx, cond, result.ListPossible())
 		if err != nil {
 			return Selection{}, err
 		}
@@ -129,15 +113,9 @@ func (tr *Resolver) SelectIn(ctx context.Context, q query, scope Scope) (Selecti
 		out.Advice = judged.advice
 		out.Unjudged = judged.lacking.With(out.Conflicts...).List() // No overlord judges a name in conflict.
 		out.Conflicts = nil
-		wide = wide.Intersect(judged.wide)
-		narrow = narrow.Intersect(judged.narrow)
+		result = result.Intersect(judged.result)
 	}
 
-	result := wide
-	if s.isDual() {
-		result = wide.Intersect(narrow)
-		out.OnlyWide = wide.ListPossible().Without(result.ListPossible()).List()
-	}
 	out.Names = result.In.List()
 	out.Undecided = result.Unknown.List()
 	out.Silent = s.main.silent()
@@ -154,38 +132,26 @@ func (q query) limitNames(names []string) []string {
 	return nameset.Of(names...).Intersect(nameset.Of(among...)).List()
 }
 
-// isDual reports whether a machine must be in the narrow result too.
-func (s *selector) isDual() bool { return !s.tr.Config.OneFleet && len(s.finder.Routes) > 0 }
-
-// matchTarget returns both results of an expression. plain is its result for the members that the overlords have named.
-func (s *selector) matchTarget(
-	ctx context.Context, e *target.Expr, known, plain []string,
-) (narrow, wide partial.Result, err error) {
+// matchTarget evaluates an expression with the word of all overlords. plain is its result for the members that they
+// have named.
+func (s *selector) matchTarget(ctx context.Context, e *target.Expr, known, plain []string) (partial.Result, error) {
 	if len(s.finder.Routes) == 0 || !e.UsesGroups() {
-		wide = partial.Result{In: nameset.Of(plain...)}
-		return wide, wide, nil
+		return partial.Result{In: nameset.Of(plain...)}, nil
 	}
 
-	narrowGroups := make(map[string]partial.Group)
-	wideGroups := make(map[string]partial.Group)
+	groups := make(map[string]partial.Group)
 	for _, name := range e.Groups() {
-		wideGroups[name] = s.findWideGroup(ctx, name)
-		if s.isDual() {
-			narrowGroups[name] = s.findNarrowGroup(ctx, name)
-		}
+		groups[name] = s.findGroup(ctx, name)
 	}
-	wide, err = partial.Resolve(e, known, wideGroups)
-	if err == nil && s.isDual() {
-		narrow, err = partial.Resolve(e, known, narrowGroups)
-	}
+	result, err := partial.Resolve(e, known, groups)
 	if err != nil {
-		return narrow, wide, call.Errorf(call.Invalid, "%v", err)
+		return result, call.Errorf(call.Invalid, "%v", err)
 	}
-	return narrow, wide, nil
+	return result, nil
 }
 
-// findWideGroup returns a group with the word of all overlords.
-func (s *selector) findWideGroup(ctx context.Context, name string) partial.Group {
+// findGroup returns a group with the word of all overlords.
+func (s *selector) findGroup(ctx context.Context, name string) partial.Group {
 	group := s.finder.CompleteOwnGroup(ctx, s.tr.Storage.LiveGroup(name), s.own[name])
 	group.Add(s.findGroupOfSites(ctx, name))
 	return group
@@ -204,18 +170,6 @@ func (s *selector) findGroupOfSites(ctx context.Context, name string) partial.Gr
 	return group
 }
 
-// findNarrowGroup returns the members that the overlords have named just now. A silent one may have any member.
-func (s *selector) findNarrowGroup(ctx context.Context, name string) partial.Group {
-	group := partial.Group{Members: slices.Concat(s.own[name], s.main.below[name])}
-	behindSilent := s.finder.ListBehindSilent()
-	if behindSilent.Len() > 0 {
-		recorded := s.finder.FindGroupOfSites(ctx, name)
-		group.Unknown = nameset.Of(slices.Concat(recorded.Members, recorded.Unknown)...).Intersect(behindSilent).List()
-		group.Unconfirmed = behindSilent.List()
-	}
-	return group
-}
-
 // findConflicts returns the unrouted names that an expression matches. matched has its matches in the index.
 func (s *selector) findConflicts(e *target.Expr, matched nameset.Set) nameset.Set {
 	if s.Index == nil {
@@ -229,11 +183,11 @@ func (s *selector) findConflicts(e *target.Expr, matched nameset.Set) nameset.Se
 	return nameset.Of(append(s.Index.Unrouted(matched.List()), barred.Names...)...)
 }
 
-// judgement has both results of a condition.
+// judgement is the result of a condition.
 type judgement struct {
-	narrow, wide partial.Result
-	lacking      nameset.Set
-	advice       where.Advice
+	result  partial.Result
+	lacking nameset.Set
+	advice  where.Advice
 }
 
 // matchCondition evaluates a condition for some machines.
@@ -261,51 +215,31 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 	}
 
 	routes := s.listRoutesTo(machines)
-	wide := s.prepareCondition(ctx, cond, groups, members)
+	prepared := s.prepareCondition(ctx, cond, groups, members)
 	all := groupmembers.Outcome{Fit: here.Fit, Lacking: here.Unjudged}
 	for _, r := range routes {
-		out := s.finder.Judge(ctx, wide, r)
+		out := s.finder.Judge(ctx, prepared, r)
 		all.Fit = append(all.Fit, out.Fit...)
 		all.Lacking = append(all.Lacking, out.Lacking...)
 		all.Unknown = append(all.Unknown, out.Unknown...)
 	}
-	vetoed := s.finder.ListVetoed(ctx, wide)
+	vetoed := s.finder.ListVetoed(ctx, prepared)
 
 	advice.Add(s.adviseOnCondition(cond, routes, here))
 	return judgement{
-		wide:    partial.Result{In: nameset.Of(all.Fit...).Without(vetoed), Unknown: nameset.Of(all.Unknown...).Without(vetoed)},
-		narrow:  s.matchNarrowCondition(cond, own, routes),
+		result: partial.Result{
+			In: nameset.Of(all.Fit...).Without(vetoed), Unknown: nameset.Of(all.Unknown...).Without(vetoed),
+		},
 		lacking: nameset.Of(all.Lacking...), advice: advice,
 	}, nil
 }
 
-// matchNarrowCondition leaves the decision to the wide result for the machines that this overlord judges by itself.
-func (s *selector) matchNarrowCondition(cond *where.Expr, own nameset.Set, routes []groupmembers.Route) partial.Result {
-	if !s.isDual() {
-		return partial.Result{}
-	}
-
-	var in, unknown []string
-	for _, r := range routes {
-		v, hasAnswered := s.main.verdicts[r.Via]
-		for _, name := range r.Machines {
-			switch {
-			case nameset.Contains(v.Fit, name), s.tr.decidesAlone(cond, name):
-				in = append(in, name)
-			case !hasAnswered:
-				unknown = append(unknown, name)
-			}
-		}
-	}
-	return partial.Result{In: own.With(in...), Unknown: nameset.Of(unknown...)}
-}
-
-// findGroupsOf returns the wide groups that a condition reads, by their text in it.
+// findGroupsOf returns the groups that a condition reads, by their text in it.
 func (s *selector) findGroupsOf(ctx context.Context, cond *where.Expr) (map[string]partial.Group, error) {
 	groups := make(map[string]partial.Group)
 	if _, readsAll := cond.Groups(); readsAll && len(s.finder.Routes) > 0 {
 		for _, name := range s.listAllGroups() {
-			groups[name] = s.findWideGroup(ctx, name)
+			groups[name] = s.findGroup(ctx, name)
 		}
 	}
 
@@ -315,13 +249,13 @@ func (s *selector) findGroupsOf(ctx context.Context, cond *where.Expr) (map[stri
 			const format = "--where: unknown group %q; see: dominion group list%s"
 			return nil, call.Errorf(call.Invalid, format, name, s.main.silentSuffix(target.ErrGroup))
 		}
-		groups[text] = s.findWideGroup(ctx, name)
+		groups[text] = s.findGroup(ctx, name)
 	}
 	return groups, err
 }
 
-// prepareCondition returns a condition with the wide groups. The first answers of the sub-overlords rest on the narrow
-// ones, so they are asked again if that makes a difference.
+// prepareCondition returns a condition with its complete groups. The first answers of the sub-overlords rest on the
+// members that the overlords have named, so they are asked again if that makes a difference.
 func (s *selector) prepareCondition(
 	ctx context.Context, cond *where.Expr, groups map[string]partial.Group, members map[string][]string,
 ) groupmembers.Condition {

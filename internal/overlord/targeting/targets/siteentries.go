@@ -30,7 +30,6 @@ type Leftovers struct {
 	directory *directory.Directory
 	machines  []string // machines has those that the caller may know.
 	unheard   []string // unheard has the sites whose present records are unknown.
-	isStrict  bool     // isStrict reports whether an unheard site is a failure.
 }
 
 // AskForLeftovers fetches the records of the sub-overlords that lead to some sorted machines.
@@ -46,7 +45,7 @@ func (tr *Resolver) AskForLeftovers(ctx context.Context, machines []string) *Lef
 
 func (tr *Resolver) askSites(ctx context.Context, paths []string) *Leftovers {
 	silent := tr.Records.Refresh(ctx, paths)
-	return &Leftovers{directory: tr.Directory.Last(), unheard: silent, isStrict: tr.Config.OneFleet}
+	return &Leftovers{directory: tr.Directory.Last(), unheard: silent}
 }
 
 // Find adds the sites whose record of one of some machines has an entry. The command that removes it consists of verb,
@@ -85,22 +84,22 @@ func (l *Leftovers) listSentences(isDryRun bool) (all []string) {
 	return all
 }
 
-// Judge returns an error if an entry stays in force. An unheard site is an error too with one_fleet, and else a hint.
-func (l *Leftovers) Judge(isDryRun bool) (hints []string, _ error) {
+// Judge returns an error if an entry stays in force, or may do so at a site that did not answer.
+func (l *Leftovers) Judge(isDryRun bool) error {
+	sentences := l.listSentences(isDryRun)
 	if len(l.unheard) > 0 {
-		hints = []string{fmt.Sprintf("no answer from %s: what was set there may still be in force; "+
-			"repeat the command later, or run it there", phrase.ReadableNames(nameset.Sort(l.unheard)))}
+		sentences = append(sentences, fmt.Sprintf("no answer from %s: what was set there may still be in force; "+
+			"repeat the command later, or run it there", phrase.ReadableNames(nameset.Sort(l.unheard))))
 	}
-	failsForUnheard := l.isStrict && len(l.unheard) > 0
-	if len(l.sentences) == 0 && !failsForUnheard {
-		return hints, nil
+	if len(sentences) == 0 {
+		return nil
 	}
 
 	outcome := "removed only what was set at this overlord"
 	if isDryRun {
 		outcome = "this would remove only what was set at this overlord"
 	}
-	return nil, owners.Refuse(slices.Concat([]string{outcome}, l.listSentences(isDryRun), hints)...)
+	return owners.Refuse(append([]string{outcome}, sentences...)...)
 }
 
 // ignoresSites reports whether the groups of sub-overlords are no concern of a request. Func's programs know none.
@@ -138,7 +137,7 @@ func (tr *Resolver) checkMembersAtSites(
 			l.add(owners.Table{site: members}, "the group membership", spellDynamicRemoval(caller.ViewOf(ctx), g))
 		}
 	}
-	return l.Judge(isDryRun)
+	return nil, l.Judge(isDryRun)
 }
 
 func (l *Leftovers) findStaticMembers(group string, machines []string) {
@@ -188,11 +187,9 @@ func (tr *Resolver) hintAtOtherMembers(ctx context.Context, req groupRequest, is
 }
 
 // checkGroupAtSites returns an error if a sub-overlord has a group that a request deletes.
-func (tr *Resolver) checkGroupAtSites(
-	ctx context.Context, header http.Header, name string, isDryRun bool,
-) (hints []string, _ error) {
+func (tr *Resolver) checkGroupAtSites(ctx context.Context, header http.Header, name string, isDryRun bool) error {
 	if tr.ignoresSites(header) {
-		return nil, nil
+		return nil
 	}
 
 	paths := tr.listVisibleSites(ctx)

@@ -31,27 +31,9 @@ func (tr *Resolver) newTreeSelector(ctx context.Context, among []string, isUsabl
 	return tr.newSelector(ctx, scope, append([]string{}, among...)), nil
 }
 
-// completeOwnGroup returns one of this overlord's groups as a target finds it. own has its members by this overlord's
-// own data, which bound the result without one_fleet.
-func (tr *Resolver) completeOwnGroup(
-	ctx context.Context, f *groupmembers.Finder, dynamic *storage.LiveGroup, own []string,
-) partial.Group {
-	group := f.CompleteOwnGroup(ctx, dynamic, own)
-	if tr.Config.OneFleet || len(f.Routes) == 0 {
-		return group
-	}
-
-	narrow := nameset.Of(own...)
-	return partial.Group{
-		Members: nameset.Of(group.Members...).Intersect(narrow).List(),
-		Unknown: nameset.Of(group.Unknown...).Intersect(narrow).List(),
-	}
-}
-
 // findTreeGroup returns a group as a target finds it, with sorted lists.
 func (s *selector) findTreeGroup(ctx context.Context, name string) partial.Group {
-	group := s.tr.completeOwnGroup(ctx, s.finder, s.tr.Storage.LiveGroup(name), s.own[name])
-	group.Add(s.findGroupOfSites(ctx, name))
+	group := s.findGroup(ctx, name)
 	members := nameset.Of(group.Members...)
 	return partial.Group{Members: members.List(), Unknown: nameset.Of(group.Unknown...).Without(members).List()}
 }
@@ -145,12 +127,11 @@ func (s *selector) addSites(g *apipb.Group, isVisible func(string) bool) {
 	}
 }
 
-// askForOwnGroup returns the members of a dynamic group in the whole tree, if one_fleet makes them depend on the sites.
-// own has its members by this overlord's own data.
+// askForOwnGroup returns the members of a dynamic group in the whole tree. own has its members by this overlord's own
+// data.
 func (tr *Resolver) askForOwnGroup(ctx context.Context, g *storage.LiveGroup, own []string) []string {
 	hasCondition := g != nil && g.Condition != nil
-	coversSites := tr.Config.Delegate && len(tr.Fleet.Subs()) > 0
-	if !hasCondition || !coversSites {
+	if !hasCondition || len(tr.Fleet.Subs()) == 0 {
 		return own
 	}
 
@@ -158,14 +139,10 @@ func (tr *Resolver) askForOwnGroup(ctx context.Context, g *storage.LiveGroup, ow
 	if err != nil { // Each order reports a tree without routes.
 		return own
 	}
-	if tr.Config.OneFleet {
-		s.findRoutes()
-		s.refreshRecords(ctx, s.finder.ListSites())
-		s.askForGroupConditions(ctx, []*storage.LiveGroup{g})
-	} else {
-		s.finder = groupmembers.NewFinder(tr.Directory.Last(), tr.Storage, own)
-	}
-	return nameset.Of(tr.completeOwnGroup(ctx, s.finder, g, own).Members...).List()
+	s.findRoutes()
+	s.refreshRecords(ctx, s.finder.ListSites())
+	s.askForGroupConditions(ctx, []*storage.LiveGroup{g})
+	return nameset.Of(s.finder.CompleteOwnGroup(ctx, g, own).Members...).List()
 }
 
 // AskForLabels returns the labels that some machines have now, from all overlords on their routes.
@@ -183,19 +160,18 @@ func (tr *Resolver) AskForLabels(ctx context.Context, names []string) map[string
 	return all
 }
 
-// HasGroup reports whether a static or dynamic group exists here, or with one_fleet at any overlord below.
+// HasGroup reports whether a static or dynamic group exists here, or at any overlord below.
 func (tr *Resolver) HasGroup(name string) bool {
 	if _, isStatic := tr.Storage.Group(name); isStatic || tr.Storage.LiveGroup(name) != nil {
 		return true
 	}
 	d := tr.Directory.Last()
 	isAtSite := func(via string) bool { return d.FindRecords(via).HasGroup(name) }
-	return tr.Config.OneFleet && slices.ContainsFunc(d.ListSites(), isAtSite)
+	return slices.ContainsFunc(d.ListSites(), isAtSite)
 }
 
 // FindByRecords returns a group's members among some sorted machines, for rules, alerts and searches. It follows the
-// last records, and asks nobody. The groups of sub-overlords count only with one_fleet. The error is that of
-// FindMembers.
+// last records, and asks nobody. The error is that of FindMembers.
 func (tr *Resolver) FindByRecords(ctx context.Context, name string, among []string) (partial.Group, error) {
 	own, _, err := tr.FindMembers(ctx, name, among)
 	isOnlyAtSites := errors.Is(err, groupsource.ErrNoGroup) && tr.HasGroup(name)
@@ -204,10 +180,8 @@ func (tr *Resolver) FindByRecords(ctx context.Context, name string, among []stri
 	}
 
 	f := groupmembers.NewFinder(tr.Directory.Last(), tr.Storage, among)
-	group := tr.completeOwnGroup(ctx, f, tr.Storage.LiveGroup(name), own)
-	if tr.Config.OneFleet {
-		group.Add(f.FindGroupOfSites(ctx, name))
-	}
+	group := f.CompleteOwnGroup(ctx, tr.Storage.LiveGroup(name), own)
+	group.Add(f.FindGroupOfSites(ctx, name))
 
 	// A missing record withdraws nothing.
 	unknown := nameset.Of(group.Unknown...)
@@ -235,7 +209,7 @@ func (tr *Resolver) FindOrAsk(ctx context.Context, name string, among []string) 
 
 // LookupInTree is Lookup for the machines at all levels.
 func (tr *Resolver) LookupInTree(ctx context.Context, names []string) (Groups, error) {
-	if !tr.Config.OneFleet || len(tr.Fleet.Subs()) == 0 || len(names) == 0 {
+	if len(tr.Fleet.Subs()) == 0 || len(names) == 0 {
 		return tr.Lookup(ctx, names)
 	}
 
