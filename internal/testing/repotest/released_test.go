@@ -29,23 +29,40 @@ func output(t *testing.T, dir string, argv ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Programs that compiled with a release compile today. The API's routes are constants of
-// these packages.
+// Programs that compiled with the last release compile today. The API's routes are constants of these packages.
 func TestFleetReleasedPackages(t *testing.T) {
 	t.Parallel()
 	apidiff := filepath.Join(t.TempDir(), "apidiff")
 	output(t, top, "go", "build", "-modfile=tools/go.mod", "-ldflags=-s -w", "-o", apidiff,
 		"./internal/testing/repotest/testdata/apidiff")
-	argv := []string{apidiff, promised}
-	for _, commit := range program.Releases(t) {
-		argv = append(argv, program.ReleaseSource(t, commit))
+	changes := output(t, top, apidiff, promised, program.LastReleaseSource(t))
+	wantOnlyIntendedBreaks(t, strings.FieldsFunc(changes, func(r rune) bool { return r == '\n' }), intendedGoBreaks)
+}
+
+// These lists have the intended breaks since the last release. Empty them when there is a new one.
+var (
+	intendedGoBreaks     = []string{}
+	intendedPythonBreaks = []string{}
+	intendedKeyBreaks    = []string{}
+)
+
+// wantOnlyIntendedBreaks wants each break to match one of the patterns, and each pattern to match a break.
+func wantOnlyIntendedBreaks(t *testing.T, breaks, patterns []string) {
+	t.Helper()
+	unexpected := slices.Clone(breaks)
+	for _, pattern := range patterns {
+		matches := regexp.MustCompile(pattern).MatchString
+		if !slices.ContainsFunc(breaks, matches) {
+			t.Errorf("no break matches %s; remove it from the list", pattern)
+		}
+		unexpected = slices.DeleteFunc(unexpected, matches)
 	}
-	if changes := output(t, top, argv...); changes != "" {
-		t.Error(changes)
+	for _, change := range unexpected {
+		t.Errorf("since the last release: %s", change)
 	}
 }
 
-// Python scripts find every public name and parameter of a release.
+// Python scripts find every public name and parameter of the last release.
 func TestFleetReleasedPythonNames(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
@@ -59,13 +76,14 @@ func TestFleetReleasedPythonNames(t *testing.T) {
 	if !slices.Contains(today, "dominion.Client.call") {
 		t.Fatalf("dominion.Client.call is not among %q", today)
 	}
-	for _, commit := range program.ReleasesSince(t, program.Release020) { // the first release has no Python
-		for _, name := range names(t, program.ReleaseSource(t, commit)) {
-			if !slices.Contains(today, name) {
-				t.Errorf("only in release %s: %s", commit, name)
-			}
+
+	var breaks []string
+	for _, name := range names(t, program.LastReleaseSource(t)) {
+		if !slices.Contains(today, name) {
+			breaks = append(breaks, name+" is gone")
 		}
 	}
+	wantOnlyIntendedBreaks(t, breaks, intendedPythonBreaks)
 }
 
 // keys returns the configuration keys, JSON keys and message fields that struct tags name,
@@ -103,27 +121,13 @@ func keys(files map[string]*ast.File) map[string]string {
 
 func TestFleetReleasedKeys(t *testing.T) {
 	t.Parallel()
-	files := parse(t, top, 0)
-	today := keys(files)
-	// The readers of other programs' node lists have no struct tags: they name their keys in strings.
-	const readers = "provision/nodefile/"
-	var named strings.Builder
-	named.WriteString("obj_info primarynic engine_info") // These only hold other keys, which xCAT's reader finds anywhere.
-	for path, f := range files {
-		for n := range ast.Preorder(f) {
-			if s, ok := n.(*ast.BasicLit); ok && strings.Contains(path, readers) && !strings.HasSuffix(path, "_test.go") {
-				named.WriteString(s.Value)
-			}
+	today := keys(parse(t, top, 0))
+
+	var breaks []string
+	for key, path := range keys(parse(t, program.LastReleaseSource(t), 0)) {
+		if today[key] == "" {
+			breaks = append(breaks, "the "+key+" is gone; the release has it in "+path)
 		}
 	}
-	program.EachRelease(t, func(t *testing.T, commit string) {
-		for key, path := range keys(parse(t, program.ReleaseSource(t, commit), 0)) {
-			_, name, _ := strings.Cut(key, " key ")
-			isRead := strings.Contains(path, readers) &&
-				regexp.MustCompile(`\b`+regexp.QuoteMeta(name)+`\b`).MatchString(named.String())
-			if today[key] == "" && !isRead {
-				t.Errorf("the %s is gone; the release has it in %s", key, path)
-			}
-		}
-	})
+	wantOnlyIntendedBreaks(t, breaks, intendedKeyBreaks)
 }

@@ -19,27 +19,24 @@ import (
 )
 
 // Package client has aliases of internal types, into which TestFleetReleasedPackages does not look. A program that
-// uses all that a release lets it reach through them compiles with that release, and today.
+// uses all that the last release lets it reach through them compiles with that release, and today.
 func TestFleetReleasedAliases(t *testing.T) {
 	t.Parallel()
-	today := newImporter(t, top)
-	for _, commit := range program.ReleasesSince(t, program.Release030) { // Earlier ones have no such alias.
-		released := newImporter(t, program.ReleaseSource(t, commit))
-		client, err := released.Import("dominion/client")
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		source := writeAliasProgram(client)
-		for name := range strings.FieldsSeq(`client.ReviewRow client.Roster client.RosterState client.ScheduleTimes
-			client.StepOutcome client.StepsResult policy.Policy.Decide`) {
-			if !strings.Contains(source, name+"\n") {
-				t.Errorf("the program for %s does not use %s", commit, name)
-			}
-		}
-		checkProgram(t, source, released, commit)
-		checkProgram(t, source, today, "this tree")
+	released := newImporter(t, program.LastReleaseSource(t))
+	client, err := released.Import("dominion/client")
+	if err != nil {
+		t.Fatal(err)
 	}
+
+	source := writeAliasProgram(client)
+	for name := range strings.FieldsSeq(`client.ReviewRow client.Roster client.RosterState client.ScheduleTimes
+		client.StepOutcome client.StepsResult policy.Policy.Decide`) {
+		if !strings.Contains(source, name+"\n") {
+			t.Errorf("the program does not use %s", name)
+		}
+	}
+	checkProgram(t, source, released, "the last release")
+	checkProgram(t, source, newImporter(t, top), "this tree")
 }
 
 // newImporter reads the types of a checkout's client, and of all that it imports, from Go's build cache.

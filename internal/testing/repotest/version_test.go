@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"dominion/internal/testing/fleettest/program"
 )
 
 // wantVersion checks the version of the source in a folder. COMMIT stands for the checkout's last commit.
@@ -55,7 +53,7 @@ func TestChangedReleaseHasAnotherVersion(t *testing.T) {
 	c.wantVersion(".", "1.3.0.dirty")
 }
 
-func TestEveryReleaseHasAVersionAndAChangelog(t *testing.T) {
+func TestEveryReleaseHasAVersionAChangelogAndStoredData(t *testing.T) {
 	t.Parallel()
 	version, err := os.ReadFile(filepath.Join(top, "VERSION"))
 	if err != nil {
@@ -75,11 +73,13 @@ func TestEveryReleaseHasAVersionAndAChangelog(t *testing.T) {
 		t.Errorf("CHANGELOG.md has unreleased changes, so VERSION must be %s+", number)
 	}
 
-	want := len(headings) + 1 // The first release has no heading.
-	if !isLater {
-		want-- // A release cannot list its own commit.
-	}
-	if commits := program.AllReleases(t); len(commits) != want {
-		t.Errorf("the Makefile has the releases %q; want %d, as in CHANGELOG.md", commits, want)
+	for _, heading := range headings {
+		release := heading[1]
+		if release == number && !isLater {
+			continue // Its data is made from its commit.
+		}
+		if _, err := os.Stat(filepath.Join(top, "internal/testing/systemtest/testdata/stored", release)); err != nil {
+			t.Errorf("release %s has no stored data; tools/store-release.sh makes it: %v", release, err)
+		}
 	}
 }

@@ -13,28 +13,13 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-// keysOf050 are all the keys for delegation that 0.5.0 has.
-const keysOf050 = "delegate: true\ndelegate_views: true\nlive_map: true"
-
-const policyThatExcludes = `
-- {operators: alice, methods: "*", targets: "*!@prod"}
-- {operators: bob, methods: "*", targets: "*", when: '!has(labels.env)'}
-`
-
-// startReleasedTree starts a top with a policy, and sites and machines of 0.5.0.
+// startReleasedTree starts a top with a policy, and sites and machines of the last release.
 func startReleasedTree(t *testing.T, topProgram, keys, policy string) *labelledFleet {
 	f := &labelledFleet{site: newSite(t, topProgram)}
-	f.up("--config", f.writeOverlordConfig(keys+"\npolicy: "+f.write("policy.yaml", policy)))
-	f.addSites(program.Release(t, program.Release050), keysOf050)
+	f.up("--config", f.writeOverlordConfig(keys+"policy: "+f.write("policy.yaml", policy)))
+	f.addSites(program.LastRelease(t), keys)
 	f.addMachines()
 	return f
-}
-
-// restartToday stops an overlord, and starts today's program on its state.
-func (s *site) restartToday() {
-	s.overlord.stop()
-	s.install(program.Today(s.t))
-	s.up()
 }
 
 // drawnCases are random orders of root, and operators with random lines in the policy.
@@ -126,7 +111,7 @@ func wantNothingNew(t *testing.T, when string, before, after []string) {
 	t.Helper()
 	for _, line := range after {
 		if !slices.Contains(before, line) {
-			t.Errorf("%s, %s; with 0.5.0 that was not so", when, line)
+			t.Errorf("%s, %s; before, that was not so", when, line)
 		}
 	}
 	if len(after) == 0 {
@@ -139,12 +124,21 @@ func TestFleetUpgradeWidensNoTargetAndNoRight(t *testing.T) {
 	random := rand.New(rand.NewPCG(night.Seed(t), 0))
 	cases := drawCases(random)
 	t.Logf("the policy:\n%s", cases.policy)
-	f := startReleasedTree(t, program.Release(t, program.Release050), keysOf050, cases.policy)
+	f := startReleasedTree(t, program.LastRelease(t), keysForSites, cases.policy)
 	f.scatterLabelsAndGroups(random)
 	for i := range strings.Count(cases.policy, "\n") {
 		cases.operators = append(cases.operators, f.login(fmt.Sprint("user", i)))
 	}
-	reached, rights := cases.listReached(f.root), cases.listRights()
+	rights := cases.listRights()
+
+	// The key one_fleet widens targets, which is why the upgrade demands it first. It must widen no right.
+	for _, s := range []*site{f.site, f.east, f.deep} {
+		s.overlord.stop()
+		s.shell("printf '" + keyOfSetup + "' >>overlord.yaml")
+		s.up()
+	}
+	f.awaitMachines()
+	reached := cases.listReached(f.root)
 
 	f.restartToday()
 	for _, u := range cases.operators {
@@ -159,56 +153,23 @@ func TestFleetUpgradeWidensNoTargetAndNoRight(t *testing.T) {
 	f.awaitMachines()
 	wantNothingNew(t, "after the upgrade of the sites", reached, cases.listReached(f.root))
 	wantNothingNew(t, "after the upgrade of the sites", rights, cases.listRights())
-
-	f.writeOverlordConfig("one_fleet: true\npolicy: " + f.write("policy.yaml", cases.policy))
-	f.restartToday()
-	f.awaitMachines()
-	wantNothingNew(t, "with one_fleet", rights, cases.listRights())
 }
 
-// The site is down when the new top starts, so the top has no record of its machines.
-func TestFleetUpgradeWithdrawsNoWorkThatIsStillAllowed(t *testing.T) {
-	t.Parallel()
-	f := startReleasedTree(t, program.Release(t, program.Release050), keysOf050, policyThatExcludes)
-	alice, bob := f.login("alice"), f.login("bob")
-	f.east.overlord.stop()
-	f.await(1)
-
-	byAlice, byBob, scheduled, forbidden := f.ledger("alice"), f.ledger("bob"), f.ledger("often"), f.ledger("prod")
-	alice.waits("db1,web3", byAlice)
-	bob.waits("db1,web3", byBob)
-	alice.do("schedule set often db1 --every 10s --shell --", scheduled.command(0))
-	lost := alice.waits("web2", forbidden)
-
-	f.restartToday()
-	f.await(1)
-	f.east.up()
-	f.until("the orders and the schedule have run", func() bool {
-		return len(byAlice.lines()) == 2 && len(byBob.lines()) == 2 && len(scheduled.lines()) > 0
-	})
-	f.root.sees("job results "+lost+" -o json", "denied")
-	forbidden.once(0)
-}
-
+// The sites of the last release need not have one_fleet.
 func TestFleetExclusionsWorkBelowAReleasedSite(t *testing.T) {
 	t.Parallel()
-	for name, keys := range map[string]string{"with": "one_fleet: true", "without": keysOf050} {
-		t.Run(name+" one_fleet", func(t *testing.T) {
-			t.Parallel()
-			f := startReleasedTree(t, program.Today(t), keys, policyThatExcludes)
-			f.root.do("call web*,db*!@prod test.ping -o json").account("db1", "web1", "web3")
-			f.root.do("call web*,db* -x @prod test.ping -o json").account("db1", "web1", "web3")
+	f := startReleasedTree(t, program.Today(t), keysForSites, policyThatExcludes)
+	f.root.do("call web*,db*!@prod test.ping -o json").account("db1", "web1", "web3")
+	f.root.do("call web*,db* -x @prod test.ping -o json").account("db1", "web1", "web3")
 
-			for _, name := range []string{"alice", "bob"} {
-				u := f.login(name)
-				u.sees("call db1,web3 test.ping -o json", `"answered"`)
-				for _, machine := range []string{"web2", "db2"} {
-					u.try("call " + machine + " test.ping -o json").tells("denied").lacks(`"ok"`)
-				}
-			}
-
-			f.deep.root.do("label set web3 env=prod") // An order asks the sites, so it needs no time to learn of this.
-			f.root.do("call web*,db*!@prod test.ping -o json").account("db1", "web1")
-		})
+	for _, name := range []string{"alice", "bob"} {
+		u := f.login(name)
+		u.sees("call db1,web3 test.ping -o json", `"answered"`)
+		for _, machine := range []string{"web2", "db2"} {
+			u.try("call " + machine + " test.ping -o json").tells("denied").lacks(`"ok"`)
+		}
 	}
+
+	f.deep.root.do("label set web3 env=prod") // An order asks the sites, so it needs no time to learn of this.
+	f.root.do("call web*,db*!@prod test.ping -o json").account("db1", "web1")
 }

@@ -11,7 +11,15 @@ import (
 // LastRelease returns the path of the last release's program. In a checkout without that commit it skips the test.
 func LastRelease(t testing.TB) string {
 	t.Helper()
-	return findRelease(t, readMakeVariable(t, "LAST_RELEASE"))
+	commit := readMakeVariable(t, "LAST_RELEASE")
+	path := find(t, "dominion-"+commit)
+	if _, err := os.Stat(path); err != nil {
+		if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() == nil {
+			t.Fatalf("%v; make bin/dominion-%s builds it", err, commit)
+		}
+		t.Skipf("SKIPPED: this checkout lacks the released commit %s; git fetch --unshallow brings it", commit)
+	}
+	return path
 }
 
 // LastReleaseVersion returns the version that [LastRelease] reports.
@@ -25,18 +33,6 @@ func LastReleaseSource(t testing.TB) string {
 	t.Helper()
 	LastRelease(t)
 	return filepath.Join(Source(t), ".test", "released-"+readMakeVariable(t, "LAST_RELEASE"))
-}
-
-func findRelease(t testing.TB, commit string) string {
-	t.Helper()
-	path := find(t, "dominion-"+commit)
-	if _, err := os.Stat(path); err != nil {
-		if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() == nil {
-			t.Fatalf("%v; make bin/dominion-%s builds it", err, commit)
-		}
-		t.Skipf("SKIPPED: this checkout lacks the released commit %s; git fetch --unshallow brings it", commit)
-	}
-	return path
 }
 
 func readMakeVariable(t testing.TB, name string) string {

@@ -1,9 +1,9 @@
-// Command apidiff prints the incompatible changes of some packages, from each release to the working directory:
+// Command apidiff prints the incompatible changes of some packages, from a release to the working directory:
 //
-//	apidiff 'client api/...' RELEASE-FOLDER...
+//	apidiff 'client api/...' RELEASE-FOLDER
 //
 // It reads the types from Go's build cache. The command of golang.org/x/exp would check the source of the whole
-// module and of all its dependencies, once for each release.
+// module and of all its dependencies.
 package main
 
 import (
@@ -25,12 +25,9 @@ func main() {
 	for name := range strings.FieldsSeq(os.Args[1]) {
 		patterns = append(patterns, "./"+name)
 	}
-	today := loadModule(".", patterns)
-	for _, dir := range os.Args[2:] {
-		for _, change := range apidiff.ModuleChanges(loadModule(dir, patterns), today).Changes {
-			if !change.Compatible {
-				fmt.Printf("%s: %s\n", filepath.Base(dir), change.Message)
-			}
+	for _, change := range apidiff.ModuleChanges(loadModule(os.Args[2], patterns), loadModule(".", patterns)).Changes {
+		if !change.Compatible {
+			fmt.Println(change.Message)
 		}
 	}
 }

@@ -9,38 +9,33 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"dominion/internal/testing/fleettest/program"
 )
 
-// Since 0.5.0, a capsule has arguments for its own kernel. After an upgrade, its nodes boot with both.
+// A capsule has arguments for its own kernel. After an upgrade, its nodes boot with both.
 func TestFleetUpgradeKeepsCapsules(t *testing.T) {
-	t.Parallel()
-	eachReleaseAndStore(t, program.ReleasesSince(t, program.Release050), testStoredCapsules)
+	storedCase{name: "capsules", since: "0.5.0", fill: fillCapsules, check: checkCapsules}.run(t)
 }
 
-func testStoredCapsules(t *testing.T, released string, flags ...string) {
-	s := newSite(t, released)
-	config := s.write("overlord.yaml", provisioning+"hooks: {dir: "+t.TempDir()+"}\n")
-	s.up(append(flags, "--config", config)...)
-	s.shell("mkdir -p image/etc image/sbin image/usr; install /dev/null image/sbin/init")
-	nodes := map[string]string{"v1": "52:54:00:00:00:01", "v2": "52:54:00:00:00:02"}
-	for capsule, mac := range nodes {
-		s.root.do("vnfs import", filepath.Join(s.dir, "image"), capsule, "--kernel-args", "capsule="+capsule,
-			"--kernel", s.write("kernel", "kernel of "+capsule),
-			"--initramfs", s.write("initramfs", "initramfs of "+capsule))
-		s.root.do("node add " + mac + " node-" + capsule + " --vnfs " + capsule)
-	}
-	s.shell("rm -r image kernel initramfs")
-	lists := []string{"vnfs list", "node list"}
-	before := s.values(lists)
+var macOfCapsule = map[string]string{"v1": "52:54:00:00:00:01", "v2": "52:54:00:00:00:02"}
 
-	s.overlord.stop()
-	s.install(program.Today(t))
-	s.up()
-	s.wantValues(before, s.values(lists))
-	for capsule, mac := range nodes {
-		s.wantBootOf(capsule, mac)
+func fillCapsules(f *storedFleet) {
+	f.startTop(provisioning)
+	f.shell("mkdir -p image/etc image/sbin image/usr; install /dev/null image/sbin/init")
+	for capsule, mac := range macOfCapsule {
+		f.root.do("vnfs import", filepath.Join(f.dir, "image"), capsule, "--kernel-args", "capsule="+capsule,
+			"--kernel", f.write("kernel", "kernel of "+capsule),
+			"--initramfs", f.write("initramfs", "initramfs of "+capsule))
+		f.root.do("node add " + mac + " node-" + capsule + " --vnfs " + capsule)
+	}
+	f.shell("rm -r image kernel initramfs")
+	f.notes.Values = f.values("vnfs list", "node list")
+}
+
+func checkCapsules(f *storedFleet) {
+	f.upgradeTop()
+	f.wantValues(f.values("vnfs list", "node list"))
+	for capsule, mac := range macOfCapsule {
+		f.wantBootOf(capsule, mac)
 	}
 }
 

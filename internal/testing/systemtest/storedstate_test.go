@@ -4,12 +4,10 @@ package systemtest_test
 
 import (
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,34 +19,32 @@ import (
 
 	"dominion/call"
 	"dominion/internal/testing/fleettest/freeport"
-	"dominion/internal/testing/fleettest/inbox"
-	"dominion/internal/testing/fleettest/program"
-	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
 )
 
 // upgradedSite is a site that a release fills and today's program takes over. Only db1 adopts the roster.
 type upgradedSite struct {
-	*rosterSite
-	safe       *user // safe is the third keeper.
-	chat       *inbox.Web
-	chatIsUp   atomic.Bool
-	request    *command // The request waits for its approval.
-	beforeEdit string   // beforeEdit is a time at which the tracked file had its first content.
-	upgraded   time.Time
-	pastRun    string // pastRun is the job of a scheduled run under the release.
+	*storedFleet
+	alice, bob, safe *user // These are the roster's keepers.
 }
 
-// Since 0.3.0, a release stores labels, maintenances, inventory, schedules, the roster, requests, alerts, logins and
-// archives. All are complete after an upgrade, and still work.
+// Labels, maintenances, inventory, schedules, the roster, requests, alerts, logins and archives are complete after an
+// upgrade, and still work.
 func TestFleetUpgradeKeepsState(t *testing.T) {
-	t.Parallel()
-	eachReleaseAndStore(t, program.ReleasesSince(t, program.Release030), testStoredState)
+	storedCase{name: "state", since: "0.3.0", fill: fillState, check: checkState}.run(t)
 }
 
-func testStoredState(t *testing.T, released string, flags ...string) {
-	s := startUpgradedSite(t, released, flags)
+func fillState(f *storedFleet) {
+	s := newUpgradedSite(f)
+	policy := s.write("policy.yaml", "- {operators: '*', methods: '*,overlord.roster', targets: '*'}")
+	s.startTop("policy: " + policy + "\n")
+	s.write("db1.yaml", "inventory: off\n")
+	s.write("web1.yaml", "inventory_skip: [packages, ports, updates]\n")
+	s.startMachine("db1")
+	s.startMachine("web1")
+	s.await(2)
+
 	s.storeLogins()
 	s.storeRoster()
 	s.storeSchedules()
@@ -58,13 +54,20 @@ func testStoredState(t *testing.T, released string, flags ...string) {
 	s.storeRun()
 	s.storeMaintenances()
 	s.storeArchives()
-	stored := s.listStored()
+	s.notes.Values = s.listStored()
+}
 
-	s.upgradePrograms()
+func checkState(f *storedFleet) {
+	s := newUpgradedSite(f)
+	chat := s.serveWeb(nil)
+	s.upgradeTop()
+	s.startMachine("web1")
+
 	s.checkScheduleRunsWithoutOverlord()
-	s.wantValues(stored, s.listStored())
+	s.wantValues(s.listStored())
 	s.checkRosterAndLogins()
-	s.checkAlertAndRequest()
+	s.until("the queued alert arrives", func() bool { return chat.Has("dominion approve " + s.recall("request")) })
+	s.checkRequest()
 	s.checkMaintenances()
 	s.checkInventory()
 	s.checkLabels()
@@ -72,41 +75,41 @@ func testStoredState(t *testing.T, released string, flags ...string) {
 	s.checkRosterIsRememberedAndEditable()
 	s.bob.do("audit verify --fleet")
 
-	s.restoreArchive(len(flags) > 0)
-	s.wantValues(stored, s.listStored())
+	s.restoreArchive()
+	s.wantValues(s.listStored())
 	s.root.do("recover --confirm")
 	s.alice.do("call @prod test.ping").prints("db1")
 }
 
-func startUpgradedSite(t *testing.T, released string, flags []string) *upgradedSite {
-	s := &upgradedSite{rosterSite: &rosterSite{site: newSite(t, released), agents: map[string]*daemon{}}}
-	policy := s.write("policy.yaml", "- {operators: '*', methods: '*,overlord.roster', targets: '*'}")
-	config := s.write("overlord.yaml", "policy: "+policy+"\nhooks: {dir: "+t.TempDir()+"}\n")
-	s.up(append(flags, "--autosign", "db1,web1", "--config", config)...)
-
-	s.write("db1.yaml", "inventory: off\n")
-	s.write("web1.yaml", "inventory_skip: [packages, ports, updates]\n")
-	for _, name := range []string{"db1", "web1"} {
-		s.agents[name] = s.startConfigured(name)
+func newUpgradedSite(f *storedFleet) *upgradedSite {
+	return &upgradedSite{
+		storedFleet: f,
+		alice:       f.user("alice"),
+		bob:         f.user("bob", "SSH_AUTH_SOCK="+f.serveSSHAgent()),
+		safe:        f.user("safe"),
 	}
-	s.await(2)
-	return s
+}
+
+func (s *upgradedSite) startMachine(name string) {
+	s.startAgent(s.site, name, "--config", name+".yaml")
 }
 
 // storeLogins gives alice and safe a login whose key is a file, and bob one whose key is in ssh-agent.
 func (s *upgradedSite) storeLogins() {
-	s.alice, s.safe = s.loginPerson("alice"), s.loginPerson("safe")
+	s.loginPerson("alice")
+	s.loginPerson("safe")
 
-	socket, publicKey := s.serveSSHAgent()
-	s.bob = s.user("bob", "SSH_AUTH_SOCK="+socket)
 	rt.WriteKey(s.bob.home, "bob")
 	token := s.write("bob.token", s.root.do("operator add bob").word())
+	publicKey := s.write("login.pub", rt.KeyOf("login"))
 	s.bob.do("login bob --overlord", s.address, "--pin", s.pin, "--token-file", token, "--key", publicKey)
 }
 
-// serveSSHAgent serves a new key until the test ends. It returns the paths of the socket and of the public key.
-func (s *site) serveSSHAgent() (socket, publicKey string) {
-	key, keyring := rt.Must(pki.NewKey()), sshagent.NewKeyring()
+// serveSSHAgent serves the key of bob's login until the test ends.
+func (s *site) serveSSHAgent() (socket string) {
+	key, err := ssh.ParseRawPrivateKey(readFile(s.t, rt.WriteKey(s.t.TempDir(), "login")))
+	noError(s.t, err)
+	keyring := sshagent.NewKeyring()
 	noError(s.t, keyring.Add(sshagent.AddedKey{PrivateKey: key}))
 	socket = filepath.Join(s.dir, "ssh")
 	listener, err := net.Listen("unix", socket)
@@ -129,7 +132,7 @@ func (s *site) serveSSHAgent() (socket, publicKey string) {
 		listener.Close()
 		serving.Wait()
 	})
-	return socket, s.write("login.pub", string(ssh.MarshalAuthorizedKey(rt.Must(ssh.NewPublicKey(key.Public())))))
+	return socket
 }
 
 // storeRoster has the release's own commands write and sign two versions. The second demands approvals.
@@ -156,13 +159,15 @@ func (s *upgradedSite) editRoster(key, value string) *command {
 func (s *upgradedSite) storeSchedules() {
 	s.root.do("schedule set brief web1 --every 10s test.ping")
 	script := s.ledger("scheduled").command(0)
-	s.approve(s.alice.start("schedule", "set", "lasting", "db1", "--every", "10s", "--shell", "--", script)).exits(0)
+	set := s.alice.start("schedule", "set", "lasting", "db1", "--every", "10s", "--shell", "--", script)
+	s.bob.do("approve --yes " + set.awaitRequest())
+	set.exits(0)
 }
 
 func (s *upgradedSite) storeLabels() {
 	s.root.do("label set db1 env=prod rack=a3")
 	s.root.do("label set web1 env=test")
-	s.root.do(`group set prod * --live --where labels.env=="prod"`)
+	s.root.do(s.respell(`group set prod * --dynamic --where labels.env=="prod"`))
 	s.token("token", "--name", "new", "--label", "env=prod")
 }
 
@@ -173,7 +178,7 @@ func (s *upgradedSite) storeInventory() {
 	s.root.sees("call web1 agent.inventory", "stored: true")
 	s.root.do("call web1 track.add", s.write("tracked", "one"))
 	s.root.do("call web1 agent.inventory")
-	s.beforeEdit = time.Now().Format(time.RFC3339Nano)
+	s.remember("before edit", time.Now().UTC().Format(time.RFC3339Nano))
 	s.root.do("call web1 file.write", filepath.Join(s.dir, "tracked"), "two")
 	s.root.do("call web1 agent.inventory")
 }
@@ -181,10 +186,7 @@ func (s *upgradedSite) storeInventory() {
 // storeRequestAndAlert leaves a request, and the alert about it in the queue of a destination that is down.
 func (s *upgradedSite) storeRequestAndAlert() {
 	var refused atomic.Bool
-	s.chat = inbox.NewWeb(s.t, func(w http.ResponseWriter, _ *http.Request, body string) bool {
-		if s.chatIsUp.Load() {
-			return false
-		}
+	chat := s.serveWeb(func(w http.ResponseWriter, _ *http.Request, body string) bool {
 		if strings.Contains(body, "dominion approve ") {
 			refused.Store(true)
 		}
@@ -192,8 +194,10 @@ func (s *upgradedSite) storeRequestAndAlert() {
 		w.WriteHeader(http.StatusTooManyRequests)
 		return true
 	})
-	s.root.do("hook add slack --stored " + s.chat.URL)
-	s.request = s.alice.do("run db1 --async --comment ticket-7 --shell --", s.ledger("requested").command(0))
+	s.root.do("hook add slack --stored " + chat.URL)
+	request := s.alice.do("run db1 --async --comment ticket-7 --shell --", s.ledger("requested").command(0))
+	s.remember("request", request.awaitRequest())
+	s.remember("requested job", request.word())
 	s.until("the alert is refused", refused.Load)
 }
 
@@ -204,12 +208,12 @@ func (s *upgradedSite) storeMaintenances() {
 }
 
 func (s *upgradedSite) storeRun() {
-	s.pastRun = s.awaitRun("brief", time.Time{})
+	s.remember("past run", s.awaitRun("brief", time.Time{}))
 	s.root.do("schedule stop brief")
 }
 
 // awaitRun returns the job of a successful run that was due after a time.
-func (s *upgradedSite) awaitRun(name string, after time.Time) (job string) {
+func (s *site) awaitRun(name string, after time.Time) (job string) {
 	s.t.Helper()
 	s.until("a run of "+name+" has become a job", func() bool {
 		schedule, err := s.conn.Schedule(s.t.Context(), name)
@@ -230,66 +234,49 @@ func (s *upgradedSite) storeArchives() {
 }
 
 // listStored returns the values of the lists that only a command changes. Each list must have a known text.
-func (s *upgradedSite) listStored() map[string]bool {
+func (s *upgradedSite) listStored() (found []string) {
 	s.t.Helper()
-	found := make(map[string]bool)
 	for line, text := range map[string]string{
 		"minions --fields name,labels": "a3",
 		"maintenance --list":           "disk",
 		"changes web1 files":           digestOfTwo,
-		"schedule show brief":          s.pastRun,
+		"schedule show brief":          s.recall("past run"),
 		"roster show":                  "approvals: 1",
 		"approve":                      "alice",
 		"token list":                   "new",
 		"cert list":                    "bob",
 	} {
-		values := s.values([]string{line})
+		values := s.values(line)
 		if !strings.Contains(fmt.Sprint(values), text) {
 			s.t.Errorf("dominion %s lacks %q: %v", line, text, values)
 		}
 		// Releases up to 0.5.0 use another verb in the sentence that says what a request waits for.
-		for value := range values {
-			found[strings.Replace(value, " the roster wants ", " the roster requires ", 1)] = true
+		for _, value := range values {
+			found = append(found, strings.Replace(value, " the roster wants ", " the roster requires ", 1))
 		}
 	}
 	// The key may_run names the machines that have yet to report.
-	maps.DeleteFunc(found, func(value string, _ bool) bool { return strings.Contains(value, ".may_run") })
-	return found
-}
-
-// upgradePrograms gives everybody today's program, and leaves db1 stopped.
-func (s *upgradedSite) upgradePrograms() {
-	s.overlord.stop()
-	for _, agent := range s.agents {
-		agent.stop()
-	}
-	s.install(program.Today(s.t))
-	s.alice.binary, s.bob.binary, s.safe.binary = s.binary, s.binary, s.binary
-	s.upgraded = time.Now()
-	s.chatIsUp.Store(true)
-
-	s.up()
-	s.startConfigured("web1")
+	return slices.DeleteFunc(found, func(value string) bool { return strings.Contains(value, ".may_run") })
 }
 
 // At first db1 reaches no overlord, so it must read the schedule, its lease and the roster from its own files.
 func (s *upgradedSite) checkScheduleRunsWithoutOverlord() {
+	scheduled := s.ledger("scheduled")
+	before := len(scheduled.lines())
 	cutOff := s.agent("db1", "--config", "db1.yaml", "--overlord", freeport.Address(s.t, "tcp"))
-	s.until("the new agent runs the schedule", func() bool {
-		return slices.Contains(s.ledger("scheduled").lines(), strconv.Itoa(cutOff.pid()))
-	})
+	s.until("the new agent runs the schedule", func() bool { return len(scheduled.lines()) > before })
 	s.await(1)
 
 	cutOff.stop()
-	s.startConfigured("db1")
+	s.startMachine("db1")
 	s.await(2)
 }
 
 func (s *upgradedSite) checkSchedules() {
-	s.awaitRun("lasting", s.upgraded)
+	s.awaitRun("lasting", s.notes.Time)
 	s.root.do("schedule show lasting").prints("active, signed by alice")
 	s.alice.do("schedule stop lasting")
-	s.root.do("job results " + s.pastRun).prints("web1")
+	s.root.do("job results " + s.recall("past run")).prints("web1")
 }
 
 func (s *upgradedSite) checkRosterAndLogins() {
@@ -310,14 +297,11 @@ func (s *upgradedSite) checkRosterIsRememberedAndEditable() {
 	s.root.sees("roster status", "db1 (1): version 3")
 }
 
-func (s *upgradedSite) checkAlertAndRequest() {
-	id := s.request.awaitRequest()
-	s.until("the queued alert arrives", func() bool { return s.chat.Has("dominion approve " + id) })
-
+func (s *upgradedSite) checkRequest() {
 	ran := s.ledger("requested")
 	ran.once(0)
-	s.approve(s.request, "ticket-7", ran.path)
-	s.alice.do("job watch " + s.request.word()).prints("done")
+	s.bob.do("approve --yes "+s.recall("request")).tells("ticket-7", ran.path)
+	s.alice.do("job watch " + s.recall("requested job")).prints("done")
 	ran.once(1)
 }
 
@@ -330,28 +314,28 @@ func (s *upgradedSite) checkMaintenances() {
 }
 
 func (s *upgradedSite) checkInventory() {
-	s.root.do("inventory web1 files --as-of", s.beforeEdit).prints(digestOfOne)
+	s.root.do("inventory web1 files --as-of", s.recall("before edit")).prints(digestOfOne)
 	s.write("tracked", "three")
 	s.root.sees("call web1 agent.inventory", "stored: true")
 	s.root.do("changes web1 files").prints(digestOfOne+" ->", digestOfTwo+" ->", digestOfThree)
 }
 
 func (s *upgradedSite) checkLabels() {
-	s.agents["new"] = s.minion("new", "--token-file", filepath.Join(s.dir, "token"))
+	s.startAgent(s.site, "new", "--token-file", filepath.Join(s.dir, "token"))
 	s.await(3)
 	s.alice.do("call @prod test.ping -o json").account("db1", "new")
 }
 
 // restoreArchive replaces a lost overlord from the release's archive, and leaves it on hold.
-func (s *upgradedSite) restoreArchive(onPostgres bool) {
+func (s *upgradedSite) restoreArchive() {
 	s.root.do("backup verify backup.tar.gz.age --identity", rt.WriteKey(s.dir, "safe")).prints("2 machines")
 	s.agents["new"].stop()
 	s.lose()
 	flags := []string{"--no-start"}
-	if onPostgres {
+	if s.postgres != nil {
 		flags = append(flags, "--replace-store")
 	}
 	s.restore(flags...).exits(0)
-	s.up()
+	s.upgradeTop()
 	s.await(2)
 }
