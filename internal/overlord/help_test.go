@@ -26,6 +26,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 func must(t *testing.T, err error) {
@@ -179,7 +180,9 @@ func (o *idle) greet(t *testing.T, c *tls.Certificate) (*machine, error) {
 	must(t, conn.Handshake())
 	m, outcome := new(machine), make(chan error, 2)
 	var err error
-	m.Session, err = session.New(conn, &session.Options{Handler: m, Ready: func(*session.Session) { outcome <- nil }})
+	m.Session, err = session.New(conn, &session.Options{
+		Handler: m, Hello: sessiontest.Greet, Ready: func(*session.Session) { outcome <- nil },
+	})
 	must(t, err)
 	o.Background.Go(func() { outcome <- errors.Join(net.ErrClosed, m.Serve(t.Context())) })
 	return m, <-outcome

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // branchOf is the agent of a sub-overlord with so many machines.
@@ -69,7 +70,7 @@ func (b *branchOf) connect(t testing.TB, top *Overlord, address, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := session.New(conn, &session.Options{Handler: b})
+	s, err := session.New(conn, &session.Options{Handler: b, Hello: sessiontest.Greet})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,7 +36,7 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 			return nil, err
 		}
 	}
-	out.LogHead, out.RevocationNumber, out.Revocations = head, o.access.Revocations().Number(), o.recovery.ListFor(s, hello)
+	out.LogHead, out.RevocationNumber, out.Revocations = head, o.access.Revocations().Number(), o.recovery.ListFor(hello)
 	return out, nil
 }
 

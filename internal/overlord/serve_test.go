@@ -110,7 +110,8 @@ func TestSessionOutlivesAFaultOfTheStore(t *testing.T) {
 	_, note := o.Storage.DB.Checkpoint()
 	o.record(t, "b", "c")
 	o.faults.FailAll("answerHello")
-	_, err := o.answerHello(o.Fleet.Session("web1"), &fleetpb.Hello{Checkpoints: [][]byte{note}})
+	hello := sessiontest.AddFeatures(&fleetpb.Hello{Checkpoints: [][]byte{note}})
+	_, err := o.answerHello(o.Fleet.Session("web1"), hello)
 	wantError(t, err, faulttest.Text)
 }
 
@@ -118,7 +119,8 @@ func TestNewJournalIsDatedByTheOverlordsClock(t *testing.T) {
 	t.Parallel()
 	o := openIdle(t, freshConfig(t))
 	o.connect(t, certOf(t, o.Overlord, pki.Minion, "web1"))
-	out, err := o.answerHello(o.Fleet.Session("web1"), &fleetpb.Hello{JournalId: []byte("new")})
+	hello := sessiontest.AddFeatures(&fleetpb.Hello{JournalId: []byte("new")})
+	out, err := o.answerHello(o.Fleet.Session("web1"), hello)
 	if err != nil || out.JournalBirthMs < o.Started.UnixMilli() {
 		t.Errorf("the journal was born at %d, %v; want now", out.GetJournalBirthMs(), err)
 	}

@@ -24,15 +24,11 @@ type Restore struct {
 	Ended time.Time `json:"ended,omitzero"` // The last hold ended then.
 	// IsStoreLost says, during a hold, that there was no backup and the store began empty.
 	IsStoreLost bool `json:"store_lost,omitempty"`
-	// List is, during a hold, the number of the newest revocation list from before the restore that is known.
-	List uint64 `json:"list,omitempty"`
 	// Revoked names, during a hold, the first identities whose revocations the machines have brought back.
 	Revoked []string `json:"revoked,omitempty"`
 	// Banned has the identities that were revoked since the restore, with the reason. Their certificates that the store
 	// lacks are refused too.
 	Banned map[string]string `json:"banned,omitempty"`
-	// Ahead has the list numbers of the agents that are ahead of this overlord and cannot return their list.
-	Ahead map[string]uint64 `json:"ahead,omitempty"`
 }
 
 // Held reports whether the store is on hold.

@@ -205,7 +205,7 @@ func applyOptions(name string, opt Options) *Agent {
 		opt:        session.Options{Credit: opt.Credit, Heartbeat: opt.Heartbeat, Stats: opt.Stats, Log: opt.Log},
 		own:        recorder{log: opt.Own, carried: opt.CarriedLog},
 		streams:    streams{max: opt.MaxStreams, certificate: opt.StreamCertificate},
-		features:   []string{session.FeatureStrings, session.FeatureRoster, session.FeatureCleanup},
+		features:   session.ListFeatures(),
 		status:     opt.Status,
 		onList:     opt.OnRevocations,
 		host:       opt.Host,
@@ -214,7 +214,6 @@ func applyOptions(name string, opt Options) *Agent {
 		drainLimit: CancelTime,
 		draining:   make(chan struct{}),
 	}
-	a.addFeatures(session.FeatureBacklog)
 	a.reports.offer = NewStateReport(session.MethodOffer, a.sendOffer)
 	a.reports.refusal = NewStateReport(session.MethodRefused, a.sendRefusal)
 	a.reports.roster = NewStateReport(session.MethodRoster, a.sendRoster)
@@ -253,8 +252,6 @@ func (a *Agent) openDir(dir *pki.Dir, key *ecdsa.PrivateKey) (err error) {
 		return nil
 	}
 
-	a.addFeatures(session.FeatureAt, session.FeatureLists, session.FeatureStop, session.FeatureConditions)
-	a.addFeatures(session.FeatureEarlyStreams, session.FeatureHints)
 	a.dir, a.maintenance = dir, OwnMaintenance{dir}
 	a.stage = download.NewStage(filepath.Join(dir.Path(), dirIncoming.Name))
 	a.verifier.roster.changed, a.verifier.roster.doubted = make(chan struct{}, 1), make(chan struct{}, 1)

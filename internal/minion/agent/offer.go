@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 
-	"dominion/call"
 	"dominion/internal/wire/session"
 )
 
@@ -51,7 +50,7 @@ func (a *Agent) sendOffer(ctx context.Context, l *Link) error {
 		return session.OfferArgs{Digest: digest}
 	}
 	err := l.Ask(ctx, session.MethodOffer, newest, nil)
-	if err != nil && call.CodeOf(err) != call.NotFound { // an overlord of an earlier version cannot use offers
+	if err != nil {
 		a.log.Warn("cannot report the custom modules to the overlord", "overlord", l.peer, "error", err)
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 
 // Part is one capability of an agent. Only Open is required.
 type Part struct {
-	// Features go into HELLO, together with those that the table of session methods names for the part's routes.
+	// Features go into HELLO, after session.ListFeatures.
 	Features []string
 	// Files declares all that the part keeps in the state directory.
 	Files []statefile.Entry
@@ -82,7 +82,7 @@ func Find[T any](a *Agent) *T {
 func (a *Agent) openParts(parts []Part) error {
 	var routes []session.Route
 	for _, part := range parts {
-		a.addFeatures(part.Features...)
+		a.features = append(a.features, part.Features...)
 		if part.IsMachineOnly && a.IsEmbedded() {
 			continue
 		}
@@ -99,18 +99,7 @@ func (a *Agent) openParts(parts []Part) error {
 	}
 
 	a.routes = session.NewRoutes(session.Down, append(a.listCoreRoutes(), routes...)...)
-	for _, route := range routes {
-		a.addFeatures(a.routes[route.Name].Feature)
-	}
 	return nil
-}
-
-func (a *Agent) addFeatures(features ...string) {
-	for _, feature := range features {
-		if feature != "" && !slices.Contains(a.features, feature) {
-			a.features = append(a.features, feature)
-		}
-	}
 }
 
 // Resume takes up the timed orders and the steps that an earlier process has left. Call it before the first session,

@@ -46,9 +46,6 @@ func TestMethodGoesToEachOfPartAndHostThatDeclaresIt(t *testing.T) {
 			if heard.String() != tt.heard || string(answer) != tt.answer || (err == nil) != (tt.partErr == nil) {
 				t.Errorf("%q heard it, and the answer is %s, %v", heard, answer, err)
 			}
-			if !p.Session.PeerAnswers(session.MethodRules) {
-				t.Error("HELLO lacks the method's feature")
-			}
 		})
 	}
 }

@@ -51,23 +51,13 @@ func NewStateReport(method string, send func(ctx context.Context, l *Link) error
 	}}
 }
 
-// NewQueueReport returns the report of a queue, which the log calls what. Every failure is logged and repeated, unless
-// the overlord does not support the method.
+// NewQueueReport returns the report of a queue, which the log calls what. Every failure is logged and repeated.
 func NewQueueReport(method, what string, begin func(l *Link) Step) *Report {
 	return &Report{Method: method, Gather: forwardGather, Begin: func(l *Link) Step {
-		step, isUnsupported := begin(l), false
+		step := begin(l)
 		return func(ctx context.Context) (time.Duration, error) {
-			if isUnsupported {
-				return WaitForNews, nil
-			}
-
 			again, err := step(ctx)
-			switch {
-			case call.CodeOf(err) == call.NotFound:
-				l.agent.log.Info("the overlord does not support this kind of report", "what", what, "overlord", l.peer)
-				isUnsupported = true
-				return WaitForNews, nil
-			case err != nil && ctx.Err() == nil:
+			if err != nil && ctx.Err() == nil {
 				l.agent.log.Warn("cannot send a report to the overlord; retrying", "what", what, "overlord",
 					l.peer, "error", err)
 			}

@@ -29,7 +29,7 @@ func (a *Agent) announceRestart(
 	}
 
 	err = retry.Policy{First: time.Second, Most: 4 * time.Second}.Do(ctx, IsPassingFailure, ask)
-	if err != nil && call.CodeOf(err) != call.NotFound { // A released overlord lacks the method.
+	if err != nil {
 		return out, call.Errorf(call.Failed, "not restarting, because this node needs its overlord to boot and "+
 			"could not notify it: %v", err)
 	}

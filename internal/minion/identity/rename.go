@@ -141,9 +141,7 @@ func (k *Keeper) obtainName(ctx context.Context, overlord, name string, job call
 	}
 	var granted session.RenewResult
 	err = k.agent.Ask(ctx, overlord, session.MethodRename, session.RenameArgs{Job: job.String(), CSR: csr}, &granted)
-	if call.CodeOf(err) == call.NotFound {
-		return errors.New("an overlord above this machine is too old for renaming; upgrade it first")
-	} else if err != nil {
+	if err != nil {
 		return call.Errorf(call.Failed, "%s", call.DetailOf(err))
 	}
 	v, err := k.trust.VerifyRaw(granted.Chain, k.cfg.Now())

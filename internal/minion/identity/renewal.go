@@ -152,7 +152,7 @@ func (k *Keeper) Reconnect(ctx context.Context, overlord string) {
 		return
 	}
 	err := k.agent.Ask(ctx, overlord, session.MethodReconnect, struct{}{}, &struct{}{})
-	if err != nil && k.agent.FindLink(overlord) == l { // an older overlord, or the call was lost; it redials once the session is closed
+	if err != nil && k.agent.FindLink(overlord) == l { // The call was lost. The overlord redials after the close.
 		l.Session().Close(call.OK, "certificate renewed; connecting again")
 	}
 }

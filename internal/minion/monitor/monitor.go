@@ -45,7 +45,6 @@ type sharedRules struct {
 // Part declares the part. own has the rules of minion.yaml.
 func Part(own rules.Set, plugins check.Plugins) agent.Part {
 	return agent.Part{
-		Features:      []string{session.FeatureRules, session.FeatureRuleStops},
 		Files:         []statefile.Entry{fileRules.Entry},
 		IsMachineOnly: true,
 		Open: func(a *agent.Agent) (agent.Hooks, error) {

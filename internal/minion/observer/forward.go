@@ -33,10 +33,8 @@ type told struct {
 // Sender gives an overlord a report.
 type Sender func(context.Context, *inventory.Report) (inventory.Receipt, error)
 
-// Forward reports to an overlord until ctx, which stands for a session, ends. It returns early if that overlord takes
-// no inventory.
+// Forward reports to an overlord until ctx, which stands for a session, ends.
 func (o *Observer) Forward(ctx context.Context, overlord string, send Sender) {
-	o.setTooOld(overlord, false)
 	pace := rate.NewLimiter(rate.Every(reportPause), reportBurst)
 	backoff, hasWarned := retry.Backoff{First: time.Second, Most: retryTime}, false
 	// The overlord may have been restored. A whole fleet may have just returned too, so this can wait.
@@ -52,9 +50,6 @@ func (o *Observer) Forward(ctx context.Context, overlord string, send Sender) {
 			hasWarned = false
 			due.Reset(reportEvery)
 			continue
-		case code == call.NotFound:
-			o.setTooOld(overlord, true)
-			return
 		case ctx.Err() != nil:
 			return
 		case code != call.Busy && !hasWarned:
@@ -64,13 +59,6 @@ func (o *Observer) Forward(ctx context.Context, overlord string, send Sender) {
 		_ = backoff.Wait(ctx) // The loop checks ctx.
 		due.Reset(0)
 	}
-}
-
-func (o *Observer) setTooOld(overlord string, is bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.tooOld[overlord] = is
-	o.announceLocked()
 }
 
 // awaitNews waits until the overlord lacks something, or a report is due. It returns false if ctx ends first.
@@ -102,8 +90,6 @@ func (o *Observer) AwaitStored(ctx context.Context, overlord string) error {
 	for wanted := o.version; ctx.Err() == nil; {
 		if t := o.told[overlord]; t != nil && t.version >= wanted {
 			return nil
-		} else if o.tooOld[overlord] {
-			return fmt.Errorf("the overlord %s is too old to store inventories", overlord)
 		}
 		news := o.news
 		o.mu.Unlock()

@@ -57,7 +57,6 @@ type Observer struct {
 	version int64            // It grows with each change of the book.
 	news    chan struct{}    // It is closed and replaced when a look or a report has ended.
 	told    map[string]*told // The key is an overlord.
-	tooOld  map[string]bool  // These overlords take no inventory.
 	changes int64            // It counts the differences that an order waits for. Ports come and go too often.
 }
 
@@ -65,7 +64,7 @@ type Observer struct {
 func New(opt Options) *Observer {
 	o := &Observer{
 		opt: opt, unsaved: make(chan struct{}, 1), again: make(chan struct{}, 1), news: make(chan struct{}),
-		running: make(map[inventory.Job]bool), told: make(map[string]*told), tooOld: make(map[string]bool),
+		running: make(map[inventory.Job]bool), told: make(map[string]*told),
 	}
 	o.book.load(opt.Saved, opt.Log)
 	for _, s := range opt.Sources {

@@ -38,7 +38,6 @@ var (
 // Part declares the part.
 func Part() agent.Part {
 	return agent.Part{
-		Features:      []string{session.FeatureSchedules, session.FeatureUsedSlots},
 		Files:         []statefile.Entry{dirSchedules.Entry, fileTimetable.Entry, dirRuns.Entry},
 		IsMachineOnly: true,
 		Open: func(a *agent.Agent) (agent.Hooks, error) {

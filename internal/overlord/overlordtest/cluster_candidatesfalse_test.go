@@ -20,6 +20,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/cluster"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // falseCandidate is a machine that answers announcements of cluster data as the test says.
@@ -76,7 +77,7 @@ func (l *falseCandidate) connect(t *testing.T, f *fleettest.Fleet, name string, 
 	l.session, err = session.New(conn, &session.Options{
 		Handler: l, Ready: func(*session.Session) { close(ready) },
 		Hello: func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
-			return &fleetpb.Hello{Cluster: holds}, nil
+			return sessiontest.AddFeatures(&fleetpb.Hello{Cluster: holds}), nil
 		},
 	})
 	if err != nil {

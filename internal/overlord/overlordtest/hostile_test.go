@@ -17,6 +17,7 @@ import (
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // dialSeen is DialRaw until the handshake is over on the overlord's side, too.
@@ -63,7 +64,7 @@ func TestRevokedBetweenHandshakeAndHello(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Until("the machine is forgotten", func() bool { return known(t, f) == 0 })
-	r.Send(session.TypeHello, 0, &fleetpb.Hello{})
+	r.Send(session.TypeHello, 0, sessiontest.AddFeatures(new(fleetpb.Hello)))
 	var bye fleetpb.Goaway
 	r.Until(session.TypeGoaway, &bye, nil)
 	if call.Code(bye.Code) != call.Revoked {
@@ -87,10 +88,10 @@ func TestRevokedLeavesTheNewSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	fresh := overlordtest.DialRaw(t, f, "m01", tok.Token)
-	fresh.Send(session.TypeHello, 0, &fleetpb.Hello{})
+	fresh.Send(session.TypeHello, 0, sessiontest.AddFeatures(new(fleetpb.Hello)))
 	fresh.Until(session.TypeHello, &fleetpb.Hello{}, nil)
 	f.Await(1)
-	former.Send(session.TypeHello, 0, &fleetpb.Hello{})
+	former.Send(session.TypeHello, 0, sessiontest.AddFeatures(new(fleetpb.Hello)))
 	var bye fleetpb.Goaway
 	former.Until(session.TypeGoaway, &bye, nil)
 	if call.Code(bye.Code) != call.Revoked {
@@ -180,7 +181,7 @@ func TestPingForgotten(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	r := overlordtest.DialRaw(t, f, "m01", "") // answers no PING
-	r.Send(session.TypeHello, 0, &fleetpb.Hello{})
+	r.Send(session.TypeHello, 0, sessiontest.AddFeatures(new(fleetpb.Hello)))
 	r.Until(session.TypeHello, &fleetpb.Hello{}, nil)
 	f.Await(1)
 	ping := func(ctx context.Context, timeout time.Duration) (detail string) {

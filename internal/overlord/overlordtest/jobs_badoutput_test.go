@@ -12,6 +12,7 @@ import (
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // begin orders a method of one machine with live output wanted, if stream.
@@ -122,7 +123,7 @@ func TestResultOverItsLimits(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	r := overlordtest.DialRaw(t, f, "m01", "")
-	r.Send(session.TypeHello, 0, &fleetpb.Hello{})
+	r.Send(session.TypeHello, 0, sessiontest.AddFeatures(new(fleetpb.Hello)))
 	r.Until(session.TypeHello, &fleetpb.Hello{}, nil)
 	f.Await(1)
 	j := begin(t, f, "m01", 5*time.Second, false)

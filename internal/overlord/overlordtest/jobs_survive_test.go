@@ -17,6 +17,7 @@ import (
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // remembers is a minion that keeps a journal, as the test says.
@@ -128,7 +129,7 @@ func (m *remembers) connect(f *fleettest.Fleet) {
 			if peer != nil {
 				m.birth = peer.JournalBirthMs
 			}
-			return &fleetpb.Hello{JournalId: make([]byte, 16), JournalBirthMs: m.birth}, nil
+			return sessiontest.AddFeatures(&fleetpb.Hello{JournalId: make([]byte, 16), JournalBirthMs: m.birth}), nil
 		},
 	})
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 	"dominion/module"
 )
 
@@ -86,7 +87,7 @@ func (m *offering) connect(t *testing.T, f *fleettest.Fleet, name string, digest
 	m.session, err = session.New(conn, &session.Options{
 		Handler: m, Ready: func(*session.Session) { close(ready) },
 		Hello: func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
-			return &fleetpb.Hello{Offer: digest}, nil
+			return sessiontest.AddFeatures(&fleetpb.Hello{Offer: digest}), nil
 		},
 	})
 	if err != nil {

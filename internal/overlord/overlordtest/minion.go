@@ -17,6 +17,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // FakeMinion is a minion in the wrong hands: a valid certificate, and an agent that
@@ -61,7 +62,7 @@ func (m *FakeMinion) Connect(t *testing.T, f *fleettest.Fleet, name string) {
 	ready := make(chan struct{})
 	m.Over = make(chan error, 1)
 	m.Session, err = session.New(conn, &session.Options{
-		Handler: m, Ready: func(*session.Session) { close(ready) },
+		Handler: m, Hello: sessiontest.Greet, Ready: func(*session.Session) { close(ready) },
 	})
 	if err != nil {
 		t.Fatal(err)

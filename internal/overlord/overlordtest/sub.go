@@ -14,6 +14,7 @@ import (
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // SaveFiles returns some of an overlord's state, to be put back later.
@@ -83,7 +84,9 @@ func dialAs(t *testing.T, f *fleettest.Fleet, cert tls.Certificate, h session.Ha
 		t.Fatal(err)
 	}
 	ready := make(chan struct{})
-	s, err := session.New(conn, &session.Options{Handler: h, Ready: func(*session.Session) { close(ready) }})
+	s, err := session.New(conn, &session.Options{
+		Handler: h, Hello: sessiontest.Greet, Ready: func(*session.Session) { close(ready) },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

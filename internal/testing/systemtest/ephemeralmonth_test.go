@@ -158,7 +158,7 @@ func (v *visitor) arrive(ctx context.Context, token string, serving *sync.WaitGr
 		Handler: sessiontest.OnCall(func(s *session.Session, id uint64, _ *fleetpb.Call) {
 			_ = s.Reply(id, &fleetpb.Result{Output: []byte("{}")}) // It fails only when the machine has left.
 		}),
-		Hello: func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) { return new(fleetpb.Hello), nil },
+		Hello: sessiontest.Greet,
 		Ready: func(*session.Session) { close(ready) },
 	})
 	if err != nil {

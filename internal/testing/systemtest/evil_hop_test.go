@@ -29,6 +29,7 @@ import (
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 	"dominion/target"
 )
 
@@ -310,7 +311,9 @@ func dialAs(t *testing.T, address string, cert tls.Certificate, h session.Handle
 		t.Fatal(err)
 	}
 	ready := make(chan struct{})
-	s, err := session.New(conn, &session.Options{Handler: h, Ready: func(*session.Session) { close(ready) }})
+	s, err := session.New(conn, &session.Options{
+		Handler: h, Hello: sessiontest.Greet, Ready: func(*session.Session) { close(ready) },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

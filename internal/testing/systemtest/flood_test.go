@@ -22,6 +22,7 @@ import (
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // dialAs connects as an operator who has logged in.
@@ -153,7 +154,11 @@ func TestFleetMachineReconnectsInALoop(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if peer, err := session.New(conn, &session.Options{Handler: answersNothing{}, Ready: func(p *session.Session) { sessions++; p.Close(call.OK, "once more") }}); err == nil {
+		peer, err := session.New(conn, &session.Options{
+			Handler: answersNothing{}, Hello: sessiontest.Greet,
+			Ready: func(p *session.Session) { sessions++; p.Close(call.OK, "once more") },
+		})
+		if err == nil {
 			_ = peer.Serve(t.Context()) // never nil
 		}
 	}

@@ -12,8 +12,6 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
-	"dominion/call"
-	"dominion/internal/text/errtext"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/answer"
 	"dominion/internal/wire/hosturl"
@@ -62,10 +60,7 @@ func findProvider(
 		if err == nil {
 			return host, resp, nil
 		}
-		if err = fromPeer(ctx, err); strings.HasPrefix(call.DetailOf(err), errtext.NeedsCertificate) {
-			err = errors.New("the overlord's program is too old for single sign-on; upgrade it first")
-		}
-		all = errors.Join(all, err)
+		all = errors.Join(all, fromPeer(ctx, err))
 	}
 	return nil, nil, all
 }

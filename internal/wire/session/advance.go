@@ -40,7 +40,7 @@ func (s *Session) reserveAdvance(w Waiter, parts [][]byte) int {
 		size += len(part)
 	}
 	s.mu.Lock()
-	isOffered := s.ready && s.isPaced() && size <= MaxBody
+	isOffered := s.ready && size <= MaxBody
 	s.mu.Unlock()
 	if !isOffered {
 		return 0
@@ -52,7 +52,7 @@ func (s *Session) reserveAdvance(w Waiter, parts [][]byte) int {
 func (s *Session) acceptAdvance(c *fleetpb.Call) int {
 	advance := min(c.Credit, MaxLongWindow)
 	c.Credit = 0
-	if !s.isPaced() || advance < MinWindow {
+	if advance < MinWindow {
 		return 0
 	}
 	return int(advance)

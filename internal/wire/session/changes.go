@@ -6,9 +6,6 @@ import "slices"
 // The overlord sends ChangesArgs, and gets ChangesResult.
 const MethodChanges = "session.changes"
 
-// FeatureChanges says that the agent answers MethodChanges.
-const FeatureChanges = "changes"
-
 // Limits of the notes that a machine keeps.
 const (
 	MaxChanges          = 200

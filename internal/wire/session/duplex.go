@@ -24,14 +24,11 @@ type AttachArgs struct {
 	Job    string `json:"job"`
 	Window int    `json:"window"` // most bytes in flight in each direction; MinWindow to MaxDuplexWindow
 
-	// First has the first bytes of the stream, for a peer with FeatureEarlyStreams. Such a call may overtake its order,
-	// so the peer waits for that. IsBelow tells it that the order is for a machine below it.
+	// First has the first bytes of the stream. Such a call may overtake its order, so the peer waits for that.
+	// IsBelow tells it that the order is for a machine below it.
 	First   []byte `json:"first,omitempty"`
 	IsBelow bool   `json:"below,omitempty"`
 }
-
-// FeatureEarlyStreams is in the HELLO of an agent that knows AttachArgs.First.
-const FeatureEarlyStreams = "early_streams"
 
 // MethodEnrolment asks a sub-overlord for proof that the certificate of a job's machine is on an audit log.
 const MethodEnrolment = "session.enrolment"
@@ -51,12 +48,8 @@ type Duplex struct {
 
 func newDuplex(in, out *Stream, window int) *Duplex {
 	window = min(window, MaxDuplexWindow)
-	if in.s.isPaced() { // The sender asks for more if the link needs it.
-		in.setMaxWindow(min(window, nearDuplexWindow), window)
-	} else {
-		in.setMaxWindow(window, window)
-	}
-	out.setMaxWindow(MaxDuplexWindow, MaxDuplexWindow) // the peer grants more than MinWindow only after the first write
+	in.setMaxWindow(min(window, nearDuplexWindow), window) // The sender asks for more if the link needs it.
+	out.setMaxWindow(MaxDuplexWindow, MaxDuplexWindow)     // the peer grants more than MinWindow only after the first write
 	in.s.wire.duplexes.Add(1)
 	return &Duplex{in: in, out: out}
 }

@@ -2,19 +2,22 @@ package session
 
 import "slices"
 
-// Features that an agent names in its HELLO.
+// Features that an agent names in its HELLO, and that an overlord looks for.
 const (
-	FeatureAt    = "at"    // it keeps an order until its time
-	FeatureRules = "rules" // it answers MethodRules
-	FeatureLists = "lists" // it forgets no revocation, and answers MethodLists
-
-	FeatureConditions = "conditions" // its own policy may have teams and conditions
-	FeatureRoster     = "roster"     // it can have a roster, and passes evidence on
-	FeatureStrings    = "strings"    // its conditions have the string functions and version()
-	FeatureSources    = "sources"    // its inventory has the sections sources, unfinished, security and lists
-	FeatureRuleStops  = "rule_stops" // MethodRules may carry a rules.Stops
-	FeatureBacklog    = "backlog"    // it runs late work in order, and reads an ACK with BACKLOG
+	FeatureProbe     = "probe"     // The agent is of a supported release. An overlord refuses any other.
+	FeatureInventory = "inventory" // The agent keeps an inventory, and calls MethodInventory.
+	FeatureStrings   = "strings"   // Its conditions have the string functions and version().
+	FeatureSources   = "sources"   // Its inventory has the sections sources, unfinished, security and lists.
 )
+
+// ListFeatures returns the words in the HELLO of every agent. An overlord of release 0.6.0 withholds from an agent
+// whatever one of them stands for, unless the agent names it.
+func ListFeatures() []string {
+	return []string{
+		FeatureProbe, FeatureStrings, "at", "backlog", "changes", "cleanup", "conditions", "early_streams", "hints",
+		"lists", "roster", "rule_stops", "rules", "schedules", "stop", "used-slots",
+	}
+}
 
 // PeerHas reports whether the peer's HELLO named a feature.
 func (s *Session) PeerHas(feature string) bool {

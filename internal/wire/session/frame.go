@@ -32,7 +32,7 @@ const (
 
 	FirstSkipped Type = 0x80
 
-	// These types are dropped too, unless the peer's HELLO has paced.
+	// These types control the flow: see docs/protocol/flow.md.
 	TypeMark    Type = 0x80
 	TypeArrival Type = 0x81
 	TypeReturn  Type = 0x82

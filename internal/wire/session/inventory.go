@@ -1,8 +1,5 @@
 package session
 
-// FeatureInventory says that the agent keeps an inventory, and calls MethodInventory.
-const FeatureInventory = "inventory"
-
 // MethodInventory gives the overlord an inventory.Report, and is answered by an inventory.Receipt.
 const MethodInventory = "session.inventory"
 

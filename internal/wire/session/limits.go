@@ -1,6 +1,6 @@
 package session
 
-// MethodLimits gives PolicyLimits to a sub-overlord with FeatureConditions. The answer is empty.
+// MethodLimits gives PolicyLimits to a sub-overlord. The answer is empty.
 const MethodLimits = "session.limits"
 
 // PolicyLimits says what the policies above a sub-overlord restrict.

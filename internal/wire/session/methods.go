@@ -57,9 +57,9 @@ type JobArgs struct {
 	Job string `json:"job"` // call.JobID.String
 	// Cancel withdraws the job first: a waiting job never starts, and a running one is told to stop.
 	Cancel bool `json:"cancel,omitempty"`
-	// Refuse ends the job with this result, unless it is a command or change that has started. It needs FeatureStop.
+	// Refuse ends the job with this result, unless it is a command or change that has started.
 	Refuse *Refusal `json:"refuse,omitempty"`
-	// Cleanup lets the steps with always follow Cancel or Refuse, for ten minutes in all. It needs FeatureCleanup.
+	// Cleanup lets the steps with always follow Cancel or Refuse, for ten minutes in all.
 	Cleanup bool `json:"cleanup,omitempty"`
 	// Bar makes the peer refuse the order if it comes later, also as a delegation. Releases up to 0.5.0 ignore it.
 	Bar bool `json:"bar,omitempty"`

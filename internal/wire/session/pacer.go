@@ -18,15 +18,8 @@ type pacer struct {
 	carried, sent int
 }
 
-// isPaced reports whether the peer knows the frames and fields of docs/protocol/flow.md.
-func (s *Session) isPaced() bool { return s.hello.GetPaced() }
-
 // handlePaced acts on a frame of a type from FirstSkipped on.
 func (s *Session) handlePaced(h Header, body []byte) error {
-	if !s.isPaced() {
-		s.stats.Skipped.Add(1)
-		return nil
-	}
 	switch h.Type {
 	case TypeMark:
 		return s.onMark(body)

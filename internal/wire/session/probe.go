@@ -1,8 +1,5 @@
 package session
 
-// FeatureProbe says that the agent answers MethodProbe.
-const FeatureProbe = "probe"
-
 // MethodProbe asks a machine which of its services are in trouble. It has no arguments, and is answered by a
 // probe.Report.
 const MethodProbe = "session.probe"

@@ -1,12 +1,5 @@
 package session
 
-// FeatureStop says that an agent understands JobArgs.Refuse, and that a sub-overlord understands MethodStop and
-// fleetpb.Delegate.Refused.
-const FeatureStop = "stop"
-
-// FeatureCleanup says that an agent understands JobArgs.Cleanup, and that a sub-overlord passes Refusal.Cleanup on.
-const FeatureCleanup = "cleanup"
-
 // Refusal says why a job may no longer run.
 type Refusal struct {
 	Code     uint32 `json:"code"`

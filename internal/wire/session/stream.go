@@ -254,11 +254,7 @@ func (s *Session) onCredit(id uint64, body []byte) error {
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	most := st.maxWindow
-	if s.isPaced() {
-		most = st.maxLongWindow
-	}
-	if !st.sender || m.Bytes == 0 || m.Bytes > MaxDuplexWindow || st.credit+int(m.Bytes) > most {
+	if !st.sender || m.Bytes == 0 || m.Bytes > MaxDuplexWindow || st.credit+int(m.Bytes) > st.maxLongWindow {
 		return fmt.Errorf("%w: invalid CREDIT frame of %d bytes for stream %d", ErrProtocol, m.Bytes, id)
 	}
 	st.credit += int(m.Bytes)
@@ -458,9 +454,6 @@ func (st *Stream) sendBatch(p []byte) (int, error) {
 	}
 	defer st.s.wire.giveRoom()
 	n := min(len(p), max(st.s.wire.measureRoom(), dataChunk))
-	if !st.s.isPaced() {
-		return n, st.s.writeData(st.id, p[:n])
-	}
 
 	room, err := st.awaitRoom()
 	if err != nil {

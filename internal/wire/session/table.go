@@ -32,7 +32,6 @@ const (
 type Method struct {
 	Name      string
 	Direction Direction
-	Feature   string       // Feature is in the HELLO of the agents that answer the method; empty: none is needed.
 	Allowance Allowance    // Allowance is the rate limit that a call to an overlord counts against.
 	IsLarge   bool         // IsLarge makes an agent build only a few of these answers at once.
 	Busy      retry.Policy // Busy says how Ask and Pull repeat a call that the peer was too busy for.
@@ -84,12 +83,12 @@ var methods = []Method{
 	// Overlords deliver state.
 	{Name: MethodRevocations, Direction: Down, Busy: promptly},
 	{Name: MethodCheckpoint, Direction: Down, Busy: briefly},
-	{Name: MethodChanges, Direction: Down, Feature: FeatureChanges, IsLarge: true, Busy: briefly},
+	{Name: MethodChanges, Direction: Down, IsLarge: true, Busy: briefly},
 	{Name: MethodCluster, Direction: Down, Busy: briefly},
-	{Name: MethodRoster, Direction: Down, Feature: FeatureRoster, Busy: briefly},
-	{Name: MethodRules, Direction: Down, Feature: FeatureRules, Busy: briefly},
-	{Name: MethodSchedules, Direction: Down, Feature: FeatureSchedules, Busy: briefly},
-	{Name: MethodLimits, Direction: Down, Feature: FeatureConditions, Busy: briefly},
+	{Name: MethodRoster, Direction: Down, Busy: briefly},
+	{Name: MethodRules, Direction: Down, Busy: briefly},
+	{Name: MethodSchedules, Direction: Down, Busy: briefly},
+	{Name: MethodLimits, Direction: Down, Busy: briefly},
 
 	// Overlords ask machines.
 	{Name: MethodAttach, Direction: Down, Busy: briefly},
@@ -97,12 +96,12 @@ var methods = []Method{
 	{Name: MethodOutput, Direction: Down, IsLarge: true, Busy: briefly},
 	{Name: MethodFacts, Direction: Down, IsLarge: true, Busy: briefly},
 	{Name: MethodOffer, Direction: Down, IsLarge: true, Busy: briefly},
-	{Name: MethodLists, Direction: Down, Feature: FeatureLists, IsLarge: true, Busy: briefly},
-	{Name: MethodProbe, Direction: Down, Feature: FeatureProbe, IsLarge: true, Busy: briefly},
+	{Name: MethodLists, Direction: Down, IsLarge: true, Busy: briefly},
+	{Name: MethodProbe, Direction: Down, IsLarge: true, Busy: briefly},
 
 	// Overlords ask sub-overlords.
 	{Name: MethodDelegate, Direction: Down, Busy: briefly},
-	{Name: MethodStop, Direction: Down, Feature: FeatureStop, Busy: briefly},
+	{Name: MethodStop, Direction: Down, Busy: briefly},
 	{Name: MethodLate, Direction: Down, Busy: briefly},
 	{Name: MethodOutputs, Direction: Down, Busy: briefly},
 	{Name: MethodEnrolment, Direction: Down, Busy: briefly},
@@ -111,7 +110,7 @@ var methods = []Method{
 	{Name: MethodGroups, Direction: Down, Busy: briefly},
 	{Name: MethodPings, Direction: Down, Busy: briefly},
 	{Name: MethodInventories, Direction: Down, Busy: briefly},
-	{Name: MethodRosters, Direction: Down, Feature: FeatureRoster, Busy: briefly},
+	{Name: MethodRosters, Direction: Down, Busy: briefly},
 }
 
 // ListMethods returns the table.
@@ -125,10 +124,4 @@ func FindMethod(direction Direction, name string) (Method, bool) {
 		}
 	}
 	return Method{}, false
-}
-
-// PeerAnswers reports whether the agent at the other end has the feature that a method needs.
-func (s *Session) PeerAnswers(name string) bool {
-	m, ok := FindMethod(Down, name)
-	return ok && (m.Feature == "" || s.PeerHas(m.Feature))
 }

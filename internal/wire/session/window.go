@@ -58,7 +58,7 @@ func (st *Stream) resizeWindow(wanted, read int) int {
 // watchQuiet makes a sender return a large credit once it stops using it. Otherwise a followed log or an idle tunnel
 // would hold the peer's pool for days. The caller holds st.mu.
 func (st *Stream) watchQuiet() {
-	if st.quiet == nil && st.credit > MaxWindow && st.err == nil && st.s.isPaced() {
+	if st.quiet == nil && st.credit > MaxWindow && st.err == nil {
 		st.spent = 0
 		st.quiet = time.AfterFunc(quietAfter, st.returnUnusedCredit)
 	}

@@ -328,7 +328,7 @@ func (d *driver) cancel() {
 			continue
 		}
 		switch l := d.retries[i]; {
-		case l == nil || l.mute || !l.orphan && !l.away && l.retry.IsZero():
+		case l == nil || !l.orphan && !l.away && l.retry.IsZero():
 			d.w.Cancel(name)
 		case l.away:
 			d.goneAway(i, l)
@@ -378,7 +378,7 @@ func (d *driver) querySilent(now time.Time) {
 			continue
 		}
 		l := d.retries[i]
-		if l != nil && (l.away || l.mute) {
+		if l != nil && l.away {
 			continue
 		}
 		flying = true

@@ -25,7 +25,7 @@ type Answer struct {
 	State  State
 	Result call.Result // with Finished
 	Birth  time.Time   // with None: when the machine's journal began, by the overlord's clock
-	Err    error       // why there is no answer: SessionLost, NotFound (the agent is too old for queries) or another code
+	Err    error       // why there is no answer: SessionLost or another code
 }
 
 // callUpdate holds the events of one call that the driver has not handled yet.

@@ -13,7 +13,6 @@ import (
 type retryState struct {
 	away   bool      // the machine has no session
 	orphan bool      // the session that carried the call was lost
-	mute   bool      // the agent is too old to answer queries
 	lost   time.Time // when the machine went away
 	asked  uint64    // number of the query whose answer counts; 0: none is pending
 	more   bool      // the machine reported progress after the query, so the answer may be stale
@@ -35,9 +34,6 @@ func (d *driver) retryOf(i int) *retryState {
 
 // ask queries a machine for the state of its call. A machine without a session is marked as away.
 func (d *driver) ask(i int, l *retryState) {
-	if l.mute {
-		return
-	}
 	d.asks++
 	l.asked, l.more, l.heard, l.retry = d.asks, false, time.Now(), time.Time{}
 	err := d.w.Ask(d.r.name(i), l.asked, !d.cancelled.IsZero())
@@ -116,7 +112,7 @@ func (d *driver) handleUpdates() {
 			d.answered(i, l, u.answer)
 		}
 		if u.lost {
-			l.orphan, l.mute = true, false
+			l.orphan = true
 		}
 		switch {
 		case u.rerouted:
@@ -158,8 +154,8 @@ func (d *driver) askSoon(i int, l *retryState) {
 }
 
 // answered handles a machine's answer to a query. DeliverAnswer has already delivered a finished result.
+// After any other error, querySilent asks again.
 func (d *driver) answered(i int, l *retryState, a Answer) {
-	name := d.r.name(i)
 	switch {
 	case a.Err == nil && a.State == Running:
 	case a.Err == nil && a.State == None:
@@ -169,11 +165,6 @@ func (d *driver) answered(i int, l *retryState, a Answer) {
 		d.askSoon(i, l)
 	case call.CodeOf(a.Err) == call.Busy:
 		d.askSoon(i, l)
-	case call.CodeOf(a.Err) != call.NotFound: // querySilent asks again
-	case l.orphan:
-		d.r.finish(i, call.Result{Machine: name, Code: call.SessionLost, Detail: detailLost})
-	default:
-		l.mute = true // the result can only come on the session that carried the call
 	}
 }
 

@@ -37,8 +37,6 @@ type Offer struct {
 	Now       time.Time `json:"now"`
 	Sure      bool      `json:"sure"` // The sender does not doubt its clock.
 
-	// Version 0.3.0 ignores the following fields.
-
 	Stops []Stop `json:"stops,omitempty"` // Stops come before Finish and Cancel.
 	Used  []Used `json:"used,omitempty"`
 	// IsPartial says that the offer only takes away. The peer keeps the schedules and rests that it does not name.
@@ -46,7 +44,7 @@ type Offer struct {
 	// Inquiry makes the call a question that changes nothing.
 	Inquiry *Inquiry `json:"inquiry,omitempty"`
 
-	// Planned has the maintenances that have yet to begin. Version 0.4.0 ignores it, and hears of them in Rests.
+	// Planned has the maintenances that have yet to begin.
 	Planned []Rest `json:"planned,omitempty"`
 }
 
@@ -133,8 +131,7 @@ type Receipt struct {
 	MayRun   map[string]string `json:"may_run,omitempty"`  // These have not confirmed that they dropped a schedule.
 	// Unconfirmed is MayRun for the schedules that the sub-overlord has lost in a restore.
 	Unconfirmed string   `json:"unconfirmed,omitempty"`
-	Outdated    string   `json:"outdated,omitempty"` // Outdated have an agent or a sub-overlord of version 0.3.0.
-	Renames     []Rename `json:"renames,omitempty"`  // Renames are the newest renames below it.
+	Renames     []Rename `json:"renames,omitempty"` // Renames are the newest renames below it.
 }
 
 // Excuse says why some machines do not run a schedule.
@@ -143,7 +140,7 @@ type Excuse struct {
 	Machines string `json:"machines"`
 	Why      string `json:"why"`
 
-	// Cause is neither sent nor stored, because released peers have only the sentence. The receiver sets it.
+	// Cause is neither sent nor stored, so the receiver derives it from Why.
 	Cause Cause `json:"-"`
 }
 

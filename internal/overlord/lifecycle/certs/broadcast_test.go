@@ -7,21 +7,19 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/core"
-	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
 
-func TestNewListGoesToAllWhoMayHaveIt(t *testing.T) {
+func TestNewListGoesToEveryConnectedPeer(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		sub := o.connect(o.enrol("overlord/dc1"))
-		plain, ahead := o.connect(o.enrol("minion/plain")), o.connect(o.enrol("minion/ahead"))
+		plain := o.connect(o.enrol("minion/plain"))
 		o.connect(o.enrol("minion/gone")).Close(call.OK, "it leaves")
-		o.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"ahead": 9} })
 		settle()
 		o.revoke(&revocation{Name: "dc1", Role: "overlord"})
-		if plain.lists != 1 || ahead.lists != 0 {
-			t.Errorf("%d lists were sent, and %d to an agent that would lose its own", plain.lists, ahead.lists)
+		if plain.lists != 1 {
+			t.Errorf("%d lists were sent; want 1", plain.lists)
 		}
 		if wantError(t, sub.Err(), call.Revoked, ""); sub.lists == 0 {
 			t.Error("the revoked sub-overlord got no list for its machines")
@@ -36,10 +34,10 @@ func TestMachineWithOtherListsIsAskedForThem(t *testing.T) {
 		o.AllParts = append(o.AllParts, core.Part{OnOtherLists: func(s *session.Session) { asked <- s.Peer().Name }})
 		others := &fleetpb.Result{Output: []byte(`{"others":true}`)}
 		conflict := &fleetpb.Result{Code: uint32(call.Conflict)}
-		o.connect(o.enrol("minion/level"), session.FeatureLists)
-		o.connect(o.enrol("minion/others"), session.FeatureLists).answer = others
-		o.connect(o.enrol("minion/newer"), session.FeatureLists).answer = conflict
-		o.connect(o.enrol("minion/old")).answer = conflict
+		o.connect(o.enrol("minion/level"))
+		o.connect(o.enrol("minion/others")).answer = others
+		o.connect(o.enrol("minion/newer")).answer = conflict
+		o.connect(o.enrol("minion/broken")).answer = &fleetpb.Result{Code: uint32(call.Failed)}
 		o.PushRevocations()
 		settle()
 		var got []string
@@ -49,7 +47,7 @@ func TestMachineWithOtherListsIsAskedForThem(t *testing.T) {
 		if slices.Sort(got); !slices.Equal(got, []string{"newer", "others"}) {
 			t.Errorf("asked %q; want newer and others", got)
 		}
-		o.wantLogged(`"a machine rejected the revocation list" machine=old`)
+		o.wantLogged(`"a machine rejected the revocation list" machine=broken`)
 	})
 }
 

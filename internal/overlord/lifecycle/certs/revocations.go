@@ -215,9 +215,6 @@ func (cm *Manager) listCall() (send func(*session.Session) error, err error) {
 	body, err := proto.Marshal(&fleetpb.Call{Method: session.MethodRevocations, Args: args})
 	id := cm.CallID.Add(1)
 	return func(s *session.Session) error {
-		if !cm.Access.MayGetList(s.Peer().Name, s.PeerHello()) {
-			return nil
-		}
 		err := s.Start(id, sent, body)
 		if retry.IsBusy(err) {
 			cm.Background.Go(func() { sent.resend(s) })
@@ -268,8 +265,7 @@ func (w *listSent) resend(s *session.Session) {
 
 func (w *listSent) takeAnswer(s *session.Session, answer []byte, err error) {
 	var told session.RevocationsResult
-	if s.PeerHas(session.FeatureLists) &&
-		(call.CodeOf(err) == call.Conflict || json.Unmarshal(answer, &told) == nil && told.Others) {
+	if call.CodeOf(err) == call.Conflict || json.Unmarshal(answer, &told) == nil && told.Others {
 		w.cm.AllParts.NoteOtherLists(s)
 	} else if err != nil {
 		w.cm.Log.Error("a machine rejected the revocation list", "machine", s.Peer().Name, "why", err.Error())

@@ -33,6 +33,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 	"dominion/internal/work/job"
 	"dominion/target"
 )
@@ -173,7 +174,7 @@ func (*agent) Open(*session.Session, *session.Stream)     {}
 func (*agent) Closed(*session.Session, error)             {}
 
 // connect adds a session over a pipe to the fleet.
-func (o *site) connect(cert *tls.Certificate, features ...string) *agent {
+func (o *site) connect(cert *tls.Certificate) *agent {
 	o.t.Helper()
 	options := func(c *tls.Certificate) session.TLSOptions {
 		return session.TLSOptions{
@@ -194,11 +195,8 @@ func (o *site) connect(cert *tls.Certificate, features ...string) *agent {
 		return s
 	}
 	a := &agent{answer: &fleetpb.Result{Output: []byte("{}")}}
-	hello := func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
-		return &fleetpb.Hello{Features: features}, nil
-	}
 	s := serve(server, &session.Options{Handler: new(agent), Answer: true})
-	a.Session = serve(client, &session.Options{Handler: a, Hello: hello})
+	a.Session = serve(client, &session.Options{Handler: a, Hello: sessiontest.Greet})
 	synctest.Wait()
 	o.Fleet.Join(s, time.Now(), func() bool { return false })
 	return a

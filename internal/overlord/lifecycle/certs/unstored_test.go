@@ -16,7 +16,6 @@ import (
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
 )
 
@@ -110,7 +109,7 @@ func TestRenewalGivesUpOnAHungStoreWithinASecond(t *testing.T) {
 
 func TestRevocationAfterAStallNamesTheSchedulesThatMayRun(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
-		web1 := o.connect(o.addWeb1(), session.FeatureSchedules, session.FeatureUsedSlots)
+		web1 := o.connect(o.addWeb1())
 		o.setSchedule(o.enrol("operator/bob"), "ping", "web1")
 		web1.Close(call.OK, "switched off")
 		settle()

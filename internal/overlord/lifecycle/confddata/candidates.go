@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"dominion/call"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
@@ -268,14 +267,11 @@ func (c *candidates) noAnswer(s *session.Session, name string, h *candidate, err
 	default:
 	}
 	reason := truncate.Bytes(err.Error(), 1000)
-	if done = call.CodeOf(err) == call.NotFound; done {
-		reason = "its agent is too old to store cluster data; upgrade it"
-	}
 	c.mu.Lock()
 	h.reason, h.serving = reason, false
 	c.mu.Unlock()
 	c.k.Log.Warn("cannot announce the cluster data", "machine", name, "error", err)
-	return done
+	return false
 }
 
 // checkAnswer returns a machine's header if it verifies, and the reason why the machine does not serve v

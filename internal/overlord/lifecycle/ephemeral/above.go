@@ -32,7 +32,6 @@ type above struct {
 	told     map[string]session.EphemeralMachine // told is nil until the parent has the whole list.
 	tree     *directory.Directory                // tree is the directory at the time of told.
 	versions map[string]string                   // versions is the result of ListVersions at that time.
-	isTooOld bool
 	asked    time.Time
 }
 
@@ -50,9 +49,10 @@ func (k *Keeper) report(ctx context.Context) error {
 	a := &k.above
 	since, isConnected := k.Parent.Agent.Connected()
 	if !since.Equal(a.session) {
-		a.session, a.told, a.isTooOld = since, nil, false
+		a.session = since
+		a.told = nil
 	}
-	if !isConnected || a.isTooOld || k.isUnsettled() {
+	if !isConnected || k.isUnsettled() {
 		return nil
 	}
 
@@ -76,9 +76,6 @@ func (k *Keeper) report(ctx context.Context) error {
 		page.HasNews = hasNews
 		if err := k.sendPage(ctx, page); err != nil {
 			a.told = nil // The parent may have taken the page.
-			if a.isTooOld = call.CodeOf(err) == call.NotFound; a.isTooOld {
-				return nil
-			}
 			return err
 		}
 	}

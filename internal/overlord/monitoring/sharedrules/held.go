@@ -6,30 +6,19 @@ import (
 	"maps"
 	"slices"
 
-	"dominion/api/apipb"
 	"dominion/internal/minion/rules"
 	"dominion/internal/overlord/shared/delivery"
-	"dominion/internal/text/nameset"
-	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
-	"dominion/target"
 )
 
 // The documents of an overlord on hold are those of its backup, and may have rules that were deleted since. So it
 // sends none. It says only which rules must stop.
 
-const maxNames = 300 // maxNames limits the bytes of the names in a notice.
-
 // prepareStops returns the messages of an overlord on hold.
 func (k *Keeper) prepareStops() delivery.Compose {
 	m := delivery.NewMessage(k.listStops())
-	return func(s *session.Session) *delivery.Message {
-		if !s.PeerHas(session.FeatureRuleStops) {
-			return nil
-		}
-		return m
-	}
+	return func(*session.Session) *delivery.Message { return m }
 }
 
 func (k *Keeper) listStops() rules.Stops {
@@ -96,33 +85,4 @@ func (k *Keeper) inheritStops(ctx context.Context, stops *rules.Stops) error {
 func isDeletion(before, after []rules.Shared) bool {
 	isNew := func(r rules.Shared) bool { return !slices.Contains(before, r) }
 	return len(after) < len(before) && !slices.ContainsFunc(after, isNew)
-}
-
-// foldUnstoppable returns the folded names of the peers that have rules, but cannot stop single ones.
-func foldUnstoppable(sessions []*session.Session) string {
-	var names []string
-	for _, s := range sessions {
-		if s.PeerAnswers(session.MethodRules) && !s.PeerHas(session.FeatureRuleStops) {
-			names = append(names, s.Peer().Name)
-		}
-	}
-	return target.Fold(nameset.Sort(names))
-}
-
-// listStopNoticesLocked names the older peers while this overlord or one above it can send only stops.
-func (k *Keeper) listStopNoticesLocked() []*apipb.Notice {
-	hasStopped := func(d rules.Opened) bool { return len(d.Signed.Stopped) > 0 }
-	isHeld := k.Storage.Held() && (len(k.own) > 0 || k.inherited != nil)
-	if !isHeld && !slices.ContainsFunc(k.inherited, hasStopped) {
-		return nil
-	}
-
-	names := foldUnstoppable(k.Fleet.Sessions())
-	if names == "" {
-		return nil
-	}
-	text := "these machines are too old to stop a deleted rule until the recovery of the restored overlord is " +
-		"finished: " +
-		truncate.Marked(names, maxNames)
-	return []*apipb.Notice{{Subject: "rules", Level: apipb.NoticeWarning, Text: text}}
 }

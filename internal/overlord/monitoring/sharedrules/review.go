@@ -58,5 +58,5 @@ func (k *Keeper) Notices() (out []*apipb.Notice) {
 			group, why, shellword.Quote(group))
 		out = append(out, &apipb.Notice{Subject: "rules", Level: apipb.NoticeWarning, Text: text})
 	}
-	return append(out, k.listStopNoticesLocked()...)
+	return out
 }

@@ -250,21 +250,18 @@ func (k *Keeper) replaceRules(
 	out := new(apipb.SetRulesResponse)
 	if isRemoval = isDeletion(k.own[doc.Group].Rules, doc.Rules); isRemoval {
 		ctx = store.Urgent(ctx)
-		if k.Storage.Held() {
-			out.NotStopped = foldUnstoppable(k.Fleet.AllSessionsOf(slices.Concat(members, k.Fleet.Subs())...))
-		}
 	}
 	if err := k.saveLocked(ctx, groupRules{Opened: doc, restore: k.Storage.Restore().Ended}, c.Actor()); err != nil {
 		return nil, false, err
 	}
-	var tooOld []string
+	var withoutInventory []string
 	needsInventory := slices.ContainsFunc(doc.Rules, func(r rules.Shared) bool { return r.Outside() != nil })
 	for _, s := range k.Fleet.SessionsOf(members) {
-		if !s.PeerAnswers(session.MethodRules) || needsInventory && !s.PeerHas(session.FeatureInventory) {
-			tooOld = append(tooOld, s.Peer().Name)
+		if needsInventory && !s.PeerHas(session.FeatureInventory) {
+			withoutInventory = append(withoutInventory, s.Peer().Name)
 		}
 	}
-	out.TooOld = target.Fold(tooOld)
+	out.TooOld = target.Fold(withoutInventory)
 	return out, isRemoval, nil
 }
 

@@ -23,9 +23,9 @@ type peer struct {
 	calls   []string // Each has the groups of one call, with their members if it names any.
 }
 
-func (s *site) connect(identity string, features ...string) *peer {
+func (s *site) connect(identity string) *peer {
 	p := new(peer)
-	p.session, _ = sessiontest.Link(s.t, identity, &fleetpb.Hello{Features: features}, p.hear)
+	p.session, _ = sessiontest.Link(s.t, identity, nil, p.hear)
 	s.Fleet.Join(p.session, time.Now(), func() bool { return false })
 	return p
 }
@@ -61,7 +61,7 @@ func (s *site) wantSent(when string, p *peer, want ...string) {
 func TestMachineGetsItsRulesWheneverTheyChange(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	web, db := s.connect("minion/web1", session.FeatureRules), s.connect("minion/db1", session.FeatureRules)
+	web, db := s.connect("minion/web1"), s.connect("minion/db1")
 	s.wantSent("there have never been rules", web)
 	s.set(s.alice, "*", "all")
 	s.set(s.alice, "web", "up")
@@ -70,21 +70,10 @@ func TestMachineGetsItsRulesWheneverTheyChange(t *testing.T) {
 	coretest.SetGroup(t, s.Core, "web", "db1", "web1")
 	s.wantSent("it has joined the group", db, "web *")
 	s.wantSent("its rules are the same", web)
-	web = s.connect("minion/web1", session.FeatureRules)
+	web = s.connect("minion/web1")
 	s.wantSent("a new session", web, "web *")
 	s.setPolicy("[]")
 	s.wantSent("the signer has lost the right", web, "")
-}
-
-func TestOlderAgentIsNamedAndGetsNoRules(t *testing.T) {
-	t.Parallel()
-	s := newSite(t)
-	old := s.connect("minion/web1")
-	s.connect("minion/web2", session.FeatureRules)
-	if tooOld, err := s.send(s.alice, s.sign(s.alice, s.next("*", "all"))); err != nil || tooOld != "web1" {
-		t.Errorf("SetRules = %q, %v; want web1 as too old", tooOld, err)
-	}
-	s.wantSent("new rules", old)
 }
 
 func TestSubOverlordGetsAllRulesWithTheirMembers(t *testing.T) {
@@ -96,7 +85,7 @@ func TestSubOverlordGetsAllRulesWithTheirMembers(t *testing.T) {
 	above := s.sign(s.alice, s.next("far", "up"))
 	above.Members = "far[1-3]"
 	must(t, s.inherit(above))
-	sub, far := s.connect("overlord/low", session.FeatureRules), s.connect("minion/far1", session.FeatureRules)
+	sub, far := s.connect("overlord/low"), s.connect("minion/far1")
 	s.wantSent("new rules", sub, "db=db* far=far[1-3] web=web1")
 	s.wantSent("the parent names it", far, "far")
 }
@@ -104,7 +93,7 @@ func TestSubOverlordGetsAllRulesWithTheirMembers(t *testing.T) {
 func TestRestoredOverlordSendsRulesOnlyAfterItsHold(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	web := s.connect("minion/web1", session.FeatureRules)
+	web := s.connect("minion/web1")
 	s.wantSent("there have never been rules", web)
 	s.Storage.ChangeRestore(func(r *store.Restore) { r.Since, r.Ended = time.Now(), time.Now() })
 	s.wantSent("on hold", web)
@@ -115,7 +104,7 @@ func TestRestoredOverlordSendsRulesOnlyAfterItsHold(t *testing.T) {
 func TestRulesAreKeptWhileTheMembersAreUnknown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	web := s.connect("minion/web1", session.FeatureRules)
+	web := s.connect("minion/web1")
 	s.setLiveGroup("named", "*", `name == "web1" || facts.os == "a"`)
 	s.set(s.alice, "named", "up")
 	must(t, s.Storage.PutFacts(t.Context(), "web1", []byte("{}"))) // The kept members need the store again.
@@ -128,7 +117,7 @@ func TestRulesAreKeptWhileTheMembersAreUnknown(t *testing.T) {
 func TestMachineThatRefusesItsRulesIsLogged(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	web := s.connect("minion/web1", session.FeatureRules)
+	web := s.connect("minion/web1")
 	web.answer = call.Denied
 	s.set(s.alice, "web", "up")
 	s.wantSent("new rules", web, "web")

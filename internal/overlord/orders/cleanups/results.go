@@ -10,7 +10,6 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/store"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/steps"
 )
 
@@ -92,27 +91,22 @@ func (k *Keeper) readResult(r Result) report {
 	if told := steps.ParseResult(r.Output); !told.DryRun {
 		out.outcomes = told.Steps
 	}
-	isRefused := r.Code == call.Denied || r.Code == call.Revoked
-	if isRefused && r.PeerOf != nil && !k.knowsCleanup(r.PeerOf(r.Machines[0])) && steps.HasRunAny(out.outcomes) {
-		// An older agent does not say which steps have always. The last one may.
-		last := &out.outcomes[len(out.outcomes)-1]
-		last.CleanupMissing = last.CleanupMissing || last.Status == steps.NotRun
-	}
 	return out
 }
 
 // isResponsible reports whether no sub-overlord can be relied on to raise a machine's events.
 func (k *Keeper) isResponsible(machine, peer string) bool {
-	return peer == machine || !k.knowsCleanup(peer)
+	return peer == machine || !k.isReliable(peer)
 }
 
-func (k *Keeper) knowsCleanup(peer string) bool {
+// isReliable reports whether a peer is connected and not revoked.
+func (k *Keeper) isReliable(peer string) bool {
 	s := k.Fleet.Session(peer)
 	if s == nil {
 		return false
 	}
 	_, isRevoked := k.access.PeerRevoked(s)
-	return !isRevoked && s.PeerHas(session.FeatureCleanup)
+	return !isRevoked
 }
 
 // listFormerNames leaves out the names that other machines have taken since.

@@ -5,9 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/api/fleetpb"
 	"dominion/internal/wire/bundle"
-	"dominion/internal/wire/session"
 	"dominion/internal/wire/session/sessiontest"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/job"
@@ -53,12 +51,7 @@ func TestHintsForALargeFleetAreBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		h := &Hint{sv: newService(t).Service, files: make([]byte, bundle.MaxHintContent)}
-		released, _ := sessiontest.Link(t, "minion/released", nil, nil)
-		if h.ForDelegate(released) != nil {
-			t.Error("a released agent gets a hint")
-		}
-
-		agent, _ := sessiontest.Link(t, "minion/new", &fleetpb.Hello{Features: []string{session.FeatureHints}}, nil)
+		agent, _ := sessiontest.Link(t, "minion/web1", nil, nil)
 		synctest.Wait()
 		sent := 0
 		for range 19_000 {

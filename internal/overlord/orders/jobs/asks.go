@@ -211,7 +211,7 @@ func (a *question) answer(doc []byte, err error) job.Answer {
 		}
 	case err == nil && p.State == session.JobFinished:
 		out.State = job.Finished
-		out.Result = a.r.explain(a.machine, call.Result{
+		out.Result = a.r.Run.NameTimeout(call.Result{
 			Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Took: job.Micros(p.TookUs),
 		})
 	default:

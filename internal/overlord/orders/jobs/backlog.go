@@ -37,7 +37,7 @@ func (jm *Manager) sendBacklog(sessions []*session.Session, isPartial, isUpdate 
 		ack := listBacklog(due, s.Peer().Name)
 		ack.Partial = ack.Partial || isPartial
 		isNews := isUpdate || ack.Partial || len(ack.Jobs) > 0 || s.Peer().Role == pki.Overlord
-		if isNews && s.PeerHas(session.FeatureBacklog) {
+		if isNews {
 			_ = s.Ack(0, ack) // It fails only if the session is over.
 		}
 	}

@@ -94,7 +94,7 @@ func (r *Running) Send(machine string, again bool, shared, part []byte) error {
 		if err := cmp.Or(r.jm.checkSession(s), r.jm.Fleet.CloneError(machine)); err != nil {
 			return err
 		}
-		if r.holdsFor(s) {
+		if r.isHeldBack() {
 			return job.ErrHeld
 		}
 		if r.claim(machine) != nil { // writeUnsent calls Run.Arrived when the call may be sent
@@ -136,7 +136,7 @@ func (r *Running) Result(s *session.Session, id uint64, body []byte) {
 		Machine: machine, Code: call.Code(p.Code), Detail: p.Detail, Output: p.Output, Took: job.Micros(p.TookUs),
 	}
 	r.jm.AllParts.NoteAnswer(s, res.Code)
-	res = r.explain(machine, res)
+	res = r.Run.NameTimeout(res)
 	if p.OutputStream == 0 {
 		r.Run.Deliver(res)
 		return

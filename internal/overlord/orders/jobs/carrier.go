@@ -57,7 +57,6 @@ type hopCall struct {
 	events  chan *session.Stream // capacity 1
 
 	withdrawn atomic.Bool // the cancellation was sent
-	gaveWay   atomic.Bool // see giveWay
 
 	mu   sync.Mutex
 	over bool
@@ -109,7 +108,8 @@ func (r *Running) delegateOnce(
 	d.Files = r.copied.LoadHint(r.Run.Plan).ForDelegate(s)
 	c := &hopCall{r: r, hop: hop, id: r.jm.CallID.Add(1), session: s, answer: make(chan hopAnswer, 1), events: make(chan *session.Stream, 1), took: make(map[string]bool)}
 	r.sending.Lock()
-	if c.addRefusals(d); d.Cancel { // the order itself carries the cancellation
+	c.addRefusals(d)
+	if d.Cancel { // the order itself carries the cancellation
 		withdraw = nil
 		c.withdrawn.Store(true)
 	}
@@ -126,7 +126,7 @@ func (r *Running) delegateOnce(
 		defer stop()
 		r.jm.Background.Go(func() { c.send(sending, long) })
 	}
-	return c.explainError(c.wait(ctx, withdraw, c.explainResults(take)))
+	return c.wait(ctx, withdraw, take)
 }
 
 // start sends the CALL. If the order is too long for it, start returns the bytes to send as a stream.
@@ -267,8 +267,6 @@ func (c *hopCall) refusal(code call.Code, detail string) error {
 		fallthrough
 	case call.NoSession, call.SessionLost, call.NoAnswer, call.Repeated: // these describe the link to the sub-overlord
 		return call.Errorf(call.NoAnswer, "it answered %s: %s", code, detail)
-	case call.NotFound:
-		detail = "its version of Dominion is too old to forward orders: " + detail
 	}
 	return &call.Error{Code: code, Node: c.hop, Detail: detail}
 }

@@ -14,10 +14,6 @@ func DescribeDoubt() *session.Refusal {
 
 // listBegunSteps returns the orders whose steps a machine has begun. It returns none if the machine cannot tell.
 func listBegunSteps(ctx context.Context, s *session.Session) []string {
-	if !s.PeerAnswers(session.MethodChanges) {
-		return nil
-	}
-
 	ctx, stop := context.WithTimeout(ctx, sessiontable.CallTimeout)
 	defer stop()
 	var got session.ChangesResult

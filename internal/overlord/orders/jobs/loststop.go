@@ -109,7 +109,7 @@ func (st *lostStop) tellMachine(ctx context.Context, s *session.Session) error {
 		args.Refuse = &session.Refusal{Code: f.Code, Detail: f.Detail}
 	}
 	err = s.Ask(ctx, session.MethodJob, args, nil)
-	st.noteAnswer(s.Peer().Name, true, err == nil && (args.Cancel || s.PeerHas(session.FeatureStop)))
+	st.noteAnswer(s.Peer().Name, true, err == nil)
 	return err
 }
 

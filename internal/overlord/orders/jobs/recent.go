@@ -230,8 +230,6 @@ func (jm *Manager) askPeer(ctx context.Context, peer, method string, args, answe
 		return ""
 	case subquery.Offline:
 		return "is offline"
-	case subquery.TooOld:
-		return "is too old to show the output of running jobs; upgrade it"
 	}
 	return "is not responding"
 }

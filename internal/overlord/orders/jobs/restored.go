@@ -106,7 +106,7 @@ func (jm *Manager) withdrawStrays(s *session.Session, announced [][]byte) {
 			orders = append(orders, call.JobID(b))
 		}
 	}
-	if len(orders) == 0 || !s.PeerHas(session.FeatureAt) || !jm.strays.TryAcquire(int64(len(orders))) {
+	if len(orders) == 0 || !jm.strays.TryAcquire(int64(len(orders))) {
 		return
 	}
 	jm.Background.Go(func() {

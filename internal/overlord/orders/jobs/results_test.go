@@ -289,18 +289,19 @@ func TestMachineDiscardsOnlyAResultThatIsSafe(t *testing.T) {
 	})
 }
 
-func TestTimedOrderIsHeldBackFromOlderPeersUntilItsTime(t *testing.T) {
+func TestTimedOrderIsHeldBackOnlyForLiveOutput(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
-		current, old, rack := g.connect("m1"), g.connectWith("m2"), g.connectWith("rack1")
-		r := g.start(order{to: "m[1,2]", behind: "m3", wait: true, in: 5 * time.Second})
+		plain, live, rack := g.connect("m1"), g.connect("m2"), g.connect("rack1")
+		g.start(order{to: "m1", wait: true, in: 5 * time.Second})
+		r := g.start(order{to: "m2", behind: "m3", wait: true, stream: true, in: 5 * time.Second})
 		if held := r.held(); held != "m2,rack1" {
 			t.Errorf("the order is held back from %q", held)
 		}
-		current.want("call")
-		old.want()
+		plain.want("call")
+		live.want()
 		rack.want()
 		pass(6 * time.Second)
-		old.want("call")
+		live.want("call")
 		rack.want("order")
 	})
 }

@@ -130,12 +130,10 @@ func TestOrderThatARestoreMayHaveMissedIsWithdrawnBeforeItsTime(t *testing.T) {
 		closed := g.stored(order{to: "m1"}, ended("m1", call.OK)).ID
 		unknown := call.NewJobID(time.Now().Add(-time.Minute))
 		g.hold()
-		m1, old, done := g.connect("m1"), g.connectWith("m2"), g.connect("m3")
+		m1, done := g.connect("m1"), g.connect("m3")
 		done.says(session.MethodJob, finished("{}"))
-		for _, p := range []*peer{old, done} { // Neither can have an order that waits.
-			p.announce(unknown)
-			p.want()
-		}
+		done.announce(unknown) // Its order no longer waits.
+		done.want()
 		g.faults.FailAll("withdrawStray")
 		m1.announce(unknown, held, closed)
 		m1.want()

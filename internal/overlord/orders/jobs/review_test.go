@@ -84,33 +84,13 @@ func TestRightIsCheckedAgainBeforeAWaitingCallIsSent(t *testing.T) {
 	})
 }
 
-func TestLostRightEndsATerminalOnEveryAgent(t *testing.T) {
+func TestLostRightEndsATerminal(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
-		current, old := g.connect("m1"), g.connectWith("m2")
-		id := g.start(order{to: "m[1,2]", method: stream.MethodTerminal}).Run.Plan.ID
+		m1 := g.connect("m1")
+		g.start(order{to: "m1", method: stream.MethodTerminal})
 		g.restrict("other")
 		reason := strings.Replace(noRight, "test.ping", stream.MethodTerminal, 1)
-		current.want("call", "refuse: "+reason)
-		old.want("call", "withdraw")
-		g.must(old.far.Reply(look(old, &old.id), &fleetpb.Result{Code: uint32(call.Cancelled), TookUs: 5}))
-		if got := g.wantResult(id, "m2", call.Denied, ""); got.Detail != reason {
-			t.Errorf("a terminal that was open ends with %q; want %q", got.Detail, reason)
-		}
-	})
-}
-
-func TestOlderAgentIsToldToStopOnlyIfItsCallWaits(t *testing.T) {
-	onRig(t, func(t *testing.T, g *rig) {
-		old := g.connectWith("m1")
-		id := g.start(order{to: "m1"}).Run.Plan.ID
-		g.restrict("other")
-		old.want("call")
-		g.wantNotices("only the pending calls; to stop running calls too: dominion job cancel " + id.String())
-		old.announce(id)
-		old.want("withdraw")
-		g.wantNotices()
-		old.reply(call.Cancelled, "")
-		g.wantResult(id, "m1", call.Denied, noRight+neverStarted)
+		m1.want("call", "refuse: "+reason)
 	})
 }
 
@@ -171,35 +151,13 @@ func TestOrderNamesTheMachinesThatWereRefusedWhileItWaited(t *testing.T) {
 		if refused := look(rack, &rack.order).Refused; len(refused) != 1 || refused[0].Machines != "m1" {
 			t.Errorf("the order refuses %v; want m1", refused)
 		}
-		rack.leave()
-
-		old := g.connectWith("rack1")
-		old.want("cancelled order")
-		old.reply(call.Cancelled, "")
-		g.wantResult(id, "m2", call.Cancelled, "rack1 is too old to stop it for a single machine")
-	})
-}
-
-func TestOlderSubOverlordGivesUpAllOfAWaitingOrder(t *testing.T) {
-	onRig(t, func(t *testing.T, g *rig) {
-		rack := g.connectWith("rack1")
-		g.start(order{behind: "m[1,2,3]"}) // Its calls have started, and would only be cut short.
-		id := g.start(order{behind: "m[1,2,3]", wait: true}).Run.Plan.ID
-		g.restrict("m3")
-		rack.want("order", "order", "cancel")
-		rack.reply(call.OK, g.reporting("m[1,2,3]", call.Cancelled, 0, 5, 0))
-		g.wantResult(id, "m1", call.Denied, noRight+neverStarted)
-		if got := g.wantResult(id, "m2", call.Denied, ""); got.Detail != noRight {
-			t.Errorf("a call that had started ends with %q", got.Detail)
-		}
-		g.wantResult(id, "m3", call.Cancelled, "rack1 is too old to stop it for a single machine")
 	})
 }
 
 func TestRefusalEndsACallThatIsHeldBackFromItsSubOverlord(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
-		rack := g.connectWith("rack1", session.FeatureStop)
-		r := g.start(order{behind: "m[1,2]", wait: true, in: time.Minute})
+		rack := g.connect("rack1")
+		r := g.start(order{behind: "m[1,2]", wait: true, stream: true, in: time.Minute})
 		g.restrict("m2")
 		g.wantResult(r.Run.Plan.ID, "m1", call.Denied, neverStarted)
 		g.wantPending(r, "m2")
@@ -283,8 +241,7 @@ func TestCopyOfAMachineDoesNotRunItsTimedOrder(t *testing.T) {
 		expired := g.stored(order{to: "m1", in: time.Minute, age: 2 * time.Hour}, done).ID
 		g.boot()
 		cert := g.certify(g.Keys.Issuing.Load(), pki.Minion, "m1")
-		features := []string{session.FeatureAt, session.FeatureStop}
-		twin, m1 := g.connectAs("m1", cert, features), g.connectAs("m1", cert, features)
+		twin, m1 := g.connectAs("m1", cert), g.connectAs("m1", cert)
 		refusal := "refuse: " + errCloned.Detail + neverStarted
 		m1.announce(answered, plain, expired)
 		m1.want(refusal)

@@ -19,6 +19,7 @@ import (
 	"dominion/call"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // peer is a machine or sub-overlord of a rig, on a real session. It notes what it hears, and answers as the test says.
@@ -37,24 +38,18 @@ type peer struct {
 	acked    []call.JobID
 }
 
-// connect gives a current agent a session. A name that begins with "rack" is a sub-overlord's.
+// connect gives an agent a session. A name that begins with "rack" is a sub-overlord's.
 func (g *rig) connect(name string) *peer {
-	g.t.Helper()
-	return g.connectWith(name, session.FeatureAt, session.FeatureStop)
-}
-
-// connectWith is connect for an agent that has only some features.
-func (g *rig) connectWith(name string, features ...string) *peer {
 	g.t.Helper()
 	cert := g.certify(g.Keys.Issuing.Load(), pki.Minion, name)
 	if strings.HasPrefix(name, "rack") {
 		cert = g.certify(g.Keys.Root, pki.Overlord, name)
 	}
-	return g.connectAs(name, cert, features)
+	return g.connectAs(name, cert)
 }
 
-// connectAs is connectWith for a given certificate, which clones share.
-func (g *rig) connectAs(name string, cert *tls.Certificate, features []string) *peer {
+// connectAs is connect for a given certificate, which clones share.
+func (g *rig) connectAs(name string, cert *tls.Certificate) *peer {
 	g.t.Helper()
 	showing := func(c *tls.Certificate) session.TLSOptions {
 		return session.TLSOptions{
@@ -75,10 +70,7 @@ func (g *rig) connectAs(name string, cert *tls.Certificate, features []string) *
 		Answer: true, Handler: overlordEnd{g.Manager}, Heartbeat: g.heartbeat,
 	})
 	g.must(err)
-	hello := func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
-		return &fleetpb.Hello{Features: features}, nil
-	}
-	p.far, err = session.New(client, &session.Options{Handler: p, Hello: hello})
+	p.far, err = session.New(client, &session.Options{Handler: p, Hello: sessiontest.Greet})
 	g.must(err)
 	g.Background.Go(func() { _ = p.near.Serve(g.t.Context()) })
 	g.Background.Go(func() { _ = p.far.Serve(g.t.Context()) })

@@ -15,7 +15,6 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
-	"dominion/internal/work/steps"
 	"dominion/target"
 )
 
@@ -34,16 +33,16 @@ func (jm *Manager) tell(news ...stopNews) {
 	for _, n := range news {
 		for peer, machines := range n.peers {
 			if s := jm.Fleet.Session(peer); s != nil {
-				jm.tellSession(n.stop, s, machines, false)
+				jm.tellSession(n.stop, s, machines)
 			}
 		}
 	}
 }
 
-// tellSession tells one peer in the background. waits reports that the peer's own call is known not to run.
+// tellSession tells one peer in the background.
 //
 //nolint:contextcheck,nolintlint // A stop must arrive even if the request that caused it ends.
-func (jm *Manager) tellSession(st *stop, s *session.Session, machines []string, waits bool) {
+func (jm *Manager) tellSession(st *stop, s *session.Session, machines []string) {
 	jm.stops.mu.Lock()
 	defer jm.stops.mu.Unlock()
 	head, name := st.stopHead, s.Peer().Name
@@ -59,7 +58,7 @@ func (jm *Manager) tellSession(st *stop, s *session.Session, machines []string, 
 		ctx, end := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 		defer end()
 		confirmed := jm.tellTwins(ctx, s, func(ctx context.Context, to *session.Session) (confirmed []string) {
-			if isOwn && jm.stopOnMachine(ctx, to, head, own, waits && to == s) {
+			if isOwn && jm.stopOnMachine(ctx, to, head, own) {
 				confirmed = append(confirmed, name)
 			}
 			if len(below) > 0 {
@@ -80,21 +79,16 @@ func isCancellation(refusals []session.Refusal) bool {
 	return slices.ContainsFunc(refusals, func(f session.Refusal) bool { return call.Code(f.Code) == call.Cancelled })
 }
 
-// stopOnMachine makes a machine drop a call, and reports whether it has confirmed that. An older agent can only
-// cancel, which would also end a running command. So it is told only if the call is known to wait.
-func (jm *Manager) stopOnMachine(
-	ctx context.Context, s *session.Session, h stopHead, reason stopReason, waits bool,
-) bool {
+// stopOnMachine makes a machine drop a call, and reports whether it has confirmed that.
+func (jm *Manager) stopOnMachine(ctx context.Context, s *session.Session, h stopHead, reason stopReason) bool {
 	args, why := session.JobArgs{Job: h.Order, Cleanup: reason.cleanup}, &reason.Error
 	switch {
-	case *why == *recheck.ErrHalted && s.PeerHas(session.FeatureStop):
+	case *why == *recheck.ErrHalted:
 		args.Cancel, args.Refuse = true, &session.Refusal{Code: uint32(why.Code), Detail: why.Detail}
-	case why.Code != call.Cancelled && s.PeerHas(session.FeatureStop):
+	case why.Code != call.Cancelled:
 		args.Refuse = refusalOf(h.Kind, why)
-	case why.Code == call.Cancelled, waits, h.Kind.Interactive(), time.Now().Before(h.Starts):
-		args.Cancel = true
 	default:
-		return h.countsAsStarted(why.Detail)
+		args.Cancel = true
 	}
 	var doc json.RawMessage
 	if err := s.Ask(ctx, session.MethodJob, args, &doc); err != nil {
@@ -107,12 +101,6 @@ func (jm *Manager) stopOnMachine(
 		}
 	}
 	return true
-}
-
-// countsAsStarted reports whether a call that an older program has may go on without a warning. It nearly always runs
-// already, and the beginning of a maintenance must not raise an alert for that.
-func (h stopHead) countsAsStarted(reason string) bool {
-	return reason == recheck.ErrMaintenance.Detail && h.Starts.IsZero() && h.Method != steps.Method
 }
 
 func refusalOf(kind recheck.Kind, why *call.Error) *session.Refusal {
@@ -128,43 +116,13 @@ func (jm *Manager) running(h stopHead) *Running {
 	return jm.Table.job(id)
 }
 
-// explain gives a result the true reason, if an older program cancelled the call because this overlord refused it.
-func (r *Running) explain(machine string, res call.Result) call.Result {
-	if res.Code != call.Cancelled {
-		return res
-	}
-	why := r.jm.stops.reasonFor(r.Run.Plan.ID, machine)
-	if why == nil {
-		return r.Run.NameTimeout(res)
-	}
-	if why.Code == call.Cancelled {
-		return res
-	}
-	if res.Code, res.Detail = why.Code, why.Detail; res.Took == 0 {
-		res.Detail = job.Refused(why).Detail
-	}
-	return res
-}
-
 // stopBelow passes refusals to a sub-overlord, and returns those of the machines that it vouches for.
 func (jm *Manager) stopBelow(ctx context.Context, s *session.Session, h stopHead, refusals []session.Refusal, machines []string) []string {
 	r, hop := jm.running(h), s.Peer().Name
-	if r != nil && r.endHeld(s, machines) {
+	if r != nil && r.endHeld(machines) {
 		return machines
 	}
 	calls := jm.Table.hopsOf(r, hop)
-	if !s.PeerHas(session.FeatureStop) {
-		if r != nil && !r.Run.Plan.Wait && len(refusals) == 1 && h.countsAsStarted(refusals[0].Detail) {
-			return machines
-		}
-		for _, c := range calls {
-			if c.r.Run.Plan.Wait || h.Kind.Interactive() || h.Method == steps.Method {
-				c.giveWay()
-			}
-		}
-		awaitUntil(ctx, confirmTime, func() bool { return r == nil || !slices.ContainsFunc(machines, r.Run.Pending) })
-		return nil // Their results confirm it.
-	}
 	var out session.StopResult
 	if err := s.Ask(ctx, session.MethodStop, session.StopArgs{Job: h.Order, Refused: refusals},
 		&out); err != nil {
@@ -185,8 +143,8 @@ func (jm *Manager) stopBelow(ctx context.Context, s *session.Session, h stopHead
 
 // endHeld ends the refused calls behind a sub-overlord from which the order is still held back, and reports whether
 // it is. The run itself ends those of a cancelled job.
-func (r *Running) endHeld(s *session.Session, machines []string) bool {
-	if !r.holdsFor(s) {
+func (r *Running) endHeld(machines []string) bool {
+	if !r.isHeldBack() {
 		return false
 	}
 	for _, m := range machines {
@@ -284,7 +242,7 @@ func (jm *Manager) tellWaiting(s *session.Session, id call.JobID) {
 		}
 	})
 	if found != nil {
-		jm.tellSession(found, s, []string{s.Peer().Name}, true)
+		jm.tellSession(found, s, []string{s.Peer().Name})
 	}
 }
 
@@ -360,5 +318,5 @@ func (jm *Manager) stopRepeat(s *session.Session, order []byte) {
 	ctx, end := context.WithTimeout(jm.Life, sessiontable.CallTimeout)
 	defer end()
 	head := stopHead{Order: o.Job.String(), Kind: recheck.TimedOrder}
-	jm.stopOnMachine(ctx, s, head, stopReason{Error: *errCloned}, true)
+	jm.stopOnMachine(ctx, s, head, stopReason{Error: *errCloned})
 }

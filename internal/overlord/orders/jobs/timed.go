@@ -9,27 +9,29 @@ import (
 	"dominion/target"
 )
 
-// holdsFor reports whether the overlord holds a timed order back from a peer until it is due. An older
-// agent would refuse it or start it early, and live output needs the session that carried the call.
-func (r *Running) holdsFor(s *session.Session) bool {
+// isHeldBack reports whether the overlord keeps a timed order until it is due. Live output needs the session that
+// carried the call, and a rollout decides here when each stage starts.
+func (r *Running) isHeldBack() bool {
 	p := r.Run.Plan
-	return p.Order.Timed() && p.Order.Early(time.Now()) && (p.Stream || p.Rollout != nil || !s.PeerHas(session.FeatureAt))
+	return p.Order.Timed() && p.Order.Early(time.Now()) && (p.Stream || p.Rollout != nil)
 }
 
-// held returns the connected machines and sub-overlords for which holdsFor is true, folded.
+// held returns the connected machines and sub-overlords from which the order is held back, folded.
 func (r *Running) held() string {
+	if !r.isHeldBack() {
+		return ""
+	}
+
 	var names []string
 	for _, s := range r.jm.Fleet.SessionsOf(peersOf(r.Run.Plan)) {
-		if r.holdsFor(s) {
-			names = append(names, s.Peer().Name)
-		}
+		names = append(names, s.Peer().Name)
 	}
 	return target.Fold(names)
 }
 
 // awaitTime blocks while the order is held back from a sub-overlord.
 func (r *Running) awaitTime(ctx context.Context, s *session.Session, withdraw <-chan struct{}) error {
-	for r.holdsFor(s) {
+	for r.isHeldBack() {
 		select {
 		case <-time.After(time.Until(r.Run.Plan.NextLook())):
 		case <-withdraw:

@@ -12,7 +12,6 @@ import (
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
-	"dominion/internal/wire/session"
 	"dominion/target"
 )
 
@@ -99,17 +98,15 @@ func (jm *Manager) Notices() (out []*apipb.Notice) {
 // The causes for which a peer has not confirmed a stop.
 const (
 	peerAway = iota
-	peerTooOld
 	peerReplaced
 	causes
 )
 
 func (jm *Manager) groupByCause(news []stopNews) (out [causes][]stopNews) {
 	for _, n := range news {
-		r := jm.running(jm.stops.headOf(n.stop))
 		for cause := range out {
 			peers := maps.Clone(n.peers)
-			maps.DeleteFunc(peers, func(peer string, _ []string) bool { return jm.findCause(r, peer) != cause })
+			maps.DeleteFunc(peers, func(peer string, _ []string) bool { return findCause(peer) != cause })
 			if len(peers) > 0 {
 				out[cause] = append(out[cause], stopNews{n.stop, peers})
 			}
@@ -118,27 +115,16 @@ func (jm *Manager) groupByCause(news []stopNews) (out [causes][]stopNews) {
 	return out
 }
 
-// findCause returns why a peer has not confirmed. r is nil if the job is closed.
-func (jm *Manager) findCause(r *Running, peer string) int {
+// findCause returns why a peer has not confirmed.
+func findCause(peer string) int {
 	if peer == formerPeer {
 		return peerReplaced
 	}
-	s := jm.Fleet.Session(peer)
-	switch {
-	case s == nil, s.PeerHas(session.FeatureStop), r == nil, r.Run.Cancelled():
-		return peerAway
-	case s.Peer().Role == pki.Overlord && r.Run.Plan.Wait: // It has given way, so its machines are away.
-		return peerAway
-	}
-	return peerTooOld
+	return peerAway
 }
 
 func adviceFor(cause int, u *apipb.Unreached) string {
-	switch cause {
-	case peerTooOld:
-		return "its agent or sub-overlord is too old to cancel only the pending calls; " +
-			"to stop running calls too: dominion job cancel " + u.Job
-	case peerReplaced:
+	if cause == peerReplaced {
 		return "the machine that was replaced still has the order; reconnect it or shut it down before " + deadlineOf(u)
 	}
 	return "reconnect or shut down the affected machines before " + deadlineOf(u)

@@ -287,8 +287,8 @@ func TestLimitedOperatorSeesOnlyItsOwnJobs(t *testing.T) {
 func TestJobsAreListedInPagesAndShownAsTheyAreNow(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		old := g.stored(order{to: "m1", age: time.Minute}, ended("m1", call.OK)).ID
-		g.connectWith("m1")
-		r := g.start(order{to: "m[1,2]", wait: true, in: time.Minute})
+		g.connect("m1")
+		r := g.start(order{to: "m[1,2]", wait: true, stream: true, in: time.Minute})
 		r.Run.End("m2", call.Result{})
 		pass(time.Second)
 		id := r.Run.Plan.ID

@@ -213,7 +213,7 @@ func (k *Keeper) reviewMachines(newest *roster.Version) (texts []string) {
 			continue
 		}
 		by[what] = append(by[what], names...)
-		state.IsAway, state.IsTooOld = false, false // Both describe the session.
+		state.IsAway = false // That describes the session.
 		for _, name := range names {
 			faulty[name] = state
 		}

@@ -44,7 +44,7 @@ type peer struct {
 func (k *Keeper) Learn(s *session.Session, state []byte) {
 	k.mu.Lock()
 	k.releaseNameLocked(s)
-	if !s.PeerHas(session.FeatureRoster) || len(state) == 0 && s.Peer().Role != pki.Overlord {
+	if len(state) == 0 && s.Peer().Role != pki.Overlord {
 		k.mu.Unlock()
 		return
 	}
@@ -119,7 +119,8 @@ func (k *Keeper) groupOwn() map[roster.State][]string {
 		case s == nil:
 			state.IsUnknown = true
 		}
-		state.Kept, state.IsAway, state.IsTooOld = 0, s == nil, s != nil && !s.PeerHas(session.FeatureRoster)
+		state.Kept = 0
+		state.IsAway = s == nil
 		by[state] = append(by[state], name)
 	}
 	return by
@@ -166,13 +167,10 @@ func (k *Keeper) groupBranch(ctx context.Context) map[roster.State][]string {
 }
 
 func (k *Keeper) askBranch(ctx context.Context, sub string) (below []roster.Holders) {
-	state := roster.State{IsAway: true, IsUnknown: true}
-	switch subquery.OutcomeOf(subquery.Ask(ctx, k.Core, sub, session.MethodRosters, struct{}{}, &below)) {
-	case subquery.Answered:
+	if subquery.Ask(ctx, k.Core, sub, session.MethodRosters, struct{}{}, &below) == nil {
 		return below[:min(len(below), maxStates)]
-	case subquery.TooOld:
-		state = roster.State{IsTooOld: true}
 	}
+	state := roster.State{IsAway: true, IsUnknown: true}
 	return []roster.Holders{{State: state, Machines: k.Directory.Now().ListBelow(sub).String()}}
 }
 

@@ -63,8 +63,7 @@ func TestBusyMachineGetsTheVersionAgain(t *testing.T) {
 		first := s.begin(openLine)
 		s.change("exempt", "old1")
 		var calls atomic.Int32
-		hello := &fleetpb.Hello{Features: []string{session.FeatureRoster}}
-		near, _ := sessiontest.Link(t, "minion/db1", hello, func(far *session.Session, id uint64, c *fleetpb.Call) {
+		near, _ := sessiontest.Link(t, "minion/db1", nil, func(far *session.Session, id uint64, c *fleetpb.Call) {
 			r := &fleetpb.Result{Output: stateOf(rt.Must(roster.Open(c.Args))).Encode()}
 			if calls.Add(1) == 1 {
 				r = &fleetpb.Result{Code: uint32(call.Busy)}

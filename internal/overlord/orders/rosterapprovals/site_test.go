@@ -177,8 +177,7 @@ func (s *site) replace(old, with string) {
 // join gives a machine a session. The channel gets the serial of each version that it is sent.
 func (s *site) join(name string, state roster.State) <-chan uint64 {
 	serials := make(chan uint64, 10) // No test has more versions.
-	hello := &fleetpb.Hello{Features: []string{session.FeatureRoster}}
-	near, _ := sessiontest.Link(s.t, "minion/"+name, hello, func(far *session.Session, id uint64, c *fleetpb.Call) {
+	near, _ := sessiontest.Link(s.t, "minion/"+name, nil, func(far *session.Session, id uint64, c *fleetpb.Call) {
 		v := rt.Must(roster.Open(c.Args))
 		serials <- v.Serial
 		_ = far.Reply(id, &fleetpb.Result{Output: stateOf(v).Encode()})

@@ -14,9 +14,8 @@ func TestOriginalOfACloneGetsNewVersions(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		first := s.begin(openLine)
 		var calls atomic.Int32
-		hello := &fleetpb.Hello{Features: []string{session.FeatureRoster}}
 		for range 2 {
-			near, _ := sessiontest.Link(t, "minion/db1", hello, func(*session.Session, uint64, *fleetpb.Call) {
+			near, _ := sessiontest.Link(t, "minion/db1", nil, func(*session.Session, uint64, *fleetpb.Call) {
 				calls.Add(1)
 			})
 			s.Learn(near, stateOf(first).Encode())

@@ -84,10 +84,9 @@ func (k *Keeper) describeEntry(p *plan, e *entry) *apipb.Schedule {
 	e.describeAlways(out)
 	p.describeTarget(e, out)
 
-	out.Unprotected = p.findUnprotected(e)
 	if unasked := fold(e.Among(k.peers.findUnasked(p))); unasked != "" && e.State == restored {
-		out.Unprotected["offline or too old to report whether it has a version of the schedule that is newer than "+
-			"the backup"] = unasked
+		const why = "has not reported whether it has a version of the schedule that is newer than the backup"
+		out.Unprotected = map[string]string{why: unasked}
 	}
 
 	add := func(s summary, job string) {

@@ -20,18 +20,14 @@ type exchange struct {
 	sent    map[string]bool // sent has the ids of the documents that the peer has got.
 
 	inquiry  *inquiry           // inquiry comes before the offer, and is nil when it is over.
-	opening  *schedules.Offer   // opening comes before the offer too: see makeOpening.
 	withheld []schedules.Excuse // withheld names the documents that the peer does not get during a hold.
 }
 
 func (x *exchange) encodeOffer() []byte {
 	k, p, offer := x.k, x.k.plan.Load(), x.offer
-	switch {
-	case x.inquiry != nil:
+	if x.inquiry != nil {
 		offer = schedules.Offer{Inquiry: &schedules.Inquiry{ID: x.inquiry.id, Offset: len(x.inquiry.text)}}
-	case x.opening != nil:
-		offer = *x.opening
-	case !isOutdated(x.session): // The digest leaves this out, or each slot would cause an offer.
+	} else { // The digest leaves this out, or each slot would cause an offer.
 		offer.Used = k.ledger.listUsed(p, p.listMachines(x.peer))
 	}
 
@@ -50,21 +46,15 @@ func (x *exchange) readReceipt(answer []byte) (delivery.Outcome, error) {
 		x.takeHoldings(receipt.Holdings)
 		return delivery.Incomplete, nil
 	}
-	if _, isKnown := k.greeted[x.session]; !isKnown && isOutdated(x.session) {
-		k.greeted[x.session] = greeting{wasEmptied: x.opening != nil}
-	}
 
 	x.offer.Documents = nil
 	switch {
-	case x.opening != nil:
-		x.opening = nil
-		return delivery.Incomplete, nil
 	case len(receipt.Lacks) == 0:
 	case p.isHeld:
 		if x.withholdGrants(receipt) {
 			return delivery.Incomplete, nil
 		}
-	case k.awaitsWitnesses(p, receipt.Lacks) && !k.greeted[x.session].wasEmptied:
+	case k.awaitsWitnesses(p, receipt.Lacks):
 		return 0, call.Errorf(call.Busy, "the overlord has just started")
 	default:
 		x.offer.Documents = x.takeDocuments(p, receipt.Lacks)

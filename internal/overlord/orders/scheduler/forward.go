@@ -27,8 +27,7 @@ func (k *Keeper) makeReceipt(p *plan) schedules.Receipt {
 	resting := filter(all, func(name string) bool { return p.isResting(name, now) })
 	r := schedules.Receipt{
 		Machines: fold(all), Resting: fold(resting), MayRun: p.collectMayRun(),
-		Unconfirmed: fold(k.listUnconfirmed(p)), Outdated: fold(p.findOutdated()),
-		Renames: p.listRenames(),
+		Unconfirmed: fold(k.listUnconfirmed(p)), Renames: p.listRenames(),
 	}
 	for _, e := range p.entries {
 		for _, why := range slices.Sorted(maps.Keys(e.unable)) {

@@ -52,7 +52,7 @@ func (x *exchange) takeHoldings(answer schedules.Holdings) {
 		}
 	}
 
-	k.greeted[x.session] = greeting{}
+	k.inquired[x.session] = true
 	k.peers.noteAsked(x.peer.Name)
 	x.inquiry, x.offer = nil, k.makeSessionOffer(k.readOfferedPlan(), x.session)
 }
@@ -108,8 +108,7 @@ func (ps *peers) listStoppedStrays(p *plan, peer string) (ids []string) {
 func (ps *peers) awaitsHoldings(p *plan, peer string) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	s := ps.Fleet.Session(peer)
-	return p.isInquiring(time.Now()) && !ps.asked[peer] && s != nil && !isOutdated(s)
+	return p.isInquiring(time.Now()) && !ps.asked[peer] && ps.Fleet.Session(peer) != nil
 }
 
 // findUnasked returns the machines that may have schedules, or versions, that a restore has lost.

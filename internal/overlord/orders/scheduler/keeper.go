@@ -39,9 +39,9 @@ type Keeper struct {
 	mayOffer   atomic.Bool           // mayOffer is false until the schedules are reviewed after a start.
 	arriving   atomic.Pointer[entry] // arriving is the version that is being stored, or nil.
 	notices    atomic.Pointer[noticeList]
-	toldParent atomic.Pointer[toldReceipt]   // toldParent is nil until the parent has made this process an offer.
-	greeted    map[*session.Session]greeting // greeted belongs to the sender.
-	nextReport time.Time                     // nextReport belongs to the caller of Forward.
+	toldParent atomic.Pointer[toldReceipt] // toldParent is nil until the parent has made this process an offer.
+	inquired   map[*session.Session]bool   // inquired has the sessions whose inquiry is over. It belongs to the sender.
+	nextReport time.Time                   // nextReport belongs to the caller of Forward.
 
 	// writing is held while the schedules' rows are written, so a stop never waits for it. It comes before mu.
 	writing *semaphore.Weighted
@@ -66,7 +66,8 @@ type Parts struct {
 // New returns a Keeper. Load reads its state.
 func New(co *core.Core, parts Parts) *Keeper {
 	k := &Keeper{Core: co, Parts: parts, judge: recheck.New(parts.Access), peers: newPeers(co)}
-	k.writing, k.greeted = semaphore.NewWeighted(1), make(map[*session.Session]greeting)
+	k.writing = semaphore.NewWeighted(1)
+	k.inquired = make(map[*session.Session]bool)
 	k.plan.Store(new(plan))
 	k.ledger, k.sender = newLedger(k), k.newSender()
 	return k

@@ -11,7 +11,6 @@ import (
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/maintenance"
 	"dominion/internal/work/schedules"
 )
@@ -107,7 +106,7 @@ func TestMaintenanceIsHeardBeforeItsCommandReturns(t *testing.T) {
 		s.must(s.setSteps("ping", 9*day, `{"steps":[{"call":"command.run","with":{"argv":["true"]}}]}`))
 		s.beginRun()
 		s.pass(time.Second)
-		a := s.connect("m2", session.FeatureSchedules, session.FeatureUsedSlots)
+		a := s.connect("m2")
 		s.wantOffers(a, "1/0", "1/1")
 		both := []string{"m1", "m2"}
 		period := maintenance.Period{Since: time.Now().UTC(), Until: time.Now().UTC().Add(time.Minute), By: "ann"}

@@ -24,9 +24,6 @@ func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayR
 	if k.mayOffer.Load() && slices.ContainsFunc(p.entries, isConcerned) {
 		p = k.awaitPeers(ctx, confirmTime)
 	}
-	if outdated := intersect(machines, p.findOutdated()); outdated != nil && k.Storage.Held() { // They get no offer.
-		mayRun = append(mayRun, &apipb.Unreached{Kind: "schedule", Machines: fold(outdated)})
-	}
 
 	reaches := k.newReachTest(ctx)
 	isMoving := func(name string) bool {

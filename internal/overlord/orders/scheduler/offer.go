@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/shared/delivery"
-	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
-	"dominion/internal/work/schedules"
 	"dominion/target"
 )
 
@@ -26,10 +24,9 @@ const startTime = 10 * time.Second
 
 func (k *Keeper) newSender() *delivery.Sender {
 	return delivery.New(k.Core, delivery.Kind{
-		Method: session.MethodSchedules, Subject: "schedules", Version: k.findPlanNumber, OnTooOld: k.excuseOldPeer,
-		DuringHold: true,
+		Method: session.MethodSchedules, Subject: "schedules", Version: k.findPlanNumber, DuringHold: true,
 		Prepare: func(context.Context) (delivery.Compose, error) {
-			maps.DeleteFunc(k.greeted, func(s *session.Session, _ greeting) bool { return s.Err() != nil })
+			maps.DeleteFunc(k.inquired, func(s *session.Session, _ bool) bool { return s.Err() != nil })
 			return k.composeOffer, nil
 		},
 		LogFailure: func(machine string, err error) {
@@ -89,27 +86,10 @@ func (k *Keeper) confirmStops() {
 	k.plan.Store(p)
 }
 
-// greeting records that a session has had what comes only before its first offer: an inquiry or an opening.
-type greeting struct {
-	wasEmptied bool // wasEmptied reports whether an opening has withdrawn schedules, which must return at once.
-}
-
-// composeOffer returns nil for a peer that would take a partial offer for a complete one, and drop all schedules.
 func (k *Keeper) composeOffer(s *session.Session) *delivery.Message {
 	p := k.readOfferedPlan()
-	k.peers.noteVersion(s)
-
 	x := &exchange{k: k, session: s, peer: s.Peer(), offer: k.makeSessionOffer(p, s), sent: make(map[string]bool)}
-	_, isGreeted := k.greeted[s]
-	switch {
-	case isOutdated(s) && x.offer.IsPartial:
-		return nil
-	case isOutdated(s):
-		adaptOffer(&x.offer)
-		if x.peer.Role != pki.Overlord && !isGreeted && !p.isHeld {
-			x.opening = k.makeOpening(p, x.offer, x.peer.Name)
-		}
-	case !isGreeted && p.isInquiring(time.Now()):
+	if !k.inquired[s] && p.isInquiring(time.Now()) {
 		x.inquiry = new(inquiry)
 	}
 
@@ -129,17 +109,4 @@ func (k *Keeper) awaitsWitnesses(p *plan, ids []string) bool {
 	return slices.ContainsFunc(p.entries, func(e *entry) bool {
 		return e.Since.Before(k.Started) && slices.Contains(ids, e.ID)
 	})
-}
-
-// excuseOldPeer writes the receipt of a peer that cannot have schedules.
-func (k *Keeper) excuseOldPeer(s *session.Session) {
-	name, below := s.Peer().Name, ""
-	x := schedules.Excuse{Machines: name, Why: "the agent is too old for schedules; upgrade it"}
-	if s.Peer().Role == pki.Overlord {
-		below = k.Directory.Now().ListBelow(name).String()
-		x = schedules.Excuse{Machines: below, Why: "overlord/" + name + " is too old for schedules; upgrade it"}
-	}
-
-	k.peers.keepReceipt(name, schedules.Receipt{Machines: below, Unable: []schedules.Excuse{x}})
-	k.peers.noteAccepted(name, k.plan.Load().number)
 }

@@ -30,9 +30,9 @@ type agent struct {
 	offers      []string // offers has "GRANTS/DOCUMENTS" for each call.
 }
 
-func (s *site) connect(name string, features ...string) *agent {
+func (s *site) connect(name string) *agent {
 	a := new(agent)
-	near, _ := sessiontest.Link(s.t, "minion/"+name, &fleetpb.Hello{Features: features}, a.answerOffer)
+	near, _ := sessiontest.Link(s.t, "minion/"+name, nil, a.answerOffer)
 	s.Fleet.Join(near, time.Now(), func() bool { return false })
 	return a
 }
@@ -73,7 +73,7 @@ func (s *site) wantUnable(want string) {
 
 func TestOfferIsRepeatedOnlyForADocumentOrOnRequest(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
-		a := s.connect("m1", session.FeatureSchedules)
+		a := s.connect("m1")
 		s.wantOffers(a, "1/0", "1/1")
 		s.Fleet.Enrolled("m3")
 		s.pass(time.Hour)
@@ -85,13 +85,13 @@ func TestOfferIsRepeatedOnlyForADocumentOrOnRequest(t *testing.T) {
 
 func TestFirstOfferToANewNameHasItsSchedules(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
-		s.wantOffers(s.connect("m3", session.FeatureSchedules), "1/0", "1/1")
+		s.wantOffers(s.connect("m3"), "1/0", "1/1")
 	})
 }
 
 func TestUnableMachineIsAskedAgainAfterAMinute(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
-		a := s.connect("m1", session.FeatureSchedules)
+		a := s.connect("m1")
 		a.isFull.Store(true)
 		s.wantOffers(a, "1/0", "1/1")
 		s.wantUnable("map[the schedule was not accepted:[m1]]")
@@ -103,17 +103,10 @@ func TestUnableMachineIsAskedAgainAfterAMinute(t *testing.T) {
 	})
 }
 
-func TestOldAgentIsExcusedAndGetsNoOffer(t *testing.T) {
-	withSite(t, func(_ *testing.T, s *site) {
-		s.wantOffers(s.connect("m1"))
-		s.wantUnable("map[the agent is too old for schedules; upgrade it:[m1]]")
-	})
-}
-
 func TestMachineMayRunUntilItConfirmsTheEnd(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
-		s.connect("m1", session.FeatureSchedules)
-		a := s.connect("m2", session.FeatureSchedules)
+		s.connect("m1")
+		a := s.connect("m2")
 		s.wantOffers(a, "1/0", "1/1")
 		a.code.Store(uint32(call.Failed))
 		if got := s.Revoke(t.Context(), []string{"ping"})["ping"]; got != "m2" {
@@ -132,7 +125,7 @@ func TestMachineMayRunUntilItConfirmsTheEnd(t *testing.T) {
 
 func TestScheduleOfABackupIsNeverOffered(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
-		a := s.connect("m1", session.FeatureSchedules)
+		a := s.connect("m1")
 		s.Storage.ChangeRestore(func(r *store.Restore) { r.Since = time.Now() })
 		s.pass(time.Second)
 		s.wantOffers(a)

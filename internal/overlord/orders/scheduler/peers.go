@@ -12,7 +12,6 @@ import (
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
 	"dominion/target"
 )
@@ -21,7 +20,6 @@ import (
 type hearsay struct {
 	news     int                          // news counts the changes.
 	receipts map[string]schedules.Receipt // receipts leaves out the empty ones.
-	outdated map[string]bool              // outdated has the peers of version 0.3.0.
 }
 
 // peers remembers what the own machines and sub-overlords have answered.
@@ -37,7 +35,7 @@ type peers struct {
 func newPeers(co *core.Core) *peers {
 	return &peers{
 		Core: co, accepted: make(map[string]int),
-		hearsay: hearsay{receipts: make(map[string]schedules.Receipt), outdated: make(map[string]bool)},
+		hearsay: hearsay{receipts: make(map[string]schedules.Receipt)},
 		holders: holders{asked: make(map[string]bool), strays: make(map[string]map[string]string)},
 	}
 }
@@ -47,9 +45,6 @@ func (ps *peers) load(stored tree) {
 	for peer, receipt := range stored.Receipts {
 		classifyExcuses(receipt.Unable)
 		ps.receipts[peer] = receipt
-	}
-	for _, peer := range unfold(stored.Outdated) {
-		ps.outdated[peer] = true
 	}
 }
 
@@ -65,9 +60,8 @@ func (ps *peers) copyHearsay() hearsay {
 	defer ps.mu.Unlock()
 	members := ps.Fleet.Names()
 	keepOnly(ps.receipts, members)
-	keepOnly(ps.outdated, members)
 	keepOnly(ps.accepted, members)
-	return hearsay{ps.news, maps.Clone(ps.receipts), maps.Clone(ps.outdated)}
+	return hearsay{news: ps.news, receipts: maps.Clone(ps.receipts)}
 }
 
 func keepOnly[T any](byName map[string]T, sorted []string) {
@@ -80,22 +74,6 @@ func (ps *peers) noteAccepted(name string, number int) {
 	ps.accepted[name] = number
 }
 
-// noteVersion remembers whether a peer is outdated, also for the time when it is offline.
-func (ps *peers) noteVersion(s *session.Session) {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	name := s.Peer().Name
-	if ps.outdated[name] == isOutdated(s) {
-		return
-	}
-
-	delete(ps.outdated, name)
-	if isOutdated(s) {
-		ps.outdated[name] = true
-	}
-	ps.news++
-}
-
 func (ps *peers) keepReceipt(name string, receipt schedules.Receipt) {
 	classifyExcuses(receipt.Unable)
 
@@ -105,9 +83,6 @@ func (ps *peers) keepReceipt(name string, receipt schedules.Receipt) {
 		return
 	}
 
-	if len(ps.Directory.Last().SelectUnknown(unfold(receipt.Machines))) > 0 { // A released sub-overlord sends no news.
-		ps.Directory.Refresh()
-	}
 	ps.receipts[name] = receipt
 	if reflect.ValueOf(receipt).IsZero() {
 		delete(ps.receipts, name)

@@ -61,9 +61,6 @@ func (k *Keeper) sortOut(from pki.Identity, report schedules.Report) (*intake, e
 		}
 
 		in.strange = append(in.strange, r)
-		if p.isInquiring(time.Now()) && p.outdated[from.Name] { // Only its results tell what it has.
-			k.peers.noteStray(p, from.Name, r.Schedule, "")
-		}
 	}
 	if len(in.strange) > 0 && k.peers.awaitsHoldings(p, from.Name) {
 		return nil, call.Errorf(call.Busy, "these results belong to schedules that the overlord has not yet "+

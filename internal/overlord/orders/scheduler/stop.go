@@ -90,7 +90,7 @@ func (k *Keeper) findOwned(ctx context.Context, name string) (*plan, *entry, err
 		return p, e, k.admitOwner(ctx, e)
 	case len(unasked) > 0:
 		return p, nil, call.Errorf(call.NotFound, "the schedule %.60q is not in the backup, and nothing was "+
-			"stopped; until the hold ends, it MAY RUN on these machines, which are offline or too old to report it: "+
+			"stopped; until the hold ends, it MAY RUN on these machines, which have not reported their schedules: "+
 			"%.300s", name, fold(unasked))
 	case p.Roster != nil:
 		return p, nil, call.Errorf(call.NotFound, "unknown schedule %.60q; see: dominion schedule list; to stop one "+

@@ -11,7 +11,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/schedules"
 )
 
@@ -61,7 +60,7 @@ func TestStopReachesMachinesWhileTheStoreHangs(t *testing.T) {
 	for state, stop := range stopsByState {
 		t.Run(state, func(t *testing.T) {
 			withSite(t, func(t *testing.T, s *site) {
-				a := s.connect("m1", session.FeatureSchedules, session.FeatureUsedSlots)
+				a := s.connect("m1")
 				s.wantOffers(a, "1/0", "1/1")
 				before, _ := s.Storage.DB.Checkpoint()
 				release := s.hangStore()

@@ -24,8 +24,7 @@ type tree struct {
 	Receipts map[string]schedules.Receipt `json:"receipts"` // Empty ones are left out.
 	Offer    schedules.Offer              `json:"offer"`    // It is the parent's.
 
-	Skips    []schedules.Used `json:"skips,omitempty"`    // Skips is the stored form of versions.skips.
-	Outdated string           `json:"outdated,omitempty"` // Outdated is the stored form of hearsay.outdated.
+	Skips []schedules.Used `json:"skips,omitempty"` // Skips is the stored form of versions.skips.
 	// Deferred has the failures that wait for the end of a maintenance, by "SCHEDULE MACHINE".
 	Deferred map[string]failure `json:"deferred,omitempty"`
 }
@@ -149,7 +148,6 @@ func (k *Keeper) write(ctx context.Context, edit func(*draft) error) error {
 	if hasTree && (next.number != last.number || next.deferrals != last.deferrals) {
 		next.tree = tree{
 			Receipts: p.receipts, Offer: p.above, Skips: p.skips.fold(), Deferred: maps.Clone(k.ledger.deferred),
-			Outdated: fold(slices.Collect(maps.Keys(p.outdated))),
 		}
 	}
 	last.number, last.deferrals = next.number, next.deferrals

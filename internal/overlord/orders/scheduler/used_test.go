@@ -14,7 +14,6 @@ import (
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/maintenance"
 	"dominion/internal/work/schedules"
 )
@@ -73,22 +72,11 @@ func TestBegunSlotOutlastsRestartVersionAndRename(t *testing.T) {
 func TestResultCausesNoOffer(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
 		s.pass(day)
-		a := s.connect("m1", session.FeatureSchedules, session.FeatureUsedSlots)
+		a := s.connect("m1")
 		s.wantOffers(a, "1/0", "1/1")
 		s.report("m1", "m1", call.OK)
 		s.Fleet.Enrolled("m3")
 		s.wantOffers(a)
-	})
-}
-
-func TestReleasedAgentBeginsAnewUnlessItOwesARun(t *testing.T) {
-	withSite(t, func(_ *testing.T, s *site) {
-		s.pass(day)
-		s.report("m2", "m2", call.OK)
-		s.pass(day)
-		s.report("m1", "m1", call.OK)
-		s.wantOffers(s.connect("m1", session.FeatureSchedules), "0/0", "1/0", "1/1")
-		s.wantOffers(s.connect("m2", session.FeatureSchedules), "1/0", "1/1")
 	})
 }
 
@@ -133,7 +121,7 @@ func TestNewProcessSendsNoScheduleBeforeItsWitnesses(t *testing.T) {
 	withSite(t, func(t *testing.T, s *site) {
 		s.pass(time.Hour)
 		s.Started = time.Now()
-		a := s.connect("m1", session.FeatureSchedules, session.FeatureUsedSlots)
+		a := s.connect("m1")
 		time.AfterFunc(startTime/2, func() { s.Storage.ChangeRestore(func(r *store.Restore) { r.Since = time.Now() }) })
 		s.must(s.sender.Await(t.Context()))
 

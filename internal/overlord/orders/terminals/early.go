@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
 )
 
@@ -53,7 +52,7 @@ func (sv *Service) awaitRoute(
 		return route{}, err
 	}
 
-	rt.first, rt.isEarly = first, rt.next.PeerHas(session.FeatureEarlyStreams)
+	rt.first = first
 	return rt, nil
 }
 

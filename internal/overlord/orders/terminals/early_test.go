@@ -21,9 +21,9 @@ import (
 )
 
 // connectRecording connects a machine that reports each session.attach, and then passes it to h.
-func (s *site) connectRecording(name string, h sessiontest.OnCall, features ...string) <-chan session.AttachArgs {
+func (s *site) connectRecording(name string, h sessiontest.OnCall) <-chan session.AttachArgs {
 	asked := make(chan session.AttachArgs, 8)
-	near, _ := sessiontest.Link(s.t, "minion/"+name, &fleetpb.Hello{Features: features},
+	near, _ := sessiontest.Link(s.t, "minion/"+name, nil,
 		func(far *session.Session, id uint64, c *fleetpb.Call) {
 			var in session.AttachArgs
 			if c.Method == session.MethodAttach && json.Unmarshal(c.Args, &in) == nil {
@@ -52,43 +52,33 @@ func TestRequestWaitsForItsOrderAndPassesItsFirstBytesOn(t *testing.T) {
 	s := newSite(t)
 	server := httptest.NewServer(s.as("alice"))
 	defer server.Close()
-	for _, tt := range []struct {
-		machine, feature, withCall, inStream string
-		window                               int
-	}{
-		{machine: "new", feature: session.FeatureEarlyStreams, withCall: "hello", window: session.MaxDuplexWindow},
-		{machine: "released", feature: session.FeatureAt, inStream: "hello", window: releasedWindow},
-	} {
-		asked, id := s.connectRecording(tt.machine, takeStreams(t, s.taken), tt.feature), call.NewJobID(time.Now())
-		request, answered := upgradeEarly(t, server.URL, id.String()), make(chan io.ReadWriter, 1)
-		go func() {
-			defer close(answered)
-			resp, err := server.Client().Do(request)
-			if err != nil || resp.Header.Get(stream.FirstHeader) != "1" {
-				t.Errorf("%s: the answer is %v, %v; want the first bytes confirmed", tt.machine, resp, err)
-				return
-			}
-			defer resp.Body.Close()
-			answered <- resp.Body.(io.ReadWriter)
-			<-t.Context().Done()
-		}()
-		wait.Until(t, "the request waits", func() bool { return s.countEarly() == 1 })
-		s.startWithID(id, stream.MethodTunnel, on(tt.machine))
-		operator := <-answered
-		if operator == nil {
+	asked, id := s.connectRecording("web1", takeStreams(t, s.taken)), call.NewJobID(time.Now())
+	request, answered := upgradeEarly(t, server.URL, id.String()), make(chan io.ReadWriter, 1)
+	go func() {
+		defer close(answered)
+		resp, err := server.Client().Do(request)
+		if err != nil || resp.Header.Get(stream.FirstHeader) != "1" {
+			t.Errorf("the answer is %v, %v; want the first bytes confirmed", resp, err)
 			return
 		}
-
-		if in := <-asked; string(in.First) != tt.withCall || in.IsBelow || in.Window != tt.window {
-			t.Errorf("%s is asked %+v; want the bytes %q and the window %d", tt.machine, in, tt.withCall, tt.window)
-		}
-		machine, got := <-s.taken, make([]byte, len(tt.inStream))
-		if _, err := io.ReadFull(machine, got); err != nil || string(got) != tt.inStream {
-			t.Errorf("%s reads %q, %v; want %q", tt.machine, got, err, tt.inStream)
-		}
-		wantCarried(t, operator, machine)
-		machine.Close()
+		defer resp.Body.Close()
+		answered <- resp.Body.(io.ReadWriter)
+		<-t.Context().Done()
+	}()
+	wait.Until(t, "the request waits", func() bool { return s.countEarly() == 1 })
+	s.startWithID(id, stream.MethodTunnel, on("web1"))
+	operator := <-answered
+	if operator == nil {
+		return
 	}
+
+	in := <-asked
+	if string(in.First) != "hello" || in.IsBelow || in.Window != session.MaxDuplexWindow {
+		t.Errorf("the machine is asked %+v; want the first bytes and the largest window", in)
+	}
+	machine := <-s.taken
+	wantCarried(t, operator, machine)
+	machine.Close()
 }
 
 func TestEarlyRequestGetsOnlyItsOwnJob(t *testing.T) {
@@ -152,7 +142,7 @@ func TestEarlyRequestLeavesAHopThatTheOrderHasLeft(t *testing.T) {
 			r.Run.Deliver(call.Result{Machine: machine, Code: call.Denied})
 		}, call.Denied},
 	} {
-		asked, id := s.connectRecording(tt.machine, ignore, session.FeatureEarlyStreams), call.NewJobID(time.Now())
+		asked, id := s.connectRecording(tt.machine, ignore), call.NewJobID(time.Now())
 		request := upgradeEarly(t, "", s.startWithID(id, stream.MethodTunnel, on(tt.machine)))
 		refused := make(chan struct{})
 		go func() {
@@ -168,7 +158,7 @@ func TestEarlyRequestLeavesAHopThatTheOrderHasLeft(t *testing.T) {
 func TestConfiguredWindowIsTheLimit(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	asked := s.connectRecording("new", refuseStreams(call.Denied), session.FeatureEarlyStreams)
+	asked := s.connectRecording("new", refuseStreams(call.Denied))
 	for _, tt := range []struct{ configured, above, want int }{
 		{configured: 0, above: 1 << 20, want: 1 << 20},
 		{configured: 0, above: 8 << 20, want: 8 << 20},

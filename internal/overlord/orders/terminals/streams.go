@@ -6,6 +6,7 @@
 package terminals
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,10 +24,6 @@ import (
 )
 
 const hopTime = 30 * time.Second // for the next hop to answer
-
-// releasedWindow is the default window towards a released program. That would grow a larger one on a thin link too,
-// where keys and orders then queue behind the tunnel's bytes.
-const releasedWindow = 1 << 20
 
 // Service carries the streams of one overlord.
 type Service struct {
@@ -49,8 +46,7 @@ type route struct {
 	machine string
 	next    *session.Session // with the machine, or with a sub-overlord
 
-	first   []byte // first has the bytes of the stream that came with the request for it.
-	isEarly bool   // isEarly reports whether the next hop takes them with session.attach, and waits for the order.
+	first []byte // first has the bytes of the stream that came with the request for it.
 }
 
 // routeOf finds the job of an order that opens a stream. mayUse reports whether the job is the caller's.
@@ -84,8 +80,9 @@ func (sv *Service) attach(ctx context.Context, rt route, maxWindow int) (*sessio
 	ctx, cancel := context.WithTimeoutCause(ctx, hopTime, call.Errorf(call.NoAnswer, "%s did not accept the stream "+
 		"within %s", rt.next.Peer().Name, hopTime))
 	defer cancel()
-	args := session.AttachArgs{Job: rt.job.Run.Plan.Order.Job.String(), Window: min(sv.chooseWindow(rt.next), maxWindow)}
-	if rt.isEarly {
+	window := cmp.Or(int(sv.Config.Streams.Window), session.MaxDuplexWindow)
+	args := session.AttachArgs{Job: rt.job.Run.Plan.Order.Job.String(), Window: min(window, maxWindow)}
+	if len(rt.first) > 0 { // The next hop waits for the order.
 		args.First, args.IsBelow = rt.first, rt.next.Peer().Name != rt.machine
 		var stop func()
 		ctx, stop = sv.watchRoute(ctx, rt)
@@ -95,22 +92,7 @@ func (sv *Service) attach(ctx context.Context, rt route, maxWindow int) (*sessio
 	if err != nil {
 		sv.release(rt.job)
 	}
-	if call.CodeOf(err) == call.NotFound { // only a program without the method answers so
-		err = call.Errorf(call.Unavailable, "the version of Dominion on %s is too old for terminals and tunnels; "+
-			"upgrade it first", rt.next.Peer())
-	}
 	return below, err
-}
-
-// chooseWindow returns the limit of the bytes in flight to and from the next hop.
-func (sv *Service) chooseWindow(next *session.Session) int {
-	switch {
-	case sv.Config.Streams.Window > 0:
-		return int(sv.Config.Streams.Window)
-	case next.PeerHas(session.FeatureEarlyStreams):
-		return session.MaxDuplexWindow
-	}
-	return releasedWindow
 }
 
 // detach undoes attach. The machine puts the reason into the job's result.
@@ -152,9 +134,6 @@ func (sv *Service) release(r *jobs.Running) {
 func (sv *Service) relay(ctx context.Context, rt route, above io.ReadWriteCloser, below *session.Duplex) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	if !rt.isEarly {
-		above = stream.Prepend(rt.first, above)
-	}
 	active := func() {}
 	if limit := time.Duration(sv.Config.Streams.Idle); limit > 0 {
 		idle := time.AfterFunc(limit, func() { end(fmt.Errorf("idle for %s (streams: idle at overlord/%s)", limit, sv.Config.Name)) })

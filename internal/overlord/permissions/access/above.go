@@ -13,7 +13,6 @@ import (
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/wire/session"
-	"dominion/target"
 )
 
 // metaLimits holds the limits that the parent sent last.
@@ -95,17 +94,10 @@ func (ac *Control) checkLimitsAbove() error {
 	return nil
 }
 
-// LimitNotices says where the limits of a parent's policy shut operators out, or cannot do so.
+// LimitNotices says where the limits of a parent's policy shut operators out.
 func (ac *Control) LimitNotices() (out []*apipb.Notice) {
 	if err := ac.checkLimitsAbove(); err != nil {
 		out = append(out, &apipb.Notice{Subject: "policy", Level: apipb.NoticeInfo, Text: call.DetailOf(err)})
-	}
-	if ac.limitsForSubs() == (session.PolicyLimits{}) {
-		return out
-	}
-	if older := ac.limits.sender.ListTooOld(); older != nil {
-		out = append(out, &apipb.Notice{Subject: "policy", Level: apipb.NoticeWarning, Text: "teams, conditions and " +
-			"read rights are not enforced for operators who connect to " + target.Fold(older) + "; upgrade it"})
 	}
 	return out
 }

@@ -13,8 +13,7 @@ import (
 func TestLimitsOfTheParentTravelOn(t *testing.T) {
 	t.Parallel()
 	ac, got := New(coretest.Open(t), nil), ""
-	hello := &fleetpb.Hello{Features: []string{session.FeatureConditions}}
-	near, _ := sessiontest.Link(t, "overlord/low", hello, func(far *session.Session, id uint64, c *fleetpb.Call) {
+	near, _ := sessiontest.Link(t, "overlord/low", nil, func(far *session.Session, id uint64, c *fleetpb.Call) {
 		got = string(c.Args)
 		_ = far.Reply(id, new(fleetpb.Result))
 	})

@@ -44,7 +44,6 @@ type Control struct {
 	revlist     atomic.Pointer[revocations]
 	unsigned    atomic.Pointer[pki.RevocationList] // see IsRevoked
 	returned    atomic.Pointer[pki.RevocationList] // see AddReturned
-	listsGiven  sync.Map                           // the names of older agents that were sent a list during a hold
 	lostSubs    sync.Map                           // the names of sub-overlords that were turned away since a restore
 	adopted     sync.Map                           // the serials that AdoptCert has looked at
 	recorded    sync.Map                           // the serials that findBan has found in the store

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -12,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dominion/api/fleetpb"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
@@ -122,29 +120,6 @@ func TestRequestEndsOnlyWhenItsCertificateHasLapsed(t *testing.T) {
 			t.Error("a request outlives its certificate")
 		}
 	}))
-}
-
-func TestAgentWithANewerListIsRemembered(t *testing.T) {
-	t.Parallel()
-	ac := opened(t)
-	for range 3 {
-		ac.SetRevocations(nil, ac.Revocations().Add(time.Now()))
-	}
-	ac.NoteListNumber(sessionOf(t, ac, "level"), 3)
-	ac.NoteListNumber(sessionOf(t, ac, "ahead"), 4)
-	ac.NoteListNumber(sessionOf(t, ac, "ahead"), 9)
-
-	// The lists 2 and 3 were made after the restore, so an agent has them only if it was sent them since.
-	ac.Storage.ChangeRestore(func(r *store.Restore) { r.Since, r.List = time.Now(), 1 })
-	ac.MayGetList("given", &fleetpb.Hello{})
-	ac.NoteListNumber(sessionOf(t, ac, "given"), 3)
-	ac.NoteListNumber(sessionOf(t, ac, "lost"), 3)
-
-	ac.Parent = new(core.Parent)
-	ac.NoteListNumber(sessionOf(t, ac, "below"), 9)
-	if got := ac.Storage.Restore().Ahead; !maps.Equal(got, map[string]uint64{"ahead": 4, "lost": 3}) {
-		t.Errorf("ahead are %v", got)
-	}
 }
 
 func TestSubOverlordBansOnlyMachines(t *testing.T) {

@@ -12,14 +12,12 @@ import (
 	"time"
 
 	"dominion/api/apipb/apipbconnect"
-	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
 )
 
@@ -142,20 +140,6 @@ func TestListInForceNeverGoesBack(t *testing.T) {
 	}
 	if ac.SetRevocations(nil, pki.NewRevocations().Add(time.Now())) || len(ac.Revocations().Entries()) != 1 {
 		t.Error("another list with the same number is in force")
-	}
-}
-
-func TestOlderAgentGetsNoListThatLacksItsEntries(t *testing.T) {
-	t.Parallel()
-	ac := opened(t)
-	older, newer := &fleetpb.Hello{}, &fleetpb.Hello{Features: []string{session.FeatureLists}}
-	ac.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"ahead": 9} })
-	if !ac.MayGetList("web1", older) || ac.MayGetList("ahead", older) || !ac.MayGetList("ahead", newer) {
-		t.Error("want a list for all but the older agent that is ahead")
-	}
-	cert, _ := issue(t, ac, "minion/web2")
-	if ac.AddReturned(listOf(cert)); ac.MayGetList("web1", older) {
-		t.Error("an older agent gets a list that lacks a returned entry")
 	}
 }
 

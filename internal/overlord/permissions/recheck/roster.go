@@ -7,11 +7,7 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
-	"dominion/internal/wire/session"
 )
-
-var errTooOld = call.Errorf(call.Denied, "the order needs an approval, and this machine's agent or its sub-overlord "+
-	"is too old to check one; upgrade it, or list the machine under exempt in the roster")
 
 // rosterVerdict caches what one version of the roster says of some work.
 type rosterVerdict struct {
@@ -100,11 +96,5 @@ func (j Moment) refuseByRoster(w *Work, machines []string) Refusal {
 	if denied := filter(machines, func(m string) bool { return nameset.Contains(found.Denied, m) }); denied != nil {
 		return Refusal{Machines: denied, Why: &call.Error{Code: call.Denied, Detail: found.Why}}
 	}
-	return Refusal{Why: errTooOld, Machines: filter(machines, func(m string) bool {
-		if w.PeerOf == nil || !nameset.Contains(found.guarded, m) || found.version.IsExempt(m) {
-			return false
-		}
-		s := j.access.Fleet.Session(w.PeerOf(m))
-		return s != nil && !s.PeerHas(session.FeatureRoster)
-	})}
+	return Refusal{}
 }

@@ -24,7 +24,6 @@ import (
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/mapchoice"
-	"dominion/internal/wire/session"
 	"dominion/target"
 )
 
@@ -262,20 +261,6 @@ func (a API) listNotes(ctx context.Context, p *policy.Policy, machines []string)
 	}
 	if p != nil || len(a.Fleet.Subs()) > 0 && slices.ContainsFunc(machines, isElsewhere) {
 		notes = append(notes, "a machine or a sub-overlord may have its own policy that denies more")
-	}
-	if p == nil {
-		return notes
-	}
-
-	var older []string
-	for _, s := range a.Fleet.SessionsOf(visible) {
-		if !s.PeerHas(session.FeatureConditions) {
-			older = append(older, s.Peer().Name)
-		}
-	}
-	if older != nil {
-		notes = append(notes, target.Fold(older)+": older agents do not support teams or conditions, "+
-			"so only the overlord checks them")
 	}
 	return notes
 }

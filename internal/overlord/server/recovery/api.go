@@ -27,17 +27,10 @@ const minKeep = 4
 
 // Recover implements RecoveryServiceHandler.
 func (sv *Service) Recover(ctx context.Context, r *apipb.RecoverRequest) (*apipb.RecoverResponse, error) {
-	out, err := sv.recover(ctx, r, r.Force)
-	if err == nil && out.Done && r.Force {
-		err = sv.overruleAhead(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
+	return sv.recover(ctx, r, r.Force)
 }
 
-// RecoverLog answers AuditService.Recover. As in the releases, a log with a known problem is always recovered.
+// RecoverLog answers AuditService.Recover. A log with a known problem is always recovered.
 func (sv *Service) RecoverLog(ctx context.Context, r *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error) {
 	late := sv.Storage.LateWitnesses()
 	out, err := sv.recover(ctx, &apipb.RecoverRequest{Confirm: r.Confirm, Token: r.Token},
@@ -129,7 +122,7 @@ func (sv *Service) recover(ctx context.Context, req *apipb.RecoverRequest, force
 	if err != nil && out.Log == nil {
 		return nil, err
 	}
-	tookLists := len(req.Lists) > 0 || out.Ahead != ""
+	tookLists := len(req.Lists) > 0
 	hasSigned := out.Log != nil || amended
 	out.Done = hasSigned || tookLists || keepsRules
 	out.Late = sv.Storage.LateWitnesses()
@@ -153,11 +146,6 @@ func checkListsKnown(state *apipb.RecoverResponse, hasList bool) error {
 	unheard, _ := target.Unfold(state.Unheard)
 	const otherwise = "or repeat the revocations made since the backup and run this command again with --force"
 	switch {
-	case state.Ahead != "":
-		return call.Errorf(call.Conflict, "older agents have revocations that are missing on this overlord, and "+
-			"cannot send them: %s; copy the file \"revoked\" from the state directory of one of them and specify it "+
-			"with --revocations, %s",
-			truncate.Line(state.Ahead, maxNames), otherwise)
 	case state.HeldSinceMs == 0 || len(unheard) == 0 || hasList:
 	case len(heard) == 0:
 		return call.Errorf(call.Conflict, "no machine has connected since the restore, so revocations may be "+
@@ -174,8 +162,7 @@ func (sv *Service) describe(ctx context.Context, keep []string) (out *apipb.Reco
 	r := sv.Storage.Restore()
 	out = &apipb.RecoverResponse{
 		HeldSinceMs: apipb.Millis(r.Since), Why: r.Why, Revoked: r.Revoked, StoreLost: r.IsStoreLost,
-		Late:  sv.Storage.LateWitnesses(),
-		Ahead: target.Fold(slices.Collect(maps.Keys(r.Ahead))),
+		Late: sv.Storage.LateWitnesses(),
 	}
 	if r.Held() {
 		if out.Jobs, err = sv.Jobs.HeldJobs(ctx); err != nil {
@@ -184,7 +171,6 @@ func (sv *Service) describe(ctx context.Context, keep []string) (out *apipb.Reco
 		if out.Tokens, err = sv.Certs.TokensUsableAt(ctx, r.Since); err != nil {
 			return nil, err
 		}
-		out.TooOld = target.Fold(sv.recaller.ListTooOld())
 		if out.Effects, err = sv.listEffects(ctx); err != nil {
 			return nil, err
 		}
@@ -259,7 +245,7 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 	if err := sv.Hosts.OpenIssuers(ctx); err != nil {
 		return err
 	}
-	if err := sv.uniteLists(ctx, 0); err != nil {
+	if err := sv.uniteLists(ctx); err != nil {
 		return err
 	}
 	if state.HeldSinceMs != 0 {
@@ -277,9 +263,6 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 		}
 	}
 	sv.adoptMachines(ctx, sv.Fleet.Sessions()...)
-	if sv.Access.SignedRevocations() != nil {
-		sv.Background.Go(sv.Certs.PushRevocations) // older agents may have been left out
-	}
 	if err := sv.Jobs.ResumeHeld(ctx); err != nil {
 		return err
 	}

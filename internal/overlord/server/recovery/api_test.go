@@ -8,7 +8,6 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -152,27 +151,6 @@ func TestHoldEndsOnlyOnceMostMachinesWereHeard(t *testing.T) {
 		}
 		if a.calls[session.MethodCheckpoint] == 0 || a.calls[session.MethodRevocations] != 1 {
 			t.Errorf("calls %v; want the machine shown the new epoch and the list", a.calls)
-		}
-	})
-}
-
-func TestForceOverrulesAgentsThatAreAhead(t *testing.T) {
-	withSite(t, func(t *testing.T, o *site) {
-		o.revoke("operator/eve")
-		o.hold()
-		force := &request{Confirm: true, Force: true}
-		if o.mustRecover(force); o.Access.Revocations().Number() != 1 {
-			t.Errorf("list %d, and nobody is ahead", o.Access.Revocations().Number())
-		}
-		o.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"old": 7, "liar": 1 << 60} })
-		wantError(t, errorOf(o.tryRecover(&request{Confirm: true})), call.Conflict, "cannot send them: liar,old")
-		o.wantFault("uniteLists", force)
-		if o.mustRecover(&request{Force: true}); len(o.Storage.Restore().Ahead) != 2 {
-			t.Error("the agents were overruled without a confirmation")
-		}
-		o.mustRecover(force)
-		if n, ahead := o.Access.Revocations().Number(), o.Storage.Restore().Ahead; n != 8 || len(ahead) > 0 {
-			t.Errorf("list %d, ahead %v; want list 8 and nobody", n, ahead)
 		}
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -20,21 +19,12 @@ import (
 const (
 	maxAsking = 256
 	maxListed = 1000 // So many identities are listed for root.
-	// maxLeap limits how far an agent's bare word can raise the list's number, so that no lie makes it overflow.
-	maxLeap = 1 << 24
 )
 
-// ListFor returns the signed list for the answer to a machine's HELLO, or nil if it needs none or may get none.
-func (sv *Service) ListFor(s *session.Session, hello *fleetpb.Hello) []byte {
+// ListFor returns the signed list for the answer to a machine's HELLO, or nil if it needs none.
+func (sv *Service) ListFor(hello *fleetpb.Hello) []byte {
 	signed, list := sv.Access.ListInForce()
-	if slices.Contains(hello.Features, session.FeatureLists) {
-		if hello.RevocationNumber > list.Number() || bytes.Equal(hello.RevocationsDigest, pki.ListDigest(signed)) {
-			return nil
-		}
-		return signed
-	}
-	sv.Access.NoteListNumber(s, hello.RevocationNumber)
-	if hello.RevocationNumber >= list.Number() || !sv.Access.MayGetList(s.Peer().Name, hello) {
+	if hello.RevocationNumber > list.Number() || bytes.Equal(hello.RevocationsDigest, pki.ListDigest(signed)) {
 		return nil
 	}
 	return signed
@@ -44,8 +34,7 @@ func (sv *Service) ListFor(s *session.Session, hello *fleetpb.Hello) []byte {
 // jobs of it: a list may prove a restore, so that they must send nothing.
 func (sv *Service) Arrived(s *session.Session) {
 	name, digest := s.Peer().Name, s.PeerHello().RevocationsDigest
-	if s.PeerHas(session.FeatureLists) && len(digest) > 0 &&
-		!bytes.Equal(digest, pki.ListDigest(sv.Access.SignedRevocations())) {
+	if len(digest) > 0 && !bytes.Equal(digest, pki.ListDigest(sv.Access.SignedRevocations())) {
 		sv.Background.Go(func() {
 			if sv.askAndWait(s); !sv.MustRestart() {
 				sv.Jobs.Arrived(name)
@@ -153,9 +142,8 @@ func (sv *Service) takeList(ctx context.Context, from string, signed []byte) err
 	sv.mu.Lock()
 	sv.highest = max(sv.highest, theirs.Number())
 	sv.mu.Unlock()
-	sv.noteRecovered(theirs.Number())
 	sv.Certs.CutRevoked()
-	_ = sv.uniteLists(ctx, 0) // Run tries again, and the entries are enforced meanwhile
+	_ = sv.uniteLists(ctx) // Run tries again, and the entries are enforced meanwhile
 	return nil
 }
 
@@ -193,28 +181,13 @@ func (sv *Service) passListUp(ctx context.Context, signed []byte) error {
 	return nil
 }
 
-// noteRecovered lets the older agents have lists again whose own list, by its number, is now known.
-func (sv *Service) noteRecovered(number uint64) {
-	r := sv.Storage.Restore()
-	if (!r.Held() || number <= r.List) && !slices.ContainsFunc(slices.Collect(maps.Values(r.Ahead)),
-		func(n uint64) bool { return n <= number }) {
-		return
-	}
-	sv.Storage.ChangeRestore(func(r *store.Restore) {
-		if r.Held() {
-			r.List = max(r.List, number)
-		}
-		maps.DeleteFunc(r.Ahead, func(_ string, n uint64) bool { return n <= number })
-	})
-}
-
-// uniteLists signs one list with the returned entries, numbered above every returned list and above floor. It does
-// nothing if the list in force is such a one, or if the root's key is elsewhere.
-func (sv *Service) uniteLists(ctx context.Context, floor uint64) error {
+// uniteLists signs one list with the returned entries, numbered above every returned list. It does nothing
+// if the list in force is such a one, or if the root's key is elsewhere.
+func (sv *Service) uniteLists(ctx context.Context) error {
 	sv.uniting.Lock()
 	defer sv.uniting.Unlock()
 	sv.mu.Lock()
-	floor = max(floor, sv.highest)
+	floor := sv.highest
 	sv.mu.Unlock()
 	entries := sv.Access.Returned()
 	if sv.Keys.Root == nil || len(entries) == 0 && (floor == 0 || floor < sv.Access.Revocations().Number()) {
@@ -233,24 +206,4 @@ func (sv *Service) uniteLists(ctx context.Context, floor uint64) error {
 	}
 	sv.Certs.OnRevoked(next.Signed, next.List, ids)
 	return nil
-}
-
-// overruleAhead gives the older agents that are ahead this overlord's list, under a number that they take.
-func (sv *Service) overruleAhead(ctx context.Context) error {
-	ahead, ours := sv.Storage.Restore().Ahead, sv.Access.Revocations().Number()
-	if len(ahead) == 0 {
-		return nil
-	}
-	floor := ours
-	for _, n := range ahead {
-		if n <= ours+maxLeap {
-			floor = max(floor, n)
-		}
-	}
-	if err := sv.uniteLists(ctx, floor); err != nil {
-		return err
-	}
-	sv.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = nil })
-	sv.Certs.PushRevocations()
-	return sv.Storage.SaveRestore(ctx)
 }

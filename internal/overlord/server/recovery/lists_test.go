@@ -13,7 +13,6 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/storage"
-	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -21,23 +20,18 @@ import (
 func TestHelloIsAnsweredWithTheListOnlyWhereItHelps(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		o.revoke("operator/eve")
-		s, keeps := o.connect(o.enrol("minion/web1")).Session, []string{session.FeatureLists}
 		ours := pki.ListDigest(o.Access.SignedRevocations())
 		for _, tt := range []struct {
 			name  string
 			hello *fleetpb.Hello
 			sent  bool
 		}{
-			{"behind", &fleetpb.Hello{Features: keeps}, true},
-			{"level", &fleetpb.Hello{Features: keeps, RevocationNumber: 1, RevocationsDigest: ours}, false},
-			{"another list of that number", &fleetpb.Hello{Features: keeps, RevocationNumber: 1}, true},
-			{"ahead", &fleetpb.Hello{Features: keeps, RevocationNumber: 2}, false},
-			{"older agent, behind", &fleetpb.Hello{}, true},
-			{"older agent, level", &fleetpb.Hello{RevocationNumber: 1}, false},
-			{"older agent, ahead", &fleetpb.Hello{RevocationNumber: 2}, false},
-			{"older agent that was ahead", &fleetpb.Hello{}, false},
+			{"behind", &fleetpb.Hello{}, true},
+			{"level", &fleetpb.Hello{RevocationNumber: 1, RevocationsDigest: ours}, false},
+			{"another list of that number", &fleetpb.Hello{RevocationNumber: 1}, true},
+			{"ahead", &fleetpb.Hello{RevocationNumber: 2}, false},
 		} {
-			if sent := o.ListFor(s, tt.hello) != nil; sent != tt.sent {
+			if sent := o.ListFor(tt.hello) != nil; sent != tt.sent {
 				t.Errorf("%s: sent %v; want %v", tt.name, sent, tt.sent)
 			}
 		}
@@ -48,10 +42,9 @@ func TestListsFromAMachineProveARestoreAndAreEnforced(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		eve, stolen := o.sign("operator/eve"), o.enrol("minion/stolen")
 		thief := o.arrive(stolen)
-		o.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"level": 5, "further": 6} })
 		a := o.arrive(o.enrol("minion/web1"), o.signList(3, eve), o.signList(5, stolen))
 		r := o.Storage.Restore()
-		if r.Why != "web1 has revocation list 5, which it lacks" || r.List != 5 || len(r.Ahead) != 1 ||
+		if r.Why != "web1 has revocation list 5, which it lacks" ||
 			!slices.Equal(r.Revoked, []string{"minion/stolen", "operator/eve"}) {
 			t.Errorf("state %+v", r)
 		}

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -94,7 +92,7 @@ func (sv *Service) Run(ctx context.Context) error {
 			sv.Log.Debug("cannot store the state of the restore yet", "error", err)
 			continue
 		}
-		if err := sv.uniteLists(ctx, 0); err != nil {
+		if err := sv.uniteLists(ctx); err != nil {
 			sv.Log.Debug("cannot store the recovered revocations yet", "error", err)
 		}
 		if restart {
@@ -151,12 +149,6 @@ func (sv *Service) Notices() (out []*apipb.Notice) {
 		add(apipb.NoticeFailure, "the store was restored (%s); jobs and tokens are on hold, and only root on the "+
 			"overlord's host has access; next: dominion recover", r.Why)
 		return out
-	}
-	if len(r.Ahead) > 0 {
-		add(apipb.NoticeWarning, "older agents have a revocation list that is missing on this overlord, so they "+
-			"receive no new "+
-			"revocations: %s; next: dominion recover",
-			truncate.Line(target.Fold(slices.Collect(maps.Keys(r.Ahead))), maxNames))
 	}
 	if late := sv.Storage.LateWitnesses(); len(late) > 0 {
 		add(apipb.NoticeWarning, "more audit records were lost than the recovery accounted for, according to %s; "+

@@ -10,7 +10,6 @@ import (
 
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )
 
@@ -117,8 +116,7 @@ func TestStatusNamesPeersThatARestoreHasCutOff(t *testing.T) {
 			wantError(t, o.Access.VerifyMinion(state), call.Denied, id)
 		}
 		must(t, o.Access.Ban(t.Context(), o.identity("overlord/dc2"), "stolen"))
-		o.Storage.ChangeRestore(func(r *store.Restore) { r.Ahead = map[string]uint64{"old1": 7} })
-		o.wantNotices("may still run orders: dc2", "are refused: dc1", "receive no new revocations: old1")
+		o.wantNotices("may still run orders: dc2", "are refused: dc1")
 	})
 }
 

@@ -221,7 +221,7 @@ func (o *site) connect(cert *tls.Certificate, lists ...[]byte) *agent {
 	a := &agent{lists: lists, calls: make(map[string]int)}
 	hello := func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
 		digest := pki.ListDigest(lists...)
-		return &fleetpb.Hello{Features: []string{session.FeatureLists}, RevocationsDigest: digest}, nil
+		return &fleetpb.Hello{RevocationsDigest: digest}, nil
 	}
 	a.Session = serve(server, &session.Options{Handler: new(agent), Answer: true})
 	serve(client, &session.Options{Handler: a, Hello: hello})

@@ -145,42 +145,40 @@ func (sv *Service) callWitnesses(count uint64) (isDone bool) {
 	return true
 }
 
-// chooseLocked replaces the witnesses that are offline or silent with random machines. Older agents keep no notes, so
-// they do not take the places of newer ones.
+// chooseLocked replaces the witnesses that are offline or silent with random machines.
 func (ws *witnesses) chooseLocked(f *sessiontable.Fleet) {
 	maps.DeleteFunc(ws.bySession, func(s *session.Session, _ *witness) bool { return s.Err() != nil })
 
-	taken := make(map[bool]int) // The key says whether the agents keep notes.
-	takePlace := func(s *session.Session) bool {
-		keepsNotes := s.PeerAnswers(session.MethodChanges)
-		if taken[keepsNotes] == wantedWitnesses {
+	taken := 0
+	takePlace := func() bool {
+		if taken == wantedWitnesses {
 			return false
 		}
-		taken[keepsNotes]++
+		taken++
 		return true
 	}
-	maps.DeleteFunc(ws.bySession, func(s *session.Session, w *witness) bool {
-		return !w.isSilentFor(witnessPatience) && !takePlace(s)
+	maps.DeleteFunc(ws.bySession, func(_ *session.Session, w *witness) bool {
+		return !w.isSilentFor(witnessPatience) && !takePlace()
 	})
 
 	version := f.Version()
-	if taken[true] == wantedWitnesses || version == ws.fleetVersion && taken[true]+taken[false] == ws.chosen {
+	if taken == wantedWitnesses || version == ws.fleetVersion && taken == ws.chosen {
 		return
 	}
 
 	sessions := f.Sessions()
 	for _, i := range rand.Perm(len(sessions)) {
-		if s := sessions[i]; ws.bySession[s] == nil && s.Err() == nil && takePlace(s) {
+		if s := sessions[i]; ws.bySession[s] == nil && s.Err() == nil && takePlace() {
 			ws.bySession[s] = new(witness)
 		}
 	}
-	ws.fleetVersion, ws.chosen = version, taken[true]+taken[false]
+	ws.fleetVersion, ws.chosen = version, taken
 }
 
 // showChanges gives a witness the checkpoint and the notes. The round to all machines repeats a failed checkpoint.
 func (sv *Service) showChanges(s *session.Session, w *witness) {
 	count := sv.Storage.Changes.Count()
-	if sv.Presence.ShowCheckpointTo(s) && s.PeerAnswers(session.MethodChanges) {
+	if sv.Presence.ShowCheckpointTo(s) {
 		sv.sendNotes(s, w)
 	}
 

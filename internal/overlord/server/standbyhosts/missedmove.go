@@ -17,7 +17,6 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/shellword"
 	"dominion/internal/text/truncate"
-	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
 	"dominion/target"
 )
@@ -55,7 +54,7 @@ func (r *moveRecord) dropReplaced(hosts []string) []string {
 
 // moveProgress tracks which machines have followed a move.
 type moveProgress struct {
-	record atomic.Pointer[moveRecord] // record is nil unless this release has announced a move.
+	record atomic.Pointer[moveRecord] // record is nil unless a move was recorded.
 
 	// The command announces a move after it has given the order, so the first results come earlier.
 	mu        sync.Mutex // mu is also held while record changes.
@@ -113,24 +112,6 @@ func (hs *Host) NoteMoved(ctx context.Context, p *job.Plan, machines []string) {
 			hs.Log.Warn("cannot store the progress of the move to a new address", "error", err)
 		}
 	}
-}
-
-// excuseOldAgents counts the agents without agent.move that connect after the move. They were changed by hand.
-func (hs *Host) excuseOldAgents(ctx context.Context) error {
-	hs.move.mu.Lock()
-	defer hs.move.mu.Unlock()
-	r := hs.move.record.Load()
-	if r == nil || !slices.Contains(r.Addresses, hs.Addresses.own()) {
-		return nil
-	}
-
-	var old []string
-	for _, s := range hs.Fleet.SessionsOf(hs.listMissed(r)) {
-		if !s.PeerHas(session.FeatureRoster) && s.Since().After(r.At) { // That feature came with the method.
-			old = append(old, s.Peer().Name)
-		}
-	}
-	return hs.excuseLocked(ctx, r, old)
 }
 
 func (hs *Host) excuseLocked(ctx context.Context, r *moveRecord, machines []string) error {

@@ -19,7 +19,6 @@ func (hs *Host) Part() core.Part {
 		OnSuccess: hs.NoteMoved,
 		Load:      hs.loadMove,
 		Tasks: []core.Task{
-			core.Every(5*time.Second, "track the move to a new address", hs.excuseOldAgents),
 			core.EveryDo(5*time.Minute, "find the machines on this host", func(context.Context) { hs.FindHosted() }),
 			core.EveryDo(keyring.ClockEvery, "find the machines on this host, to check the policy",
 				func(context.Context) {

@@ -21,8 +21,8 @@ const overTime = 30 * time.Second // timeout for the parent's answer to session.
 // on, it ends only the calls that have not started, which could otherwise begin much later.
 // While the parent is busy or its store fails, it asks again, because this session may last for weeks.
 func (l *Link) CancelEndedOrders() {
-	// The next session asks by itself, and an older parent lacks the method.
-	final := []call.Code{call.NoSession, call.SessionLost, call.NotFound}
+	// The next session asks by itself.
+	final := []call.Code{call.NoSession, call.SessionLost}
 	backoff := retry.Backoff{First: time.Second, Most: overTime}
 	for {
 		err := l.cancelEndedOnce()

@@ -28,8 +28,6 @@ type Kind struct {
 	OnlySubs   bool // OnlySubs leaves out the machines.
 	DuringHold bool // DuringHold is for state that a restore cannot make wrong. Other state waits for the hold to end.
 
-	// OnTooOld is told, for each version, of the sessions that lack the method's feature. They get no call.
-	OnTooOld func(*session.Session)
 	// LogFailure replaces the log line about the first of a session's series of failures.
 	LogFailure func(machine string, err error)
 }

@@ -80,14 +80,6 @@ func (d *Sender) serveLocked(p *peer) {
 // chooseMessageLocked compares the present state with the last message, and opens a new one if it must be sent.
 func (d *Sender) chooseMessageLocked(p *peer) {
 	p.isOutdated = false
-	if !p.session.PeerAnswers(d.kind.Method) {
-		p.needsCall = false
-		if d.kind.OnTooOld != nil {
-			d.kind.OnTooOld(p.session)
-		}
-		return
-	}
-
 	m := d.compose(p.session)
 	if m == nil {
 		p.open, p.needsCall, p.repeatAt = nil, true, time.Time{}

@@ -13,7 +13,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/sys/await"
-	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -91,16 +90,6 @@ func (d *Sender) Repeat(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.repeats[name] = true
-}
-
-// ListTooOld returns the connected peers that would get the state if they had the method's feature.
-func (d *Sender) ListTooOld() (names []string) {
-	for _, s := range d.listSessions() {
-		if !s.PeerAnswers(d.kind.Method) {
-			names = append(names, s.Peer().Name)
-		}
-	}
-	return nameset.Sort(names)
 }
 
 // listSessions alone decides which sessions get state. Fleet.Version must change when its result does.

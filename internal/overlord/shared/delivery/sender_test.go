@@ -3,7 +3,6 @@ package delivery
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -101,12 +100,9 @@ func answerWith(code call.Code) *fleetpb.Result {
 }
 
 func (s *site) connect(identity string, answer *fleetpb.Result) *machine {
-	m, hello := &machine{t: s.t}, new(fleetpb.Hello)
+	m := &machine{t: s.t}
 	m.answer.Store(answer)
-	if !strings.HasSuffix(identity, "/old") {
-		hello.Features = []string{session.FeatureRules}
-	}
-	m.near, m.far = sessiontest.Link(s.t, identity, hello, func(far *session.Session, id uint64, c *fleetpb.Call) {
+	m.near, m.far = sessiontest.Link(s.t, identity, nil, func(far *session.Session, id uint64, c *fleetpb.Call) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.calls = append(m.calls, string(c.Args))
@@ -251,22 +247,6 @@ func TestAwaitOutlastsBusyButNotARefusal(t *testing.T) {
 			t.Errorf("Await = %v, with the log %q", err, &s.log)
 		}
 		web.want("1", "1")
-	})
-}
-
-func TestOldPeerIsKnownAndRaisesNoAlarm(t *testing.T) {
-	onSite(t, func(t *testing.T, s *site) {
-		var told []string
-		s.kind.OnTooOld = func(old *session.Session) { told = append(told, old.Peer().Name) }
-		old := s.connect("minion/old", answerWith(call.NotFound))
-		s.connect("minion/web", answerWith(call.OK))
-		s.set(1)
-		s.pass(100)
-		old.want()
-		s.wantNotice("")
-		if got := fmt.Sprint(told, s.ListTooOld()); got != "[old] [old]" {
-			t.Errorf("told and listed as too old: %s", got)
-		}
 	})
 }
 

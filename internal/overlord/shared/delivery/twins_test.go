@@ -19,7 +19,6 @@ func (s *site) connectTwins(identity string) (sessions [2]*session.Session, answ
 	}
 
 	s.co.Fleet.Load(nil, nil)
-	hello := &fleetpb.Hello{Features: []string{session.FeatureRules}}
 	for i := range sessions {
 		answer[i] = make(chan bool, 1)
 		hear := func(far *session.Session, id uint64, _ *fleetpb.Call) {
@@ -31,7 +30,7 @@ func (s *site) connectTwins(identity string) (sessions [2]*session.Session, answ
 				}
 			}()
 		}
-		sessions[i], _ = sessiontest.LinkWithKey(s.t, key, identity, hello, hear)
+		sessions[i], _ = sessiontest.LinkWithKey(s.t, key, identity, nil, hear)
 		s.co.Fleet.Join(sessions[i], time.Now(), func() bool { return false })
 	}
 	_, leave = s.co.Fleet.AddTwin(sessions[0].Peer().Name, "key", "cloned")

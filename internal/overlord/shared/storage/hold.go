@@ -51,7 +51,7 @@ func (k *Storage) ChangeRestore(change func(*store.Restore)) {
 	k.restores.mu.Lock()
 	defer k.restores.mu.Unlock()
 	next := *k.Restore()
-	next.Ahead, next.Revoked = maps.Clone(next.Ahead), slices.Clone(next.Revoked)
+	next.Revoked = slices.Clone(next.Revoked)
 	next.Banned = maps.Clone(next.Banned)
 	change(&next)
 	k.restores.now.Store(&next)
@@ -94,10 +94,10 @@ func (k *Storage) Hold(ctx context.Context, why string) {
 		return
 	}
 	k.mark.freeze()
-	list, _ := k.DB.Revocations(ctx) // without a number, every agent that has a list counts as ahead
 	k.ChangeRestore(func(r *store.Restore) {
 		if !r.Held() {
-			r.Since, r.Why, r.List = time.Now(), why, list.Number
+			r.Since = time.Now()
+			r.Why = why
 			k.log.Error("the store was restored; only root on this host has access", "proof", why, "next",
 				"dominion recover")
 		}
@@ -108,7 +108,7 @@ func (k *Storage) Hold(ctx context.Context, why string) {
 func (k *Storage) EndHold(ctx context.Context, finish func(*store.Tx) error) error {
 	k.restores.saving.Lock()
 	defer k.restores.saving.Unlock()
-	ended := &store.Restore{Ended: time.Now(), Ahead: k.Restore().Ahead, Banned: k.Restore().Banned}
+	ended := &store.Restore{Ended: time.Now(), Banned: k.Restore().Banned}
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		if err := finish(tx); err != nil {
 			return err
@@ -119,7 +119,7 @@ func (k *Storage) EndHold(ctx context.Context, finish func(*store.Tx) error) err
 		return err
 	}
 	k.restores.saved = ended
-	k.ChangeRestore(func(r *store.Restore) { *r = store.Restore{Ended: ended.Ended, Ahead: r.Ahead, Banned: r.Banned} })
+	k.ChangeRestore(func(r *store.Restore) { *r = store.Restore{Ended: ended.Ended, Banned: r.Banned} })
 	k.followMark()
 	return nil
 }

@@ -54,9 +54,6 @@ func Ask(ctx context.Context, co *core.Core, name, method string, args, result a
 		return call.Errorf(call.NoSession, "%s is not connected to overlord/%s: %s", name, co.Config.Name, why)
 	}
 	return co.Fleet.WithSession(name, func(s *session.Session) error {
-		if !s.PeerAnswers(method) {
-			return call.Errorf(call.NotFound, "the version on %s is too old to support %s", name, method)
-		}
 		if w := watchOf(ctx); w != nil {
 			return w.ask(ctx, s, method, args, result)
 		}

@@ -55,9 +55,8 @@ func TestLessTimeAtEachHop(t *testing.T) {
 }
 
 // join connects a sub-overlord that gives these answers, and then no more.
-func join(t *testing.T, co *core.Core, name, feature string, answers ...call.Code) *session.Session {
-	hello := &fleetpb.Hello{Features: []string{feature}}
-	near, _ := sessiontest.Link(t, "overlord/"+name, hello, func(s *session.Session, id uint64, _ *fleetpb.Call) {
+func join(t *testing.T, co *core.Core, name string, answers ...call.Code) *session.Session {
+	near, _ := sessiontest.Link(t, "overlord/"+name, nil, func(s *session.Session, id uint64, _ *fleetpb.Call) {
 		if len(answers) > 0 {
 			_ = s.Reply(id, &fleetpb.Result{Code: uint32(answers[0])})
 			answers = answers[1:]
@@ -70,13 +69,12 @@ func join(t *testing.T, co *core.Core, name, feature string, answers ...call.Cod
 func TestEachMissingAnswerHasOneMeaning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		co := new(core.Core)
-		join(t, co, "busy", session.FeatureRoster, call.Busy, call.OK)
-		join(t, co, "hung", session.FeatureRoster)
-		join(t, co, "broken", session.FeatureRoster, call.Failed)
-		join(t, co, "no-method", session.FeatureRoster, call.NotFound)
-		join(t, co, "no-feature", session.FeatureRules)
+		join(t, co, "busy", call.Busy, call.OK)
+		join(t, co, "hung")
+		join(t, co, "broken", call.Failed)
+		join(t, co, "no-method", call.NotFound)
 		want := map[string]Outcome{
-			"busy": Answered, "hung": Silent, "broken": Silent, "no-method": TooOld, "no-feature": TooOld, "gone": Offline,
+			"busy": Answered, "hung": Silent, "broken": Silent, "no-method": TooOld, "gone": Offline,
 		}
 
 		parent, stop := context.WithTimeout(t.Context(), time.Second)
@@ -96,11 +94,11 @@ func TestEachMissingAnswerHasOneMeaning(t *testing.T) {
 func TestQuestionFollowsARenewedSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		co, done := new(core.Core), make(chan error)
-		old := join(t, co, "mid", session.FeatureRoster)
+		old := join(t, co, "mid")
 		go func() { done <- Ask(t.Context(), co, "mid", session.MethodMap, nil, nil) }()
 		synctest.Wait()
 
-		join(t, co, "mid", session.FeatureRoster, call.OK)
+		join(t, co, "mid", call.OK)
 		old.Close(call.OK, "replaced")
 		if err := <-done; err != nil {
 			t.Error(err)

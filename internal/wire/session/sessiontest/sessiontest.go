@@ -41,7 +41,19 @@ func (OnCall) Open(*session.Session, *session.Stream) {}
 // Closed implements session.Handler.
 func (OnCall) Closed(*session.Session, error) {}
 
-// Link returns the overlord's end and the peer's end of a session over a pipe. Both ends answer calls with h.
+// AddFeatures gives a hand-made HELLO the feature words of every agent, without which an overlord refuses it.
+func AddFeatures(hello *fleetpb.Hello) *fleetpb.Hello {
+	hello.Features = append(session.ListFeatures(), hello.Features...)
+	return hello
+}
+
+// Greet is the session.Options.Hello of an agent that says only its features.
+func Greet(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
+	return AddFeatures(new(fleetpb.Hello)), nil
+}
+
+// Link returns the overlord's end and the peer's end of a session over a pipe. Both ends answer calls with h, and
+// name the features of every agent beside those of hello.
 func Link(t *testing.T, peer string, hello *fleetpb.Hello, h OnCall) (near, far *session.Session) {
 	t.Helper()
 	key, err := pki.NewKey()
@@ -77,9 +89,9 @@ func LinkWithKey(
 		s, err := session.New(conn, &session.Options{
 			Answer: conn == server, Handler: h, Ready: func(*session.Session) { ready.Done() },
 			Hello: func(*session.Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
-				return &fleetpb.Hello{
+				return AddFeatures(&fleetpb.Hello{
 					Features: hello.GetFeatures(), Offer: hello.GetOffer(), FactsDigest: hello.GetFactsDigest(),
-				}, nil
+				}), nil
 			},
 		})
 		must(t, err)
