@@ -63,6 +63,7 @@ func New(ctx context.Context, target string, opt Options) (*Client, error) {
 // Target returns a client on an existing connection. It ignores opt.Endpoint, and closing the client
 // leaves the connection open.
 func (c *Conn) Target(expr string, opt Options) (*Client, error) {
+	opt.Delegate = opt.Delegate || opt.MapFile != ""
 	cl := &Client{conn: c, target: expr, opt: opt, tellLeftOut: new(sync.Once)}
 	var err error
 	if cl.expr, err = target.Parse(expr); err != nil {
@@ -97,8 +98,8 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 	if err := cmp.Or(cl.checkFilters(), opt.checkNotes()); err != nil {
 		return nil, err
 	}
-	if opt.MapFile != "" && !opt.Delegate {
-		return nil, call.Errorf(call.Invalid, "map %s: a map file can be used only with a delegated order", opt.MapFile)
+	if opt.Direct && opt.Delegate {
+		return nil, call.Errorf(call.Invalid, "Options.Direct cannot be used with Delegate or MapFile")
 	}
 	return cl, nil
 }
@@ -118,7 +119,7 @@ type Resolved struct {
 	UsesGroups bool     // there is a group or a condition, so only the overlord can check Names
 	Guard      int      // a change on more machines than this needs confirmation; a destroy always does
 
-	// Set only with Options.Delegate, and sorted. Conflicts are matching machines that are not routed,
+	// Set only if the order is delegated, and sorted. Conflicts are matching machines that are not routed,
 	// because a machine with another key has the same name. Silent are the sub-overlords that did not
 	// report their members of the target's groups.
 	Conflicts, Silent []string
@@ -152,6 +153,10 @@ func (c *Client) Resolve(ctx context.Context) (Resolved, error) { return c.Resol
 // ResolveFor is Resolve for an order of a method. It leaves out the machines whose maintenance stops that method. If
 // none remains, the error is a *MaintenanceError.
 func (c *Client) ResolveFor(ctx context.Context, method string) (Resolved, error) {
+	c, err := c.withReach(ctx)
+	if err != nil {
+		return Resolved{}, err
+	}
 	p, err := c.plan()
 	if err != nil {
 		return Resolved{}, err
@@ -273,8 +278,8 @@ func (c *Client) check(names []string, n narrowing) error {
 // json.RawMessage is sent as it is. Call checks args against the method's schema before it sends anything.
 // The error has the code Invalid if they do not fit, and NotFound if there is no such method.
 //
-// If the guard requires a confirmed number of machines, Call asks Options.Confirm. If a roster wants a second
-// person, see Options.Approval.
+// A change with a likely mistake is refused; see Options.Force. If the guard requires a confirmed number of machines,
+// Call asks Options.Confirm. If a roster wants a second person, see Options.Approval.
 //
 // The end of ctx ends the job's events, but not the job; Job.Cancel stops it. If the connection breaks
 // before the overlord has accepted the order, Call still returns the job, and reading its events resends
@@ -295,12 +300,16 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	if err != nil {
 		return nil, err
 	}
+	ctx, c = c.reportByDefault(ctx)
+	c, err = c.withReach(ctx)
+	if err != nil {
+		return nil, err
+	}
 	r, err := c.ResolveFor(ctx, judged)
 	c.conn.dropPrefetched()
 	if err != nil {
 		return nil, err
 	}
-	c.reportLeftOut(ctx, r)
 
 	job := newJob(c.conn, r.Names, r.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent

@@ -51,8 +51,8 @@ const (
 )
 
 // Endpoint locates an overlord. State selects one on this host. Overlord or Context selects one through an
-// operator's context. With none of them, Dial uses the socket in DefaultState if this user can see it, and
-// otherwise the current context. So a zero Endpoint ignores DOMINION_STATE and DOMINION_CONTEXT; see [EndpointFromEnv].
+// operator's context. With none of them, Dial chooses as the dominion command does: by [EndpointFromEnv], or else the
+// socket in DefaultState if this user can see it, or else the current context.
 type Endpoint struct {
 	State    string // state directory of an overlord on this host
 	Overlord string // host:port; also selects the context, unless Context is set
@@ -167,6 +167,9 @@ func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 
 // open chooses between the socket and a context.
 func open(e Endpoint, network sockets.Network) (*Conn, error) {
+	if e.State == "" && e.Overlord == "" && e.Context == "" {
+		e.State, e.Context = input.ChooseFleet(os.Getenv)
+	}
 	if e.State != "" && (e.Overlord != "" || e.Context != "") {
 		return nil, call.Errorf(call.Invalid, "specify either a state directory or an overlord's address, not both")
 	}

@@ -11,7 +11,6 @@ import (
 	"dominion/delegation"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
-	"dominion/internal/work/mistake"
 	"dominion/target"
 )
 
@@ -86,21 +85,22 @@ func (r Resolved) findUndecided() nameset.Set {
 	return nameset.Of(r.Unjudged...).Intersect(nameset.Of(r.Unknown...))
 }
 
-// reportLeftOut gives a notice of the machines that neither an order nor its results will have. A caller with
-// Options.OnResolve has seen them. Dominion's own front ends collect mistakes, and choose their own words.
-func (c *Client) reportLeftOut(ctx context.Context, r Resolved) {
-	if c.opt.OnResolve != nil || mistake.IsCollected(ctx) {
-		return
+// reportLeftOut gives a notice of the machines that neither an order nor its results will have.
+func (c *Conn) reportLeftOut(r Resolved) {
+	for _, hint := range slices.Concat(r.Hints, r.LabelHints) {
+		c.notify("%s", hint)
 	}
-
-	for _, hint := range r.Hints {
-		c.conn.notify("%s", hint)
+	for _, m := range r.Maintenance {
+		c.notify("left out %s", m)
+	}
+	if len(r.Offline) > 0 {
+		c.notify("left out, because they are offline: %s", target.Fold(r.Offline))
 	}
 	if len(r.Silent) > 0 {
-		c.conn.notify("no answer from %s: machines may be missing", target.Fold(r.Silent))
+		c.notify("no answer from %s: machines may be missing", target.Fold(r.Silent))
 	}
 	if unjudged := nameset.Subtract(r.Unjudged, r.Unknown); len(unjudged) > 0 {
-		c.conn.notify("left out, because the condition cannot be evaluated for them: %s", target.Fold(unjudged))
+		c.notify("left out, because the condition cannot be evaluated for them: %s", target.Fold(unjudged))
 	}
 }
 
@@ -144,8 +144,7 @@ func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing
 	return m.Index().Routes(names, nil), nil
 }
 
-// Delegates reports whether the overlord's configuration makes commands delegate by default. That setting
-// does not affect Options: to reach the machines that the command does, give the result to Options.Delegate.
+// Delegates reports whether the overlord says that targets include the machines below sub-overlords by default.
 func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	c.mu.Lock()
 	p := c.prefetched
@@ -164,12 +163,51 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	return resp.GetDelegate(), nil
 }
 
-// WithDelegate returns a client for the same target whose Options.Delegate is set to on. It shares c's connection, and
-// closing it leaves that open. Use it after Prefetch, which learns whether the overlord delegates by default. A client
-// with Options.MapFile always delegates.
+// SetDelegate sets Delegate if on is true, and otherwise Direct.
+func (o *Options) SetDelegate(on bool) {
+	o.Delegate = on
+	o.Direct = !on
+}
+
+// IsReachDecided reports whether the options say if the target includes the machines below sub-overlords.
+func (o *Options) IsReachDecided() bool { return o.Direct || o.Delegate || o.MapFile != "" }
+
+// DecideReach sets o.Delegate or o.Direct, unless the caller has decided. A rerun follows the earlier job, and any
+// other order follows Delegates. A Client does this by itself, for each order.
+func (c *Conn) DecideReach(ctx context.Context, o *Options) error {
+	if o.IsReachDecided() {
+		return nil
+	}
+	if o.Rerun != "" {
+		earlier, err := c.FindJob(ctx, o.Rerun)
+		if err != nil {
+			return err
+		}
+		o.SetDelegate(earlier.Delegate)
+		return nil
+	}
+
+	delegates, err := c.Delegates(ctx)
+	if err != nil {
+		return err
+	}
+	o.SetDelegate(delegates)
+	return nil
+}
+
+// withReach returns a copy of c whose reach is decided.
+func (c *Client) withReach(ctx context.Context) (*Client, error) {
+	decided := *c
+	err := c.conn.DecideReach(ctx, &decided.opt)
+	return &decided, err
+}
+
+// WithDelegate returns a client for the same target, after Options.SetDelegate. It shares c's connection, and closing
+// it leaves that open. A client with Options.MapFile always delegates.
 func (c *Client) WithDelegate(on bool) *Client {
 	routed := *c
-	routed.owned, routed.opt.Delegate = false, on || c.opt.MapFile != ""
+	routed.owned = false
+	routed.opt.SetDelegate(on || c.opt.MapFile != "")
 	return &routed
 }
 

@@ -1,13 +1,10 @@
 // Package client gives orders to a fleet through its overlord. The dominion
 // command does everything through it, and so can any Go program:
 //
-//	conn, err := client.Dial(ctx, client.EndpointFromEnv())
+//	conn, err := client.Dial(ctx, client.Endpoint{})
 //	if err != nil { … }
 //	defer conn.Close()
-//	conn.OnNotice(func(message string) { log.Print(message) })
-//	delegate, err := conn.Delegates(ctx) // Reach the machines that the command does.
-//	if err != nil { … }
-//	c, err := conn.Target("web*", client.Options{Delegate: delegate})
+//	c, err := conn.Target("web*", client.Options{})
 //	if err != nil { … }
 //	job, err := c.Call(ctx, "service.status", map[string]any{"name": "chronyd"})
 //	if err != nil { … }
@@ -21,12 +18,12 @@
 //
 // Most programs need only these. The other names of the package serve the dominion command.
 //
-//   - [EndpointFromEnv] picks the fleet that the dominion command would use.
-//   - [Dial] connects to its overlord.
-//   - [Conn.Delegates] says whether the command's orders reach the machines below sub-overlords.
+//   - [Dial] connects to the overlord that the dominion command would use.
+//   - [Conn.OnNotice] receives warnings, such as the machines that an order leaves out. By default they are logged.
 //   - [Conn.Target] chooses the machines, and has the options of an order.
 //   - [Client.Call] gives the order to call one method.
 //   - [Job.Results] yields each machine's result as it arrives.
+//   - [Job.ByMachine] waits for all results.
 //   - [Conn.Send] uploads the files for a copy. It has an example.
 //   - [Conn.ParseSteps] reads and checks a list of steps.
 //   - [Client.RunSteps] runs such a list now.
@@ -34,8 +31,7 @@
 //
 // # Where the overlord is
 //
-// [EndpointFromEnv] obeys DOMINION_STATE and DOMINION_CONTEXT, as the command does. A zero [Endpoint]
-// ignores both, so it can mean another fleet than the one that your shell uses.
+// A zero [Endpoint] obeys DOMINION_STATE and DOMINION_CONTEXT, as the command does.
 //
 // On the overlord's own host, root uses the socket in the state directory and signs with the key
 // kept there. From anywhere else an operator uses a context, which "dominion login" creates. It
@@ -50,15 +46,17 @@
 //
 // # Machines behind sub-overlords
 //
-// With Options.Delegate the target matches machines at any depth of the overlord's map (dominion
-// map build), or of the map in Options.MapFile. The order is signed once for all of them and goes
-// down the tree, and the results come back as usual. A named machine is unreachable if it is not in
-// the map, or if another machine has the same name (Resolved.Conflicts). Groups include those of
+// A target matches machines at any depth of the tree, or of the map in Options.MapFile; Options.Direct
+// limits it to the overlord's own machines. The order is signed once for all of them and goes
+// down the tree, and the results come back as usual. A named machine is unreachable if it is
+// unknown, or if another machine has the same name (Resolved.Conflicts). Groups include those of
 // all sub-overlords; Resolved.Silent lists the sub-overlords that did not answer. If the target
 // depends on such an answer, a machine gets no order, and is reported as unreachable.
 //
-// Options.Delegate does not follow the overlord's keys delegate and one_fleet; Conn.Delegates
-// returns their setting. The function of Conn.OnNotice learns which machines an order leaves out.
+// # Likely mistakes
+//
+// An order that changes something, or a schedule, is refused if it has a likely mistake, such as the
+// exclusion of a name that no machine has. The error names the mistake. Options.Force overrides that.
 //
 // # Jobs outlive the client
 //

@@ -31,22 +31,24 @@ func TestMissingContextInEnvironmentIsAnError(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("DOMINION_STATE", "")
 	t.Setenv("DOMINION_CONTEXT", "staging")
-	if _, err := client.Dial(t.Context(), client.EndpointFromEnv()); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := client.Dial(t.Context(), client.Endpoint{}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Dial() = %v; want the error of a missing context", err)
 	}
 }
 
-// Dial sends nothing, so this test reaches no overlord of the host.
-func TestZeroEndpointIgnoresTheEnvironment(t *testing.T) {
-	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	t.Setenv("DOMINION_STATE", t.TempDir())
-	t.Setenv("DOMINION_CONTEXT", "staging")
-	conn, err := client.Dial(t.Context(), client.Endpoint{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	if want := filepath.Join(client.DefaultState, client.Socket); conn.Where() != want {
-		t.Errorf("Where() = %q; want %q", conn.Where(), want)
+// Dial sends nothing, so this test reaches no overlord.
+func TestZeroEndpointObeysTheEnvironment(t *testing.T) {
+	staging := t.TempDir()
+	other := t.TempDir()
+	t.Setenv("DOMINION_STATE", staging)
+	for endpoint, state := range map[client.Endpoint]string{{}: staging, {State: other}: other} {
+		conn, err := client.Dial(t.Context(), endpoint)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if want := filepath.Join(state, client.Socket); conn.Where() != want {
+			t.Errorf("Dial(%+v) leads to %q; want %q", endpoint, conn.Where(), want)
+		}
 	}
 }

@@ -25,9 +25,7 @@ func ExampleClient_Call_delegate() {
 	ctx := context.Background()
 
 	c, err := client.New(ctx, "web*", client.Options{
-		Endpoint: client.EndpointFromEnv(),
-		Delegate: true,
-		MapFile:  site.mapFile, // Without a file, the overlord's own map counts.
+		MapFile: site.mapFile, // Without a file, the overlord finds the routes.
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -58,19 +56,13 @@ func ExampleJob_ByMachine() {
 	defer site.end()
 	ctx := context.Background()
 
-	conn, err := client.Dial(ctx, client.EndpointFromEnv())
+	conn, err := client.Dial(ctx, client.Endpoint{})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	defer conn.Close()
-	conn.OnNotice(func(message string) { fmt.Println(message) }) // Notices name the machines that are left out.
-	delegate, err := conn.Delegates(ctx)                         // The dominion command has this default.
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	c, err := conn.Target("web*!web2", client.Options{Delegate: delegate})
+	c, err := conn.Target("web*!web2", client.Options{})
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -94,7 +86,7 @@ func ExampleConn_Send() {
 	source := filepath.Join(site.dir, "motd")
 	destination := filepath.Join(site.dir, "motd.copy") // This is an absolute path on the machines.
 
-	conn, err := client.Dial(ctx, client.EndpointFromEnv())
+	conn, err := client.Dial(ctx, client.Endpoint{})
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -138,7 +130,7 @@ func ExampleClient_SetSchedule() {
 	defer site.end()
 	ctx := context.Background()
 
-	conn, err := client.Dial(ctx, client.EndpointFromEnv())
+	conn, err := client.Dial(ctx, client.Endpoint{})
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -12,6 +12,26 @@ import (
 	"dominion/rollout"
 )
 
+// reportByDefault returns the context and the client for one order of a program that is no front end of Dominion. Its
+// likely mistakes are refused. They become notices, and so do the machines that it leaves out.
+func (c *Client) reportByDefault(ctx context.Context) (context.Context, *Client) {
+	if mistake.IsHandled(ctx) {
+		return ctx, c
+	}
+
+	reporting := *c
+	if c.opt.OnResolve == nil {
+		reporting.opt.OnResolve = c.conn.reportLeftOut
+	}
+	return mistake.WithCollector(ctx, &mistake.Collector{
+		Warn:         func(text string) { c.conn.notify("likely mistake: %s", text) },
+		Note:         func(text string) { c.conn.notify("%s", text) },
+		IsForced:     c.opt.Force,
+		HowToForce:   "set Options.Force",
+		ListsInError: true,
+	}), &reporting
+}
+
 // refuseMistakes stops a change after a likely mistake. An order that only reads, and a dry run, show the
 // operator what the mistake does, so they go ahead.
 func refuseMistakes(ctx context.Context, schema module.Schema, args []byte) error {

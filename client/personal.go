@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,13 +27,16 @@ const (
 )
 
 // OnNotice sets the function that gets messages for the user, such as the request to touch a key. They are not escaped.
-// Call it before the first order.
+// Call it before the first order. Without such a function, the messages are warnings in the default log of log/slog.
 func (c *Conn) OnNotice(tell func(message string)) { c.onNotice = tell }
 
 func (c *Conn) notify(format string, args ...any) {
-	if c.onNotice != nil {
-		c.onNotice(fmt.Sprintf(format, args...))
+	text := fmt.Sprintf(format, args...)
+	if c.onNotice == nil {
+		slog.Warn("notice from dominion", "text", text)
+		return
 	}
+	c.onNotice(text)
 }
 
 // findSigners finds at least one of the wanted keys, the newest first. file is the user's choice, and may be empty.

@@ -28,12 +28,18 @@ type Pings struct {
 }
 
 // Ping pings every machine of the target over its session, without an order or a job. It waits for
-// Options.Timeout; zero means DefaultPing. With Options.Delegate the target is resolved as by ResolveTree, and
+// Options.Timeout; zero means DefaultPing. In a tree the target is resolved as by ResolveTree, and
 // each machine is pinged by its own overlord. Close the Pings when done.
 func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 	if c.opt.MapFile != "" {
 		return nil, call.Errorf(call.Invalid, "ping does not support a map file; to use one, call test.ping")
 	}
+	ctx, c = c.reportByDefault(ctx)
+	c, err := c.withReach(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	resolve, ping := c.Resolve, c.conn.Fleet.Ping
 	if c.opt.Delegate {
 		if err := c.conn.needsLevel(ctx, TreeLevel, "a ping through sub-overlords"); err != nil {

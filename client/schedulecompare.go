@@ -30,6 +30,7 @@ type scheduleVersion struct {
 func (c *Client) PreviewSchedule(
 	ctx context.Context, name string, times ScheduleTimes, s *Steps,
 ) (*apipb.Preview, error) {
+	ctx, c = c.reportStepsByDefault(ctx, s)
 	d, err := c.draftNewSchedule(ctx, name, times, s)
 	if err != nil {
 		return nil, err

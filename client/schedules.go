@@ -170,7 +170,7 @@ func (c *Conn) StopSchedule(ctx context.Context, name string) (Schedule, error) 
 }
 
 // SignSchedule signs a schedule anew, with the same target and steps. Groups and a condition stand for their machines of
-// today. A zero until keeps its end. Of opt, only the confirmations count.
+// today. A zero until keeps its end. Of opt, only Force and the confirmations count.
 func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, opt Options) (Schedule, error) {
 	old, err := c.findSchedule(ctx, &apipb.ListSchedulesRequest{Name: name, Steps: true, Compare: true})
 	if err != nil {
@@ -190,10 +190,15 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 
 	typed := cmp.Or(old.doc.Typed, schedules.Typed{Target: old.Target, Exclude: old.Exclude})
 	cl, err := c.Target(typed.Target, Options{
-		Exclude: typed.Exclude, Where: typed.Where, Private: old.Private, Confirm: opt.Confirm, Confirmed: opt.Confirmed,
+		Exclude: typed.Exclude, Where: typed.Where, Private: old.Private,
+		Force: opt.Force, Confirm: opt.Confirm, Confirmed: opt.Confirmed,
 	})
+	if err != nil {
+		return old, err
+	}
+	ctx, cl = cl.reportByDefault(ctx)
 	var change *retargeting
-	if err == nil && old.TypedTarget != "" {
+	if old.TypedTarget != "" {
 		change, err = cl.resolveAgain(ctx, old)
 	}
 	if err != nil {
@@ -219,6 +224,7 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 // later. With a group or a filter, the schedule names the machines of today. If this operator has already signed an
 // equal version with the same Until, and that version is in force, nothing changes.
 func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTimes, s *Steps) (Schedule, error) {
+	ctx, c = c.reportStepsByDefault(ctx, s)
 	d, err := c.draftNewSchedule(ctx, name, times, s)
 	if err != nil {
 		return Schedule{}, err

@@ -13,9 +13,10 @@ import (
 	"dominion/rollout"
 )
 
-// Options configure how a client reaches the overlord and gives its orders.
+// Options configure how a client reaches the overlord and gives its orders. The zero value does what the dominion
+// command does without flags.
 type Options struct {
-	Endpoint // the overlord's location; zero: the defaults of Dial, not those of EndpointFromEnv
+	Endpoint // the overlord's location; zero: that of the dominion command
 
 	Exclude string        // expression of machines to leave out; empty: none
 	Limit   int           // refuse more machines than this, counted after all filters; zero: no limit
@@ -44,11 +45,11 @@ type Options struct {
 	// Sample picks some of the machines that pass the filters above. The zero value picks all.
 	Sample Sample
 
-	// Delegate routes orders by the map. The target then matches only machines in the map, however many
-	// sub-overlords they are behind. Ping and ResolveTree reach the whole tree, also beyond the map.
-	Delegate bool
+	// Direct limits the target to the overlord's own machines, as --delegate=false does. Delegate includes the machines
+	// below sub-overlords, as --delegate does. With neither, Conn.DecideReach chooses. A schedule ignores both.
+	Direct, Delegate bool
 	// MapFile is a local map file (dominion map build --map FILE) to route by. It is read for each order
-	// and sent with it. It requires Delegate. Empty: the overlord's own map.
+	// and sent with it. It implies Delegate. Empty: the overlord finds the routes.
 	MapFile string
 	// OnResolve receives the resolved target before anything is signed. If it is nil, the function of Conn.OnNotice
 	// gets a message about the machines that an order leaves out.
@@ -64,6 +65,9 @@ type Options struct {
 	// DefaultReconnect; a negative value disables retries.
 	Reconnect time.Duration
 
+	// Force lets a change go ahead despite a likely mistake, such as the exclusion of a name that no machine has.
+	// Without it, nothing is sent, and the error has the code Invalid.
+	Force bool
 	// Confirmed is the number of machines that the user confirmed; zero: the user was not asked. If it
 	// differs from the target's count, nothing is sent, and the error has the code Unconfirmed.
 	Confirmed int

@@ -56,9 +56,24 @@ func (c *Conn) ParseSteps(ctx context.Context, path string, text io.Reader) (*St
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	mistake.Report(ctx, f.Mistakes...)
-	mistake.Note(ctx, f.Notes...)
-	return &Steps{file: f}, nil
+	s := &Steps{file: f}
+	s.reportMistakes(ctx)
+	return s, nil
+}
+
+func (s *Steps) reportMistakes(ctx context.Context) {
+	mistake.Report(ctx, s.file.Mistakes...)
+	mistake.Note(ctx, s.file.Notes...)
+}
+
+// reportStepsByDefault is reportByDefault for a list. A front end has got the list's mistakes from ParseSteps.
+func (c *Client) reportStepsByDefault(ctx context.Context, s *Steps) (context.Context, *Client) {
+	if mistake.IsHandled(ctx) {
+		return ctx, c
+	}
+	ctx, c = c.reportByDefault(ctx)
+	s.reportMistakes(ctx)
+	return ctx, c
 }
 
 // OneStep returns the list that calls one method. args are those of Client.Call. A zero timeout is the method's.
@@ -162,6 +177,7 @@ func (c *Conn) SendContent(ctx context.Context, content []byte) error {
 
 // RunSteps is Call for a list of steps. While a machine works, a Recent event names each step that it begins.
 func (c *Client) RunSteps(ctx context.Context, s *Steps) (*Job, error) {
+	ctx, c = c.reportStepsByDefault(ctx, s)
 	args, err := c.conn.SendSteps(ctx, s, SendOptions{})
 	if err != nil {
 		return nil, err

@@ -58,6 +58,7 @@ func (a *App) Ask(cmd *cobra.Command, f func(ctx context.Context, conn *client.C
 		return nil, cobra.ShellCompDirectiveError
 	}
 	defer conn.Close()
+	conn.OnNotice(func(string) {}) // A message would garble the line that is being typed.
 	words, err := f(ctx, conn)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError

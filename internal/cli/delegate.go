@@ -9,7 +9,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/delegation"
-	"dominion/internal/front/order"
 	"dominion/target"
 )
 
@@ -27,22 +26,19 @@ func (f *DelegateFlags) Register(cmd *cobra.Command) {
 }
 
 // Set validates the flags and applies them to o.
-func (f *DelegateFlags) Set(cmd *cobra.Command, o *client.Options) (order.Way, error) {
+func (f *DelegateFlags) Set(cmd *cobra.Command, o *client.Options) error {
 	given := cmd.Flags().Changed
 	switch {
 	case given("map") && f.File == "":
-		return 0, Usagef("--map requires a file name; omit --map to use the overlord's own map")
+		return Usagef("--map requires a file name; omit --map to use the overlord's own map")
 	case given("map") && given("delegate") && !f.on:
-		return 0, Usagef("--map cannot be used with --delegate=false")
+		return Usagef("--map cannot be used with --delegate=false")
 	}
-	o.Delegate, o.MapFile = f.on || given("map"), f.File
-	switch {
-	case o.Delegate:
-		return order.WayByMap, nil
-	case given("delegate"):
-		return order.WayDirect, nil
+	o.MapFile = f.File
+	if given("map") || given("delegate") {
+		o.SetDelegate(f.on || given("map"))
 	}
-	return order.WayUndecided, nil
+	return nil
 }
 
 // TargetNames returns the machines that a command's target may name: the overlord's own, and those of the map if the

@@ -127,6 +127,7 @@ func (t *targetRemoval) run(ctx context.Context, _ *cobra.Command, words []strin
 func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options) (*admin.Removal, error) {
 	limit := o.Limit
 	o.Limit = 0 // It applies to the machines that remain.
+	o.Direct = true
 	c, err := t.remover.Conn.Target(expr, o)
 	if err != nil {
 		return nil, err
@@ -161,7 +162,7 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 
 // matchInTree returns the machines of a target at every level, with the undecided ones.
 func (t *targetRemoval) matchInTree(ctx context.Context, expr string, o client.Options) nameset.Set {
-	o.Delegate = true
+	o.SetDelegate(true)
 	c, _ := t.remover.Conn.Target(expr, o)                     // plan has parsed it.
 	found, _ := c.Resolve(mapchoice.With(ctx, mapchoice.Live)) // An older overlord may have no map.
 	return nameset.Of(found.Names...).With(order.ListUndecided(found)...)

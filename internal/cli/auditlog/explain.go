@@ -65,7 +65,8 @@ whose order is missing from the overlord's log.`,
 
 		r := order.Request{Target: machine, Method: minion.MethodExplain, SkipHints: true}
 		r.Options.Comment, r.Options.Confirmed, r.Options.DuringMaintenance = f.comment, 1, true
-		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &jobview.OrderFlags{Way: order.WayDirect}, r)
+		r.Options.Direct = true
+		o := jobview.NewOrdering(a.App, cmd.CommandPath(), new(jobview.OrderFlags), r)
 		o.HasFixedTimeout = true
 		defer o.TellTooOld()
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {

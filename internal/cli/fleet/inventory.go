@@ -218,7 +218,7 @@ func (a *app) askInventory(
 	if err != nil {
 		return err
 	}
-	which.opt.Delegate = tree.whole
+	which.opt.SetDelegate(tree.whole)
 	tell := func(format string, args ...any) { a.Note(cmd.CommandPath()+": "+format, args...) }
 	if r.Machines, err = which.buildResolveRequest(ctx, conn, tell); err != nil {
 		return err

@@ -110,7 +110,7 @@ func (a *app) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	if err != nil {
 		return err
 	}
-	v.opt.Delegate = tree.whole
+	v.opt.SetDelegate(tree.whole)
 	tell := func(format string, args ...any) { a.Note(name+": "+format, args...) }
 	req, err := v.request(ctx, conn, tell)
 	if err != nil {

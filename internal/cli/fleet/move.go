@@ -71,7 +71,8 @@ command to it with --overlord and --context.`,
 			return cli.Usagef("machines below a sub-overlord connect only to that sub-overlord, so they cannot be " +
 				"moved from here; to move a sub-overlord, send this command to it directly")
 		}
-		r.Options.DuringMaintenance, how.Way = true, order.WayDirect
+		r.Options.DuringMaintenance = true
+		r.Options.Direct = true
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
 		o.HasFixedTimeout = true
 		defer o.TellTooOld()

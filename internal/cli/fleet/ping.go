@@ -89,7 +89,7 @@ func (a *app) ping(ctx context.Context, cmd *cobra.Command, expr string, opt cli
 	if err != nil {
 		return err
 	}
-	opt.Delegate = tree.whole
+	opt.SetDelegate(tree.whole)
 	opt.OnResolve = func(r client.Resolved) {
 		order.TellFiltered(func(format string, args ...any) { a.Note(name+": "+format, args...) }, &opt, r)
 	}

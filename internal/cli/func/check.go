@@ -135,7 +135,8 @@ func (c *funcCheck) checkOverlord(ctx context.Context) {
 
 // alive pings the target's machines and reports those that do not answer.
 func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
-	t, err := conn.Target(c.target, client.Options{Exclude: c.exclude.String(), Timeout: time.Duration(c.seconds * float64(time.Second))})
+	timeout := time.Duration(c.seconds * float64(time.Second))
+	t, err := conn.Target(c.target, client.Options{Direct: true, Exclude: c.exclude.String(), Timeout: timeout})
 	if err != nil {
 		return err
 	}

@@ -116,7 +116,7 @@ failures, on standard error.`,
 func (l *funcLine) mayDelegate(cmd *cobra.Command) {
 	l.way.Register(cmd)
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) (err error) {
-		l.delegates, err = l.way.Set(cmd, new(client.Options))
+		err = l.way.Set(cmd, &l.reach)
 		return err
 	}
 }

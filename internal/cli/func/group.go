@@ -232,7 +232,7 @@ func (g *funcGroup) join(ctx context.Context, conn *client.Conn, groups map[stri
 		return err
 	}
 	for _, m := range list {
-		c, err := conn.Target(m.machines, client.Options{Exclude: g.exclude.String()})
+		c, err := conn.Target(m.machines, client.Options{Direct: true, Exclude: g.exclude.String()})
 		if err != nil {
 			return err
 		}

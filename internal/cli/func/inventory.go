@@ -273,7 +273,7 @@ func (v *inventory) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c, err := v.conn.Target("*", client.Options{Delegate: opt.Delegate})
+	c, err := v.conn.Target("*", client.Options{Direct: opt.Direct, Delegate: opt.Delegate})
 	if err != nil {
 		return err
 	}

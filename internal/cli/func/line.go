@@ -13,7 +13,6 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/funccall"
-	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/target"
@@ -35,8 +34,8 @@ type funcLine struct {
 	yesCount int
 	upTo     int
 
-	way       cli.DelegateFlags // of copyfile and getfile
-	delegates order.Way
+	way   cli.DelegateFlags // of copyfile and getfile
+	reach client.Options    // reach has what the flags of way say.
 }
 
 // funcLineRoot builds the command tree for the program name func.
@@ -221,10 +220,11 @@ func (l *funcLine) check() error {
 
 // options returns the options of a command's order. mapped forces routing by the map.
 func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) (client.Options, error) {
-	mapped = mapped || l.byMap || l.delegates == order.WayByMap
+	mapped = mapped || l.byMap || l.reach.Delegate
 	o := client.Options{
 		Exclude: l.exclude.String(), Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
-		Delegate: mapped, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
+		Direct: l.reach.Direct && !mapped, Delegate: mapped, MapFile: l.way.File,
+		Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
 			if len(r.Unknown) > 0 || mapped { // Otherwise the call may be right, and cron would mail the hint.
 				for _, hint := range r.Hints {
@@ -237,10 +237,8 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 			}
 		},
 	}
-	if !mapped {
-		if err := l.delegates.Decide(ctx, conn, &o); err != nil {
-			return o, err
-		}
+	if err := conn.DecideReach(ctx, &o); err != nil {
+		return o, err
 	}
 	mapped = o.Delegate
 	err := l.down.exclude(ctx, conn, l.target, &o, l.tell)

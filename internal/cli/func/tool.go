@@ -14,7 +14,6 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/funccall"
-	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 )
 
@@ -151,10 +150,9 @@ func (t *funcTool) options(ctx context.Context, target string) (funccall.Options
 		}
 		return t.a.funcConfirm(ctx, t.name, target, t.upTo, g)
 	}
-	if !t.delegate && !t.no {
-		if err := order.WayUndecided.Decide(ctx, t.conn, &o.Options); err != nil {
-			return o, err
-		}
+	o.Direct = t.no && !t.delegate
+	if err := t.conn.DecideReach(ctx, &o.Options); err != nil {
+		return o, err
 	}
 	if o.Delegate { // Without the map, the hints are about choices that a script has made on purpose.
 		o.OnResolve = func(r client.Resolved) {

@@ -13,7 +13,6 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/fleet"
 	"dominion/internal/front/funccall"
-	"dominion/internal/front/order"
 	"dominion/internal/func/python"
 )
 
@@ -106,8 +105,9 @@ func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 		return err
 	})
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		d, err := way.Set(cmd, new(client.Options))
-		t.delegate, t.no, t.mapFile = d == order.WayByMap, d == order.WayDirect, way.File
+		var reach client.Options
+		err := way.Set(cmd, &reach)
+		t.delegate, t.no, t.mapFile = reach.Delegate, reach.Direct, reach.MapFile
 		return err
 	}
 }

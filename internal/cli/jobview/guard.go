@@ -13,7 +13,6 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/front/order"
 	"dominion/internal/text/phrase"
 )
 
@@ -50,7 +49,6 @@ type OrderFlags struct {
 	DryRun   bool
 	delegate cli.DelegateFlags
 	Stages   RolloutFlags
-	Way      order.Way // filled in by Set
 	comment  string
 	private  bool
 	at       string
@@ -116,8 +114,7 @@ func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 	if err = f.Stages.set(cmd, o); err != nil {
 		return err
 	}
-	f.Way, err = f.delegate.Set(cmd, o)
-	return err
+	return f.delegate.Set(cmd, o)
 }
 
 // Confirm has the user type the number of machines of a guarded order. Without a terminal it fails and

@@ -37,7 +37,7 @@ type Ordering struct {
 
 // NewOrdering prepares the order of the command with this name.
 func NewOrdering(a *cli.App, name string, how *OrderFlags, r order.Request) *Ordering {
-	r.Way, r.DryRun, r.PreviewAt = how.Way, how.DryRun, how.askedAt
+	r.DryRun, r.PreviewAt = how.DryRun, how.askedAt
 	v := &View{App: a, Name: name, Bar: a.Bar(), Body: ui.ResultLines}
 	o := &Ordering{Request: r, Sender: order.Sender{Face: v, Reconnect: a.Reconnect}, View: v, Async: how.Async}
 	v.decideStage = o.Sender.DecideStage

@@ -44,7 +44,7 @@ func ResolveNames(
 	if err := s.Set(cmd, &r.Options); err != nil {
 		return nil, err
 	}
-	if r.Way, err = s.delegate.Set(cmd, &r.Options); err != nil {
+	if err := s.delegate.Set(cmd, &r.Options); err != nil {
 		return nil, err
 	}
 	sender := order.Sender{Conn: conn, Face: &View{App: a, Name: cmd.CommandPath(), Bar: a.Bar()}}

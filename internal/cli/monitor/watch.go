@@ -116,7 +116,7 @@ func (a *app) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*
 	opt := client.Options{Timeout: -1, Stream: true}
 	err := f.Set(cmd, &opt)
 	if err == nil {
-		v.way, err = f.delegate.Set(cmd, &opt)
+		err = f.delegate.Set(cmd, &opt)
 	}
 	v.opt = opt
 	return v, err
@@ -131,7 +131,7 @@ func (v *watchView) run(ctx context.Context) error {
 	defer signal.Stop(pipe)
 
 	r := order.Request{Target: v.target, Method: "metric.watch", Options: v.opt}
-	v.ordering = jobview.NewOrdering(v.a.App, v.name, &jobview.OrderFlags{Way: v.way}, r)
+	v.ordering = jobview.NewOrdering(v.a.App, v.name, new(jobview.OrderFlags), r)
 	if err := v.ordering.Connect(left); err != nil {
 		return cli.InterruptedOr(left, err)
 	}

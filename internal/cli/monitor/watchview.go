@@ -18,7 +18,6 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/gauge"
-	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/modules/metric"
 	"dominion/internal/text/phrase"
@@ -40,7 +39,6 @@ type watchView struct {
 	name     string // of the command
 	target   string
 	opt      client.Options
-	way      order.Way
 	ordering *jobview.Ordering
 	columns  []gauge.Gauge
 	by       *gauge.Gauge // to sort by; nil: the name

@@ -64,11 +64,11 @@ docs/security/policy.md.`,
 	}
 	cmd.SetFlagErrorFunc(unknown)
 	run := a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		how, err := way.Set(cmd, &opt)
+		err := way.Set(cmd, &opt)
 		if err != nil {
 			return unknown(cmd, err)
 		}
-		answer, err := a.runPlugin(ctx, opt, how, words)
+		answer, err := a.runPlugin(ctx, opt, words)
 		if err != nil {
 			return unknown(cmd, err)
 		}
@@ -94,7 +94,7 @@ docs/security/policy.md.`,
 	return cmd
 }
 
-func (a *app) runPlugin(ctx context.Context, opt client.Options, way order.Way, words []string) (answer check.Answer, err error) {
+func (a *app) runPlugin(ctx context.Context, opt client.Options, words []string) (answer check.Answer, err error) {
 	if at := slices.Index(words, "--"); at == 1 || at == 2 {
 		words = slices.Delete(words, at, at+1)
 	}
@@ -106,7 +106,7 @@ func (a *app) runPlugin(ctx context.Context, opt client.Options, way order.Way, 
 		return answer, err
 	}
 	a.Reconnect = -1 // the monitoring server retries
-	o := jobview.NewOrdering(a.App, "dominion check", &jobview.OrderFlags{Way: way}, order.Request{
+	o := jobview.NewOrdering(a.App, "dominion check", new(jobview.OrderFlags), order.Request{
 		Target: machine, Method: "check.run", Options: opt,
 		Arguments: func(module.Schema) ([]byte, error) {
 			return document.Marshal(map[string]any{"plugin": words[1], "args": words[2:]})

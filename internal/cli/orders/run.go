@@ -301,7 +301,6 @@ func (a *app) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobv
 	if err != nil {
 		return err
 	}
-	o.Way = how.Way
 	argv := words[1:]
 	if f.shell.isOn {
 		argv = []string{cmp.Or(f.shell.program, "/bin/sh"), "-c", strings.Join(argv, " ")}

@@ -17,7 +17,6 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/front/order"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/text/phrase"
@@ -132,7 +131,8 @@ func fetchRecording(ctx context.Context, a *cli.App, cmd *cobra.Command, word st
 		return fmt.Errorf("the recording on %s cannot be verified: %s; to accept it anyway, add --unverified",
 			machine, whyNoDigest(info))
 	}
-	o := Order{Target: machine, Method: stream.MethodReplay, Way: order.WayDirect, Options: client.Options{Delegate: info.Delegate}}
+	o := Order{Target: machine, Method: stream.MethodReplay}
+	o.Options.SetDelegate(info.Delegate)
 	s, err := openStream(ctx, a, cmd, conn, o, map[string]string{"job": info.ID.String()}, client.StreamOptions{})
 	if call.CodeOf(err) == call.NoSession {
 		return fmt.Errorf("the recording is on %s, which is offline; try again when it is back. To avoid this in "+

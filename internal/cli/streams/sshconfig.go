@@ -60,28 +60,25 @@ effect on them.`,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		var opt client.Options
-		way, err := delegate.Set(cmd, &opt)
+		err := delegate.Set(cmd, &opt)
 		if err == nil {
 			err = textOnly(a.App, cmd)
 		}
 		if err != nil {
 			return err
 		}
-		return a.sshConfig(ctx, append(words, "*")[0], way, opt)
+		return a.sshConfig(ctx, append(words, "*")[0], opt)
 	})
 	delegate.Register(cmd)
 	return cmd
 }
 
-func (a *app) sshConfig(ctx context.Context, expr string, way order.Way, opt client.Options) error {
+func (a *app) sshConfig(ctx context.Context, expr string, opt client.Options) error {
 	conn, err := a.Dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	if err := way.Decide(ctx, conn, &opt); err != nil {
-		return err
-	}
 	c, err := conn.Target(expr, opt)
 	if err != nil {
 		return err
@@ -104,7 +101,7 @@ func (a *app) sshConfig(ctx context.Context, expr string, way order.Way, opt cli
 		return incomplete
 	}
 
-	proxy, err := a.proxyCommand(conn, way, opt)
+	proxy, err := a.proxyCommand(conn, opt)
 	if err != nil {
 		return err
 	}
@@ -124,7 +121,7 @@ func (a *app) sshConfig(ctx context.Context, expr string, way order.Way, opt cli
 
 // proxyCommand returns the words that run dominion connect with this command's overlord and route, from
 // any directory and environment.
-func (a *app) proxyCommand(conn *client.Conn, way order.Way, opt client.Options) (words []string, err error) {
+func (a *app) proxyCommand(conn *client.Conn, opt client.Options) (words []string, err error) {
 	program, err := exec.LookPath(os.Args[0]) // a link in PATH outlives an upgrade; the file behind it may not
 	if err != nil || filepath.Base(program) != "dominion" {
 		program, err = os.Executable()
@@ -146,7 +143,7 @@ func (a *app) proxyCommand(conn *client.Conn, way order.Way, opt client.Options)
 	}
 	if opt.MapFile != "" {
 		words = append(words, "--map", absolute(opt.MapFile))
-	} else if way != order.WayUndecided {
+	} else if opt.IsReachDecided() {
 		words = append(words, fmt.Sprintf("--delegate=%t", opt.Delegate))
 	}
 	return words, err

@@ -30,7 +30,7 @@ func (f *streamFlags) register(cmd *cobra.Command) {
 
 func (f *streamFlags) order(cmd *cobra.Command, machine, method string) (o Order, err error) {
 	o = Order{Target: machine, Method: method, Options: client.Options{Comment: f.comment}}
-	o.Way, err = f.delegate.Set(cmd, &o.Options)
+	err = f.delegate.Set(cmd, &o.Options)
 	return o, err
 }
 
@@ -38,7 +38,6 @@ func (f *streamFlags) order(cmd *cobra.Command, machine, method string) (o Order
 type Order struct {
 	Target, Method string
 	Options        client.Options
-	Way            order.Way
 }
 
 // streamDialer opens streams to one machine. It is safe for concurrent use.
@@ -69,7 +68,7 @@ func (o Order) dialer(ctx context.Context, conn *client.Conn, note func(string))
 			note(order.DescribeUndecided(undecided, r.Silent))
 		}
 	}
-	c, err := o.Way.NewClient(ctx, conn, o.Target, o.Method, &o.Options)
+	c, err := order.NewClient(ctx, conn, o.Target, o.Method, &o.Options)
 	return &streamDialer{client: c, method: o.Method, note: note}, err
 }
 

@@ -25,7 +25,8 @@ type Selection struct {
 
 // resolve finds the machines at every level of the tree.
 func (c *session) resolve(ctx context.Context, s Selection) (client.Resolved, error) {
-	options := client.Options{Where: s.Where, Delegate: c.access.hasSubs}
+	options := client.Options{Where: s.Where}
+	options.SetDelegate(c.access.hasSubs)
 	chosen, err := c.conn.Target(s.Target, options)
 	if err != nil {
 		return client.Resolved{}, s.adviseOnSyntax(err)

@@ -55,18 +55,17 @@ func (c *session) prepareOrder(
 			"Try again later, or tell the user.")
 	}
 
-	options.Where = s.Where
-	if options.Delegate, err = c.needsMap(ctx, slices.Concat(listed.Names, undecided)); err != nil {
+	isAnyBelow, err := c.needsMap(ctx, slices.Concat(listed.Names, undecided))
+	if err != nil {
 		return nil, err
 	}
+	options.Where = s.Where
+	options.SetDelegate(isAnyBelow)
 
 	o := &preparedOrder{args: args, request: order.Request{
-		Target: s.Target, Method: method, Options: options, Way: order.WayDirect, SkipHints: true,
+		Target: s.Target, Method: method, Options: options, SkipHints: true,
 		Arguments: func(module.Schema) ([]byte, error) { return args, nil },
 	}}
-	if options.Delegate {
-		o.request.Way = order.WayByMap
-	}
 	found, err := c.newSender().Resolve(ctx, &o.request)
 	if err != nil {
 		return nil, err
@@ -88,7 +87,7 @@ func (c *session) needsMap(ctx context.Context, names []string) (bool, error) {
 	if !c.access.hasSubs {
 		return false, nil
 	}
-	own, err := c.conn.Target("*", client.Options{Narrow: true, Among: names})
+	own, err := c.conn.Target("*", client.Options{Direct: true, Narrow: true, Among: names})
 	if err != nil {
 		return false, err
 	}

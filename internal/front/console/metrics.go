@@ -76,15 +76,16 @@ func (c *Console) showMetrics(ctx context.Context, r *request) (view, error) {
 // sampleMetrics returns the graphs of a target. Only a page that is visible starts the order.
 func (c *Console) sampleMetrics(r *request, l *machineList, expr string) *metrics {
 	s := &sampler{sender: order.Sender{Conn: c.conn, Face: new(notes)}, latest: make(map[string]timedReading)}
-	s.request = order.Request{Target: expr, Method: watchMethod, Way: order.WayDirect, Arguments: s.encodeArguments}
-	s.request.Options = client.Options{Timeout: -1, Stream: true}
+	s.request = order.Request{Target: expr, Method: watchMethod, Arguments: s.encodeArguments}
+	s.request.Options = client.Options{Timeout: -1, Stream: true, Direct: true}
 	words := []string{"watch", expr}
 	for i, g := range graphs {
 		s.gauges[i], _ = gauge.Parse(g[1]) // The names are right, or no graph would have a line.
 		words = append(words, g[1])
 	}
 	if r.needsMap(l, expr) {
-		s.request.Way, s.request.Options.Delegate, words = order.WayByMap, true, append(words, "--delegate")
+		s.request.Options.SetDelegate(true)
+		words = append(words, "--delegate")
 	}
 	names, err := l.match(expr, l.names)
 	sampled := len(names) > maxSampled || errors.Is(err, target.ErrGroup) && len(l.names) > maxSampled

@@ -123,12 +123,13 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	words := readArguments(d.Fields, form)
 	args, argsErr := parseArguments(versions, words.exact, form)
 	opt, flags, optErr := readOptions(form, dryRun)
+	opt.Direct = true
 	d.request = order.Request{
-		Target: strings.TrimSpace(form.Get("target")), Method: method, Options: opt, DryRun: dryRun, Way: order.WayDirect,
+		Target: strings.TrimSpace(form.Get("target")), Method: method, Options: opt, DryRun: dryRun,
 		Arguments: func(module.Schema) ([]byte, error) { return args, nil },
 	}
 	if way := form.Get("way"); way == "map" || way == "" && r.needsMap(l, d.request.Target) {
-		d.request.Way, d.request.Options.Delegate = order.WayByMap, true
+		d.request.Options.SetDelegate(true)
 		d.ByMap, flags = true, append(flags, "--delegate")
 	} else if r.pulse.status.GetDelegate() {
 		flags = append(flags, "--delegate=false")

@@ -145,7 +145,7 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 		byName[l.name] = l
 		names = append(names, l.name)
 	}
-	c, err := conn.Target(target.Fold(names), client.Options{})
+	c, err := conn.Target(target.Fold(names), client.Options{Direct: true})
 	if err != nil {
 		return err
 	}

@@ -71,10 +71,8 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 	if takesTimeout {
 		r.Options.Timeout = cmp.Or(info.Timeout, -1) // A job without a timeout had no limit.
 	}
-	if r.Way == WayUndecided {
-		if r.Options.Delegate, r.Way = info.Delegate, WayDirect; info.Delegate {
-			r.Way = WayByMap
-		}
+	if !r.Options.IsReachDecided() {
+		r.Options.SetDelegate(info.Delegate)
 	}
 	compare := again.compareArguments
 	if info.Method == client.MethodSteps {

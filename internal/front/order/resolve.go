@@ -60,10 +60,10 @@ func (s *Sender) TellMissed(r client.Resolved, o *client.Options) {
 	TellFiltered(s.Face.Tell, o, r)
 }
 
-// Resolve decides r.Options.Delegate, and returns the machines that r would reach now. It is for work that must come
+// Resolve decides the reach of r, and returns the machines that r would reach now. It is for work that must come
 // before the order, such as an upload. Send resolves the target again.
 func (s *Sender) Resolve(ctx context.Context, r *Request) (client.Resolved, error) {
-	if err := r.Way.Decide(ctx, s.Conn, &r.Options); err != nil {
+	if err := s.Conn.DecideReach(ctx, &r.Options); err != nil {
 		return client.Resolved{}, err
 	}
 	c, err := s.Conn.Target(r.Target, r.Options)
@@ -76,7 +76,7 @@ func (s *Sender) Resolve(ctx context.Context, r *Request) (client.Resolved, erro
 // ResolveAhead is Resolve with the request that Send begins with. If Send follows at once, it asks nothing more.
 func (s *Sender) ResolveAhead(ctx context.Context, r *Request) (client.Resolved, error) {
 	before := r.Options.Delegate
-	c, err := r.Way.NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
+	c, err := NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
 	if err == nil && r.Options.Delegate != before {
 		err = c.Prefetch(ctx, r.Method)
 	}

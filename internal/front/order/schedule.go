@@ -129,17 +129,17 @@ func narrowToSchedule(name string, own []string, r *Request) error {
 
 // chooseWay routes by the map if some machines are below sub-overlords, because a schedule is for the whole tree.
 func (s *Sender) chooseWay(ctx context.Context, names []string, r *Request) error {
-	if r.Way != WayUndecided || len(names) == 0 {
+	if r.Options.IsReachDecided() || len(names) == 0 {
 		return nil
 	}
-	c, err := s.Conn.Target(target.Fold(names), client.Options{})
+	c, err := s.Conn.Target(target.Fold(names), client.Options{Direct: true})
 	if err != nil {
 		return err
 	}
 
 	direct, err := c.Resolve(ctx)
 	if len(direct.Unknown) > 0 {
-		r.Way, r.Options.Delegate = WayByMap, true
+		r.Options.SetDelegate(true)
 	}
 	return err
 }

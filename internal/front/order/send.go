@@ -36,7 +36,6 @@ type Sender struct {
 type Request struct {
 	Target, Method string
 	Options        client.Options // The sender sets Confirm, OnResolve and Reconnect.
-	Way            Way
 	// DryRun asks the method to change nothing. If the method has no dry run, nothing is sent.
 	DryRun bool
 	// PreviewAt is the time for which a preview checks the rights. Zero means now.
@@ -75,7 +74,7 @@ func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 		}
 		s.TellMissed(found, &r.Options)
 	}
-	c, err := r.Way.NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
+	c, err := NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
 	if err != nil {
 		return Outcome{}, err
 	}

@@ -137,7 +137,7 @@ func (u *Upgrade) askPrograms(ctx context.Context) ([]*client.Group, error) {
 	}
 	opt := u.Request.Options
 	c, err := u.Sender.Conn.Target(u.Request.Target, u.narrow(client.Options{
-		Delegate: opt.Delegate, MapFile: opt.MapFile, Comment: opt.Comment, Timeout: time.Minute,
+		Direct: opt.Direct, Delegate: opt.Delegate, MapFile: opt.MapFile, Comment: opt.Comment, Timeout: time.Minute,
 		Approval:  client.AskNobody,                            // The upgrade can do without the answer.
 		Reconnect: u.Sender.Reconnect, DuringMaintenance: true, // resolve has chosen the machines.
 	}, u.names))

@@ -51,11 +51,6 @@ type station struct {
 
 func newStation(t *testing.T) *station { return &station{parttest.New(t, Part(Options{})), t} }
 
-func (s *station) restartWith(opt Options) {
-	s.Options.Parts = []agent.Part{Part(opt)}
-	s.Restart()
-}
-
 func (s *station) putOutcome(o upgrade.Outcome) {
 	PutFile(s.t, s.Path("upgrade"), string(ToJSON(s.t, o)))
 }

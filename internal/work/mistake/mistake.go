@@ -3,13 +3,14 @@
 //
 // A front end puts a [Collector] into the context of one command or request. Whatever reads the input calls [Report],
 // which shows a warning. Whatever changes something calls [Refuse] first, which fails if there was a mistake.
-// Without a Collector, as in a daemon, both do nothing.
+// Without a Collector, as in a daemon, both do nothing. Package client adds one for the orders of a user's Go program.
 package mistake
 
 import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"dominion/call"
@@ -25,6 +26,8 @@ type Collector struct {
 	IsForced bool
 	// HowToForce completes the sentence "If you mean it, ...", as in "add --force".
 	HowToForce string
+	// ListsInError adds the mistakes to the error of Refuse, for a caller that may read nothing else.
+	ListsInError bool
 
 	mu      sync.Mutex
 	found   []string
@@ -45,6 +48,9 @@ func findCollector(ctx context.Context) *Collector {
 
 // IsCollected reports whether anybody reads the mistakes of ctx. A check that costs a request should ask first.
 func IsCollected(ctx context.Context) bool { return findCollector(ctx) != nil }
+
+// IsHandled reports whether ctx comes from WithCollector, which may have been told to ignore mistakes.
+func IsHandled(ctx context.Context) bool { return ctx.Value(collectorKey{}) != nil }
 
 // IsForced reports whether the operator insists on what the command says.
 func IsForced(ctx context.Context) bool {
@@ -102,6 +108,9 @@ func Refuse(ctx context.Context) error {
 	what := "a likely mistake"
 	if len(found) > 1 {
 		what = fmt.Sprintf("%d likely mistakes", len(found))
+	}
+	if c.ListsInError {
+		what += " (" + strings.Join(found, "; ") + ")"
 	}
 	return call.Errorf(call.Invalid, "nothing was changed, because of %s. If you mean it, %s", what, c.HowToForce)
 }
