@@ -103,9 +103,6 @@ func CodeOf(err error) Code {
 // Unheard reports whether an overlord gave up on a machine that may have run the call.
 func (c Code) Unheard() bool { return c == NoAnswer || c == SessionLost }
 
-// TooYoung is another name for OrderTooOld.
-const TooYoung = OrderTooOld
-
 // DetailOf returns the detail of an *Error, without its code, or the text of any other error.
 func DetailOf(err error) string {
 	if e, ok := errors.AsType[*Error](err); ok && e.Detail != "" {

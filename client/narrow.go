@@ -228,10 +228,7 @@ func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	}
 	switch len(found) {
 	case 0:
-		var r Request
-		if c.Rosters != nil { // A Conn that an older program has put together lacks that service.
-			r, _, _ = c.readRequest(ctx, part, false) // After an error it names no job.
-		}
+		r, _, _ := c.readRequest(ctx, part, false) // After an error it names no job.
 		if id, err := call.ParseJobID(r.Job); err == nil {
 			return c.Job(ctx, id)
 		}

@@ -170,7 +170,7 @@ func (c *Conn) StopSchedule(ctx context.Context, name string) (Schedule, error) 
 }
 
 // SignSchedule signs a schedule anew, with the same target and steps. Groups and a condition stand for their machines of
-// today. A zero until keeps its end. Of opt, only Force and the confirmations count.
+// today. A zero until keeps its end. Of opt, only the confirmations count.
 func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, opt Options) (Schedule, error) {
 	old, err := c.findSchedule(ctx, &apipb.ListSchedulesRequest{Name: name, Steps: true, Compare: true})
 	if err != nil {
@@ -191,7 +191,8 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 	typed := cmp.Or(old.doc.Typed, schedules.Typed{Target: old.Target, Exclude: old.Exclude})
 	cl, err := c.Target(typed.Target, Options{
 		Exclude: typed.Exclude, Where: typed.Where, Private: old.Private,
-		Force: opt.Force, Confirm: opt.Confirm, Confirmed: opt.Confirmed,
+		Confirm: opt.Confirm, Confirmed: opt.Confirmed,
+		Force: true, // The target has been accepted before.
 	})
 	if err != nil {
 		return old, err

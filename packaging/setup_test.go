@@ -73,7 +73,7 @@ func TestMistakes(t *testing.T) {
 	web.run(regexp.MustCompile(`sha256//....`).ReplaceAllString(line, "sha256//AAAA"), "pinned public key")
 	web.run(strings.Replace(line, tokenOf(line), strings.Repeat("0", 64), 1), "403")
 	web.exits(22, "curl -fsSk https://192.0.2.1:8443/install/dominion-linux-amd64", "403")
-	web.exits(1, server.line("sudo dominion token create --install --for 1ms"), "expired", "token create --install")
+	web.exits(1, server.line("sudo dominion token create --install --ttl 1ms"), "expired", "token create --install")
 	web.exits(1, server.line("sudo dominion token create --install --network 10.0.0.0/8"), "192.0.2.2")
 	web.exits(1, strings.Replace(line, "sudo sh", "sh", 1), "must run as root")
 	web.exits(1, strings.Replace(line, "sudo sh", "sudo linux32 sh", 1), "has no program for", "/usr/local/lib/dominion/dominion-linux-")

@@ -332,24 +332,41 @@ func TestFlagsInHelp(t *testing.T) {
 	}
 }
 
-// A released name goes on working, and help shows only the better one.
-func TestOldNamesAreHidden(t *testing.T) {
-	for _, tt := range []struct{ command, old, shown string }{
+func TestRemovedFlagsNameTheirReplacement(t *testing.T) {
+	for _, tt := range []struct{ command, removed, advice string }{
 		{"call", "--limit", "--max-machines"},
 		{"ping", "--limit", "--max-machines"},
-		{"minions", "--limit", "--max-machines"},
-		{"machines", "--away", "--offline"},
-		{"group set", "--live", "--dynamic"},
-		{"schedule", "stop", "remove"},
+		{"machines", "--limit", "--max-machines"},
 		{"watch", "--limit", "--max-machines"},
 		{"module push", "--limit", "--max-machines"},
 		{"confd serve", "--limit", "--rate"},
+		{"machines", "--away", "--offline"},
+		{"group set", "--dynamic", "--dynamic"},
 		{"token create", "--for", "--ttl"},
 		{"operator add", "--for", "--ttl"},
 		{"import func", "--for", "--ttl"},
 		{"boot dhcp-config", "--for", "--server"},
 		{"nodescript show", "--time", "--timeout"},
 		{"login", "--name", "--context"},
+		{"schedule set", "--dry-run", "--drift"},
+		{"copy", "--checksum", "omit it"},
+		{"upgrade", "--upload-dir", "omit it"},
+	} {
+		c, _, err := newApp().Root().Find(strings.Fields(tt.command))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = c.ParseFlags([]string{tt.removed + "=0"})
+		if advice := cli.SuggestFlag(c, err); !strings.Contains(advice, tt.advice) {
+			t.Errorf("dominion %s %s: %v%s; want the advice %q", tt.command, tt.removed, err, advice, tt.advice)
+		}
+	}
+}
+
+// A second name works, and help lists only the first.
+func TestSecondNamesAreHidden(t *testing.T) {
+	for _, tt := range []struct{ command, old, shown string }{
+		{"schedule", "stop", "remove"},
 		{"map build", "-o", "--onlyalive"},
 		{"node", "delete", "remove"},
 		{"vnfs", "delete", "remove"},

@@ -15,8 +15,8 @@ DOCUMENTATION = """
 name: dominion
 short_description: Machines, groups and facts of a Dominion overlord
 description:
-  - Runs C(dominion minions) with your login.
-  - Includes the machines below sub-overlords if the overlord has C(one_fleet).
+  - Runs C(dominion machines) with your login.
+  - Includes the machines below sub-overlords.
   - The name of the inventory file must end in C(dominion.yml) or C(dominion.yaml).
   - Each host has the variables C(dominion_facts), C(dominion_labels) and C(dominion_connected).
 extends_documentation_fragment: [constructed]
@@ -50,7 +50,7 @@ keyed_groups:
   - {key: dominion_labels.rack, prefix: rack}
 """
 
-# Ansible runs a template in a host's name, and dominion 0.3.0 and older print any name that the overlord sends.
+# Ansible runs a template in a host's name, so no name is trusted.
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _MACHINE_NAME = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(?:\.{_LABEL})*")
 _GROUP_NAME = re.compile(r"[A-Za-z0-9._-]{1,64}(?:/[A-Za-z0-9._-]{1,64})?")
@@ -82,30 +82,16 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
     def parse(self, inventory: Any, loader: Any, path: str, cache: bool = True) -> None:
         super().parse(inventory, loader, path, cache)
         self._read_config_data(path)
-        listed = self._minions("--facts", may_be_incomplete=False)
+        listed = self._list_machines("--facts", may_be_incomplete=False)
         # A sub-overlord has not said whether the target includes these machines. A warning has named them.
         rows = [row for row in listed if not row.get("undecided")]
         groups = {
             row["name"]: [group for group in row["groups"] if self._accepts("group", _GROUP_NAME, group)]
-            for row in self._minions("--fields=name,groups", may_be_incomplete=len(rows) < len(listed))
+            for row in self._list_machines("--fields=name,groups", may_be_incomplete=len(rows) < len(listed))
         }
         self._warn_of_merged_groups({group for names in groups.values() for group in names})
-        for row in self._select_reachable(rows):
+        for row in rows:
             self._add(row, groups.get(row["name"], []))
-
-    def _select_reachable(self, rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
-        """Leave out the machines that only delegate_views has added, because ssh would not reach them."""
-        below = [row["name"] for row in rows if row.get("via")]
-        if not below or self._is_one_fleet():
-            return rows
-        self.display.warning(f"left out, because they are below sub-overlords and one_fleet is off: {','.join(below)}")
-        return [row for row in rows if not row.get("via")]
-
-    def _is_one_fleet(self) -> bool:
-        done = self._run("status", "--output=json", "--delegate=false")
-        if done.returncode not in (0, _INCOMPLETE):
-            raise AnsibleParserError(done.stderr.decode(errors="replace").strip())
-        return json.loads(done.stdout).get("one_fleet") is True
 
     def _accepts(self, what: str, shape: re.Pattern[str], name: object) -> bool:
         """Return whether a name is valid, and warn if it is not."""
@@ -130,10 +116,10 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
         except OSError as error:
             raise AnsibleParserError(f"run {argv[0]}: {error.strerror}; install it, or set program") from error
 
-    def _minions(self, columns: str, *, may_be_incomplete: bool) -> list[dict[str, Any]]:
+    def _list_machines(self, columns: str, *, may_be_incomplete: bool) -> list[dict[str, Any]]:
         """Return the rows of the target. An incomplete list is an error, unless undecided machines explain it."""
         where = [f"--where={self.get_option('where')}"] if self.get_option("where") else []
-        done = self._run("minions", "--output=jsonl", columns, *where, "--", self.get_option("target"))
+        done = self._run("machines", "--output=jsonl", columns, *where, "--", self.get_option("target"))
         messages = done.stderr.decode(errors="replace").strip()
         rows = [json.loads(line) for line in done.stdout.splitlines()] if done.returncode in (0, _INCOMPLETE) else []
         is_explained = may_be_incomplete or any(row.get("undecided") for row in rows)

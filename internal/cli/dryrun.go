@@ -9,7 +9,7 @@ import (
 // noteDryRun ends the output of every dry run that has got as far as results, because they look like real ones.
 func (a *App) noteDryRun(cmd *cobra.Command, outcome error) {
 	name := "dry-run"
-	if strings.HasSuffix(cmd.CommandPath(), " schedule set") { // Its --dry-run sets a schedule whose runs are dry.
+	if strings.HasSuffix(cmd.CommandPath(), " schedule set") { // It has no --dry-run.
 		name = "diff"
 	}
 	flagged, _ := cmd.Flags().GetBool(name) // most commands have no such flag

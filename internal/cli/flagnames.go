@@ -4,28 +4,14 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"dominion/internal/text/phrase"
 )
 
-// OldFlagName keeps the released name of a renamed flag working. Help and completion show only the new
-// name; Lookup and Changed accept both.
-func OldFlagName(cmd *cobra.Command, old, name string) {
-	before := cmd.Flags().GetNormalizeFunc()
-	cmd.Flags().SetNormalizeFunc(func(fl *pflag.FlagSet, given string) pflag.NormalizedName {
-		if given == old {
-			given = name
-		}
-		return before(fl, given)
-	})
-}
-
-// TTLFlag adds --ttl, the lifetime of a token. The release called it --for.
+// TTLFlag adds --ttl, the lifetime of a token.
 func TTLFlag(cmd *cobra.Command, to *time.Duration, usual time.Duration) {
 	cmd.Flags().DurationVar(to, "ttl", usual, "let the token expire after `DURATION`")
 	cmd.Flags().Lookup("ttl").DefValue = phrase.Duration(usual) // for the man page
-	OldFlagName(cmd, "for", "ttl")
 }
 
 // quietUsage also tells our --quiet from that of Perceus.

@@ -18,7 +18,8 @@ import (
 // script can give the same flag to all such commands.
 func PreviewFlag(cmd *cobra.Command, to *bool) {
 	cmd.Flags().BoolVar(to, "dry-run", false, "show what would change, and change nothing; --diff is another name")
-	OldFlagName(cmd, "diff", "dry-run")
+	cmd.Flags().BoolVar(to, "diff", false, "the same as --dry-run")
+	cmd.Flags().Lookup("diff").Hidden = true
 }
 
 // Setting names what a command changes.

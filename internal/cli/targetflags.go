@@ -45,9 +45,6 @@ func (f *TargetFlags) Register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	ExcludeFlag(fl, &f.Exclude, "machines")
 	fl.IntVar(&f.limit, "max-machines", 0, "fail if more than `N` machines match (default: no limit)")
-	if fl.Lookup("limit") == nil {
-		OldFlagName(cmd, "limit", "max-machines")
-	}
 	fl.StringVar(&f.where, "where", "", "only machines that meet `CONDITION`, such as 'facts.memory_gb >= 64'")
 	fl.StringVar(&f.asOf, "as-of", "",
 		"use the inventory as it was at `TIME`, such as monday, 7d or 2027-01-05; this affects pkg() in --where "+

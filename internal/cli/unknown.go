@@ -204,11 +204,6 @@ var falseFriends = map[string]string{"status": "state", "over": "overlord"}
 
 // SuggestFlag returns the words that name this command's flag for a mistyped one, or for one of other tools, or "".
 func SuggestFlag(cmd *cobra.Command, err error) string {
-	invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err)
-	if isInvalid && invalid.GetFlag().Name == "max-machines" { // Its released name is --limit, as in Ansible.
-		return "; to select only some machines of a target, use an intersection such as '@web&web1*'"
-	}
-
 	missing, isUnknown := errors.AsType[*pflag.NotExistError](err)
 	if !isUnknown {
 		return ""

@@ -173,10 +173,12 @@ class Client:
     ) -> dict[str, Any]:
         """Add or replace a schedule, and return it with its "machines" and those that are "unable".
 
-        With drift, its runs only report what they would change. dry_run is an older name for that, and no preview.
+        With drift, its runs only report what they would change. dry_run is refused, because it would set a schedule.
         """
+        if dry_run:
+            raise TypeError("set_schedule has no dry run; for a schedule that only reports changes, use drift=True")
         file, text = _read_steps(steps)
-        flags = program.flags(steps=file, cron=cron, zone=zone, until=until, yes_count=yes_count, dry_run=dry_run)
+        flags = program.flags(steps=file, cron=cron, zone=zone, until=until, yes_count=yes_count)
         flags += program.flags(every=_duration(every), spread=_duration(spread), within=_duration(within))
         flags += program.flags(exclude=exclude, where=where, private=private, drift=drift or None)
         return dict(self._ask(["schedule", "set", *self._force, *flags], name, target, given=text))
@@ -194,11 +196,11 @@ class Client:
 
     def stop_schedule(self, name: str) -> dict[str, Any]:
         """End a schedule. The result's "may_run" names the machines that could not be told."""
-        return dict(self._ask(["schedule", "stop"], name))
+        return dict(self._ask(["schedule", "remove"], name))
 
     def machines(self, target: str = "*", *, where: str | None = None) -> dict[str, dict[str, Any]]:
         """Return what the overlord knows of each machine, such as "connected", "labels", "facts" and "maintenance"."""
-        rows = self._ask(["minions", "--facts", *program.flags(where=where)], target)["minions"]
+        rows = self._ask(["machines", "--facts", *program.flags(where=where)], target)["minions"]
         return {row["name"]: {"labels": {}, "facts": {}, "maintenance": None, **row} for row in rows}
 
     def set_labels(self, target: str, labels: Mapping[str, str]) -> list[str]:

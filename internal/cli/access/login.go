@@ -78,8 +78,6 @@ until you accept it with --accept-provider.`,
 	f.StringVar(&a.Overlord, "overlord", "",
 		"`ADDR` of the overlord, HOST[:PORT]; separate several hosts of one overlord by commas")
 	f.StringVar(&a.Context, "context", "", "`NAME` of the new context (default: the operator's name)")
-	f.StringVar(&given.name, "name", "", "an older name for --context")
-	f.Lookup("name").Hidden = true
 	given.proxy.Register(f, "to use for every connection of this context (or "+cli.ProxyVariable+")")
 	f.DurationVar(&given.wait, "wait", 0, "stop waiting after `DURATION` (default: never; 10m with --sso)")
 	f.BoolVar(&given.sso, "sso", false, "log in by single sign-on, in a browser")
@@ -96,7 +94,9 @@ until you accept it with --accept-provider.`,
 
 func (a *app) runLogin(ctx context.Context, f *loginFlags, words []string) error {
 	dir, err := client.ContextsDir()
-	switch f.name, f.sso = cmp.Or(f.name, a.Context), f.sso || f.device; {
+	f.name = a.Context
+	f.sso = f.sso || f.device
+	switch {
 	case err != nil:
 		return err
 	case f.list:

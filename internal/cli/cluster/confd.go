@@ -79,7 +79,6 @@ final newline.`,
 	fl.StringVar(&f.key, "key", "", "`FILE` with the HMAC key")
 	fl.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", confd.DefaultPort), "listen on the UDP address `ADDR`")
 	fl.IntVar(&f.limit, "rate", 0, "limit the replies to each source address to `BYTES` per second more than it sends; -1: no limit (default 4 MiB; no limit for loopback)")
-	cli.OldFlagName(cmd, "limit", "rate")
 	fl.StringVar(&f.level, "log-level", "info", "minimum log `LEVEL`: debug, info, warn or error")
 	return cmd
 }

@@ -202,7 +202,6 @@ func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	}
 	if mode == apipb.SetGroupRequest_REPLACE {
 		cmd.Aliases = []string{"create", "new"}
-		cli.OldFlagName(cmd, "live", "dynamic")
 		cmd.Flags().BoolVar(&req.Live, "dynamic", false,
 			"store MEMBERS as a pattern, so that matching machines that enrol later become members too")
 		cmd.Flags().StringVar(&req.Where, "where", "", "with --dynamic: only machines whose facts or labels meet `CONDITION`")

@@ -46,7 +46,6 @@ func (v *minionsView) register(a *app, cmd *cobra.Command) {
 	registerTreeFlag(cmd)
 	fl := cmd.Flags()
 	fl.BoolVar(&v.away, "offline", false, "only machines that are not online")
-	cli.OldFlagName(cmd, "away", "offline")
 	fl.BoolVar(&v.details, "details", false, "also show groups, labels and facts; the same as machines show")
 	fl.BoolVar(&v.facts, "facts", false, "show all facts of each machine")
 	fl.StringSliceVar(&v.fields, "fields", nil,

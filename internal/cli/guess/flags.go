@@ -13,7 +13,8 @@ const (
 	sendsToAll = "orders run on all machines at once by default; to run in stages, use --batch N"
 )
 
-// flags has the flags of other tools, with their dashes. The first row that fits a command applies.
+// flags has the flags of other tools, and those that Dominion once had, with their dashes. The first row that fits a
+// command applies.
 var flags = []struct {
 	words  string
 	advice FlagAdvice
@@ -70,7 +71,7 @@ var flags = []struct {
 		"where",
 		"specify the machines as an argument, without a flag: web1,web2 or '@web', or '*' for all",
 	}},
-	{"--down --disconnected --unreachable", FlagAdvice{Flag: "offline"}},
+	{"--away --down --disconnected --unreachable", FlagAdvice{Flag: "offline"}},
 	{"--reason --message -m", FlagAdvice{Flag: "comment"}},
 	{"--comment --message -m", FlagAdvice{Flag: "reason"}},
 	{"--user --actor --by --who", FlagAdvice{Flag: "operator"}},
@@ -85,6 +86,19 @@ var flags = []struct {
 	{"--last --after --from", FlagAdvice{Flag: "since"}},
 	{"--duration", FlagAdvice{Flag: "for"}},
 	{"--expires --expiry --duration", FlagAdvice{Flag: "ttl"}},
+	{"--for", FlagAdvice{Flag: "ttl"}},
+	{"--for", FlagAdvice{Flag: "server"}},
+	{"--limit", FlagAdvice{"max-machines", "to fail if more machines match, use --max-machines N; to select only some " +
+		"machines of a target, use an intersection such as '@web&web1*'"}},
+	{"--limit", FlagAdvice{Flag: "rate"}},
+	{"--live", FlagAdvice{Flag: "dynamic"}},
+	{"--time", FlagAdvice{Flag: "timeout"}},
+	{"--name", FlagAdvice{"sso", "to name the login, use --context NAME"}},
+	{"--dry-run", FlagAdvice{
+		"drift",
+		"to see what the command would change, use --diff; for a schedule that only reports changes, use --drift",
+	}},
+	{"--checksum", FlagAdvice{"owner", "omit it: files are always compared by content"}},
 	{"--upload-dir", FlagAdvice{"wait-idle", "omit it: each agent stores the new program beside the installed one"}},
 	{"--active --running --firing", FlagAdvice{Flag: "open"}},
 }

@@ -105,9 +105,7 @@ overlord.alerts, or the right to read the facts of all machines.`,
 			return cli.Usagef("%v", err)
 		}
 		if name == "" {
-			// A description leaves out the secret part of a URL, so two chat channels look the same.
-			trustsDescription := to.Kind() == notify.Mail || slices.Contains(h.a.Words, "hook")
-			reportReplacedHook(ctx, p.listed.GetDestinations(), to.Describe(words[0], ""), trustsDescription)
+			reportReplacedHook(ctx, p.listed.GetDestinations(), to, words[0])
 		}
 		if err := mistake.Refuse(ctx); err != nil {
 			return err

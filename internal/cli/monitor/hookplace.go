@@ -149,11 +149,11 @@ func askDestinations(ctx context.Context, conn *client.Conn) (*apipb.Destination
 
 // reportReplacedHook reports a hook without --name that takes the place of another one. Two hooks of one kind get the
 // same name, and the secrets of the first cannot be read back.
-func reportReplacedHook(
-	ctx context.Context, listed []*apipb.Destination, added *apipb.Destination, trustsDescription bool,
-) {
+func reportReplacedHook(ctx context.Context, listed []*apipb.Destination, to notify.Hook, name string) {
+	added := to.Describe(name, "")
+	isMail := to.Kind() == notify.Mail // A description leaves out the secret of a URL, so two channels look the same.
 	for _, old := range listed {
-		isSame := trustsDescription && old.GetDoes() == added.GetDoes() && old.GetLevel() == added.GetLevel() &&
+		isSame := isMail && old.GetDoes() == added.GetDoes() && old.GetLevel() == added.GetLevel() &&
 			slices.Equal(old.GetGroups(), added.GetGroups())
 		if old.GetName() == added.GetName() && !isSame {
 			mistake.Report(ctx, fmt.Sprintf("this replaces the destination %s, which is %s; use a different --name "+

@@ -75,7 +75,6 @@ the keys of kea3.`,
 func (f *dhcpFlags) on(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringVar(&f.server, "server", boot.Dnsmasq, "the DHCP `SERVER`: dnsmasq, isc, kea, or kea3 for Kea 3")
-	fl.StringVar(&f.server, "for", boot.Dnsmasq, "the same as --server")
 	fl.StringArrayVar(&f.networks, "network", nil, "the network `NET`, such as 192.0.2.0/24; may be repeated")
 	fl.StringArrayVar(&f.ranges, "range", nil, "addresses to hand out, `FIRST-LAST`; may be repeated")
 	fl.StringArrayVar(&f.files, "files", nil, "`HOST:PORT` of the overlord's boot files (default: provision.listen, if that has an address)")
@@ -90,7 +89,7 @@ func (f *dhcpFlags) on(cmd *cobra.Command) {
 	fl.StringArrayVar(&f.hosts, "hosts", nil, "`FILE` with machines, or - for standard input (default: the overlord's nodes)")
 	names := []string{boot.Dnsmasq, boot.ISC, boot.Kea, boot.Kea3}
 	servers := cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)
-	if err := errors.Join(fl.MarkHidden("for"), cmd.RegisterFlagCompletionFunc("server", servers), cmd.RegisterFlagCompletionFunc("for", servers)); err != nil {
+	if err := cmd.RegisterFlagCompletionFunc("server", servers); err != nil {
 		panic(err) // a bug: the flag does not exist
 	}
 }

@@ -169,11 +169,7 @@ the agent, run "dominion machines remove".`,
 					return err
 				}
 			} else if resp.GetCount() > 0 {
-				done := "removed"
-				if cmd.CalledAs() == "delete" { // Released scripts read this word.
-					done = "deleted"
-				}
-				if err := a.Text("%s %s\n", done, resp.GetDeleted()); err != nil {
+				if err := a.Text("removed %s\n", resp.GetDeleted()); err != nil {
 					return err
 				}
 			}

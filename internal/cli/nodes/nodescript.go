@@ -253,7 +253,6 @@ the node would get, and exits with status 1.`,
 	fl.StringVar(&f.transfer.Master, "master", "", "`ADDRESS` of the file server")
 	fl.StringVar(&f.transfer.Prefix, "prefix", "", "`PREFIX` for the paths of files")
 	fl.DurationVarP(&f.time, "timeout", "t", nodescript.DefaultTime, "kill each script after `DURATION`")
-	cli.OldFlagName(cmd, "time", "timeout")
 	fl.BoolVar(&f.wire, "wire", false, "add the first and last line of Perceus's protocol")
 	return cmd
 }

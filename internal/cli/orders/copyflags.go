@@ -15,16 +15,15 @@ import (
 
 // copyFlags are the flags that only copy has.
 type copyFlags struct {
-	checksum, diff bool
-	mode, owner    string
-	delete, yes    bool
-	maxDelete      uint32
-	exclude        []string
+	diff        bool
+	mode, owner string
+	delete, yes bool
+	maxDelete   uint32
+	exclude     []string
 }
 
 func (f *copyFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.checksum, "checksum", false, "make agents up to 0.4.0 compare by content too")
 	fl.BoolVar(&f.diff, "diff", false, "copy, and show the changes in the same form as --dry-run")
 	fl.StringVar(&f.mode, "mode", "",
 		"set this `MODE` on all files, such as 0644; the word source copies the modes of the source files")
@@ -48,7 +47,7 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	}
 
 	// A dry run shows the diff without the field, which an old agent would refuse.
-	c.in.Checksum, c.in.Diff, c.in.Mode = f.checksum, f.diff && !c.Request.DryRun, f.mode
+	c.in.Diff, c.in.Mode = f.diff && !c.Request.DryRun, f.mode
 	if cmd.Flags().Changed("mode") && f.mode != copy.ModeOfSource {
 		mode, err := strconv.ParseUint(f.mode, 8, 12)
 		if err != nil || len(f.mode) < 3 {
@@ -56,11 +55,12 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 		}
 		c.in.Mode = fmt.Sprintf("%04o", mode)
 	}
+	if f.owner == "0" || f.owner == "1" {
+		return cli.Usagef("--owner=%s is ambiguous; for the user with that uid, use --owner=%[1]s: with a colon; "+
+			"otherwise use --owner=%t", f.owner, f.owner == "1")
+	}
 	if asHere, err := strconv.ParseBool(f.owner); err == nil || !cmd.Flags().Changed("owner") {
-		if c.owner = asHere; f.owner == "0" || f.owner == "1" {
-			c.View.App.Note("%s: --owner=%s means --owner=%t; for the user with that uid, use --owner=%[2]s:",
-				c.View.Name, f.owner, asHere)
-		}
+		c.owner = asHere
 		return nil
 	}
 	c.in.Owner, c.in.Group, _ = strings.Cut(f.owner, ":")

@@ -94,7 +94,8 @@ with them if the log is large.`,
 	})
 	fl := cmd.Flags()
 	fl.BoolVar(&f.Open, "open", false, "only jobs that are still running; also --running")
-	cli.OldFlagName(cmd, "running", "open")
+	fl.BoolVar(&f.Open, "running", false, "the same as --open")
+	fl.Lookup("running").Hidden = true
 	fl.BoolVar(&hideOKRuns, "hide-ok-runs", false,
 		"hide scheduled runs that succeeded; if TARGET is one machine, those that succeeded on it")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")

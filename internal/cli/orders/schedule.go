@@ -155,11 +155,7 @@ need the right overlord.schedules.`,
 				return a.ShowPreview(cli.Setting{Kind: "schedule", Name: words[0]}, p, err)
 			}
 
-			done := "removed"
-			if cmd.CalledAs() == "stop" { // Released scripts read this word.
-				done = "stopped"
-			}
-			out, err := a.NewActor(conn).RemoveSchedule(ctx, words[0], done)
+			out, err := a.NewActor(conn).RemoveSchedule(ctx, words[0])
 			return a.ShowOutcome(cmd, out, err)
 		}),
 	}

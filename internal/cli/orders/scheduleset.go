@@ -41,8 +41,7 @@ once. A machine that was switched off makes up the most recent run that it
 missed, unless that run is more than --within overdue.
 
 With --drift, each run is a dry run: it changes nothing, and raises an event if
-it would change something. In this command, --dry-run is an older name for
---drift. It is not a preview: the schedule is really set. The preview is --diff.
+it would change something. To preview the command itself, use --diff.
 
 If you have already signed an equal schedule, and it is in force, the command
 changes nothing. The expiry must be equal too, so give --until a fixed date.
@@ -57,7 +56,6 @@ type scheduleFlags struct {
 	until, file string
 	timeout     time.Duration
 	drift       bool
-	dryRun      bool
 	isPreview   bool
 	command     runFlags
 	options     client.Options
@@ -98,8 +96,6 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: run it)")
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
 	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run; an event says if it would change something")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "older name for --drift")
-	fl.Lookup("dry-run").Hidden = true // In a list of flags it would pass for a preview.
 	fl.BoolVar(&f.isPreview, "diff", false, "show what would change in the schedule, and change nothing")
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
 		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
@@ -150,9 +146,6 @@ func (a *app) setSchedule(
 	if err = cmp.Or(err, f.Set(cmd, &f.options)); err != nil {
 		return err
 	}
-	if f.drift && f.dryRun {
-		return cli.Usagef("--dry-run is an older name for --drift; use only --drift, and for a preview add --diff")
-	}
 	if f.isPreview && a.InTerm && a.ErrTerm { // The real command would ask, and not refuse.
 		f.options.Confirm = func(_ context.Context, g client.Guarded) (int, error) { return len(g.Names), nil }
 	}
@@ -165,7 +158,7 @@ func (a *app) setSchedule(
 	if err != nil {
 		return err
 	}
-	list.DryRun = f.drift || f.dryRun
+	list.DryRun = f.drift
 	var named client.Resolved
 	f.options.OnResolve = func(r client.Resolved) {
 		r = order.WithoutUndecided(r) // The client refuses them.
@@ -198,10 +191,6 @@ func (a *app) setSchedule(
 		mistake.Report(ctx, "the schedule "+old.Name+" only reports drift, but would now change the machines; add "+
 			"--drift to keep it that way, or --drift=false to confirm")
 	}
-	if isInUse && f.dryRun && !old.DryRun {
-		mistake.Report(ctx, "--dry-run is not a preview here: it replaces the working schedule "+old.Name+
-			" with one that changes nothing; to report drift as well, use a different name and --drift")
-	}
 
 	if cmd.ArgsLenAtDash() == 2 && words[len(words)-1] == "--diff" && !f.isPreview {
 		mistake.Report(ctx, "--diff after -- is an argument of the command, so the schedule would really be set; "+
@@ -232,9 +221,6 @@ func (a *app) setSchedule(
 	wasLive := old.State == "active" || old.State == schedules.Paused || old.State == schedules.Blocked
 	if wasLive && !s.Unchanged {
 		v.Tell("replaced the schedule that %s had signed", old.Signer)
-	}
-	if f.dryRun {
-		v.Tell("the schedule is set, and only reports drift; the newer name of --dry-run is --drift")
 	}
 	return a.showSigned(ctx, conn, cmd, s)
 }

@@ -34,13 +34,13 @@ func (a Actor) ResumeSchedule(ctx context.Context, name string) (client.Schedule
 }
 
 // RemoveSchedule cancels the runs of a schedule, and deletes its steps. done is the outcome's first word.
-func (a Actor) RemoveSchedule(ctx context.Context, name, done string) (Outcome, error) {
+func (a Actor) RemoveSchedule(ctx context.Context, name string) (Outcome, error) {
 	s, err := a.Conn.StopSchedule(ctx, name)
 	if err != nil {
 		return Outcome{}, err
 	}
 	a.noteManualRuns(ctx, s.Name)
-	return describeWithdrawal(done, s), nil
+	return describeWithdrawal("removed", s), nil
 }
 
 // PreviewScheduleRemoval is RemoveSchedule without the change.

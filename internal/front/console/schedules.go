@@ -51,5 +51,5 @@ func (c *Console) deleteSchedule(ctx context.Context, r *request) (outcome, erro
 	if err := c.confirm(ctx, q); err != nil {
 		return outcome{}, err
 	}
-	return q.report(c.actor.RemoveSchedule(ctx, name, "removed"))
+	return q.report(c.actor.RemoveSchedule(ctx, name))
 }

@@ -65,7 +65,7 @@ func TestFleetRulesAtTheOverlord(t *testing.T) {
 	s.minion("m-other")
 	low, alice := s.sub(s, "low"), s.login("alice")
 	low.minion("low-1")
-	s.root.do("group set some m0*,low-* --live")
+	s.root.do("group set some m0*,low-* --dynamic")
 	open := func(want ...string) {
 		t.Helper()
 		s.until(fmt.Sprint("the rule is open on ", want), func() bool {
@@ -132,8 +132,8 @@ func TestFleetLiveGroups(t *testing.T) {
 	s.minion("m01")
 	s.await(1)
 	s.root.do("group set fixed m*").tells("1 machine in a static group", "--dynamic")
-	s.root.do("group set live m*!m03 --live")
-	s.root.do("group set facts m* --live --where facts.cpu.count>0")
+	s.root.do("group set live m*!m03 --dynamic")
+	s.root.do("group set facts m* --dynamic --where facts.cpu.count>0")
 	s.root.do("group add other nosuch").tells("not enrolled: nosuch")
 	s.root.run("group", "add", "live", "m03").exits(2).tells("is dynamic")
 	s.minion("m02")

@@ -29,7 +29,7 @@ func TestFleetMistakesInConditionsComeFromEveryLevel(t *testing.T) {
 	top.root.ends(4, list+`pkg("glibc")>"2"`).
 		tells(`likely mistake: pkg("glibc") misses packages on mid-1,top-1`, `use source("glibc") > version("2")`)
 	top.root.do(list, `source("glibc") > version("2")`).prints("mid-1", "top-1")
-	top.root.ends(2, `group set old * --live --where pkg("glibc")>"2"`).tells("misses packages", "strict_orders")
+	top.root.ends(2, `group set old * --dynamic --where pkg("glibc")>"2"`).tells("misses packages", "strict_orders")
 
 	top.root.ends(4, list+"facts.site.bays>8").tells("is a string on mid-1,top-1", "use int(facts.site.bays) > 8")
 	top.root.ends(4, "minions --delegate top-1 --where facts.site.bays>8").tells("is a string on top-1,")

@@ -227,7 +227,7 @@ func TestFleetCopyAndFetch(t *testing.T) {
 		}
 	}
 	s.root.run("copy", src, "*:"+r.name+"/tree").exits(0).prints("m[01-03] (3)", "changed: false", "written: 0")
-	s.root.run("copy", src, "*:"+r.name+"/tree", "--checksum").exits(0).prints("changed: false")
+	s.root.run("copy", src, "*:"+r.name+"/tree").exits(0).prints("changed: false")
 	// One machine's file has other bytes, with the same size and time.
 	odd := filepath.Join(r.of("m02"), "tree", "a", "x")
 	info, err := os.Stat(odd)

@@ -62,7 +62,7 @@ func testDelegateResolve(t *testing.T, binary string) {
 	call("--delegate", "*", "test.ping", "--dry-run").exits(0).
 		prints("on 5 machines: low,low-1,mid,mid-1,top-1", "    direct: mid,top-1 (2)\n", "    by mid: low,mid-1 (2)\n", "    by mid/low: low-1\n")
 	call("--delegate", "*-1", "-x", "mid*", "test.ping", "--dry-run").exits(0).prints("on 2 machines: low-1,top-1")
-	call("--delegate", "*", "--limit", "4", "test.ping", "--dry-run").exits(1).tells("names 5 machines")
+	call("--delegate", "*", "--max-machines", "4", "test.ping", "--dry-run").exits(1).tells("names 5 machines")
 	call("--delegate", "rack*", "test.ping", "--dry-run").exits(4).tells("dominion map show")
 	call("--delegate", "low-1,nosuch", "test.ping", "--dry-run").exits(0).prints("on 1 machine: low-1", "unknown: nosuch")
 	call("low-1", "test.ping", "--dry-run").exits(4)

@@ -130,7 +130,7 @@ func testAnotherRootKey(t *testing.T) {
 	}
 	next.await(2)
 	secret := next.root.run("operator", "add", "alice").exits(0).out.String()
-	alice.run("login", "--name", "next", "--overlord", next.address, "--pin", next.pin, "--token-file", next.write("alice", secret), "alice").exits(0)
+	alice.run("login", "--context", "next", "--overlord", next.address, "--pin", next.pin, "--token-file", next.write("alice", secret), "alice").exits(0)
 	for _, context := range []string{"alice", "next"} {
 		alice.run("call", "*", "test.ping", "--context", context, "-o", "json").exits(0).account("m01", "m02")
 	}

@@ -97,7 +97,7 @@ func TestFleetWhatWasRun(t *testing.T) {
 	m02.awaitSaid(`operator=alice line="command.run `+line, comment)
 	s.root.do("job list m02 --grep REBOOT --method command --since 1d").prints(job).lacks("private")
 	s.root.do("job list m0").lacks(job)
-	s.root.do("group set live m*!m01 --live")
+	s.root.do("group set live m*!m01 --dynamic")
 	for _, machines := range []string{"low-*", "nosuch m02", "--machine m02 --machine nosuch", "m[02-09]", "@live"} {
 		s.root.do("job list " + machines).prints(job).lacks("only-m01")
 	}

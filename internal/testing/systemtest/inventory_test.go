@@ -92,7 +92,7 @@ func TestFleetInventoryReachesEveryLevel(t *testing.T) {
 	top.root.ends(4, list+` pkg("dkpg")`).tells("no machine is known to have the package dkpg")
 	top.root.ends(4, list+` pkg("dpkg") --as-of 1h`).tells("needs inventory data, missing for", "low-2,top-2")
 
-	top.root.do("group set odd low-2 --live --where !has(facts.os)")
+	top.root.do("group set odd low-2 --dynamic --where !has(facts.os)")
 	top.root.ends(4, "call --delegate @odd test.ping")
 
 	mid.overlord.kill()
@@ -108,7 +108,7 @@ func TestFleetPackagesCarryNoRights(t *testing.T) {
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "policy: "+policy))
 	s.observedMinion("m01")
 	s.root.do("label set m01 a=b")
-	s.root.do(`group set claimed * --live --where labels.a=="b"||pkg("dpkg")`)
+	s.root.do(`group set claimed * --dynamic --where labels.a=="b"||pkg("dpkg")`)
 	s.login("bob").ends(1, "call m01 test.ping").tells("may not call")
 }
 

@@ -22,8 +22,8 @@ func TestFleetLabelsReachEveryLevel(t *testing.T) {
 	top.root.do(call, `labels.env == "prod" && labels.row == "7" && labels.rack == "a3"`).prints("low-1: ok")
 	top.root.ends(2, call+` labels.rakc=="a3"`).tells("no machine has the label rakc")
 	top.root.do("minions --delegate low-1 --fields labels.env,labels.rack -o csv").prints("prod,a3")
-	top.root.do(`group set prod * --live --where labels.env=="prod"`)
-	mid.root.do(`group set row * --live --where labels.row=="7"`)
+	top.root.do(`group set prod * --dynamic --where labels.env=="prod"`)
+	mid.root.do(`group set row * --dynamic --where labels.row=="7"`)
 	top.root.do(call, `"prod" in groups && "row" in groups`).prints("low-1: ok")
 	top.root.do("call --delegate @row test.ping").prints("low-1: ok")
 
@@ -45,8 +45,8 @@ func TestFleetOnlyLabelsCarryRights(t *testing.T) {
 - {operators: bob, methods: test.ping, targets: '@claimed'}
 `)
 	s.up("--config", s.write("overlord.yaml", "policy: "+policy))
-	s.root.do(`group set test * --live --where labels.env=="test"`)
-	s.root.do(`group set claimed * --live --where labels.env!=""||facts.os!=""`)
+	s.root.do(`group set test * --dynamic --where labels.env=="test"`)
+	s.root.do(`group set claimed * --dynamic --where labels.env!=""||facts.os!=""`)
 	s.root.do("label set m02 env=prod")
 	_, token := s.token("token", "--name", "m*", "--uses", "2", "--label", "env=test", "--label", "rack=a3")
 	s.minion("m01", "--token-file", token)

@@ -132,7 +132,7 @@ func (s *upgradeSite) workThrough(place string, way ...string) {
 	}
 
 	next := s.another("next")
-	s.all(alice.run("upgrade", "m01", "-o", "json", "--program", next, "--upload-dir", s.dir).exits(0), "answered", "")
+	s.all(alice.run("upgrade", "m01", "-o", "json", "--program", next).exits(0), "answered", "")
 	s.runs(next)
 }
 

@@ -84,7 +84,7 @@ func TestFleetLastSeen(t *testing.T) {
 	s.await(2)
 	seen := time.UnixMilli(s.seenBetween("m01", from, time.Now()))
 	s.seenBetween("m02", from, time.Now())
-	s.root.do("minions --away").prints("m01", "m02").lacks("m03")
+	s.root.do("minions --offline").prints("m01", "m02").lacks("m03")
 	s.root.do("minions --state connected --state " + s.state).prints("m03").lacks("m01")
 	s.root.run("minions", "--state", "gone").exits(2).tells("online, offline, unknown or cloned")
 	s.root.run("minions", "--where", `state == "lost"`).exits(2).tells("--offline")

@@ -15,7 +15,7 @@ func TestFleetRefusalSurvivesCrash(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(s *site, targets string){
 		"Policy": func(s *site, targets string) { s.setPolicy(bobMay(targets)) },
-		"Group":  func(s *site, targets string) { s.root.do("group set web --live " + targets) },
+		"Group":  func(s *site, targets string) { s.root.do("group set web --dynamic " + targets) },
 		"Start": func(s *site, targets string) {
 			s.overlord.kill()
 			s.write("policy.yaml", bobMay(targets))

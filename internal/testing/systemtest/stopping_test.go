@@ -59,7 +59,7 @@ func TestFleetStoppingOnFullDisk(t *testing.T) {
 	full("job pause " + staged)
 	s.root.run("status").exits(3).prints("is full")
 	full("group set web m01")
-	full("group set web m02 --live")
+	full("group set web m02 --dynamic")
 	full("group delete web")
 	s.overlord.kill()
 	fillDisk(t, filepath.Join(disk, "killed"))

@@ -71,7 +71,7 @@ func newTwoTeams(t *testing.T) *twoTeams {
 	far.await(1)
 	for _, line := range []string{
 		"map build", "label set web? team=web", "label set zebra? team=zebra zebrakey=1", "group set zebragroup zebra?",
-		"group set both web1,zebra1,low-zebra,zebra-gone", "group set live web*,zebra1 --live", "token create --name zebra9",
+		"group set both web1,zebra1,low-zebra,zebra-gone", "group set live web*,zebra1 --dynamic", "token create --name zebra9",
 		"node add 52:54:00:00:00:01 zebra8", "rule set @zebragroup zebrarule --when true", "rule set * all --when true",
 		"schedule set mixed web1,zebra1 --every 300d -- true", "run web*!web-zebra -- true",
 	} {

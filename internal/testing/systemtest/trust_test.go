@@ -134,7 +134,7 @@ func TestFleetEnrolment(t *testing.T) {
 	s.minion("w1", "--token-file", onceFile)
 	s.await(2)
 	second := s.minion("w2", "--token-file", onceFile)
-	late, lateFile := s.token("late", "--name", "w*", "--for", "1ms")
+	late, lateFile := s.token("late", "--name", "w*", "--ttl", "1ms")
 	s.minion("w3", "--token-file", lateFile).awaitSaid("it expired at")
 	other, otherFile := s.token("other", "--name", "db*", "--uses", "5")
 	wrong := s.minion("w4", "--token-file", otherFile)

@@ -126,7 +126,7 @@ func (s *upgradeSite) powerCut(name string) {
 
 // upgrade starts the command.
 func (s *upgradeSite) upgrade(target string, flags ...string) *command {
-	return s.root.start(append([]string{"upgrade", target, "-o", "json", "--timeout", "3h", "--upload-dir", s.dir}, flags...)...)
+	return s.root.start(append([]string{"upgrade", target, "-o", "json", "--timeout", "3h"}, flags...)...)
 }
 
 // runs wants all machines to have a program installed and running, and nothing beside it.

@@ -114,13 +114,13 @@ var changes = []change{
 	},
 	{
 		title: "dynamic group", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
-		apply: func(f *waitingFleet) []*command { f.root.do("group set web *by* --live"); return nil },
+		apply: func(f *waitingFleet) []*command { f.root.do("group set web *by* --dynamic"); return nil },
 	},
 	{
 		title: "label", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command {
 			f.root.do("label set " + listOf(f.members) + " team=web")
-			f.root.do(`group set web * --live --where labels.team=="web"`)
+			f.root.do(`group set web * --dynamic --where labels.team=="web"`)
 			f.root.do("label set --delegate * -x *by* team=db")
 			return nil
 		},

@@ -78,7 +78,7 @@ func filterTree(top, dc1 *site) {
 		prints("dc2-1,,dc2\n", "rack1-1,web,dc1/rack1\n", "top-1,web,\n")
 	top.wantTree(racks, "rack*", "--exclude", "rack1")
 	top.wantTree(racks, "--where", `name.startsWith("rack1-")`)
-	top.wantTree("", "--away")
+	top.wantTree("", "--offline")
 	top.root.do("ping --delegate * --where", `name == "dc2-1"`).prints("dc2-1: alive via dc2").lacks("top-1")
 	top.root.sees("minions --delegate rack1-2 --facts", "kernel")
 }
@@ -140,7 +140,7 @@ func showStoppedBranch(top, dc1 *site) {
 	dc1.overlord.stop()
 	top.await(2)
 	top.wantTree("dc1 lost, dc1-1 unreachable dc1, rack1 unreachable dc1, rack1-1 unreachable dc1/rack1, "+
-		"rack1-2 unreachable dc1/rack1", "--away")
+		"rack1-2 unreachable dc1/rack1", "--offline")
 	top.wantTree("rack1-1 unreachable dc1/rack1", "*1-1", "--state", "unreachable", "--exclude", "dc*").
 		prints("sub-overlord dc1 does not answer")
 	top.root.run("ping", "*").exits(3).

@@ -14,7 +14,7 @@ type PutIn struct {
 	Path         string `json:"path" doc:"destination of the file, or of the directory's content; its parent must exist" required:"true" pattern:"/.*" max:"4095"`
 	Manifest     string `json:"manifest" doc:"digest of the manifest" required:"true" pattern:"sha256:[0-9a-f]{64}"`
 	ManifestSize int64  `json:"manifest_size" doc:"size of the manifest in bytes" required:"true" min:"1" max:"33554432"`
-	Checksum     bool   `json:"checksum" doc:"makes agents up to 0.4.0 compare digests, as newer ones always do"`
+	Checksum     bool   `json:"checksum" doc:"has no effect: agents always compare digests"`
 	DryRun       bool   `json:"dry_run" doc:"only show what would change"`
 
 	// The first release refuses the following fields, so they are omitted when empty.

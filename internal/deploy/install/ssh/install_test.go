@@ -160,7 +160,7 @@ until dominion token list | grep -q 127.0.25.7; do sleep 0.1; done; kill -TERM $
 	s.add(6, "")
 	s.write("hosts.ini", "[web]\n127.0.25.1 ansible_host=127.0.25.6")
 	s.run(3, install+"-i hosts.ini", "dominion cert pending")
-	s.run(1, "dominion group set web 'web*' --live; "+install+"-i hosts.ini --replace", "127.0.25.1: installed",
+	s.run(1, "dominion group set web 'web*' --dynamic; "+install+"-i hosts.ini --replace", "127.0.25.1: installed",
 		"cannot update the group web")
 	s.run(0, "dominion run 127.0.25.1 -- cat /etc/sshd_config", "127.0.25.6")
 }
