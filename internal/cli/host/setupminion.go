@@ -17,7 +17,6 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/minion/agent"
 	"dominion/internal/minion/identity"
-	"dominion/internal/text/errtext"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/dial"
@@ -198,12 +197,6 @@ func (s *setupRun) enrol(ctx context.Context, cfg minion.Config, token string) (
 		}
 		s.did("replaced the revoked key of %s", s.doc.Name)
 		err = minion.EnrolOnce(ctx, cfg)
-	}
-	// An older overlord names no cure.
-	if errors.Is(err, enrol.ErrRejected) && !strings.Contains(err.Error(), errtext.TokenAdvice) {
-		return fmt.Errorf("%w; for a new key, stop dominion-minion and move %s aside, then paste the install line "+
-			"from: dominion token create --install --replace --name %s",
-			err, state, s.doc.Name)
 	}
 	return err
 }

@@ -42,32 +42,38 @@
 	aarch64) arch=arm64 ;;
 	esac
 
-	# A program that is there stays, unless it is too old.
-	program=/usr/local/bin/dominion
-	[ -e $program ] || program=/usr/bin/dominion
-	if ! $program help setup 2>/dev/null | grep -q 'setup minion' ||
-		{ [ -n "$proxy" ] && ! $program help setup minion | grep -q DOMINION_PROXY; }; then
-		program=/usr/local/bin/dominion
+	# The agent's program is the one that its service runs, or else the one that is installed.
+	program=$(systemctl show -p ExecStart dominion-minion 2>/dev/null | sed -n 's|.* path=\(/[^ ]*/dominion\) .*|\1|p')
+	for usual in /usr/local/bin/dominion /usr/bin/dominion; do
+		[ -e "$program" ] || program=$usual
+	done
+	[ -e "$program" ] || program=/usr/local/bin/dominion
+
+	# It stays, unless the overlord would refuse it. A build may not tell its release, but each supported one has this flag.
+	if ! "$program" help run 2>/dev/null | grep -q -e --healthy-for; then
 		command -v curl >/dev/null || fail "curl is not installed; install it, or the dominion package"
 		echo "downloading $program" >&2
-		mkdir -p /usr/local/bin
-		draft=$(mktemp /usr/local/bin/.dominion.XXXXXX)
+		mkdir -p "${program%/*}"
+		draft=$(mktemp "${program%/*}/.dominion.XXXXXX")
 		trap 'rm -f "$draft"' EXIT
 		trap 'exit 130' HUP INT PIPE TERM
 		download "$draft"
 		chmod 755 "$draft"
 		if selinuxenabled 2>/dev/null; then # a replaced program keeps its label
-			chcon --reference=$program "$draft" 2>/dev/null || chcon "$(matchpathcon -n $program)" "$draft" || true
+			chcon --reference="$program" "$draft" 2>/dev/null || chcon "$(matchpathcon -n "$program")" "$draft" || true
 		fi
 		"$draft" version >/dev/null || fail "the overlord's program does not run here; build it with make, which links it statically"
 		sync "$draft" || sync
-		mv "$draft" $program
+		mv "$draft" "$program"
+		if systemctl is-active --quiet dominion-minion 2>/dev/null; then
+			systemctl restart dominion-minion
+		fi
 	fi
 
 	for host in $hosts; do
 		set -- "$@" --overlord "$host"
 	done
 	[ -z "$roster" ] || set -- "$@" --roster "$roster"
-	printf '%s\n' "$token" | $program setup minion --pin "$pin" --token-file - "$@"
+	printf '%s\n' "$token" | "$program" setup minion --pin "$pin" --token-file - "$@"
 	exit
 }

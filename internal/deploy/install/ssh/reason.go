@@ -98,6 +98,9 @@ var (
 	curlTime   = lazyregexp.New(` after \d+ (ms|milliseconds)`)
 )
 
+// downloading is in the line with which the script says that it installs or replaces the program.
+const downloading = "downloading /"
+
 // outcome reads the answer of the install script.
 func outcome(status int, lines []string) (changed bool, err error) {
 	curl := ""
@@ -106,7 +109,7 @@ func outcome(status int, lines []string) (changed bool, err error) {
 		switch {
 		case status == 0:
 			if json.Unmarshal([]byte(line), &doc) == nil && doc.Changes != nil {
-				return len(*doc.Changes) > 0, nil
+				return len(*doc.Changes) > 0 || has(lines, downloading), nil
 			}
 		case strings.HasPrefix(line, "curl: "):
 			curl = curlTime().ReplaceAllString(line, "") + "; "
