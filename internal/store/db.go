@@ -20,7 +20,6 @@ import (
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/postgres"
 	"dominion/internal/store/scan"
-	"dominion/internal/store/schema"
 	"dominion/internal/store/sqlite"
 	"dominion/internal/trust/seal"
 )
@@ -52,6 +51,10 @@ type Options struct {
 	// Standby makes Open wait while another overlord holds the database. It is called with the reason
 	// after each attempt. Nil: Open fails instead.
 	Standby func(text string)
+	// MayStandBy is asked before each call of Standby. Its error is Open's. May be nil.
+	MayStandBy func(context.Context) error
+	// CheckOlder is asked before Open first changes the store of an earlier release. Its error is Open's. May be nil.
+	CheckOlder func(context.Context, *Older) error
 
 	Reserve   int64 // bytes reserved beside a SQLite file for Urgent writes, at most 1/16 of its disk; 0: none
 	MaxOutput int64 // bytes of output kept for closed jobs, beyond which the oldest are dropped; 0: 2 GiB
@@ -64,6 +67,22 @@ func (o *Options) outside() ([]byte, error) {
 		return nil, nil
 	}
 	return o.Outside()
+}
+
+// onWait returns the function that runs while another overlord holds the database, or nil if Open must not wait.
+func (o *Options) onWait() func(ctx context.Context, text string) error {
+	if o.Standby == nil {
+		return nil
+	}
+	return func(ctx context.Context, text string) error {
+		if o.MayStandBy != nil {
+			if err := o.MayStandBy(ctx); err != nil {
+				return err
+			}
+		}
+		o.Standby(text)
+		return nil
+	}
 }
 
 // DB is an open store. Its methods are safe for concurrent use. Reads see only committed data.
@@ -179,7 +198,7 @@ func open(ctx context.Context, e engine.Engine, opt Options) (_ *DB, err error) 
 		return nil, err
 	}
 	if p, ok := e.(*postgres.Database); ok {
-		p.StandBy(opt.Standby, db.opensFirst)
+		p.StandBy(opt.onWait(), db.opensFirst)
 	}
 	w := &writer{db: db, jobs: make(map[call.JobID]int64)}
 	db.writer = w
@@ -194,7 +213,7 @@ func open(ctx context.Context, e engine.Engine, opt Options) (_ *DB, err error) 
 	if db.kept, err = opt.outside(); err != nil {
 		return nil, err
 	}
-	if err = schema.Migrate(ctx, e, w.link.Raw()); err != nil {
+	if err = db.migrate(ctx, w.link.Raw()); err != nil {
 		return nil, err
 	}
 	if err = w.link.Ready(ctx); err != nil {

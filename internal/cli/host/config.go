@@ -36,7 +36,10 @@ Check also reads each daemon's policy. It warns about unknown methods and
 actions, and about lines that let an operator become root on the host of an
 overlord. It recognises the methods of the custom modules on this host. While
 the overlord runs, it also recognises those of the custom modules on the
-overlord's machines.`,
+overlord's machines.
+
+If the overlord's store is from an earlier release, check also names whatever
+would keep this release from starting on it; see dominion store upgrade.`,
 		Example: `  # Check this machine's files
   dominion config check
   # Check a draft
@@ -49,9 +52,12 @@ overlord's machines.`,
 		usual := len(files) == 0
 		if usual {
 			files = []string{settings.DefaultConfig, minion.DefaultConfig}
-			// An overlord without a configuration file still has a policy.
+			// An overlord without a configuration file still has a store and a policy.
 			lone := filepath.Join(cmp.Or(a.DaemonState(), settings.DefaultState), statedir.Policy)
 			if _, err := os.Stat(settings.DefaultConfig); errors.Is(err, fs.ErrNotExist) && kind == "" {
+				if err := a.checkStoreUpgrade(ctx, settings.Config{}); err != nil {
+					return err
+				}
 				if _, err := os.Stat(lone); err == nil {
 					files = append(files, lone)
 				}

@@ -3,6 +3,8 @@ package host
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 
@@ -13,6 +15,8 @@ import (
 	"dominion/internal/overlord"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/shared/upgradegate"
 	"dominion/internal/sys/tuning"
 	"dominion/internal/text/config"
 )
@@ -82,8 +86,7 @@ stops the overlord at once.`,
 			return cli.Usagef("%v", err)
 		}
 		if a.Getenv(upgrade.Variable) == upgrade.ModeCheck {
-			_, err := access.ReadPolicy(cfg.Policy, cmp.Or(cfg.State, settings.DefaultState))
-			return err
+			return checkNextStart(ctx, cfg)
 		}
 		if cfg.File = path; path != "" {
 			cfg.Reread = func() (settings.Config, error) { return cfg.Load(path) }
@@ -112,6 +115,19 @@ stops the overlord at once.`,
 	fl.StringVar(&f.logLevel, "log-level", "", "minimum `LEVEL` to log: debug, info, warn or error (default info)")
 	cmd.AddCommand(a.overlordHealthCmd())
 	return cmd
+}
+
+// checkNextStart returns the reason for which this program would not start with cfg. Its caller shows one line.
+func checkNextStart(ctx context.Context, cfg settings.Config) error {
+	cfg.State = cmp.Or(cfg.State, settings.DefaultState)
+	if _, err := access.ReadPolicy(cfg.Policy, cfg.State); err != nil {
+		return err
+	}
+	_, err := storage.CheckUpgrade(ctx, cfg)
+	if refusal, ok := errors.AsType[*upgradegate.Refusal](err); ok {
+		return fmt.Errorf("%s; for the details run: dominion config check", refusal.Summary())
+	}
+	return nil // A store that cannot be read now proves nothing.
 }
 
 // overlordConfig applies the flags to cfg.
@@ -176,5 +192,8 @@ func (a *app) checkOverlordConfig(ctx context.Context, file string) error {
 	for _, w := range append(cfg.Checks.Warnings(ctx), cfg.Retention.Warnings()...) {
 		a.Note("%s: warning: %s", file, w)
 	}
-	return a.checkOverlordPolicy(ctx, file, cfg)
+	if err := a.checkOverlordPolicy(ctx, file, cfg); err != nil {
+		return err
+	}
+	return a.checkStoreUpgrade(ctx, cfg)
 }

@@ -12,11 +12,11 @@ import (
 )
 
 func (a *app) storeCmd() *cobra.Command {
-	return cli.ParentCommand("store", "Move the overlord's store to another database",
+	return cli.ParentCommand("store", "Move or upgrade the overlord's store",
 		`The store is the overlord's database. It is an SQLite file in the state
 directory, or a PostgreSQL database.`,
 		`  # Move from SQLite to PostgreSQL
-  dominion store copy --to postgres://dominion@db1/dominion`, a.storeCopyCmd())
+  dominion store copy --to postgres://dominion@db1/dominion`, a.storeCopyCmd(), a.storeUpgradeCmd())
 }
 
 // copiedDoc is the JSON outcome of store copy.

@@ -16,7 +16,7 @@ import (
 	"dominion/internal/sys/bus"
 )
 
-// CheckRestart has this program read the configuration and policy of a running agent or overlord, as a restart of its
+// CheckRestart has this program read the configuration, policy and store of a running daemon, as a restart of its
 // unit would. It fails only if the program has refused them, and then also warns in the unit's journal.
 func CheckRestart(ctx context.Context, unit string) error {
 	next, unknown := findNextStart(ctx, unit)
@@ -32,7 +32,7 @@ func CheckRestart(ctx context.Context, unit string) error {
 	}
 
 	err = fmt.Errorf("%s keeps running the old program, because the new one would not start: %w; "+
-		"fix that, and then run: systemctl restart %[1]s", unit, err)
+		"its next start fails too, as after a reboot, so fix that, and then run: systemctl restart %[1]s", unit, err)
 	warnInJournal(ctx, unit, err.Error())
 	return err
 }

@@ -135,10 +135,12 @@ func (p *Database) Connect(ctx context.Context) (engine.Link, error) {
 				return nil, err
 			}
 		}
-		if waited = true; isHeld {
-			p.standby(held.Error())
-		} else { // the server went away, or the other overlord did just now
-			p.standby(err.Error())
+		waited = true
+		if isHeld { // Otherwise the server went away, or the other overlord did just now.
+			err = held
+		}
+		if err := p.standby(ctx, err.Error()); err != nil {
+			return nil, err
 		}
 		if await.Sleep(ctx, lookEvery) != nil {
 			return nil, context.Cause(ctx)

@@ -52,8 +52,8 @@ type Database struct {
 
 	poolerChecked bool // checkPooler has passed once
 
-	standby func(text string)       // see StandBy
-	opens   func(note []byte) error // with standby: checks that a checkpoint is this overlord's
+	standby func(ctx context.Context, text string) error // see StandBy
+	opens   func(note []byte) error                      // with standby: checks that a checkpoint is this overlord's
 }
 
 const (
@@ -87,8 +87,8 @@ func New(place string) (*Database, error) {
 }
 
 // StandBy makes Connect wait while another host of this overlord holds the database, unless report is nil. report gets
-// the reason after each attempt. opens checks that a checkpoint is this overlord's.
-func (p *Database) StandBy(report func(text string), opens func(note []byte) error) {
+// the reason after each attempt, and its error ends the wait. opens checks that a checkpoint is this overlord's.
+func (p *Database) StandBy(report func(ctx context.Context, text string) error, opens func(note []byte) error) {
 	p.standby, p.opens = report, opens
 }
 

@@ -32,14 +32,15 @@ type Source struct{ side *side }
 
 // OpenSource opens the store at place, which must exist. The caller closes it.
 func OpenSource(ctx context.Context, place string) (*Source, error) {
-	s, err := openReadOnly(ctx, place)
+	s, err := openUnlocked(ctx, place, sqlite.ReadOnly)
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", store.NameOf(place), err)
 	}
 	return &Source{side: s}, nil
 }
 
-func openReadOnly(ctx context.Context, place string) (*side, error) {
+// openUnlocked connects without the lock of an overlord. The mode applies to a file.
+func openUnlocked(ctx context.Context, place string, mode sqlite.Mode) (*side, error) {
 	e, err := store.EngineOf(place)
 	if err != nil {
 		return nil, err
@@ -51,7 +52,7 @@ func openReadOnly(ctx context.Context, place string) (*side, error) {
 		}
 		return s, nil
 	}
-	return openFile(ctx, place, sqlite.ReadOnly)
+	return openFile(ctx, place, mode)
 }
 
 // openSnapshot opens a snapshot for writing. It needs no journal: an unfinished one is thrown away.
@@ -94,6 +95,20 @@ func (s *Source) LogID(ctx context.Context) (string, error) {
 		return "", err
 	}
 	return store.NewReader(s.side).StoredLogID(ctx)
+}
+
+// FindOlder is store.FindOlder. The result is valid until Close.
+func (s *Source) FindOlder(ctx context.Context) (*store.Older, error) {
+	return store.FindOlder(ctx, s.side.engine, s.side.conn)
+}
+
+// AcceptUpgrade calls store.AcceptUpgrade for the store at place. An overlord may be using it.
+func AcceptUpgrade(ctx context.Context, place string) error {
+	s, err := openUnlocked(ctx, place, sqlite.ReadWrite)
+	if err != nil {
+		return fmt.Errorf("open store %s: %w", store.NameOf(place), err)
+	}
+	return errors.Join(store.AcceptUpgrade(ctx, meta.On(s.conn)), s.release())
 }
 
 // Size estimates the bytes of a snapshot.

@@ -109,8 +109,8 @@ func sqlitePool(path string, conns int, pragmas ...string) (*sql.DB, error) {
 type Mode string
 
 const (
-	// ReadWrite has SQLite's defaults.
-	ReadWrite Mode = ""
+	// ReadWrite waits for another writer, and otherwise has SQLite's defaults.
+	ReadWrite Mode = "_pragma=" + busyTimeout
 	// ReadOnly never removes the write-ahead log, even of an overlord that has lost its lock.
 	ReadOnly Mode = "mode=ro&_pragma=" + busyTimeout + "&_pragma=trusted_schema(0)"
 	// NoJournal writes to a file that is thrown away unless it gets finished.

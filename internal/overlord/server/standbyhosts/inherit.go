@@ -16,12 +16,12 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )
 
 const (
-	fileInherited  = "inherited"         // JSON: the settings.OrderKeys of the host that this one joined
 	headerSettings = "Dominion-Settings" // JSON: a hostSettings, on requests between hosts and on the keys
 
 	forgetSettings = 3 * takeEvery // Status forgets a host that is silent for so long.
@@ -56,7 +56,7 @@ func newSettingsBook(hs *Host) *settingsBook {
 
 // loadInherited reads what this host has inherited before.
 func (b *settingsBook) loadInherited() {
-	text, err := b.dir.ReadFile(fileInherited)
+	text, err := b.dir.ReadFile(statedir.Inherited)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -76,7 +76,7 @@ func (b *settingsBook) saveInherited() error {
 	if err != nil {
 		return err
 	}
-	return b.dir.WriteFile(fileInherited, text)
+	return b.dir.WriteFile(statedir.Inherited, text)
 }
 
 // applyInherited gives c the inherited keys that it does not write.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/statedir"
 )
 
 // startWith loads a host's settings as a start does. text is its overlord.yaml.
@@ -48,7 +49,7 @@ func (h *testHost) wantSettingsNotice(want string) {
 func TestJoinedHostKeepsInheritedSettingsAcrossARestart(t *testing.T) {
 	t.Parallel()
 	first, next := freshHost(t).startWith("delegate: true\nguard: 7"), freshHost(t)
-	next.write(fileInherited, []byte("{}"))
+	next.write(statedir.Inherited, []byte("{}"))
 	swapSettings(next.startWith(""), first)
 	first.wantSettingsNotice("")
 
@@ -78,7 +79,7 @@ func TestHostWithoutTheInheritedFileInheritsNothing(t *testing.T) {
 func TestDamagedInheritedSettingsAreFetchedAgain(t *testing.T) {
 	t.Parallel()
 	first, next := freshHost(t).startWith("guard: 7"), freshHost(t)
-	next.write(fileInherited, []byte("{"))
+	next.write(statedir.Inherited, []byte("{"))
 	swapSettings(next.startWith(""), first)
 	next.startWith("").settings.applyInherited(&next.Config)
 	if next.Config.Guard != 7 || !next.log.has("cannot read the inherited settings") {

@@ -26,6 +26,7 @@ const (
 	Address                   = "address"
 	AsidePrefix               = "replaced-" // plus a time: the state that a restore has replaced
 	Policy                    = "policy.yaml"
+	Inherited                 = "inherited" // JSON: the settings.OrderKeys of the host that this one joined
 )
 
 // Files that exist only after an outage of the store. No backup contains them.

@@ -111,7 +111,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	if k.Changes.key, err = seal.NewKey(keys.LogKey); err != nil {
 		return nil, err
 	}
-	k.DB, err = store.Open(ctx, cfg.StoreAddress(), store.Options{
+	k.DB, err = openStore(ctx, cfg, store.Options{
 		Log: log, Overlord: cfg.Name, LogKey: keys.LogKey, Outside: k.OutsideCheckpoint, MaxOutput: int64(cfg.Retention.Outputs),
 		// The file always lags behind the log, so an old one does not mean that the tail was cut.
 		OnCheckpoint: func(note []byte) error { return dir.ReplaceFile(statedir.Checkpoint, note) },
