@@ -73,6 +73,8 @@ func EndpointFromEnv() Endpoint {
 //
 // The names, ids and addresses in each answer are validated. An invalid row of a list is left out and reported to the
 // function of OnNotice. If the result would be wrong without that row, or there is none, the request fails.
+//
+// If the overlord runs a release before 0.6.0, every request fails with the code Denied, and changes nothing.
 type Conn struct {
 	Fleet apipbconnect.FleetServiceClient
 	Admin apipbconnect.AdminServiceClient
@@ -99,7 +101,6 @@ type Conn struct {
 	Access      apipbconnect.AccessServiceClient
 	Rosters     apipbconnect.RosterServiceClient
 
-	// ScheduleControl needs an overlord of level 4.
 	ScheduleControl apipbconnect.ScheduleControlServiceClient
 	scheduler       apipbconnect.ScheduleServiceClient
 	Proofs          apipbconnect.ProofServiceClient
@@ -108,14 +109,10 @@ type Conn struct {
 	Cleanup       apipbconnect.CleanupServiceClient
 	Removal       apipbconnect.RemovalServiceClient
 
-	// Groups needs an overlord of level 4.
-	Groups apipbconnect.GroupServiceClient
-	// Previews needs an overlord that is newer than 0.3.0.
+	Groups   apipbconnect.GroupServiceClient
 	Previews apipbconnect.PreviewServiceClient
-	// Owners needs an overlord that is newer than 0.5.0.
-	Owners apipbconnect.OwnerServiceClient
-	// Health needs an overlord that is newer than 0.5.0.
-	Health apipbconnect.HealthServiceClient
+	Owners   apipbconnect.OwnerServiceClient
+	Health   apipbconnect.HealthServiceClient
 
 	where   string
 	state   string     // set if connected through the socket in this directory
@@ -322,7 +319,8 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	mapper.timeouts = c.timeouts
 	set(c)
 	hc := &http.Client{
-		Transport: c.transports, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport:     &levelGuard{conn: c, next: c.transports},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	c.client, c.base = hc, base
 	checker := &answer.Checker{Report: func(line string) { c.notify("%s", line) }}

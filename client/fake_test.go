@@ -81,7 +81,7 @@ func (m mapService) Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse,
 }
 
 func (f *fakeOverlord) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
-	return &apipb.StatusResponse{Name: "test", Pin: pki.Pin(f.root.Cert), Delegate: f.delegate}, nil
+	return &apipb.StatusResponse{Name: "test", Pin: pki.Pin(f.root.Cert), Delegate: f.delegate, Level: 5}, nil
 }
 
 func (f *fakeOverlord) Modules(context.Context, *apipb.ModulesRequest) (*apipb.ModulesResponse, error) {

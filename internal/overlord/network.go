@@ -17,6 +17,7 @@ import (
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/permissions/readrights"
+	"dominion/internal/overlord/server/overview"
 	"dominion/internal/overlord/server/standbyhosts"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/sessiontable"
@@ -36,7 +37,7 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
 	probe := serving.WithReadDeadline(http.HandlerFunc(o.answerProbe), serving.StrangerBody)
 	announcing := o.rosters.WithHeader(o.hosts.WithAnnounced(h))
-	operator := o.access.OperatorsOnly(readrights.Guard{Access: o.access}.Handler(announcing))
+	operator := overview.WithLevel(o.access.OperatorsOnly(readrights.Guard{Access: o.access}.Handler(announcing)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
 			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")

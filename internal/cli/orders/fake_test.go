@@ -61,7 +61,7 @@ type fakeOverlord struct {
 func cut() { panic(http.ErrAbortHandler) }
 
 func (f *fakeOverlord) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
-	return &apipb.StatusResponse{Name: "fake", Delegate: f.delegate}, nil
+	return &apipb.StatusResponse{Name: "fake", Delegate: f.delegate, Level: 5}, nil
 }
 
 func (f *fakeOverlord) Jobs(context.Context, *apipb.JobsRequest) (*apipb.JobsResponse, error) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,12 +19,17 @@ import (
 	"dominion/internal/wire/mapchoice"
 )
 
-// APILevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
-// and level 3 PowerService, TreeService, labels, maintenance, the inventory, renames, moves and AccessService.
-// Level 4 adds string functions, versions that match every release, and planned and overlapping maintenances.
-// It also adds the census of StatusRequest, GroupService, and ephemeral machines.
-// Level 5 adds lists of labels, groups and maintenances that cover the tree, and --healthy-for.
+// APILevel tells clients which fields of their requests this overlord understands. They refuse a level below 5.
 const APILevel = 5
+
+// WithLevel adds APILevel to the answers of h, which saves a client the question.
+func WithLevel(h http.Handler) http.Handler {
+	level := strconv.Itoa(APILevel)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(apipb.LevelHeader, level)
+		h.ServeHTTP(w, r)
+	})
+}
 
 // Status implements FleetServiceHandler.
 func (r *Reporter) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb.StatusResponse, error) {
