@@ -320,9 +320,6 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 		clear(job.awaited)
 		return job, nil
 	}
-	if err := c.opt.checkSupported(ctx, c.conn); err != nil {
-		return nil, err
-	}
 	if err := c.checkStepConditions(ctx, method, raw, r.Names); err != nil {
 		return nil, err
 	}

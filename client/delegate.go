@@ -150,13 +150,10 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	p := c.prefetched
 	isUnread := p != nil && !p.isRead
 	c.mu.Unlock()
-	if isUnread && p.resp.Modules != nil {
+	if isUnread && p.resp.Modules != nil { // The answer has Delegate only for a valid method.
 		return p.resp.Delegate, nil
 	}
 	resp, err := c.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err == nil && resp.GetName() == "" { // Up to 0.4.0, only the whole status has these fields.
-		resp, err = c.Fleet.Status(ctx, &apipb.StatusRequest{})
-	}
 	if err != nil {
 		return false, fmt.Errorf("get the overlord's status: %w", err)
 	}
@@ -210,9 +207,6 @@ func (c *Client) WithDelegate(on bool) *Client {
 	routed.opt.SetDelegate(on || c.opt.MapFile != "")
 	return &routed
 }
-
-// TreeLevel is the level in an overlord's status from which on it serves Conn.Tree.
-const TreeLevel = 3
 
 // ResolveTree is Resolve among the machines that the overlords at every level have now, whether or not the map has
 // them. Behind a sub-overlord that does not answer, it takes those of the overlord's map.

@@ -48,12 +48,12 @@ func TestKindsCrossTheAPIOnlyOnRequest(t *testing.T) {
 	}
 }
 
-func TestOnlyStatus404MeansAMissingService(t *testing.T) {
+func TestBareHTTPErrorsCountAsBroken(t *testing.T) {
 	for _, status := range []int{http.StatusNotFound, http.StatusBadGateway, http.StatusNotImplemented} {
 		fail := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", status) }
 		for _, err := range askServer(t.Context(), t, fail) {
-			if got := errkind.Is(err, errkind.NoService); got != (status == http.StatusNotFound) || !IsBroken(err) {
-				t.Errorf("status %d gives %v: missing %t, broken %t", status, err, got, IsBroken(err))
+			if !IsBroken(err) {
+				t.Errorf("status %d gives %v; want a broken connection", status, err)
 			}
 		}
 	}

@@ -116,9 +116,6 @@ func (m errorMapper) local(ctx context.Context, ce *connect.Error) error {
 	if e.Code == call.Denied || e.Code == call.Invalid || errors.Is(ce, pki.ErrUntrusted) {
 		return e // a retry would fail too
 	}
-	if ce.Code() == connect.CodeUnimplemented { // This is Connect's code for the HTTP status 404.
-		return errkind.Mark(&brokenError{e}, errkind.NoService)
-	}
 	return &brokenError{e}
 }
 

@@ -57,8 +57,8 @@ func (s *sender) addToBatch(f *outgoing) {
 
 func (b *batch) isFull() bool { return b.bytes >= batchBytes || b.digests >= batchDigests }
 
-// sendBatch uploads those waiting files that the overlord lacks. If it refuses the batch, as a released one does, they
-// are sent one by one, which also explains the errors of each.
+// sendBatch uploads those waiting files that the overlord lacks. If it refuses the batch, they are sent one by one,
+// which explains the errors of each.
 func (s *sender) sendBatch(ctx context.Context) error {
 	b, end := s.batch, s.done+s.batch.bytes
 	s.batch = batch{}
@@ -111,7 +111,6 @@ func (s *sender) dropPresent(ctx context.Context, b *batch) error {
 		return err
 	}
 
-	s.takesBlocks = have.Blocks
 	for i, f := range asked {
 		f.isPresent = !have.Missing.IsMissing(i)
 	}

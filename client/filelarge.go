@@ -72,10 +72,6 @@ func (s *sender) sendDeferred(ctx context.Context, path string, f *outgoing, che
 		checked.file, s.opt = file, SendOptions{Reconnect: s.opt.Reconnect} // The job shows the progress now.
 		err = s.sendSingly(ctx, f)
 	}
-	if errors.Is(err, blob.ErrChanged) {
-		err = fmt.Errorf("%w; agents up to 0.3.0 may keep .dominion-copy-%x.part beside the destination, "+
-			"which you can delete", err, f.digest[:8])
-	}
 	if err != nil {
 		return fmt.Errorf("send %s: %w", path, err)
 	}

@@ -109,7 +109,6 @@ type sender struct {
 	batch  batch
 
 	done, all   int64 // bytes
-	takesBlocks bool  // takesBlocks reports whether the overlord has offered compressed uploads.
 	hasAdvanced bool  // hasAdvanced reports whether the current try of retry has seen bytes arrive.
 
 	hasConnected atomic.Bool // hasConnected is atomic, because the transport may dial for a request that has failed.
@@ -117,12 +116,10 @@ type sender struct {
 
 // haveFile is the overlord's reply about a file.
 type haveFile struct {
-	Have  int64 `json:"have"`
-	All   bool  `json:"all"`
-	Packs bool  `json:"packs"`
+	Have int64 `json:"have"`
+	All  bool  `json:"all"`
 
 	Follows bool          `json:"follows"`
-	Blocks  bool          `json:"blocks"`
 	Missing bundle.Answer `json:"missing"`
 }
 
@@ -158,9 +155,6 @@ func (c *Conn) fileRequest(ctx context.Context, method, what string, body io.Rea
 	switch {
 	case err != nil:
 		return have, &brokenError{call.Errorf(call.Unavailable, "the overlord at %s closed the connection: %v", c.where, err)}
-	case resp.StatusCode == http.StatusNotFound:
-		return have, call.Errorf(call.Unavailable,
-			"the overlord at %s does not accept files: its program is too old", c.where)
 	case resp.StatusCode == http.StatusOK && json.Unmarshal(b, &have) == nil:
 		return have, nil
 	}

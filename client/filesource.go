@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"syscall"
-	"time"
 
 	"dominion/blob"
 )
@@ -109,9 +108,6 @@ func openLocalFile(path string) (out localFile, err error) {
 		return out, &sourceError{err}
 	}
 	out.Closer, out.mtime = f, info.ModTime().UnixNano()
-	if out.Buffered { // Agents up to 0.4.0 treat a file with the same size and time as unchanged.
-		out.mtime = time.Now().UnixNano()
-	}
 	return out, nil
 }
 

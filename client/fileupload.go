@@ -72,12 +72,11 @@ func (s *sender) retry(ctx context.Context, try func(context.Context) error) err
 // askFor asks whether the overlord has a file, and in which ways it would take it.
 func (s *sender) askFor(ctx context.Context, f *outgoing) (haveFile, error) {
 	have, err := s.c.fileRequest(ctx, http.MethodGet, fmt.Sprintf("blobs/%s?size=%d", f.digest, f.size), nil)
-	s.takesBlocks = s.takesBlocks || have.Blocks
 	f.isPresent = have.All
 	return have, err
 }
 
-// sendSingly uploads those files that the overlord lacks, each with requests of its own. Every release takes them so.
+// sendSingly uploads those files that the overlord lacks, each with requests of its own.
 func (s *sender) sendSingly(ctx context.Context, files ...*outgoing) error {
 	for _, f := range files {
 		end := s.done + f.size
@@ -91,12 +90,8 @@ func (s *sender) sendSingly(ctx context.Context, files ...*outgoing) error {
 
 func (s *sender) trySingle(ctx context.Context, f *outgoing) error {
 	if !f.wasAsked {
-		have, err := s.askFor(ctx, f)
-		if err != nil {
+		if _, err := s.askFor(ctx, f); err != nil {
 			return err
-		}
-		if f.members != nil && !have.Packs {
-			return s.sendSingly(ctx, f.members...)
 		}
 	}
 	f.wasAsked = false
@@ -136,7 +131,7 @@ func (s *sender) sendRest(ctx context.Context, f *outgoing) error {
 	}
 	rest := s.countFrom(f.arrived, io.NewSectionReader(content, f.arrived, f.size-f.arrived))
 	route, body := "uploads", io.Reader(rest)
-	if s.takesBlocks && !s.c.Local() {
+	if !s.c.Local() {
 		route, body = "blocks", s.shrink(rest)
 	}
 

@@ -285,7 +285,8 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 		j.endHeartbeat()
 		return j.closed(e.Closed)
 	case *apipb.CallEvent_Accepted:
-		return j.takeAccepted(e.Accepted), nil
+		j.takeAccepted(e.Accepted)
+		return nil, nil
 	case *apipb.CallEvent_Recent:
 		return j.takeRecent(e.Recent)
 	default:

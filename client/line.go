@@ -32,7 +32,6 @@ type reconnector struct {
 
 	heartbeat func(every time.Duration, alive func() bool) (stop func())
 	recent    bool // a watch asks for recent output
-	watched   bool // the stream is a watch, not the answer to the order
 
 	limit time.Duration // how long to retry; negative: never
 
@@ -66,7 +65,6 @@ func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, 
 
 // watch opens a stream that continues after the groups that were received.
 func (l *reconnector) watch() (eventStream, error) {
-	l.watched = true
 	return l.open(l.seen, l.recent)
 }
 
@@ -256,7 +254,6 @@ func (e *refusedError) Error() string { return e.err.Error() }
 func (e *refusedError) Unwrap() error { return e.err }
 
 func (j *Job) sendAgain() (eventStream, *apipb.CallEvent, error) {
-	j.line.watched = false
 	stream, m, err := firstMessage(j.line.order())
 	switch {
 	case err == nil, IsBroken(err), call.CodeOf(err) == call.Cancelled:

@@ -55,9 +55,6 @@ func (e *MaintenanceError) Error() string {
 // Unwrap returns an error with the code NoMatch.
 func (e *MaintenanceError) Unwrap() error { return call.Errorf(call.NoMatch, "%s", e.Error()) }
 
-// CanMaintain returns an error if the overlord is too old for maintenance.
-func (c *Conn) CanMaintain(ctx context.Context) error { return c.needsLevel(ctx, 3, "maintenance") }
-
 // leaveOutMaintained moves the machines whose maintenance stops a method from r.Names to r.Maintenance.
 func (c *Client) leaveOutMaintained(ctx context.Context, r *Resolved, method string, list []*apipb.Maintenance) error {
 	if len(list) == 0 && c.opt.At.IsZero() || method == "" || c.opt.DuringMaintenance {
@@ -94,12 +91,8 @@ func (c *Client) listPlanned(ctx context.Context, names []string) ([]*apipb.Main
 	if c.opt.At.IsZero() || len(names) == 0 {
 		return nil, nil
 	}
-	status, err := c.conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil || status.GetLevel() < maintenance.TableLevel {
-		return nil, err
-	}
 
-	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(names), All: true, Delegate: status.GetOneFleet()}
+	ask := &apipb.ListMaintenanceRequest{Machines: target.Fold(names), All: true, Delegate: true}
 	resp, err := c.conn.Maintenance.ListMaintenance(ctx, ask)
 	if call.CodeOf(err) == call.Denied { // A limited login may not ask. The overlord still spares the machines.
 		return nil, nil

@@ -16,8 +16,6 @@ func (c *Client) leaveOutOffline(r *Resolved, method string, resp *apipb.Resolve
 	switch {
 	case c.opt.Connected && r.plan.live:
 		return call.Errorf(call.Invalid, "--connected can be used only with orders")
-	case c.opt.Connected && !resp.GetConnected():
-		return call.Errorf(call.Unavailable, "the overlord's program is too old for --connected; upgrade it first")
 	case resp.GetOffline() == "", !c.opt.Connected && (method == "" || c.opt.Narrow):
 		return nil
 	}

@@ -42,9 +42,6 @@ func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 
 	resolve, ping := c.Resolve, c.conn.Fleet.Ping
 	if c.opt.Delegate {
-		if err := c.conn.needsLevel(ctx, TreeLevel, "a ping through sub-overlords"); err != nil {
-			return nil, err
-		}
 		resolve, ping = c.ResolveTree, c.conn.Tree.Ping
 	}
 	if err := c.checkTarget(ctx, plan{live: c.opt.Delegate}); err != nil {
@@ -88,10 +85,6 @@ func (p *Pings) Counts() call.Counts { return p.counts }
 // Via returns the path of the overlord that has the machine of the newest result, such as "dc1/rack1". It is empty
 // for the overlord's own machines.
 func (p *Pings) Via() string { return p.last.GetVia() }
-
-// Unmeasured reports whether the newest result only says that the machine has a session, because an overlord on
-// its path is too old to pass a ping on.
-func (p *Pings) Unmeasured() bool { return p.last.GetUnmeasured() }
 
 // Hints returns readable notes on why machines may be missing. They come after the last result.
 func (p *Pings) Hints() []string { return p.end.GetHints() }

@@ -59,7 +59,7 @@ func (c *Client) Prefetch(ctx context.Context, method string) error {
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
 	c.conn.prefetched = &prefetched{req: req, method: method, resp: resp, at: time.Now()}
-	if resp.Modules == nil { // the first release sends none
+	if resp.Modules == nil { // Conn.Schema asks again, and gets the error.
 		return nil
 	}
 	cat, err := c.conn.readCatalogue(resp.Modules)

@@ -6,7 +6,6 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/target"
 )
 
 // Recent is a piece of the output of a command that still runs. It requires WatchOptions.Recent or Options.Recent.
@@ -45,18 +44,11 @@ func (j *Job) takeRecent(m *apipb.Recent) (Event, error) {
 }
 
 // takeAccepted acts on what the overlord says about a stream that it has opened.
-func (j *Job) takeAccepted(m *apipb.Accepted) Event {
+func (j *Job) takeAccepted(m *apipb.Accepted) {
 	for _, warning := range m.GetWarnings() {
 		j.conn.notify("warning: %s", warning)
 	}
 	if ms := m.GetHeartbeatMs(); ms > 0 && j.stopHeartbeat == nil {
 		j.stopHeartbeat = j.line.heartbeat(time.Duration(min(max(ms, 1000), 60_000))*time.Millisecond, j.newPulse())
 	}
-	c := countsOf(m.GetCounts())
-	if !j.line.recent || !j.line.watched || m.GetRecent() || c.Done() == c.Targeted {
-		return nil
-	}
-	j.line.recent = false
-	return &NoRecent{Machines: target.Fold(j.Awaited()), Reason: "the overlord is too old to show recent output; " +
-		"upgrade it"}
 }

@@ -100,7 +100,7 @@ func (c *Conn) AwaitJob(ctx context.Context, word string) (JobInfo, error) {
 func (c *Conn) Requests(ctx context.Context) ([]Request, error) {
 	resp, err := c.Rosters.ListRequests(ctx, new(apipb.ListRequestsRequest))
 	if err != nil {
-		return nil, cmp.Or(c.needsLevel(ctx, 3, "approvals"), err)
+		return nil, err
 	}
 	all := make([]Request, len(resp.Requests))
 	for i, m := range resp.Requests {

@@ -153,7 +153,8 @@ func (c *Conn) PublishRoster(ctx context.Context, fleet string) (*Roster, error)
 }
 
 func (c *Conn) rereadRoster(ctx context.Context) (*Roster, error) {
-	if err := c.needsLevel(ctx, 3, "a roster"); err != nil { // Its answer has the new header.
+	_, err := c.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true}) // Its answer has the new header.
+	if err != nil {
 		return nil, err
 	}
 	return c.Roster(ctx)

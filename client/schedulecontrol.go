@@ -13,9 +13,6 @@ import (
 // PauseSchedule lets the runs of a schedule finish, and starts no more until ResumeSchedule. The result's MayRun names
 // the machines that could not be told. reason may be empty.
 func (c *Conn) PauseSchedule(ctx context.Context, name, reason string) (Schedule, error) {
-	if err := c.needsLevel(ctx, 4, "pausing a schedule"); err != nil {
-		return Schedule{}, err
-	}
 	req := &apipb.PauseScheduleRequest{Name: name, Reason: reason}
 	resp, err := c.ScheduleControl.PauseSchedule(ctx, req)
 	if err != nil {
@@ -26,9 +23,6 @@ func (c *Conn) PauseSchedule(ctx context.Context, name, reason string) (Schedule
 
 // ResumeSchedule lets a paused schedule run again from its next time on.
 func (c *Conn) ResumeSchedule(ctx context.Context, name string) (Schedule, error) {
-	if err := c.needsLevel(ctx, 4, "resuming a schedule"); err != nil {
-		return Schedule{}, err
-	}
 	resp, err := c.ScheduleControl.ResumeSchedule(ctx, &apipb.ResumeScheduleRequest{Name: name})
 	if err != nil {
 		return Schedule{}, err
@@ -41,9 +35,6 @@ func (c *Conn) ResumeSchedule(ctx context.Context, name string) (Schedule, error
 func (c *Conn) WithScheduleSteps(
 	ctx context.Context, name string, opt Options, order func(context.Context, Schedule, json.RawMessage) error,
 ) error {
-	if err := c.needsLevel(ctx, 4, "running a schedule by hand"); err != nil {
-		return err
-	}
 	s, err := c.findSchedule(ctx, &apipb.ListSchedulesRequest{Name: name, Steps: true})
 	if err != nil {
 		return err

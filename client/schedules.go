@@ -56,7 +56,7 @@ type Schedule struct {
 	TypedTarget, Gains, Loses, Undecided, TargetProblem string
 
 	RenamedOut  string            // RenamedOut matched the target until they were renamed.
-	Unprotected map[string]string // Unprotected has machines by the protection that their older program lacks.
+	Unprotected map[string]string // Unprotected has machines by a protection that they may lack.
 
 	// Running and Private are for the callers of WithScheduleSteps.
 	Running string // Running are in a scheduled run.
@@ -120,9 +120,6 @@ func (c *Conn) Schedules(ctx context.Context) ([]Schedule, error) {
 }
 
 func (c *Conn) listSchedules(ctx context.Context, req *apipb.ListSchedulesRequest) ([]Schedule, error) {
-	if err := c.needsLevel(ctx, 3, "schedules"); err != nil {
-		return nil, err
-	}
 	resp, err := c.scheduler.ListSchedules(ctx, req)
 	if err != nil {
 		return nil, err
@@ -157,9 +154,6 @@ func (c *Conn) findSchedule(ctx context.Context, req *apipb.ListSchedulesRequest
 
 // StopSchedule ends a schedule, and cancels its runs. The result's MayRun names the machines that could not be told.
 func (c *Conn) StopSchedule(ctx context.Context, name string) (Schedule, error) {
-	if err := c.needsLevel(ctx, 3, "schedules"); err != nil {
-		return Schedule{}, err
-	}
 	resp, err := c.scheduler.StopSchedule(ctx, &apipb.StopScheduleRequest{Name: name})
 	if err != nil {
 		return Schedule{}, err

@@ -107,17 +107,6 @@ func (o *Options) checkNotes() error {
 	return nil
 }
 
-// checkSupported returns an error if the overlord is so old that it would ignore one of the options.
-func (o *Options) checkSupported(ctx context.Context, conn *Conn) error {
-	if o.Rollout.HealthyFor > 0 {
-		return conn.needsLevel(ctx, 5, "--healthy-for")
-	}
-	if o.Comment != "" || !o.At.IsZero() {
-		return conn.Needs(ctx, "--at and --comment")
-	}
-	return nil
-}
-
 // newCallRequest returns a request with the fields that the options alone determine.
 func (o *Options) newCallRequest() *apipb.CallRequest {
 	return &apipb.CallRequest{

@@ -100,9 +100,6 @@ func (c *Conn) listVersions(ctx context.Context) (map[string][]module.Schema, er
 	for i := 0; err == nil && i < len(schemas); i++ {
 		methods[schemas[i].Name], err = c.Versions(ctx, schemas[i].Name)
 	}
-	if err == nil && methods[MethodSteps] == nil {
-		err = call.Errorf(call.Unavailable, "the overlord's program is too old for steps and schedules; upgrade it first")
-	}
 	return methods, err
 }
 

@@ -86,9 +86,6 @@ func (c *Client) OpenStream(ctx context.Context, method string, args any, opt St
 	job, err := one.Call(life, method, args)
 	if err != nil {
 		cut()
-		if call.CodeOf(err) == call.NotFound && stream.Opens(method) && !c.conn.knows(ctx, method) {
-			err = call.Errorf(call.Unavailable, "the overlord's program is too old for terminals and tunnels; upgrade it first")
-		}
 		return nil, await.OrCause(ctx, err)
 	}
 	go s.watch(job) // ends with cut at the latest
@@ -120,12 +117,6 @@ func setupOf(method string, opt StreamOptions) stream.Setup {
 	return setup
 }
 
-// knows reports whether the overlord has a method.
-func (c *Conn) knows(ctx context.Context, method string) bool {
-	_, err := c.Schema(ctx, method)
-	return call.CodeOf(err) != call.NotFound
-}
-
 // watch follows the job. The machine's first live output says that it waits for the stream.
 func (s *Stream) watch(job *Job) {
 	defer s.cut()
@@ -150,9 +141,6 @@ func failureOf(g *Group) error {
 	e := &call.Error{Code: g.Code, Detail: g.Detail}
 	if len(g.Names) > 0 {
 		e.Node = g.Names[0]
-	}
-	if g.Code == call.NotFound { // the machine lacks the method
-		e.Code, e.Detail = call.Unavailable, "the agent of "+e.Node+" is too old for terminals and tunnels; upgrade it first"
 	}
 	return e
 }
@@ -264,12 +252,11 @@ func (s *Stream) Wait() (int, error) {
 }
 
 // WasReset reports whether the server behind a tunnel has ended its output by a reset, so that the output may be
-// incomplete. Call it at most once, between the end of the output and Wait. Older agents tell it only by their exit
-// status, for which it waits a quarter of a second.
+// incomplete. Call it at most once, between the end of the output and Wait.
 func (s *Stream) WasReset() bool { return s.inner.WasReset() }
 
 // PortClosed is closed during Wait if the server behind a tunnel has closed its connection altogether, and not only
-// ended its output. Further input would be lost, so call CloseWrite then. Older agents do not report this.
+// ended its output. Further input would be lost, so call CloseWrite then.
 func (s *Stream) PortClosed() <-chan struct{} { return s.inner.PortClosed() }
 
 // Close ends the stream and its job, and drops undelivered input. A terminal's program gets SIGHUP. Close

@@ -53,9 +53,9 @@ type upgraded struct {
 	link *stream.Link // link is nil on the overlord's socket.
 }
 
-// requestStream asks for a stream on a spare at once, while the order is on its way. That fails if the spare is dead,
-// or a program on the way is too old to wait for the order. So it asks again on a new connection, once the machine
-// waits. Only one request can succeed, because a job has one stream. The connection closes when life ends.
+// requestStream asks for a stream on a spare at once, while the order is on its way. That fails if the spare is dead.
+// So it asks again on a new connection, once the machine waits. Only one request can succeed, because a job has one
+// stream. The connection closes when life ends.
 func (c *Conn) requestStream(
 	life context.Context, s *spare, waiting <-chan struct{}, request streamRequest,
 ) (upgraded, error) {

@@ -54,7 +54,7 @@ func (c *Conn) upgradeConn(ctx context.Context, conn io.ReadWriteCloser, request
 		return upgraded{}, c.refusalOf(resp)
 	}
 
-	if remote && resp.Header.Get(stream.HeartbeatHeader) == "1" { // A released overlord may know neither header.
+	if remote && resp.Header.Get(stream.HeartbeatHeader) == "1" {
 		link.UseHeartbeats()
 	}
 	if resp.Header.Get(stream.FirstHeader) != "1" {

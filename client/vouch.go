@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"slices"
 	"time"
 
 	"dominion/api/apipb"
@@ -68,7 +67,7 @@ func (c *Client) clearOrder(ctx context.Context, method string, args []byte, nam
 	if verdict.Denied == nil {
 		return cl, nil
 	}
-	if err := c.conn.checkApprovable(ctx, cl.roster, alone, work, verdict); err != nil {
+	if err := roster.FindHopeless(cl.roster.Roster, alone, work); err != nil {
 		return cl, err
 	}
 	if consent.IsApprovalDemanded(ctx) {
@@ -106,28 +105,6 @@ func (c *Client) checkNames(v *Roster, names []string) error {
 		c.conn.notify("signing for %s", target.Fold(names))
 	}
 	return nil
-}
-
-// checkApprovable returns nil if approvals would help, and each denied machine can count them.
-func (c *Conn) checkApprovable(
-	ctx context.Context, v *Roster, alone *roster.Evidence, work roster.Work, verdict *roster.Verdict,
-) error {
-	if err := roster.FindHopeless(v.Roster, alone, work); err != nil {
-		return err
-	}
-	states, err := c.RosterStates(ctx)
-	for _, s := range states {
-		if !s.IsTooOld {
-			continue
-		}
-		names, _ := expand(s.Machines) // The overlord makes this check too.
-		denied := nameset.Subtract(names, nameset.Subtract(names, verdict.Denied))
-		if old := slices.DeleteFunc(denied, v.IsExempt); len(old) > 0 {
-			return call.Errorf(call.Denied, "%s, but the agent or sub-overlord of %s is too old to check that; "+
-				"upgrade it, or list the machine under exempt in the roster", verdict.Why, phrase.FoldedNames(old))
-		}
-	}
-	return err
 }
 
 // RosterState is what the overlord says of the roster on some machines.
@@ -203,7 +180,7 @@ func (c *Client) clearSchedule(
 	work, alone := c.conn.describeWork(ctx, s, names), roster.Unsigned(roster.Schedule, s.doc.Operator())
 	verdict := v.Decide(alone, work)
 	if err = c.checkNames(v, names); err == nil && verdict.Denied != nil {
-		err = c.conn.checkApprovable(ctx, v, alone, work, verdict)
+		err = roster.FindHopeless(v.Roster, alone, work)
 	}
 	return v, verdict, err
 }

@@ -1,13 +1,11 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/text/input"
 )
 
 // JobFilter selects the jobs to list. The zero value selects the newest 100.
@@ -25,9 +23,6 @@ func (c *Conn) Jobs(ctx context.Context, f JobFilter) ([]JobInfo, error) {
 		return nil, call.Errorf(call.Invalid, "the limit on the number of jobs cannot be negative: %d", f.Limit)
 	}
 	req := &apipb.JobsRequest{Limit: uint64(f.Limit), Open: f.Open, Operator: f.Operator, Search: f.Search}
-	if err := c.CanSearch(ctx, f.Search); err != nil {
-		return nil, err
-	}
 	if !f.Before.IsZero() {
 		req.Before = f.Before.String()
 	}
@@ -39,16 +34,11 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 	if err != nil {
 		return nil, err
 	}
-	_, err = input.Name(req.GetSearch().GetMachine())
-	isOneMachine := err == nil
 	out := make([]JobInfo, 0, len(resp.GetJobs()))
 	for _, j := range resp.GetJobs() {
 		info, err := jobInfoOf(j)
 		if err != nil {
 			return nil, err
-		}
-		if isOneMachine {
-			info.Outcome = cmp.Or(info.Outcome, "unknown") // An older overlord sends none.
 		}
 		out = append(out, info)
 	}

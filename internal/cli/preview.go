@@ -6,11 +6,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
-	"dominion/internal/text/errkind"
 	"dominion/internal/text/preview"
 )
 
@@ -42,9 +40,6 @@ func (s Setting) String() string {
 // ShowPreview prints what a command would do to a setting, or returns err, which is the error of its preview.
 func (a *App) ShowPreview(s Setting, p *apipb.Preview, err error) error {
 	switch {
-	case errkind.Is(err, errkind.NoService):
-		return call.Errorf(call.Unavailable,
-			"the overlord is too old to support previews, and nothing was changed; upgrade it first")
 	case err != nil:
 		return err
 	case a.Output != OutText:

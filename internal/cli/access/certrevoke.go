@@ -18,7 +18,6 @@ import (
 	"dominion/internal/front/ui"
 	"dominion/internal/machine/label"
 	"dominion/internal/sys/await"
-	"dominion/internal/text/errtext"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/pki"
@@ -66,9 +65,6 @@ certificates expire while it is switched off.`,
 		awaitActiveHost(ctx, a.App, conn)
 		skipped := listSkippedCleanup(ctx, conn, req.Role, words[0])
 		resp, err := conn.Admin.RevokeCert(ctx, req)
-		if dry && words[0] != "" && err != nil && strings.HasPrefix(call.DetailOf(err), errtext.EmptyIdentity) {
-			return call.Errorf(call.Unavailable, "the overlord is too old for --dry-run; nothing was revoked")
-		}
 		if err != nil {
 			return err
 		}

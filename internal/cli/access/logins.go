@@ -119,9 +119,6 @@ func (a *app) whoamiCmd() *cobra.Command {
   dominion whoami`,
 		Args: cli.Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
-			if err := conn.CanExplainPolicy(ctx); err != nil {
-				return err
-			}
 			resp, err := conn.Access.ShowPolicy(ctx, &apipb.ShowPolicyRequest{})
 			if err != nil {
 				return err

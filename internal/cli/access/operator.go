@@ -1,7 +1,6 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -52,9 +51,6 @@ part of the operator's name, so the program logs in as NAME.only.METHOD.`,
 		}
 		if cmd.Flags().Changed("only") {
 			if _, err := conn.Schema(ctx, only); err != nil {
-				return err
-			}
-			if err := conn.Needs(ctx, "--only"); err != nil {
 				return err
 			}
 			name = policy.LimitedName(name, only)
@@ -114,7 +110,7 @@ were revoked stay revoked, so the operator must log in again.`,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			req.Operator = strings.TrimPrefix(words[0], "operator/")
 			if _, err := conn.Access.Readmit(ctx, req); err != nil {
-				return cmp.Or(conn.CanExplainPolicy(ctx), err)
+				return err
 			}
 			if a.Output != cli.OutText {
 				return a.Document(map[string]any{"admitted": req.Operator, "unbound": req.Unbind})

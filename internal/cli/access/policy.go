@@ -111,9 +111,6 @@ that apply to you.`,
   dominion policy show bob`,
 		Args: cli.Args(0, 1, "an operator"), ValidArgsFunction: a.CompleteOperator,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			if err := conn.CanExplainPolicy(ctx); err != nil {
-				return err
-			}
 			req := &apipb.ShowPolicyRequest{Operator: strings.Join(words, ""), All: len(words) == 0}
 			resp, err := conn.Access.ShowPolicy(ctx, req)
 			if err != nil {
@@ -208,9 +205,6 @@ overlord.policy, and must be allowed to read the facts of all machines.`,
 }
 
 func (a *app) checkPolicy(ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyRequest) error {
-	if err := conn.CanExplainPolicy(ctx); err != nil {
-		return err
-	}
 	check, err := order.CheckCall(ctx, conn, req)
 	if err != nil {
 		return err

@@ -28,9 +28,6 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 			return cli.Usagef("%v", err)
 		}
 		awaitActiveHost(ctx, a, conn)
-		if err := conn.Needs(ctx, "this command (dominion cert revoke still works)"); err != nil {
-			return err
-		}
 		if role == pki.Minion {
 			known, err := conn.Fleet.Minions(frommemory.With(ctx), &apipb.MinionsRequest{Target: name})
 			if err != nil {

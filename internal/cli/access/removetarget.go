@@ -164,7 +164,7 @@ func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options)
 func (t *targetRemoval) matchInTree(ctx context.Context, expr string, o client.Options) nameset.Set {
 	o.SetDelegate(true)
 	c, _ := t.remover.Conn.Target(expr, o)                     // plan has parsed it.
-	found, _ := c.Resolve(mapchoice.With(ctx, mapchoice.Live)) // An older overlord may have no map.
+	found, _ := c.Resolve(mapchoice.With(ctx, mapchoice.Live)) // After an error it has no machines.
 	return nameset.Of(found.Names...).With(order.ListUndecided(found)...)
 }
 

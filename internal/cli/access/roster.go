@@ -65,7 +65,6 @@ machine. Machines where it does not are skipped, and the exit status is then 3.`
 		}
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
 		o.HasFixedTimeout = true
-		defer o.TellTooOld()
 		var barred string
 		err := o.Follow(ctx, func(ctx context.Context) (out order.Outcome, err error) {
 			barred, err = prepareAdoption(ctx, o)

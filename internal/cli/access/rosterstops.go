@@ -7,7 +7,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/text/errkind"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/roster"
@@ -19,9 +18,6 @@ func listStops(ctx context.Context, conn *client.Conn, v *client.Roster) (texts 
 	resp, err := conn.RosterPreview.PreviewRoster(ctx, &apipb.PreviewRosterRequest{Text: v.Text})
 	if err != nil {
 		why := call.DetailOf(err)
-		if errkind.Is(err, errkind.NoService) { // A released overlord lacks the service.
-			why = "the overlord is too old"
-		}
 		return []string{"the overlord cannot tell which schedules, rules and orders this version stops: " + why}
 	}
 

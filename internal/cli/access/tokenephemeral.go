@@ -12,9 +12,6 @@ import (
 	"dominion/internal/wire/enrol"
 )
 
-// ephemeralLevel is the first level of the API with ephemeral machines. An older overlord would make them permanent.
-const ephemeralLevel = 4
-
 // settleEphemeral fills in the terms of an ephemeral token that the flags leave open.
 func (c *tokenCreate) settleEphemeral(ctx context.Context, conn *client.Conn, given func(flag string) bool) error {
 	switch {
@@ -24,14 +21,6 @@ func (c *tokenCreate) settleEphemeral(ctx context.Context, conn *client.Conn, gi
 		return cli.Usagef("--ephemeral %s: specify how long a machine may be offline, such as 15m", c.ephemeral)
 	case given("succeeds") && c.req.Succeeds == "":
 		return cli.Usagef("--succeeds requires a token id; list the tokens with: dominion token list")
-	}
-
-	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil {
-		return err
-	}
-	if status.GetLevel() < ephemeralLevel {
-		return call.Errorf(call.Unavailable, "the overlord is too old for ephemeral machines; upgrade it first")
 	}
 
 	c.req.EphemeralMs = uint64(c.ephemeral.Milliseconds())

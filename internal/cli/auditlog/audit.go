@@ -88,9 +88,6 @@ record of the log.`,
 			return err
 		}
 		defer conn.Close()
-		if err := conn.CanSearch(ctx, req.Search); err != nil {
-			return err
-		}
 		completeSubject(ctx, conn, req)
 		return a.auditList(ctx, conn, req)
 	})
@@ -283,8 +280,8 @@ root key:
 				return err
 			}
 		}
-		state, stateErr := conn.Recovery.Recover(ctx, &apipb.RecoverRequest{SkipLog: true}) // an older overlord has no hold
-		resp, err := conn.Audit.Recover(ctx, req)
+		state, stateErr := conn.Recovery.Recover(ctx, &apipb.RecoverRequest{SkipLog: true})
+		m, err := conn.Audit.Recover(ctx, req)
 		if err != nil {
 			return err
 		}
@@ -293,7 +290,6 @@ root key:
 				a.Note("%s", strings.TrimSuffix(line, "\n"))
 			}
 		}
-		m := resp
 		if a.Output != cli.OutText {
 			return a.Document(map[string]any{
 				"epoch": m.GetEpoch(), "abandoned_size": m.GetAbandonedSize(), "restored_size": m.GetRestoredSize(), "done": m.GetDone(),

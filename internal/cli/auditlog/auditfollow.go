@@ -55,9 +55,6 @@ func (f *auditFollower) read(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.Needs(ctx, "--follow"); err != nil {
-		return err
-	}
 	completeSubject(ctx, conn, f.req)
 	if f.req.Newest && f.req.Limit > 0 { // like tail -f, it begins with the last few
 		f.req.Follow = false

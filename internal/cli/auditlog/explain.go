@@ -68,7 +68,6 @@ whose order is missing from the overlord's log.`,
 		r.Options.Direct = true
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), new(jobview.OrderFlags), r)
 		o.HasFixedTimeout = true
-		defer o.TellTooOld()
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 			if err := a.prepareExplanation(ctx, o, since, f.answers); err != nil {
 				return order.Outcome{}, err

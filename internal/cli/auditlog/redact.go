@@ -2,7 +2,6 @@ package auditlog
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -65,13 +64,6 @@ Machines, sub-overlords and backups keep their copies, so change the secret too.
 }
 
 func (a *app) redactSchedule(ctx context.Context, conn *client.Conn, name string) error {
-	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest))
-	if err != nil {
-		return err
-	}
-	if status.GetLevel() < 4 {
-		return errors.New("the overlord is too old to redact a schedule; upgrade it first")
-	}
 	resp, err := conn.ScheduleControl.RedactSchedule(ctx, &apipb.RedactScheduleRequest{Name: name})
 	if err != nil {
 		return err
@@ -96,18 +88,11 @@ func (a *app) showRedaction(index uint64, m *apipb.RedactResponse) error {
 		Record: index, Details: m.GetDetails(), OutputBytes: m.GetOutputBytes(),
 		Files: m.GetFiles(), Open: m.GetOpen(), NotReached: m.GetNotReached(),
 	}
-	line := m.GetLine()
-	if len(doc.NotReached) == 0 { // a released overlord removes only the line, and answers nothing
-		line, doc.NotReached = true, []string{
-			"errors and outputs; to redact those too, upgrade the overlord and repeat this command",
-			"machines, sub-overlords and backups",
-		}
-	}
 	if a.Output != cli.OutText {
 		return a.Document(doc)
 	}
 	text := ""
-	if line {
+	if m.GetLine() {
 		text = fmt.Sprintf("removed the line of record %d\n", index)
 	}
 	return a.showRemoved(text, doc)

@@ -192,13 +192,9 @@ func (d *demo) status(
 	ctx context.Context, conn *client.Conn, enough func(*apipb.StatusResponse) bool,
 ) (*apipb.StatusResponse, error) {
 	var s *apipb.StatusResponse
-	err := d.poll(ctx, "the fleet", func() (bool, error) {
-		resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
-		if err != nil {
-			return false, err
-		}
-		s = resp
-		return enough(s), nil
+	err := d.poll(ctx, "the fleet", func() (_ bool, err error) {
+		s, err = conn.Fleet.Status(ctx, &apipb.StatusRequest{})
+		return err == nil && enough(s), err
 	})
 	return s, err
 }

@@ -11,29 +11,25 @@ import (
 	"dominion/target"
 )
 
-// treeListLevel is the API level from which lists of labels, groups and maintenances can cover the tree.
-const treeListLevel = 5
-
-const treeListHelp = `With --delegate, or with one_fleet in overlord.yaml, the list includes the
-entries of sub-overlords, with the sub-overlord in the last column. If one does
-not respond, the command warns and shows its last known entries.`
+const treeListHelp = `The list includes the entries of sub-overlords, with the sub-overlord in the
+last column, unless you use --delegate=false. If one does not respond, the
+command warns and shows its last known entries.`
 
 // listScope says how much of the tree a list of labels, groups or maintenances covers.
 type listScope struct {
 	isWhole  bool // isWhole reports whether the list asks for the entries of sub-overlords.
 	hasSites bool
-	isOld    bool // isOld reports whether the overlord can list only its own entries.
 }
 
-// askListScope follows --delegate, or else the overlord's configuration.
+// askListScope covers the whole tree, unless --delegate or a limited login says otherwise.
 func askListScope(ctx context.Context, cmd *cobra.Command, conn *client.Conn) (listScope, error) {
 	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return listScope{}, err
 	}
 
-	s := listScope{hasSites: status.GetSubOverlords() > 0, isOld: status.GetLevel() < treeListLevel}
-	s.isWhole = status.GetOneFleet() && status.GetDelegateViews() && !cli.IsLimited(conn)
+	s := listScope{hasSites: status.GetSubOverlords() > 0}
+	s.isWhole = s.hasSites && !cli.IsLimited(conn)
 	if cmd.Flags().Changed("delegate") {
 		s.isWhole, _ = cmd.Flags().GetBool("delegate") // The command has registered the flag.
 	}
@@ -42,7 +38,7 @@ func askListScope(ctx context.Context, cmd *cobra.Command, conn *client.Conn) (l
 
 // addSiteCell appends the column for sub-overlords to a row, if the list covers any.
 func (s listScope) addSiteCell(row []string, cell string) []string {
-	if s.isWhole && s.hasSites && !s.isOld {
+	if s.isWhole && s.hasSites {
 		return append(row, cell)
 	}
 	return row
@@ -51,9 +47,6 @@ func (s listScope) addSiteCell(row []string, cell string) []string {
 // tellCoverage names the sub-overlords whose entries a list lacks.
 func (a *app) tellCoverage(cmd *cobra.Command, s listScope, c *apipb.Coverage) {
 	name := cmd.CommandPath()
-	if s.isWhole && s.hasSites && s.isOld {
-		a.Note("%s: left out the entries of sub-overlords, because the overlord is too old", name)
-	}
 	if sites := c.GetLeftOut(); sites != "" {
 		a.Note("%s: left out the entries that were set at %s; to see all, add --delegate", name, target.Readable(sites))
 	}

@@ -240,7 +240,7 @@ func (r *installRun) password() (*ssh.Password, error) {
 
 // findOverlord gets the addresses and pins that machines need.
 func (r *installRun) findOverlord(ctx context.Context) error {
-	tokens, err := admin.InstallTokens(ctx, r.conn)
+	tokens, err := r.conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 	if err != nil {
 		return err
 	}

@@ -95,7 +95,7 @@ func (a *app) noteUnfinished(ctx context.Context, conn *client.Conn, r *apipb.In
 	const maxNotes = 10
 	r.Sections = []string{inventory.Unfinished}
 	resp, err := conn.Inventory.Inventory(ctx, r)
-	if err != nil { // An overlord of release 0.3.0 lacks the section.
+	if err != nil { // The list itself is complete without these notes.
 		return
 	}
 
@@ -211,9 +211,6 @@ func (a *app) askInventory(
 		return err
 	}
 	defer conn.Close()
-	if err := conn.CanAskInventory(ctx); err != nil {
-		return err
-	}
 	tree, err := askTreeView(ctx, cmd, conn)
 	if err != nil {
 		return err

@@ -149,12 +149,12 @@ and value. To get one row for each machine instead, run
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		var names []string
-		err := conn.CanLabel(ctx)
-		if err == nil && (len(words) > 0 || which.Narrow(cmd) || which.Exclude != "") {
+		if len(words) > 0 || which.Narrow(cmd) || which.Exclude != "" {
+			var err error
 			names, err = jobview.ResolveNames(ctx, a.App, cmd, conn, &which, append(words, "*")[0])
-		}
-		if err != nil {
-			return err
+			if err != nil {
+				return err
+			}
 		}
 		scope, err := askListScope(ctx, cmd, conn)
 		if err != nil {

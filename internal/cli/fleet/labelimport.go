@@ -11,7 +11,6 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/front/admin"
 	"dominion/internal/machine/label"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
@@ -122,7 +121,8 @@ func explainTableError(file string, err error) error {
 
 // findUnknownMachines asks with an empty change, whose answer also knows the machines below sub-overlords.
 func findUnknownMachines(ctx context.Context, conn *client.Conn, machines []string) ([]string, error) {
-	answer, err := admin.PreviewLabels(ctx, conn, []*apipb.LabelChange{{Machines: target.Fold(machines)}})
+	ask := &apipb.SetLabelsRequest{Changes: []*apipb.LabelChange{{Machines: target.Fold(machines)}}, DryRun: true}
+	answer, err := conn.Previews.PreviewSetLabels(ctx, ask)
 	if err != nil {
 		return nil, err
 	}

@@ -183,7 +183,7 @@ func (m *maintaining) runAtOverlord(ctx context.Context, cmd *cobra.Command, wor
 	}
 	defer conn.Close()
 	var names []string
-	if err = conn.CanMaintain(ctx); err == nil && (len(words) > 0 || m.filters(cmd)) {
+	if len(words) > 0 || m.filters(cmd) {
 		names, err = jobview.ResolveNames(ctx, m.a.App, cmd, conn, &m.which, append(words, "*")[0])
 	}
 	if err != nil {

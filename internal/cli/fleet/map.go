@@ -214,24 +214,23 @@ func (a *app) drawMap(ctx context.Context, file, to string) error {
 }
 
 func (a *app) findTree(ctx context.Context, file string) (*delegation.Node, error) {
-	if file == "" {
-		conn, err := a.Dial(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer conn.Close()
-		status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
-		if err != nil {
-			return nil, err
-		}
-		if status.GetLevel() >= client.TreeLevel { // An older overlord has only its map.
-			s, err := machinelist.Take(ctx, conn, status, false)
-			return s.Map(status.GetName()), err
-		}
+	if file != "" {
+		m, err := a.loadMap(ctx, file)
+		m.Self.Name = cmp.Or(m.Self.Name, "map")
+		return &m.Self, err
 	}
-	m, err := a.loadMap(ctx, file)
-	m.Self.Name = cmp.Or(m.Self.Name, "map")
-	return &m.Self, err
+
+	conn, err := a.Dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	s, err := machinelist.Take(ctx, conn, status, false)
+	return s.Map(status.GetName()), err
 }
 
 func (a *app) mapShowCmd() *cobra.Command {

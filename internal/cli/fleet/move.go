@@ -75,7 +75,6 @@ command to it with --overlord and --context.`,
 		r.Options.Direct = true
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
 		o.HasFixedTimeout = true
-		defer o.TellTooOld()
 		return a.followMove(ctx, cmd, o, words, strings.Join(addresses, ","))
 	})
 	how.Register(cmd)
@@ -138,9 +137,6 @@ func sendMove(ctx context.Context, o *jobview.Ordering, address string, logins b
 		}
 		return err
 	}
-	if err := conn.CanRenameAndMove(ctx); err != nil {
-		return none, err
-	}
 	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest))
 	if err == nil {
 		err = announce(true)
@@ -162,7 +158,8 @@ func sendMove(ctx context.Context, o *jobview.Ordering, address string, logins b
 			"the new address is being sent to the machines, but could not be announced to operators' logins; repeat "+
 				"the command: "+err.Error())
 	}
-	_ = conn.CanRenameAndMove(ctx) // Any request lets this operator's own login learn the address.
+	// Any request lets this operator's own login learn the address.
+	_, _ = conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	o.View.Tell("each operator's login gets the new address with its next command; after that, move the overlord")
 	return out, nil
 }

@@ -75,7 +75,7 @@ machine. A machine below a sub-overlord also has the key "via".`,
 
 // pong is the JSON result of a ping.
 type pong struct {
-	RTT *float64 `json:"rtt_ms"` // It is null if the machine's overlord only reports a session.
+	RTT float64 `json:"rtt_ms"`
 }
 
 func (a *app) ping(ctx context.Context, cmd *cobra.Command, expr string, opt client.Options) error {
@@ -102,7 +102,7 @@ func (a *app) ping(ctx context.Context, cmd *cobra.Command, expr string, opt cli
 		return err
 	}
 	defer pings.Close()
-	v := pingView{a: a, bar: a.Bar(), alive: make(map[pingWay]*aliveMachines)}
+	v := pingView{a: a, bar: a.Bar(), alive: make(map[string]*aliveMachines)}
 	defer v.bar.Clear()
 	tellRest := func() {
 		for _, hint := range pings.Hints() {
@@ -112,7 +112,7 @@ func (a *app) ping(ctx context.Context, cmd *cobra.Command, expr string, opt cli
 	}
 	for r, err := range pings.Results() {
 		if err == nil {
-			err = v.result(r, pingWay{pings.Via(), pings.Unmeasured()}, pings.Counts())
+			err = v.result(r, pings.Via(), pings.Counts())
 		}
 		if call.CodeOf(err) == call.NoMatch {
 			tellRest()
@@ -131,14 +131,8 @@ type pingView struct {
 	a       *app
 	bar     *ui.Progress
 	folder  client.Folder
-	alive   map[pingWay]*aliveMachines
+	alive   map[string]*aliveMachines // The key is the route.
 	results []document.Result
-}
-
-// pingWay is how a machine was reached.
-type pingWay struct {
-	via        string
-	unmeasured bool
 }
 
 type aliveMachines struct {
@@ -146,16 +140,12 @@ type aliveMachines struct {
 	took  []time.Duration
 }
 
-func (v *pingView) result(r call.Result, way pingWay, c call.Counts) error {
+func (v *pingView) result(r call.Result, via string, c call.Counts) error {
 	status := r.Status()
 	if status == call.Answered {
-		m := cmp.Or(v.alive[way], &aliveMachines{})
-		v.alive[way], m.names, m.took = m, append(m.names, r.Machine), append(m.took, r.Took)
-		var p pong
-		if !way.unmeasured {
-			p.RTT = new(float64(r.Took.Microseconds()) / 1000)
-		}
-		b, err := json.Marshal(p)
+		m := cmp.Or(v.alive[via], &aliveMachines{})
+		v.alive[via], m.names, m.took = m, append(m.names, r.Machine), append(m.took, r.Took)
+		b, err := json.Marshal(pong{RTT: float64(r.Took.Microseconds()) / 1000})
 		if err != nil {
 			return err
 		}
@@ -164,7 +154,7 @@ func (v *pingView) result(r call.Result, way pingWay, c call.Counts) error {
 		v.folder.Add(&client.Group{Names: []string{r.Machine}, Status: status, Code: r.Code, Detail: r.Detail})
 	}
 	doc := document.ResultOf(r, status)
-	doc.Via = way.via
+	doc.Via = via
 	switch v.a.Output {
 	case cli.OutJSON:
 		v.results = append(v.results, doc)
@@ -192,10 +182,9 @@ func (v *pingView) end(name string, c call.Counts) error {
 		if v.a.Quiet {
 			break
 		}
-		byVia := func(x, y pingWay) int { return cmp.Compare(x.via, y.via) }
-		for _, way := range slices.SortedFunc(maps.Keys(v.alive), byVia) {
-			m := v.alive[way]
-			line := pingLine(m.names, m.took, way, v.a.Wording())
+		for _, via := range slices.Sorted(maps.Keys(v.alive)) {
+			m := v.alive[via]
+			line := pingLine(m.names, m.took, via, v.a.Wording())
 			if err := v.a.Text("%s", v.a.Refold(line, m.names)); err != nil {
 				return err
 			}
@@ -208,7 +197,7 @@ func (v *pingView) end(name string, c call.Counts) error {
 }
 
 // pingLine returns "web[01-12] (12): online, 0.2 to 1.4 ms, median 0.3 ms".
-func pingLine(names []string, took []time.Duration, way pingWay, w phrase.Wording) string {
+func pingLine(names []string, took []time.Duration, via string, w phrase.Wording) string {
 	slices.Sort(took)
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.3g", float64(d.Microseconds())/1000) }
 	who, times := names[0], ms(took[0])+" ms"
@@ -216,12 +205,8 @@ func pingLine(names []string, took []time.Duration, way pingWay, w phrase.Wordin
 		who = fmt.Sprintf("%s (%d)", target.Fold(names), len(names))
 		times = fmt.Sprintf("%s to %s ms, median %s ms", ms(took[0]), ms(took[len(took)-1]), ms(took[len(took)/2]))
 	}
-	switch via := ui.EscapeLine(way.via); {
-	case way.unmeasured:
-		return fmt.Sprintf("%s: %s via %s, but not pinged: an overlord on the route is too old\n",
-			who, w.State("connected"), via)
-	case via != "":
-		return fmt.Sprintf("%s: %s via %s, %s\n", who, w.State("alive"), via, times)
+	if via != "" {
+		return fmt.Sprintf("%s: %s via %s, %s\n", who, w.State("alive"), ui.EscapeLine(via), times)
 	}
 	return fmt.Sprintf("%s: %s, %s\n", who, w.State("alive"), times)
 }

@@ -71,14 +71,11 @@ reports each schedule that no longer covers the machine, until you sign it again
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
 		o.HasFixedTimeout = true
 		err = o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-			if err := o.Sender.Conn.CanRenameAndMove(ctx); err != nil {
-				return order.Outcome{}, err
-			}
 			reportLiftedExclusions(ctx, o.Sender.Conn, words[0], words[1])
 			tellAffectedSchedules(ctx, o, words[0], words[1])
 			return o.Send(ctx)
 		})
-		if o.TellTooOld(); err != nil || how.Async || how.DryRun || words[0] == words[1] {
+		if err != nil || how.Async || how.DryRun || words[0] == words[1] {
 			return err
 		}
 		return awaitNewName(ctx, o, words[0], words[1])

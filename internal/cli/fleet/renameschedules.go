@@ -19,8 +19,8 @@ func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, rename
 	}
 	if err != nil {
 		if list, _ := conn.Schedules(ctx); len(list) > 0 {
-			tell("cannot determine which schedules are affected by renaming %s (an overlord of version 0.3.0 does "+
-				"not report this); see: dominion schedule list", old)
+			tell("cannot determine which schedules are affected by renaming %s: %s; see: dominion schedule list",
+				old, call.DetailOf(err))
 		}
 		return
 	}
@@ -46,6 +46,6 @@ func tellAffectedSchedules(ctx context.Context, o *jobview.Ordering, old, rename
 			renamed, name)
 	}
 	if effect.Partial {
-		tell("a parent overlord is offline or too old, so renaming %s may affect other schedules too", old)
+		tell("a parent overlord is offline, so renaming %s may affect other schedules too", old)
 	}
 }

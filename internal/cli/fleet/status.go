@@ -162,7 +162,7 @@ func statusTable(d document.Status, w phrase.Wording) ui.Table {
 }
 
 // addMachines adds the agents' versions, the gaps of the map, and the machines further down. It returns the line that
-// counts those, if it has left them out. Without a census, as from a released overlord, it asks for the lists.
+// counts those, if it has left them out. Without a census, it asks for the lists.
 func addMachines(ctx context.Context, d *document.Status, v treeView, census *apipb.Census) (closing string) {
 	if !v.whole {
 		rows := machinelist.ExpandCensus(census)

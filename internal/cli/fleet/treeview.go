@@ -23,14 +23,14 @@ import (
 // registerTreeFlag adds --delegate to a command that shows machines and gives no order.
 func registerTreeFlag(cmd *cobra.Command) {
 	cmd.Flags().Bool("delegate", false,
-		"also show machines below sub-overlords (default: the key delegate_views in overlord.yaml)")
+		"also show machines below sub-overlords (default: true if there are any)")
 }
 
 // treeView says how much of the tree such a command shows.
 type treeView struct {
 	conn    *client.Conn
 	whole   bool // The command shows every level.
-	canAsk  bool // The overlord knows the whole tree, and the operator may see it.
+	canAsk  bool // The operator may see the whole tree.
 	hasSubs bool
 }
 
@@ -43,20 +43,15 @@ func askTreeView(ctx context.Context, cmd *cobra.Command, conn *client.Conn) (tr
 	return chooseTreeView(cmd, conn, resp)
 }
 
-// chooseTreeView follows --delegate, or else the overlord's configuration.
+// chooseTreeView shows the whole tree, unless --delegate or a limited login says otherwise.
 func chooseTreeView(cmd *cobra.Command, conn *client.Conn, s *apipb.StatusResponse) (treeView, error) {
-	knows := s.GetLevel() >= client.TreeLevel
-	v := treeView{conn: conn, canAsk: knows && !cli.IsLimited(conn), hasSubs: s.GetSubOverlords() > 0}
+	v := treeView{conn: conn, canAsk: !cli.IsLimited(conn), hasSubs: s.GetSubOverlords() > 0}
 	if !cmd.Flags().Changed("delegate") {
-		v.whole = v.canAsk && s.GetDelegateViews()
+		v.whole = v.canAsk && v.hasSubs
 		return v, nil
 	}
 	v.whole, _ = cmd.Flags().GetBool("delegate") // the command has registered the flag
-	switch {
-	case v.whole && !knows:
-		return v, call.Errorf(call.Unavailable,
-			"the overlord is too old for --delegate with this command; upgrade it first, or see: dominion map show")
-	case v.whole && !v.canAsk:
+	if v.whole && !v.canAsk {
 		return v, call.Errorf(call.Denied, "an operator who is restricted to one method cannot use --delegate with "+
 			"this command")
 	}
@@ -151,7 +146,7 @@ func listTreeNotes(s *apipb.TreeSummary) (notes []string) {
 	}
 	if len(brief) > 0 {
 		notes = append(notes, "only machine names and states were received from "+phrase.ReadableNames(brief)+
-			": an overlord on the route is too old, was restored, or cannot read its store")
+			": an overlord on the route was restored, or cannot read its store")
 	}
 	return notes
 }

@@ -24,7 +24,6 @@ import (
 func (l *funcLine) copyfileCmd() *cobra.Command {
 	var (
 		file, remote string
-		force        bool
 	)
 	cmd := &cobra.Command{
 		Use: "copyfile -f FILE --remotepath PATH", Short: "Copy a file to machines",
@@ -55,7 +54,7 @@ the same content.`,
 			return err
 		}
 		job, err := l.follow(ctx, conn, in, funccall.Options{Options: opt}, callargs.MethodPut, map[string]any{
-			"path": path.Clean(remote), "manifest": sent.Manifest.String(), "manifest_size": int(sent.ManifestSize), "checksum": force,
+			"path": path.Clean(remote), "manifest": sent.Manifest.String(), "manifest_size": int(sent.ManifestSize),
 		})
 		if err != nil {
 			return err
@@ -76,7 +75,7 @@ the same content.`,
 	fl := cmd.Flags()
 	fl.StringVarP(&file, "file", "f", "", "the `FILE` to copy")
 	fl.StringVar(&remote, "remotepath", "", "destination `PATH` on the machines")
-	fl.BoolVar(&force, "force", false, "compare files by content even on agents of version 0.4.0 or older")
+	fl.Bool("force", false, "accepted; files are always compared by content")
 	fl.BoolP("verbose", "v", false, "accepted")
 	l.mayDelegate(cmd)
 	return cmd

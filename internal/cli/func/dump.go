@@ -28,11 +28,10 @@ orders, the modules, and the map.`,
 		Example: "  # Show where orders go\n  func '*' dump_config",
 		Args:    cli.Args(0, 0, "nothing"),
 		RunE: l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
-			resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
+			s, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 			if err != nil {
 				return err
 			}
-			s := resp
 			t := ui.Table{
 				{"overlord:", s.GetName()},
 				{"address:", conn.Where()},

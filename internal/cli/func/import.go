@@ -285,10 +285,9 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 	req := &apipb.CreateTokenRequest{Name: names, Uses: uint64(uses), LifeMs: ms, Networks: f.networks}
 	var made *apipb.CreateTokenResponse
 	// The draft comes first, so that a wrong path leaves no token behind.
-	err = fileop.File{Name: f.token, Mode: 0o600}.Stream(func(draft *os.File) error {
-		resp, err := f.conn.Admin.CreateToken(ctx, req)
+	err = fileop.File{Name: f.token, Mode: 0o600}.Stream(func(draft *os.File) (err error) {
+		made, err = f.conn.Admin.CreateToken(ctx, req)
 		if err == nil {
-			made = resp
 			_, err = fmt.Fprintln(draft, made.GetToken())
 		}
 		return err

@@ -20,7 +20,6 @@ const (
 	// A batch has at most this many groups, and about this many bytes of folded members.
 	batchGroups = 2000
 	batchBytes  = 256 << 10
-	batchLevel  = 4 // batchLevel is the level of the overlords that take batches.
 )
 
 // groups sets the old overlord's groups. After an error it starts no more, and reports those that are set.
@@ -48,19 +47,8 @@ func (f *funcImport) groups(ctx context.Context, old *oldFunc) error {
 	return err
 }
 
-// setGroups makes the changes in batches if the overlord takes them, and adds the groups that it has set to set.
+// setGroups makes the changes in batches, and adds the groups that it has set to set.
 func (f *funcImport) setGroups(ctx context.Context, changes []*apipb.SetGroupRequest, set map[string]bool) error {
-	if len(changes) == 0 {
-		return nil
-	}
-	status, err := f.conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil {
-		return err
-	}
-	if status.GetLevel() < batchLevel {
-		return f.setSingleGroups(ctx, changes, set)
-	}
-
 	for len(changes) > 0 {
 		length := countBatch(changes)
 		if err := f.setBatch(ctx, changes[:length], set); err != nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
@@ -33,13 +32,6 @@ waits 5 seconds, unless you use -t.`,
 		opt, err := l.options(ctx, conn, delegate)
 		if err != nil {
 			return err
-		}
-		if opt.Delegate && !delegate && !l.byMap { // The setting delegate is older than pings through the tree.
-			status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
-			if err != nil {
-				return err
-			}
-			opt.Delegate = status.GetLevel() >= client.TreeLevel
 		}
 		c, err := conn.Target(l.target, opt)
 		if err != nil {

@@ -23,7 +23,6 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store/pgurl"
 	"dominion/internal/store/snapshot"
-	"dominion/internal/text/errkind"
 	"dominion/internal/text/phrase"
 )
 
@@ -155,11 +154,8 @@ func recordBackup(ctx context.Context, made *backuparchive.Made) error {
 	file := strings.ToValidUTF8(made.File, "?")
 	request := &apipb.RecordBackupRequest{File: file, Sha256: made.SHA256, Encrypted: made.Encrypted}
 	_, err = conn.Backups.RecordBackup(ctx, request)
-	switch {
-	case call.CodeOf(err) == call.Unavailable && client.IsBroken(err):
+	if call.CodeOf(err) == call.Unavailable && client.IsBroken(err) {
 		return errors.New("the overlord is not running")
-	case errkind.Is(err, errkind.NoService):
-		return errors.New("the running overlord is older than this program")
 	}
 	return err
 }

@@ -133,11 +133,10 @@ func (a *app) awaitReturn(ctx context.Context, conn *client.Conn) {
 	bar := a.Bar()
 	defer bar.Clear()
 	for {
-		resp, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
+		s, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 		if err != nil {
 			return
 		}
-		s := resp
 		held := slices.ContainsFunc(s.Notices, func(n *apipb.Notice) bool {
 			return n.Subject == "restore" && n.Level == apipb.NoticeFailure
 		})
@@ -285,11 +284,6 @@ func RecoveryTable(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	for _, w := range m.Withdrawn {
 		add("withdrawn", "%s, ordered at %s, was pending on %s", w.Job, phrase.Stamp(w.OrderedMs),
 			truncate.Line(w.Machines, maxNames))
-	}
-	if m.Ahead != "" {
-		add("older agents", "%s had a newer revocation list, but the agent is too old to send it; see --revocations "+
-			"and --force",
-			truncate.Line(m.Ahead, maxNames))
 	}
 	if len(m.Late) > 0 {
 		add("lost records", "more audit records were lost than the recovery declared, according to %s",

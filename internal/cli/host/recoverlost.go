@@ -77,10 +77,6 @@ func describeLosses(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	for _, e := range m.Effects {
 		t = append(t, []string{e.Kind, describeEffect(m, e, done)})
 	}
-	if m.TooOld != "" {
-		t = append(t, []string{"too old", truncate.Line(m.TooOld, maxNames) + " cannot report lost changes; " +
-			"steps that have started there continue until you cancel their job"})
-	}
 	return t
 }
 

@@ -136,9 +136,8 @@ func reloadDaemon(ctx context.Context, pid int, withoutPolicy bool) (reloadDoc, 
 			return doc, fmt.Errorf("send SIGHUP to process %d: %w", pid, err)
 		}
 		doc.signalled = true
-		out.Warnings, err = []string{"the daemon is an older release or is being upgraded, so it cannot report the " +
-			"outcome; see its log"},
-			nil
+		out.Warnings = []string{"the daemon is starting or being upgraded, so it cannot report the outcome; see its log"}
+		err = nil
 	}
 	doc.Refused, doc.Warnings = append(doc.Refused, out.Refused...), append(doc.Warnings, out.Warnings...)
 	return doc, err

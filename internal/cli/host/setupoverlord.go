@@ -185,11 +185,7 @@ func overlordAt(ctx context.Context, state string) (*apipb.StatusResponse, error
 		return nil, err
 	}
 	defer conn.Close()
-	resp, err := conn.Fleet.Status(errkind.Keep(ctx), &apipb.StatusRequest{})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
+	return conn.Fleet.Status(errkind.Keep(ctx), &apipb.StatusRequest{})
 }
 
 func (s *setupRun) awaitOverlord(ctx context.Context, state string) error {
@@ -234,7 +230,7 @@ func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string
 	if err != nil {
 		return "", err
 	}
-	all, err := admin.InstallTokens(ctx, conn)
+	all, err := conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 	if err != nil {
 		return "", err
 	}

@@ -17,7 +17,7 @@ func TestResultCompletesLiveOutput(t *testing.T) {
 		{"the tail joins", `{"stdout":"one\nt","stdout_cut":3,"stdout_tail":"wo\n"}`, "on", "one|two", "one|two"},
 		{"a gap", long, "one\n", "one|t|[97 bytes left out]|end", "one|t|(97 more bytes of output were not kept)|end"},
 		{
-			"a released agent", `{"stdout":"one\n","stdout_cut":9}`, "one\n",
+			"no tail", `{"stdout":"one\n","stdout_cut":9}`, "one\n",
 			"one|[9 bytes left out]", "one|(9 more bytes of output were not kept)",
 		},
 		{"a false tail", `{"stdout":"one\n","stdout_tail":"too long"}`, "", "one", "one"},

@@ -7,7 +7,7 @@ import (
 	"dominion/internal/text/phrase"
 )
 
-// DescribeFiles begins a line of progress for a tree with some entries. Released agents count no files.
+// DescribeFiles begins a line of progress for a tree with some entries.
 func DescribeFiles(done, all, entries int) string {
 	if done == 0 || entries < 2 {
 		return ""

@@ -215,7 +215,7 @@ func (o *Ordering) tellStart(ctx context.Context, job *client.Job, undecided []s
 	}
 	if held := o.Sender.HeldMachines(ctx, job); held != "" {
 		v.Tell("the overlord holds the order for %s until the start time, so the overlord must be running then; "+
-			"this is necessary with stages, live output or old agents",
+			"this is necessary with stages or live output",
 			held)
 	}
 }

@@ -45,18 +45,7 @@ you closed the events.`,
 	return cmd
 }
 
-// closingLevel is the first level of the API with CleanupService.
-const closingLevel = 4
-
 func (a *app) closeEvents(ctx context.Context, conn *client.Conn, req *apipb.CloseEventsRequest) error {
-	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil {
-		return err
-	}
-	if status.GetLevel() < closingLevel {
-		return call.Errorf(call.Unavailable, "the overlord is too old to close events; upgrade it first")
-	}
-
 	resp, err := conn.Cleanup.CloseEvents(ctx, req)
 	if err != nil {
 		return err

@@ -77,7 +77,7 @@ func (h *hooks) completeName(cmd *cobra.Command, words []string, _ string) ([]st
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	names, _ := h.a.Ask(cmd, func(ctx context.Context, conn *client.Conn) (names []string, err error) {
-		listed, err := askDestinations(ctx, conn)
+		listed, err := conn.Alerts.Destinations(ctx, &apipb.DestinationsRequest{})
 		for _, d := range listed.GetDestinations() {
 			names = append(names, d.GetName()+"\t"+d.GetDoes())
 		}
@@ -174,7 +174,7 @@ func (h *hooks) dropQueue(ctx context.Context, p *hookPlace, name string) {
 	if p.conn == nil {
 		return
 	}
-	listed, err := askDestinations(ctx, p.conn) // The file may have hidden a stored hook, which stays.
+	listed, err := p.conn.Alerts.Destinations(ctx, &apipb.DestinationsRequest{}) // The file may have hidden a stored hook, which stays.
 	if err == nil && !isStored(listed, name) {
 		_, _ = p.conn.Alerts.RemoveDestination(ctx, &apipb.RemoveDestinationRequest{Name: name})
 	}

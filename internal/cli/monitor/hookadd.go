@@ -242,7 +242,7 @@ func (h *hooks) addFile(p *hookPlace, name string, to notify.Hook) error {
 	if err := h.saveFile(p, file, to, verb); err != nil {
 		return err
 	}
-	if p.silent != nil && !errors.Is(p.silent, errNoAlertService) {
+	if p.silent != nil {
 		h.a.Note("dominion alert add: alerts will not be sent yet: %v", p.silent)
 	}
 	return nil
@@ -270,9 +270,6 @@ func (h *hooks) store(ctx context.Context, p *hookPlace, name string, to notify.
 		verb = "changed"
 	} else if old != "" {
 		verb = "replaced " + old + " with"
-	}
-	if resp.GetDestination().GetMergeOffline() < to.MergeOffline {
-		return fmt.Errorf("%s was stored without --merge-offline, because the overlord is too old; upgrade it", name)
 	}
 	h.noteDropped(resp.GetDropped())
 	return h.say(resp.GetDestination(), verb, "; try it: dominion alert test "+name)

@@ -31,7 +31,7 @@ func (h *hooks) saveFile(p *hookPlace, file string, to notify.Hook, verb string)
 	if err != nil {
 		return err
 	}
-	if host, _ := os.Hostname(); to.Kind() == notify.Mail { // An older program needs the sender in the file.
+	if host, _ := os.Hostname(); to.Kind() == notify.Mail { // Existing files have the sender, and are compared.
 		to.From = cmp.Or(to.From, "dominion@"+cmp.Or(host, "localhost"))
 	}
 	name, script := filepath.Base(file), to.Script(shellword.Quote(program))

@@ -21,7 +21,6 @@ import (
 	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/sys/hook"
-	"dominion/internal/text/errkind"
 	"dominion/internal/work/mistake"
 )
 
@@ -92,7 +91,7 @@ func (h *hooks) findPlace(ctx context.Context) (*hookPlace, error) {
 		}
 		return p, err
 	}
-	listed, err := askDestinations(ctx, conn)
+	listed, err := conn.Alerts.Destinations(ctx, &apipb.DestinationsRequest{})
 	if err != nil {
 		conn.Close()
 		return nil, err
@@ -114,9 +113,9 @@ func (h *hooks) openHost(ctx context.Context, state string) (*hookPlace, error) 
 	if err != nil {
 		return nil, err
 	}
-	p.listed, p.silent = askDestinations(ctx, conn)
+	p.listed, p.silent = conn.Alerts.Destinations(ctx, &apipb.DestinationsRequest{})
 	switch theirs := filepath.Dir(p.listed.GetDirectory()); {
-	case call.CodeOf(p.silent) == call.Unavailable && !errors.Is(p.silent, errNoAlertService):
+	case call.CodeOf(p.silent) == call.Unavailable:
 		p.silent = errors.New("no active overlord is responding on this host")
 	case p.silent != nil:
 	case h.config == "" && cfg.Hooks.Dir == "":
@@ -131,20 +130,6 @@ func (h *hooks) openHost(ctx context.Context, state string) (*hookPlace, error) 
 	p.runner = hook.New(dir, nil)
 	p.dir = p.runner.Dir(eventhooks.PointEvent)
 	return p, nil
-}
-
-var errNoAlertService = call.Errorf(call.Unavailable,
-	"the overlord is too old to store or test alert destinations; upgrade it first")
-
-func askDestinations(ctx context.Context, conn *client.Conn) (*apipb.DestinationsResponse, error) {
-	resp, err := conn.Alerts.Destinations(ctx, &apipb.DestinationsRequest{})
-	switch {
-	case err == nil:
-		return resp, nil
-	case errkind.Is(err, errkind.NoService):
-		return nil, errNoAlertService
-	}
-	return nil, err
 }
 
 // reportReplacedHook reports a hook without --name that takes the place of another one. Two hooks of one kind get the

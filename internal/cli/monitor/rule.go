@@ -13,14 +13,12 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/document"
-	"dominion/internal/machine/inventory"
 	"dominion/internal/machine/where"
 	"dominion/internal/minion/rules"
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/consent"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/mistake"
-	"dominion/internal/work/mistake/conditions"
 )
 
 func (a *app) ruleCmd() *cobra.Command {
@@ -53,9 +51,6 @@ type groupRules struct {
 
 // readRules verifies the documents, so that an overlord cannot slip in a rule for us to sign.
 func readRules(ctx context.Context, conn *client.Conn) (docs []groupRules, err error) {
-	if err := conn.Needs(ctx, "rules"); err != nil {
-		return nil, err
-	}
 	root, err := conn.Root()
 	if err != nil {
 		return nil, err
@@ -159,15 +154,8 @@ func (a *app) changeRules(
 	if isPersonal {
 		a.rememberRules(v, doc.Document, signed.Body)
 	}
-	if old := resp.GetTooOld(); old != "" && slices.ContainsFunc(doc.Rules, isAboutChanges) {
-		a.Note("dominion rule: %s cannot detect changes made outside Dominion: the agent is too old, or has "+
-			"\"inventory: off\"", old)
-	} else if old != "" {
-		a.Note("dominion rule: the agents of %s are too old to support rules; upgrade them", old)
-	}
-	if old := resp.GetNotStopped(); old != "" {
-		a.Note("dominion rule: the agents of %s are too old to stop a rule during the hold after a restore; they "+
-			"keep the rule until you run: dominion recover --confirm", old)
+	if blind := resp.GetTooOld(); blind != "" && slices.ContainsFunc(doc.Rules, isAboutChanges) {
+		a.Note("dominion rule: %s cannot detect changes made outside Dominion: the agent has \"inventory: off\"", blind)
 	}
 	return show()
 }
@@ -208,15 +196,12 @@ It also fails if their own policies do, unless one of them is offline.`,
 				if r.When+r.Critical != "" {
 					return cli.Usagef("--outside needs a rule of its own, without --when and --critical")
 				}
-				if err := conn.CanAskInventory(ctx); err != nil {
-					return err
-				}
 				r.SetOutside(outside)
 			}
 			if r.Name = words[1]; r.When+r.Critical == "" {
 				return cli.Usagef("specify a condition with --when or --critical")
 			}
-			if err := checkRuleConditions(ctx, conn, words[0], r); err != nil {
+			if err := checkRuleConditions(ctx, r); err != nil {
 				return err
 			}
 			return a.changeRules(ctx, conn, words[0], isPreview, func(d *groupRules) error {
@@ -327,23 +312,8 @@ func (a *app) listRules(ctx context.Context, conn *client.Conn, group []string) 
 	})
 }
 
-// checkRuleConditions warns of likely mistakes in a rule for a group, or refuses them.
-func checkRuleConditions(ctx context.Context, conn *client.Conn, group string, r rules.Shared) error {
+// checkRuleConditions warns of likely mistakes in a rule, or refuses them.
+func checkRuleConditions(ctx context.Context, r rules.Shared) error {
 	mistake.Report(ctx, slices.Concat(where.FindTextOrderings(r.When), where.FindTextOrderings(r.Critical))...)
-
-	needed := where.FindAddedFunction(r.When, r.Critical)
-	if at := slices.IndexFunc(r.Outside(), inventory.IsPackageDetail); at >= 0 {
-		needed = "the section " + r.Outside()[at]
-	}
-	members := conditions.Machines{Target: cli.GroupName(group)}
-	if members.Target != rules.Everybody {
-		members.Target = "@" + members.Target
-	}
-
-	// Nobody wants one new rule to stop the others.
-	checker := conditions.Checker{Fleet: conn.Fleet, Tree: conn.Tree, RefusesOldAgents: true}
-	if err := checker.CheckAgents(ctx, members, needed, "will drop all rules of "+members.Target); err != nil {
-		return err
-	}
 	return mistake.Refuse(ctx)
 }

@@ -92,10 +92,6 @@ therefore asks on a terminal, and warns in a script, unless --boot is given.`,
 		if err != nil {
 			return err
 		}
-		if n := resp.GetNode(); mode != "" && n.GetBoot() != req.Boot {
-			return fmt.Errorf("the overlord is too old for --boot, and has added the node without it; "+
-				"run: dominion node set %s boot=%s", n.GetName(), mode)
-		}
 		a.missingVNFS(resp.GetMissingVnfs())
 		if a.Output != cli.OutText {
 			return a.Document(nodeInfoOf(resp.GetNode()))

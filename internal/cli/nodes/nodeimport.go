@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -155,23 +154,7 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 	for _, name := range resp.GetMissingVnfs() {
 		a.missingVNFS(name)
 	}
-	a.noteLostCardIPs(req.GetNodes(), resp.GetNodes())
 	return a.showImported(resp.GetNodes(), f.dry)
-}
-
-// noteLostCardIPs names the nodes whose cards lose their own addresses, because an older overlord ignores them.
-func (a *app) noteLostCardIPs(rows []*apipb.NodeImport, results []*apipb.ImportedNode) {
-	var names []string
-	for i, r := range results[:min(len(results), len(rows))] {
-		own := slices.ContainsFunc(rows[i].GetCardIps(), func(pair string) bool { return !strings.HasSuffix(pair, "=") })
-		if own && len(r.GetNode().GetCardIps()) == 0 {
-			names = append(names, r.GetNode().GetName())
-		}
-	}
-	if len(names) > 0 {
-		a.Note("the overlord is too old to store more than one address for %s; upgrade it, and import again",
-			phrase.FoldedNames(names))
-	}
 }
 
 // ImportRow returns the request for one node of a list.

@@ -91,9 +91,6 @@ type powerDoc struct {
 }
 
 func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) error {
-	if err := conn.Needs(ctx, "node power"); err != nil {
-		return err
-	}
 	plan, err := conn.NodeControl.Power(ctx, &apipb.PowerRequest{Target: words[0], Exclude: p.exclude, Action: p.action, DryRun: true})
 	if err != nil {
 		return cli.NoNode(err)

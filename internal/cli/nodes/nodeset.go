@@ -63,11 +63,6 @@ func (a *app) setNodes(ctx context.Context, conn *client.Conn, words []string) e
 	if err != nil {
 		return err
 	}
-	if req.Macs != nil || req.Ip != nil || req.Bmc != nil {
-		if err := conn.Needs(ctx, "the keys mac, ip and bmc"); err != nil {
-			return err
-		}
-	}
 	if file := req.GetBmc().GetPassword(); file != "" {
 		password, err := a.readPassword(ctx, file)
 		if err != nil {

@@ -103,9 +103,6 @@ func (w *bootWatch) run(ctx context.Context, conn *client.Conn, words []string) 
 	if w.interval < 100*time.Millisecond {
 		return cli.Usagef("--interval %s: must be at least 100ms", w.interval)
 	}
-	if err := conn.Needs(ctx, "node watch"); err != nil {
-		return err
-	}
 	if len(words) == 1 {
 		if err := w.aim(ctx, conn, words[0]); err != nil {
 			return err

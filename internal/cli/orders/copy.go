@@ -106,9 +106,6 @@ func (a *app) copyCmd() *cobra.Command {
 		if err := c.setDestination(ctx, words[1], own.yes || how.DryRun || mistake.IsForced(ctx)); err != nil {
 			return err
 		}
-		if how.DryRun {
-			c.View.Body = dryCopyLines
-		}
 		opt.Stream = a.ErrTerm && a.Output == cli.OutText && !how.Async
 		if opt.Stream {
 			c.View.Taker, c.View.Reshape = c.progress, c.noteFailed
@@ -119,7 +116,7 @@ func (a *app) copyCmd() *cobra.Command {
 		if err == nil && c.unread > 0 {
 			return fmt.Errorf("%s in the local source %s could not be read", phrase.Plural(c.unread, "file"), c.from)
 		}
-		return jobview.ExplainOldAgents(err)
+		return err
 	})
 	flags.Register(cmd, "give up on a machine after `DURATION` (default: no limit)")
 	how.Register(cmd)
@@ -154,12 +151,12 @@ type copying struct {
 	have     map[string]copy.Progress // by machine
 }
 
-func (c *copying) arguments(s module.Schema) ([]byte, error) {
+func (c *copying) arguments(module.Schema) ([]byte, error) {
 	b, err := json.Marshal(c.in)
 	if err != nil {
 		return nil, fmt.Errorf("encode the arguments: %w", err)
 	}
-	return b, jobview.CheckOverlordKnows(s, b)
+	return b, nil
 }
 
 // upload sends the files to the overlord, then orders the copy.
@@ -238,9 +235,7 @@ func (c *copying) progress(o *client.Output) error {
 	for line := range bytes.Lines(o.Data) {
 		var p copy.Progress
 		if json.Unmarshal(line, &p) == nil && p.Have >= 0 && p.Have <= c.sent.Bytes { // a line may be cut
-			if p.Files = min(max(p.Files, 0), c.sent.RegularFiles); p.Have == c.sent.Bytes && p.Files == 0 {
-				p.Files = c.sent.RegularFiles // A released agent is done, and counts no files.
-			}
+			p.Files = min(max(p.Files, 0), c.sent.RegularFiles)
 			c.have[o.Machine] = p
 		}
 	}

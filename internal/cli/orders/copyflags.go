@@ -1,7 +1,6 @@
 package orders
 
 import (
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
-	"dominion/internal/front/ui"
 	"dominion/internal/modules/copy"
 )
 
@@ -46,7 +44,7 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 		c.in.MaxDelete = fmt.Sprint(f.maxDelete)
 	}
 
-	// A dry run shows the diff without the field, which an old agent would refuse.
+	// A dry run shows the diff without the field.
 	c.in.Diff, c.in.Mode = f.diff && !c.Request.DryRun, f.mode
 	if cmd.Flags().Changed("mode") && f.mode != copy.ModeOfSource {
 		mode, err := strconv.ParseUint(f.mode, 8, 12)
@@ -76,14 +74,4 @@ func copyWords(cmd *cobra.Command, words []string) error {
 		return cli.Usagef("unexpected argument; --owner takes its value after an equals sign: --owner=USER:GROUP")
 	}
 	return cli.Args(2, 2, "a file or a directory, and TARGET:PATH")(cmd, words)
-}
-
-// dryCopyLines shows the result of a dry run, and points out an agent that lists no changes.
-func dryCopyLines(output []byte) []string {
-	lines := ui.ResultLines(output)
-	var out copy.PutOut
-	if json.Unmarshal(output, &out) == nil && out.Changed && len(out.Changes) == 0 && out.Deleted == 0 {
-		lines = append(lines, "(this agent is too old to show a diff, and it gives existing files the mode of the source)")
-	}
-	return lines
 }

@@ -113,7 +113,6 @@ func TestDelegate(t *testing.T) {
 			`{"method":"fake.erase","effect":"destroy","count":1,"machines":["web1"],"unknown":["x"],"guarded":true,"conflicts":["web9"],"ways":[{"hops":["dc1"],"machines":["web1"]}]}` + "\n",
 			"share the name: web9; see: dominion map show", false, false, "",
 		},
-		{"a ping", false, []string{"ping", "--delegate", "web*"}, cli.ExitFailed, "", "too old", false, false, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := delegating(t)

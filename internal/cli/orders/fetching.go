@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 
 	"dominion/call"
@@ -66,16 +65,7 @@ func (f *fetching) fetch(ctx context.Context, from, pattern string) error {
 	}
 
 	o := f.newOrdering()
-	o.Request.Arguments = func(s module.Schema) ([]byte, error) {
-		if _, known := s.Field("match"); !known && pattern != "" {
-			f.unexpanded = "the overlord is too old to support wildcards; upgrade it"
-		}
-		b, err := w.Arguments()
-		if err != nil {
-			return nil, err
-		}
-		return b, jobview.CheckOverlordKnows(s, b)
-	}
+	o.Request.Arguments = func(module.Schema) ([]byte, error) { return w.Arguments() }
 	o.View.Taker, o.View.Answered = w.Take, w.Answered
 	o.View.Resume = "the files are incomplete; repeat the command to resume"
 	if pattern != "" {
@@ -115,7 +105,7 @@ func (f *fetching) fetch(ctx context.Context, from, pattern string) error {
 	if pattern == "" {
 		f.explainMissing(o.View)
 	}
-	return judgeFetch(o.View, w, jobview.ExplainOldAgents(err))
+	return judgeFetch(o.View, w, err)
 }
 
 // prepare checks --exclude, and reads the files that earlier fetches have brought.
@@ -142,11 +132,8 @@ func (f *fetching) prepare(ctx context.Context, o *jobview.Ordering, w *fetch.Wr
 // explainRefusal returns "" unless a machine has refused a pattern that it might accept as a name.
 func explainRefusal(results []*client.Group) string {
 	for _, g := range results {
-		switch names := phrase.ReadableNames(g.Names); {
-		case strings.Contains(g.Detail, errtext.NoField+strconv.Quote("match")):
-			return fmt.Sprintf("the agent on %s is too old to support wildcards; upgrade it", names)
-		case g.Code == call.Denied:
-			return fmt.Sprintf("%s refused them: %s", names, g.Detail)
+		if g.Code == call.Denied {
+			return fmt.Sprintf("%s refused them: %s", phrase.ReadableNames(g.Names), g.Detail)
 		}
 	}
 	return ""

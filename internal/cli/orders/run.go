@@ -205,15 +205,15 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 			return err
 		}
 	}
-	return jobview.ExplainOldAgents(o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-		o.Request.Arguments = func(s module.Schema) ([]byte, error) {
-			if err := jobview.CheckOverlordKnows(s, arguments); err != nil || how.DryRun {
-				return arguments, err
+	return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
+		o.Request.Arguments = func(module.Schema) ([]byte, error) {
+			if how.DryRun {
+				return arguments, nil
 			}
 			return arguments, f.script.send(ctx, o.Sender.Conn)
 		}
 		return o.Send(ctx)
-	}))
+	})
 }
 
 // arguments returns the method and its arguments as JSON.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
@@ -216,7 +215,7 @@ func (a *app) setSchedule(
 	}
 	if named.UsesGroups && !s.Unchanged {
 		v.Tell("the schedule is limited to the %s currently matching; %s", phrase.Plural(len(named.Names), "machine"),
-			describeUpkeep(ctx, conn, s))
+			describeUpkeep(s))
 	}
 	wasLive := old.State == "active" || old.State == schedules.Paused || old.State == schedules.Blocked
 	if wasLive && !s.Unchanged {
@@ -226,13 +225,9 @@ func (a *app) setSchedule(
 }
 
 // describeUpkeep says what to do when the machines of a schedule's groups or condition change.
-func describeUpkeep(ctx context.Context, conn *client.Conn, s client.Schedule) string {
+func describeUpkeep(s client.Schedule) string {
 	if s.TypedTarget == "" {
 		return "set it again when the matching machines change"
-	}
-	status, err := conn.Fleet.Status(ctx, new(apipb.StatusRequest))
-	if err == nil && status.GetLevel() < 4 {
-		return "sign it again when the matching machines change (the overlord is too old to report that)"
 	}
 	return "dominion status reports when the matching machines change"
 }

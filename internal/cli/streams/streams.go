@@ -8,12 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
-	"dominion/internal/text/errtext"
 	"dominion/internal/text/input"
 )
 
@@ -75,11 +73,7 @@ func (o Order) dialer(ctx context.Context, conn *client.Conn, note func(string))
 // open opens a stream.
 func (d *streamDialer) open(ctx context.Context, args any, opt client.StreamOptions) (*client.Stream, error) {
 	opt.OnNewKey = d.note
-	s, err := d.client.OpenStream(ctx, d.method, args, opt)
-	if err != nil && strings.Contains(err.Error(), errtext.NoField+`"address"`) {
-		err = call.Errorf(call.Unavailable, "the agent or the overlord is too old for --address; upgrade it first")
-	}
-	return s, err
+	return d.client.OpenStream(ctx, d.method, args, opt)
 }
 
 // openStream opens the only stream of a command.

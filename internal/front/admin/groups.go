@@ -96,9 +96,6 @@ func noteGroupOutcome(ctx context.Context, conn *client.Conn, r *apipb.SetGroupR
 
 func checkGroupChange(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest, isFile bool) error {
 	if r.Live || r.Where != "" {
-		if err := conn.Needs(ctx, "--dynamic"); err != nil {
-			return err
-		}
 		if err := checkGroupCondition(ctx, conn, r); err != nil {
 			return err
 		}
@@ -139,8 +136,8 @@ func checkRemovedMembers(ctx context.Context, conn *client.Conn, group, members 
 
 // checkGroupCondition warns of likely mistakes in the condition of a live group, or refuses them.
 func checkGroupCondition(ctx context.Context, conn *client.Conn, r *apipb.SetGroupRequest) error {
+	conditions.CheckText(ctx, r.GetWhere())
 	checker := conditions.Checker{Fleet: conn.Fleet}
-	checker.CheckText(ctx, r.GetWhere())
 	checker.TryOn(ctx, conditions.Machines{Target: r.GetMembers()}, r.GetWhere())
 	return mistake.Refuse(ctx)
 }

@@ -34,29 +34,11 @@ type Token struct {
 	Invitation install.Invitation
 }
 
-// InstallTokens lists the tokens of an overlord that serves the install script.
-func InstallTokens(ctx context.Context, conn *client.Conn) (*apipb.TokensResponse, error) {
-	resp, err := conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
-	if err != nil {
-		return nil, err
-	}
-	if resp.GetInstall() == nil {
-		return nil, errors.New("the running overlord is too old for an install line; upgrade and restart it")
-	}
-	return resp, nil
-}
-
-// CreateToken creates a join token. With wantsLine it also returns the invitation, and where machines connect. It
-// creates none if the overlord is too old for what is asked.
+// CreateToken creates a join token. With wantsLine it also returns the invitation, and where machines connect.
 func CreateToken(ctx context.Context, conn *client.Conn, r *apipb.CreateTokenRequest, wantsLine bool) (Token, error) {
 	var t Token
-	if len(r.Labels) > 0 {
-		if err := conn.CanLabel(ctx); err != nil {
-			return t, err
-		}
-	}
 	if wantsLine {
-		all, err := InstallTokens(ctx, conn)
+		all, err := conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 		if err != nil {
 			return t, err
 		}

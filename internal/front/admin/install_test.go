@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"dominion/api/apipb"
@@ -9,23 +10,23 @@ import (
 	"dominion/client"
 )
 
-// oldOverlord serves no install script, and counts the tokens that it creates.
-type oldOverlord struct {
+// tokenOverlord cannot say where machines connect, and counts the tokens that it creates.
+type tokenOverlord struct {
 	apipbconnect.AdminServiceClient
 	created int
 }
 
-func (*oldOverlord) Tokens(context.Context, *apipb.TokensRequest) (*apipb.TokensResponse, error) {
-	return &apipb.TokensResponse{}, nil
+func (*tokenOverlord) Tokens(context.Context, *apipb.TokensRequest) (*apipb.TokensResponse, error) {
+	return nil, errors.New("the store is down")
 }
 
-func (o *oldOverlord) CreateToken(context.Context, *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error) {
+func (o *tokenOverlord) CreateToken(context.Context, *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error) {
 	o.created++
 	return &apipb.CreateTokenResponse{Token: "secret"}, nil
 }
 
 func TestImpossibleInstallLineLeavesNoToken(t *testing.T) {
-	overlord := new(oldOverlord)
+	overlord := new(tokenOverlord)
 	conn, ask := &client.Conn{Admin: overlord}, &apipb.CreateTokenRequest{Name: "*"}
 	if _, err := CreateToken(t.Context(), conn, ask, true); err == nil || overlord.created != 0 {
 		t.Errorf("an install line gives %v and %d tokens; want an error and none", err, overlord.created)

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,12 +113,8 @@ func (a Actor) describeCancellation(c *order.Cancellation) Outcome {
 
 // DescribeUnreached says which machines may still run what.
 func DescribeUnreached(u *apipb.Unreached) string {
-	if u.GetReason() != "" {
-		return "any schedule on " + u.GetMachines() + ": " + u.GetReason()
-	}
 	if u.GetJob() == "" {
-		return "any schedule on " + u.GetMachines() + " until the hold is released, because the agent or its " +
-			"sub-overlord is too old"
+		return "any schedule on " + u.GetMachines() + ": " + cmp.Or(u.GetReason(), "could not be notified")
 	}
 
 	line := fmt.Sprintf("job %s (%s) on %s (could not be notified)", u.GetJob(), u.GetMethod(), u.GetMachines())

@@ -11,7 +11,6 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
-	"dominion/internal/text/errkind"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
@@ -48,7 +47,7 @@ func (a Actor) ChangeLabels(ctx context.Context, r *apipb.SetLabelsRequest) (out
 func previewLabelChange(
 	ctx context.Context, conn *client.Conn, changes []*apipb.LabelChange,
 ) (out LabelsChanged, err error) {
-	answer, err := PreviewLabels(ctx, conn, changes)
+	answer, err := conn.Previews.PreviewSetLabels(ctx, &apipb.SetLabelsRequest{Changes: changes, DryRun: true})
 	if err != nil {
 		return out, err
 	}
@@ -90,9 +89,6 @@ func listLabelWords(ctx context.Context, conn *client.Conn, changes []*apipb.Lab
 func SetLabels(
 	ctx context.Context, conn *client.Conn, r *apipb.SetLabelsRequest,
 ) (changed, unknown []string, err error) {
-	if err := conn.CanLabel(ctx); err != nil {
-		return nil, nil, err
-	}
 	resp, err := conn.Labels.SetLabels(ctx, r)
 	if call.CodeOf(err) == call.Conflict { // A site keeps its labels, but this overlord's own are removed.
 		noteSchedulesOfMachines(ctx, conn, listLabelled(r))
@@ -114,29 +110,6 @@ func listLabelled(r *apipb.SetLabelsRequest) (machines []string) {
 		machines = append(machines, some...)
 	}
 	return machines
-}
-
-// PreviewLabels asks what a change of labels would do. A released overlord has only a dry run, whose answer lacks the
-// preview.
-func PreviewLabels(
-	ctx context.Context, conn *client.Conn, changes []*apipb.LabelChange,
-) (*apipb.PreviewLabelsResponse, error) {
-	if err := conn.CanLabel(ctx); err != nil {
-		return nil, err
-	}
-	r := &apipb.SetLabelsRequest{Changes: changes, DryRun: true}
-	resp, err := conn.Previews.PreviewSetLabels(ctx, r)
-	if err == nil {
-		return resp, nil
-	} else if !errkind.Is(err, errkind.NoService) {
-		return nil, err
-	}
-
-	dry, err := conn.Labels.SetLabels(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return &apipb.PreviewLabelsResponse{Outcome: dry}, nil
 }
 
 // ReadLabelOutcome returns the changed machines and the unknown names of an answer, and warns of the unknown ones.

@@ -19,12 +19,10 @@ import (
 	"dominion/target"
 )
 
-// Maintainer makes one change to the maintenance at an overlord, and says what becomes of the earlier periods. For an
-// older overlord, which would overwrite them, it leaves out the machines whose periods must stay.
+// Maintainer makes one change to the maintenance at an overlord, and says what becomes of the earlier periods.
 type Maintainer struct {
 	conn     *client.Conn
 	operator string
-	isOld    bool
 	before   maintenance.Table
 }
 
@@ -38,20 +36,14 @@ type MaintenanceChange struct {
 	Steps     []document.StoppedSteps // Steps are the lists that may have begun, also those of schedules.
 }
 
-var errCannotPlan = call.Errorf(call.Unavailable,
-	"the overlord is too old for planned maintenance; upgrade it first")
-
-// NewMaintainer reads the present periods. The overlord must pass [client.Conn.CanMaintain].
+// NewMaintainer reads the present periods.
 func NewMaintainer(ctx context.Context, conn *client.Conn) (*Maintainer, error) {
-	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil {
-		return nil, err
-	}
-	m := &Maintainer{conn: conn, operator: conn.Login().Operator, isOld: status.GetLevel() < maintenance.TableLevel}
+	m := &Maintainer{conn: conn, operator: conn.Login().Operator}
 	if conn.Local() {
 		m.operator = "root" // Only root may use the socket.
 	}
 
+	var err error
 	m.before, err = readOwnPeriods(ctx, conn)
 	if err != nil && call.CodeOf(err) != call.Denied { // The change itself names the right that is missing.
 		return nil, err
@@ -118,9 +110,6 @@ func readPeriods(answer *apipb.MaintenanceList) (maintenance.Table, error) {
 func (m *Maintainer) Begin(
 	ctx context.Context, machines []string, at time.Time, length time.Duration, reason string,
 ) (out MaintenanceChange, err error) {
-	if m.isOld && !at.IsZero() {
-		return out, errCannotPlan
-	}
 	next, err := maintenance.Plan(time.Now(), at, length, m.operator, reason)
 	if err != nil {
 		return out, call.Errorf(call.Invalid, "%v", err)
@@ -132,19 +121,13 @@ func (m *Maintainer) Begin(
 	}
 
 	kept := earlier.Without(replaced)
-	if m.isOld {
-		reason = next.InheritReason(replaced).Reason
-		kept = kept.Select(func(_ string, p maintenance.Period) bool { return p.Until.After(next.Until) })
-		machines = slices.DeleteFunc(slices.Clone(machines), func(name string) bool { return kept[name] != nil })
-		out.Periods = kept
-	}
 	out.Notes = slices.Concat(DescribePeriods("replaced", earlier.Without(kept)), DescribePeriods("kept", kept))
 	if len(machines) == 0 {
 		return out, nil
 	}
 
 	var running []*apipb.RunningSteps
-	if !next.IsPlanned && !m.isOld {
+	if !next.IsPlanned {
 		running = listRunningSteps(ctx, m.conn, &apipb.ListRunningStepsRequest{Maintained: target.Fold(machines)})
 	}
 	resp, err := m.conn.Maintenance.BeginMaintenance(ctx, &apipb.BeginMaintenanceRequest{
@@ -160,12 +143,8 @@ func (m *Maintainer) Begin(
 		answer = &apipb.MaintenanceList{Planned: answer.Maintenance}
 	}
 	begun, err := readPeriods(answer)
-	out.Periods, out.Jobs, out.Unreached = out.Periods.With(begun), resp.GetJobs(), resp.GetUnreached()
-	out.Steps = explainMaintained(ctx, m.conn, running)
-	if m.isOld && len(out.Jobs) > 0 {
-		out.Notes = append(out.Notes, "the cleanup steps (always) of stopped jobs will not run, because the "+
-			"overlord is too old")
-	}
+	out.Periods, out.Jobs, out.Unreached = begun, resp.GetJobs(), resp.GetUnreached()
+	out.Steps = explainMaintained(running)
 	return out, err
 }
 
@@ -182,9 +161,6 @@ func findShortened(replaced maintenance.Table, next maintenance.Period) (texts [
 
 // End ends or cancels a maintenance. It sets e.By itself.
 func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out MaintenanceChange, err error) {
-	if m.isOld && e.IsPlanned {
-		return out, errCannotPlan
-	}
 	e.By = m.operator
 	meant := m.before.FindEnded(e)
 	mistake.Report(ctx, findStrayEnds(e, meant, m.before.SelectMachines(e.Machines).Without(meant))...)
@@ -192,12 +168,8 @@ func (m *Maintainer) End(ctx context.Context, e maintenance.Ending) (out Mainten
 		return out, err
 	}
 
-	machines := e.Machines
-	if m.isOld && len(meant) > 0 {
-		machines = meant.ListMachines()
-	}
 	resp, err := m.conn.Maintenance.EndMaintenance(ctx, &apipb.EndMaintenanceRequest{
-		Machines: target.Fold(machines), Planned: e.IsPlanned, AtMs: apipb.Millis(e.At),
+		Machines: target.Fold(e.Machines), Planned: e.IsPlanned, AtMs: apipb.Millis(e.At),
 	})
 	if err != nil {
 		return out, err

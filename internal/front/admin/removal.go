@@ -20,7 +20,6 @@ import (
 )
 
 const (
-	removalLevel = 4   // removalLevel is the API level that has RemovalService.
 	removalBatch = 250 // So many machines share a transaction and a revocation list.
 	// batchTime limits one batch, for each of whose machines hooks may run.
 	batchTime = 30 * time.Minute
@@ -50,15 +49,6 @@ type Removal struct {
 
 // Plan returns what the removal of sorted names would do. It fails if the revocation list has no room for them all.
 func (r Remover) Plan(ctx context.Context, names []string) (*Removal, error) {
-	status, err := r.Conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil {
-		return nil, err
-	}
-	if status.GetLevel() < removalLevel {
-		return nil, call.Errorf(call.Unavailable, "the overlord is too old to remove machines by target; upgrade it "+
-			"first, or specify one name at a time; nothing was removed")
-	}
-
 	plan := &Removal{Effects: new(apipb.RevokeCertResponse)}
 	if err := r.ask(ctx, names, true, plan); err != nil {
 		return nil, err

@@ -15,20 +15,15 @@ import (
 
 // removingOverlord answers the requests of a Remover. The real one cannot be made to fail between two batches.
 type removingOverlord struct {
-	apipbconnect.FleetServiceClient
 	apipbconnect.NodeServiceClient
 	apipbconnect.CleanupServiceClient
-	level  uint32
 	remove func(ctx context.Context, machines string) (removed string, err error)
 }
 
 func (o *removingOverlord) connect() *client.Conn {
-	return &client.Conn{Fleet: o, Nodes: o, Cleanup: o, Removal: o}
+	return &client.Conn{Nodes: o, Cleanup: o, Removal: o}
 }
 
-func (o *removingOverlord) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
-	return &apipb.StatusResponse{Level: o.level}, nil
-}
 
 func (*removingOverlord) Nodes(context.Context, *apipb.NodesRequest) (*apipb.NodesResponse, error) {
 	return nil, errors.ErrUnsupported
@@ -70,13 +65,11 @@ func TestInterruptedRemovalFinishesItsBatchAndNamesTheRest(t *testing.T) {
 	}
 }
 
-func TestRemovalPlanRefusesOldAndLyingOverlords(t *testing.T) {
-	for level, want := range map[uint32]string{removalLevel - 1: "too old", removalLevel: "not in the target: db1"} {
-		lie := func(context.Context, string) (string, error) { return "db1,web1", nil }
-		o := &removingOverlord{level: level, remove: lie}
-		_, err := Remover{Conn: o.connect()}.Plan(t.Context(), []string{"web1"})
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("at level %d the error is %v; want %q", level, err, want)
-		}
+
+func TestRemovalPlanRefusesALyingOverlord(t *testing.T) {
+	o := &removingOverlord{remove: func(context.Context, string) (string, error) { return "db1,web1", nil }}
+	_, err := Remover{Conn: o.connect()}.Plan(t.Context(), []string{"web1"})
+	if want := "not in the target: db1"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("the error is %v; want %q", err, want)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
-	"dominion/internal/text/errkind"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/owners"
 	"dominion/internal/text/phrase"
@@ -31,12 +30,10 @@ type SiteShare struct {
 	Sites string
 }
 
-// FindSiteShare asks which sites own the machines of a target. A released overlord names none.
+// FindSiteShare asks which sites own the machines of a target.
 func FindSiteShare(ctx context.Context, conn *client.Conn, r *apipb.FindOwnersRequest) (SiteShare, error) {
 	m, err := conn.Owners.FindOwners(ctx, r)
-	if errkind.Is(err, errkind.NoService) {
-		return SiteShare{}, nil
-	} else if err != nil {
+	if err != nil {
 		return SiteShare{}, err
 	}
 

@@ -2,21 +2,18 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
-	"dominion/internal/text/nameset"
-	"dominion/internal/work/mistake/conditions"
 	"dominion/target"
 )
 
 // runningTime limits the question for running steps, which must not hold up a stop.
 const runningTime = 3 * time.Second
 
-// listRunningSteps returns nothing if the overlord is too old or fails. The stop must go ahead in any case.
+// listRunningSteps returns nothing if the overlord fails. The stop must go ahead in any case.
 func listRunningSteps(
 	ctx context.Context, conn *client.Conn, ask *apipb.ListRunningStepsRequest,
 ) []*apipb.RunningSteps {
@@ -36,37 +33,26 @@ func ListSkippedCleanup(
 ) (skipped []document.StoppedSteps) {
 	for _, r := range listRunningSteps(ctx, conn, ask) {
 		if r.GetHasCleanup() {
-			skipped = append(skipped, newStoppedSteps(r, r.GetMachines(), document.CleanupSkipped))
+			skipped = append(skipped, newStoppedSteps(r, document.CleanupSkipped))
 		}
 	}
 	return skipped
 }
 
 // explainMaintained says what a maintenance does to running steps.
-func explainMaintained(
-	ctx context.Context, conn *client.Conn, all []*apipb.RunningSteps,
-) (out []document.StoppedSteps) {
+func explainMaintained(all []*apipb.RunningSteps) (out []document.StoppedSteps) {
 	for _, r := range all {
-		if !r.GetHasCleanup() {
-			out = append(out, newStoppedSteps(r, r.GetMachines(), document.CleanupNone))
-			continue
+		cleanup := document.CleanupNone
+		if r.GetHasCleanup() {
+			cleanup = document.CleanupRuns
 		}
-
-		machines, _ := target.Unfold(r.GetMachines()) // The connection has validated them.
-		slices.Sort(machines)
-		old := conditions.Checker{Fleet: conn.Fleet, Tree: conn.Tree}.ListWithoutCleanup(ctx, machines)
-		if others := nameset.Subtract(machines, old); len(others) > 0 {
-			out = append(out, newStoppedSteps(r, target.Fold(others), document.CleanupRuns))
-		}
-		if len(old) > 0 {
-			out = append(out, newStoppedSteps(r, target.Fold(old), document.CleanupTooOld))
-		}
+		out = append(out, newStoppedSteps(r, cleanup))
 	}
 	return out
 }
 
-func newStoppedSteps(r *apipb.RunningSteps, machines, cleanup string) document.StoppedSteps {
-	return document.StoppedSteps{Job: r.GetJob(), Schedule: r.GetSchedule(), Machines: machines, Cleanup: cleanup}
+func newStoppedSteps(r *apipb.RunningSteps, cleanup string) document.StoppedSteps {
+	return document.StoppedSteps{Job: r.GetJob(), Schedule: r.GetSchedule(), Machines: r.GetMachines(), Cleanup: cleanup}
 }
 
 // DescribeStoppedSteps returns a row of two cells for each list.
@@ -84,9 +70,6 @@ func DescribeStoppedSteps(stopped []document.StoppedSteps) (rows [][]string) {
 		case document.CleanupRuns:
 			rows = append(rows, []string{"stopped", what + ": the current step finishes, and then only the cleanup " +
 				"steps (always) run"})
-		case document.CleanupTooOld:
-			what += ": the agent or its sub-overlord is too old to run the cleanup steps (always) now"
-			rows = append(rows, []string{"NO CLEANUP", what})
 		default:
 			rows = append(rows, []string{"NO CLEANUP", what + ": no further steps run, not even the cleanup steps " +
 				"(always)"})

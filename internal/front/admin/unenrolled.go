@@ -15,9 +15,6 @@ import (
 func noteUnenrolled(ctx context.Context, conn *client.Conn, unknown string) {
 	request := &apipb.ResolveRequest{Target: unknown, Delegate: true}
 	resp, err := conn.Tree.Resolve(ctx, request)
-	if err != nil { // An older overlord has only its map.
-		resp, err = conn.Fleet.Resolve(ctx, request)
-	}
 
 	names, _ := target.Unfold(unknown) // The client has validated the answers.
 	if err == nil {

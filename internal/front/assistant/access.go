@@ -40,7 +40,6 @@ type Access struct {
 
 	hasRoster  bool // The login is one of the people of a roster.
 	hasSubs    bool
-	seesAll    bool // The login may read the facts of every machine.
 	lacksFacts bool
 	methods    []module.Schema
 }
@@ -66,9 +65,6 @@ func CheckAccess(ctx context.Context, conn *client.Conn) (*Access, error) {
 	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
 	if err != nil {
 		return nil, err
-	}
-	if status.GetLevel() < client.TreeLevel {
-		return nil, refuseLogin("the overlord is too old for an assistant; upgrade it first")
 	}
 
 	shown, err := conn.Access.ShowPolicy(ctx, new(apipb.ShowPolicyRequest))
@@ -116,8 +112,6 @@ func (a *Access) evaluate(rights document.Rights, r *roster.Roster) error {
 
 	a.listUses(byPolicy, deciding)
 	showsFacts := func(l policy.Written) bool { return strings.Contains(l.Keys["read"], "facts") || l.Keys["read"] == "*" }
-	showsAll := func(l policy.Written) bool { return showsFacts(l) && l.Keys["targets"] == "*" }
-	a.seesAll = rights.ReadsAll || slices.ContainsFunc(rights.Lines, showsAll)
 	if a.lacksFacts = !rights.ReadsAll && !slices.ContainsFunc(rights.Lines, showsFacts); a.lacksFacts {
 		a.warn("%s", noFacts)
 	}
@@ -276,9 +270,6 @@ func (a *Access) findUse(method string) string {
 
 // HasSubOverlords reports whether some machines may be reached only with --delegate.
 func (a *Access) HasSubOverlords() bool { return a.hasSubs }
-
-// SeesAllFacts reports whether the policy shows the login every machine with its facts.
-func (a *Access) SeesAllFacts() bool { return a.seesAll }
 
 // NeedsKey reports whether the login's orders need the signature of an ssh key.
 func (a *Access) NeedsKey() bool { return a.hasRoster }

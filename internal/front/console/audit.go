@@ -42,9 +42,6 @@ func readSearchForm(q query) (*apipb.Search, []string, error) {
 
 // listRecords passes records to take, until that returns false.
 func (c *Console) listRecords(ctx context.Context, ask *apipb.AuditListRequest, take func(document.Record) bool) error {
-	if err := c.conn.CanSearch(ctx, ask.GetSearch()); err != nil {
-		return err
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	stream, err := c.conn.Audit.List(ctx, ask)
 	if err != nil {

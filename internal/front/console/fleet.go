@@ -192,7 +192,7 @@ func (f *fleet) takeList(ctx context.Context, old *machineList) *machineList {
 	return l
 }
 
-// askForList asks for an outline, and for more only while a page needs it. A released overlord sends everything.
+// askForList asks for an outline, and for more only while a page needs it.
 func (f *fleet) askForList(ctx context.Context, old *machineList) (*machineList, error) {
 	if p := f.pulse.Load(); p != nil && p.err != nil {
 		return nil, p.err

@@ -31,7 +31,6 @@ import (
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/text/config"
-	"dominion/internal/text/errkind"
 )
 
 // setReply lets a question have a reply.
@@ -89,10 +88,10 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 			"agent unknown, events unknown, services unknown, updates unknown, reboot unknown, maintenance unknown",
 		},
 		"it refuses orders": {func(s *healthScene) { s.machine.Problem = "its disk is full" }, "agent refuses orders"},
-		"a released overlord": {func(s *healthScene) {
-			old := errkind.Mark(errors.New("404"), errkind.NoService)
-			setReply(&s.rights, nil, old)
-			setReply(&s.services, nil, old)
+		"the questions fail": {func(s *healthScene) {
+			failure := errors.New("no answer")
+			setReply(&s.rights, nil, failure)
+			setReply(&s.services, nil, failure)
 		}, "events unknown, services unknown, maintenance unknown, queued unknown"},
 		"no rights": {
 			func(s *healthScene) { setReply(&s.rights, &apipb.ShowReadRightsResponse{}, nil) },
@@ -178,9 +177,9 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 
 func TestFactsAppearOnceInTheirGroups(t *testing.T) {
 	var m machinelist.Machine
-	m.Name, m.Version = "m1", "0.5.0"
+	m.Name, m.Version = "m1", "0.6.0"
 	for facts, want := range map[string]string{
-		`{"hostname": "m1", "os": "debian", "agent_version": "0.5.0", "memory_bytes": 2147483648, "memory_gb": 2,
+		`{"hostname": "m1", "os": "debian", "agent_version": "0.6.0", "memory_bytes": 2147483648, "memory_gb": 2,
 			"addresses": ["192.0.2.1"], "interfaces": [{"name": "eth0", "addresses": ["192.0.2.1/24"]}],
 			"site": {"tier": "gold"}}`: "System: os Hardware: memory Network: interfaces Custom facts: site",
 		`{"hostname": "other", "addresses": ["192.0.2.1"]}`: "System: hostname Network: addresses",

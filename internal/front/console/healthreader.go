@@ -12,7 +12,6 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/sys/await"
-	"dominion/internal/text/errkind"
 )
 
 const healthEvery = 5 * time.Second // Each question about a machine's health is repeated after this time.
@@ -55,9 +54,6 @@ func (p *polled[T]) load() (value T, _ error) {
 func (p *polled[T]) bind(ask func(context.Context) (T, error)) func(context.Context) {
 	return func(ctx context.Context) {
 		value, err := ask(ctx)
-		if errkind.Is(err, errkind.NoService) {
-			err = call.Errorf(call.Unavailable, "the overlord's version is too old")
-		}
 		p.newest.Store(&reply[T]{value: value, err: err})
 	}
 }

@@ -39,7 +39,7 @@ func (c *Console) showInventory(ctx context.Context, r *request) (view, error) {
 	d := &inventoryPage{Query: r.query, Sections: inventory.Sections(), History: r.URL.Path == "/changes"}
 	v := view{template: "inventory", title: "Inventory", section: "inventory", every: slowPages, data: d}
 	l, err := r.listMachines(ctx)
-	if err = cmp.Or(err, c.conn.CanAskInventory(ctx)); err != nil {
+	if err != nil {
 		return v, err
 	}
 	ask, words, err := d.readForm(l.Tree != nil)

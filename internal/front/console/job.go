@@ -39,7 +39,7 @@ func (c *Console) showJobs(ctx context.Context, r *request) (view, error) {
 	}
 	f.Before, _ = call.ParseJobID(r.query.Get("page")) // Anything else is the first page.
 	d := jobsPage{Query: r.query, Command: c.commandLine(append([]string{"job", "list"}, flags...)...)}
-	if err = cmp.Or(err, c.conn.CanSearch(ctx, search)); err == nil {
+	if err == nil {
 		d.Jobs, err = c.conn.Jobs(ctx, f)
 	}
 	if len(d.Jobs) == jobsPerPage {

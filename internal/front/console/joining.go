@@ -80,7 +80,7 @@ func (c *Console) showJoining(ctx context.Context, r *request) (view, error) {
 		d.Capsules = groupByCapsule(resp.GetNodes())
 		d.Held = slices.DeleteFunc(resp.GetNodes(), func(n *apipb.Node) bool { return n.GetApprovedMs() != 0 })
 	}
-	if nodes.GetAll() > 0 && r.pulse.status.GetLevel() > 0 {
+	if nodes.GetAll() > 0 {
 		resp, err := c.conn.NodeControl.Boots(ctx, &apipb.BootsRequest{})
 		if err != nil {
 			return v, err

@@ -31,7 +31,6 @@ type mapPage struct {
 	Own          []machinelist.Machine // These are directly below the overlord, those with trouble first.
 	OwnCount     int
 	HasSubs      bool
-	TooOld       bool
 }
 
 type crumb struct{ Name, Link string }
@@ -58,7 +57,7 @@ func (c *Console) showMap(ctx context.Context, r *request) (view, error) {
 			d.Silent = append(d.Silent, []string{o.GetPath(), ui.Shorten(o.GetProblem(), 300)})
 		}
 	}
-	d.Name, d.TooOld = node.Name, r.pulse.status.GetLevel() < client.TreeLevel
+	d.Name = node.Name
 	d.listOwnMachines(l, at)
 	for narrow, to := range map[bool]*template.HTML{false: &d.Wide, true: &d.Narrow} {
 		var svg strings.Builder

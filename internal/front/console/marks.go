@@ -73,9 +73,6 @@ func (c *Console) endMaintenance(ctx context.Context, r *request) (outcome, erro
 func (c *Console) confirmMaintenance(
 	ctx context.Context, q Question, machines string,
 ) (_ *admin.Maintainer, names []string, err error) {
-	if err := c.conn.CanMaintain(ctx); err != nil {
-		return nil, nil, err
-	}
 	if names, err = target.Expand(machines); err != nil {
 		return nil, nil, err
 	}

@@ -39,7 +39,7 @@ func showWith(
 	f.list.Store(l)
 	raw := httptest.NewRequest("GET", address, nil)
 	raw.SetPathValue("name", path.Base(raw.URL.Path))
-	p := &pulse{status: &apipb.StatusResponse{Name: "top", Level: client.TreeLevel}, events: events}
+	p := &pulse{status: &apipb.StatusResponse{Name: "top"}, events: events}
 	v, err := show(t.Context(), &request{Request: raw, query: query{raw.URL.Path, raw.URL.Query()}, fleet: f, pulse: p})
 	text := string(c.render(v.template, v.data))
 	if err != nil || strings.Contains(text, "cannot show this page") {

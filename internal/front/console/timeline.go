@@ -50,13 +50,12 @@ func (c *Console) readTimeline(
 	}
 	jobs, err := c.readJobs(ctx, name, pages)
 	line, lack = append(line, jobs...), cmp.Or(lack, err)
-	if c.conn.CanAskInventory(ctx) == nil {
-		ask := &apipb.InventoryRequest{Machines: &apipb.ResolveRequest{Target: name, Delegate: below}}
-		resp, err := c.conn.Inventory.Changes(ctx, ask)
-		if lack = cmp.Or(lack, err); err == nil {
-			doc := document.ChangesOf(resp)
-			line, gaps = append(line, groupByLook(doc.Changes)...), doc.Describe()
-		}
+	ask := &apipb.InventoryRequest{Machines: &apipb.ResolveRequest{Target: name, Delegate: below}}
+	resp, err := c.conn.Inventory.Changes(ctx, ask)
+	lack = cmp.Or(lack, err)
+	if err == nil {
+		doc := document.ChangesOf(resp)
+		line, gaps = append(line, groupByLook(doc.Changes)...), doc.Describe()
 	}
 	slices.SortStableFunc(line, func(a, b moment) int { return b.Time.Compare(a.Time) })
 	return line, gaps, lack

@@ -42,7 +42,7 @@ func (d *Inventory) AskLists(
 
 	r := &apipb.InventoryRequest{Machines: asked.Machines, UntilMs: asked.UntilMs, Sections: []string{inventory.Lists}}
 	resp, err := overlord.Inventory(ctx, r)
-	if err != nil { // An overlord of release 0.3.0 lacks the section.
+	if err != nil {
 		return []string{unknownAge}
 	}
 

@@ -92,8 +92,6 @@ func judgeProtection(newest *client.Roster, s roster.State) (state, detail strin
 		known = newest.Roster
 	}
 	switch foreign := roster.DescribeForeign(known, s); {
-	case s.IsTooOld:
-		return "unprotected", "the agent or its sub-overlord is too old"
 	case s.IsUnknown:
 		return "unknown", "no roster status reported"
 	case s.Problem != "":

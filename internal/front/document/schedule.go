@@ -51,7 +51,7 @@ type Schedule struct {
 	Undecided     string         `json:"undecided"`
 	TargetProblem string         `json:"target_problem"`
 	RenamedOut    string         `json:"renamed_out"`
-	Unprotected   []Unable       `json:"unprotected"` // Unprotected run it with an older program.
+	Unprotected   []Unable       `json:"unprotected"` // Unprotected may lack a protection.
 }
 
 // DescribeSteps returns Steps for people, with a mark on those that have always.

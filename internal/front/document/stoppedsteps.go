@@ -5,7 +5,6 @@ const (
 	CleanupNone    = "none"    // CleanupNone says that the list has no cleanup.
 	CleanupRuns    = "runs"    // CleanupRuns says that the steps with always follow.
 	CleanupSkipped = "skipped" // CleanupSkipped says that no step follows.
-	CleanupTooOld  = "too old" // CleanupTooOld says the same, because an agent or an overlord is too old.
 )
 
 // StoppedSteps is the JSON form of a list of steps that a command stops on some machines.

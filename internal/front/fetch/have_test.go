@@ -189,7 +189,7 @@ func TestPatternNeverLeavesItsDirectory(t *testing.T) {
 	l.arrived(nil)
 }
 
-// Otherwise one old agent in the target would make the command order the pattern as a name from all.
+// Otherwise one refusal in the target would make the command order the pattern as a name from all.
 func TestUnchangedFilesCountAsAnExpansionOfTheirPattern(t *testing.T) {
 	l := newTreeFetch(t, map[string]string{"a.log": strings.Repeat("x", 100_000)})
 	for round, most := range []int{200_000, 1000} {

@@ -31,8 +31,7 @@ func chooseMode(f *copy.Frame, from place.Inheritance, old fs.FileInfo) fs.FileM
 	return mode &^ ((umask | from.Denied) &^ old.Mode())
 }
 
-// makeDir creates a directory, and sets its mode. A world-writable one is made sticky, even if the agent is too old to
-// report that bit.
+// makeDir creates a directory, and sets its mode. A world-writable one is made sticky, whatever the agent reports.
 func (r *receiver) makeDir(name string, f *copy.Frame) error {
 	if name == "." || name == "" {
 		return nil

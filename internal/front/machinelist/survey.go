@@ -13,14 +13,14 @@ import (
 // Survey has the machines of every level that an overlord can list.
 type Survey struct {
 	Machines []Machine // They are sorted by name, and have their groups.
-	// Tree is the overlord's answer. It is nil if there is no sub-overlord, or if the overlord is too old to ask one.
+	// Tree is the overlord's answer. It is nil if there is no sub-overlord.
 	Tree *apipb.TreeMinionsResponse
 }
 
 // Take asks for all machines. status is the overlord's, and may be brief.
 func Take(ctx context.Context, conn *client.Conn, status *apipb.StatusResponse, facts bool) (Survey, error) {
 	ask := &apipb.MinionsRequest{Facts: facts}
-	if status.GetLevel() >= client.TreeLevel && status.GetSubOverlords() > 0 {
+	if status.GetSubOverlords() > 0 {
 		resp, err := conn.Tree.Minions(ctx, &apipb.TreeMinionsRequest{Minions: ask, Groups: true})
 		if err != nil {
 			return Survey{}, err

@@ -74,8 +74,7 @@ func Cancel(ctx context.Context, conn *client.Conn, info *client.JobInfo) (*Canc
 	return c, nil
 }
 
-// explainClosed returns the error for cancelling a closed job. A command outlives an agent that is killed, and an
-// older overlord does not stop it on a machine that it gave up on.
+// explainClosed returns the error for cancelling a closed job. A command outlives an agent that is killed.
 func explainClosed(ctx context.Context, conn *client.Conn, info *client.JobInfo) error {
 	closed := fmt.Sprintf("job %s was closed at %s", info.ID, phrase.Stamp(info.Closed.UnixMilli()))
 	if info.Counts.Failed+info.Counts.Unreachable > 0 {

@@ -11,7 +11,6 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
-	"dominion/internal/text/errkind"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
 	"dominion/internal/work/approval"
@@ -34,9 +33,6 @@ func CheckCallInDraft(
 ) (document.Check, error) {
 	question := &apipb.PreviewPolicyRequest{Check: req, Draft: draft}
 	resp, err := conn.Previews.PreviewPolicy(ctx, question)
-	if errkind.Is(err, errkind.NoService) {
-		err = call.Errorf(call.Unavailable, "the overlord is too old to test a draft policy; upgrade it first")
-	}
 	if err != nil {
 		return document.Check{}, err
 	}
@@ -62,7 +58,7 @@ func checkOwnOrder(
 		req.AtMs = at.UnixMilli()
 	}
 
-	// A released overlord lacks this question, or refuses it to a limited login. The roster's answer still counts.
+	// The overlord may refuse this question. The roster's answer still counts.
 	answer := &apipb.CheckPolicyResponse{Verdicts: []*apipb.PolicyVerdict{{Machines: req.Target, Allowed: true}}}
 	if resp, err := conn.Access.CheckPolicy(ctx, req); err == nil {
 		answer = resp

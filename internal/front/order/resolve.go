@@ -21,12 +21,7 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 		tell("%s", hint)
 	}
 	TellUndecided(tell, r)
-	switch decided := WithoutUndecided(r); {
-	case len(decided.Unjudged) == 0:
-	case len(decided.Silent) > 0: // An overlord up to 0.5.0 does not tell the two reasons apart.
-		tell("left out, because --where got no response from %s, or they do not have the %s that it needs: %s",
-			phrase.FoldedNames(r.Silent), lacked, phrase.FoldedNames(r.Unjudged))
-	default:
+	if decided := WithoutUndecided(r); len(decided.Unjudged) > 0 {
 		tell("left out, because they do not have the %s that --where needs: %s",
 			lacked, phrase.FoldedNames(decided.Unjudged))
 	}

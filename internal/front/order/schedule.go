@@ -35,12 +35,6 @@ func (s *Sender) RunSchedule(ctx context.Context, name string, r Request, mayOve
 		if err := checkManualRun(schedule, r, names, mayOverlap); err != nil {
 			return err
 		}
-		outdated := unfoldSorted(strings.Join(slices.Collect(maps.Values(schedule.Unprotected)), ","))
-		if !r.DryRun && len(nameset.Subtract(names, outdated)) < len(names) && !schedule.Next.IsZero() {
-			s.Face.Tell("an agent of version 0.3.0 starts the scheduled run at %s even if this run has not finished, "+
-				"and starts this run even during a scheduled one",
-				phrase.LocalStamp(schedule.Next))
-		}
 
 		r.Method, r.SkipHints = client.MethodSteps, true
 		r.Arguments = func(module.Schema) ([]byte, error) { return args, nil }

@@ -68,13 +68,6 @@ func verifyRecords(
 // ProveRecords checks that the newest signed checkpoint covers the records, and gives each its proof. A record whose
 // content was removed gets none.
 func ProveRecords(ctx context.Context, conn *client.Conn, dir string, records []document.Record) error {
-	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{Brief: true})
-	if err != nil {
-		return err
-	}
-	if status.GetLevel() < client.TreeLevel { // The same release has brought both.
-		return call.Errorf(call.Unavailable, "the overlord is too old to provide proofs; upgrade it first")
-	}
 	head, _, err := fetchHead(ctx, conn, dir)
 	if err != nil {
 		return err

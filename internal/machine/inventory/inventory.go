@@ -45,7 +45,7 @@ func Sections() []string {
 	}
 }
 
-// IsPackageDetail reports whether a section says more about Packages or Updates. Release 0.3.0 lacks these sections.
+// IsPackageDetail reports whether a section says more about Packages or Updates.
 func IsPackageDetail(section string) bool {
 	return section == Sources || section == Unfinished || section == Lists || section == Security
 }

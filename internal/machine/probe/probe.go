@@ -17,8 +17,8 @@ type Outcome string
 // The outcomes. A machine reports only the last three.
 const (
 	Silent     Outcome = ""           // The machine, or a sub-overlord on its way, did not answer.
-	Unprobed   Outcome = "unprobed"   // A sub-overlord on its way is too old for a ping.
-	Pinged     Outcome = "pinged"     // The machine answered, but has no systemd or an older agent.
+	Unprobed   Outcome = "unprobed"   // A sub-overlord on its way cannot pass the question on.
+	Pinged     Outcome = "pinged"     // The machine answered, but has no systemd.
 	Unreadable Outcome = "unreadable" // The machine answered, but could not read its services.
 	Checked    Outcome = "checked"    // The machine has reported its services.
 )

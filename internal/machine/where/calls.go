@@ -45,7 +45,7 @@ func NewCalls(fields map[string]string) *Calls {
 	return &Calls{language: l, compiled: make(map[string]*CallCondition)}
 }
 
-// NewRosterCalls returns the language of a roster's conditions, which is that of a policy in release 0.3.0.
+// NewRosterCalls returns the language of a roster's conditions, which is a policy's without the string functions.
 func NewRosterCalls() *Calls {
 	l := NewCalls(nil)
 	l.language.isForRoster = true
@@ -109,7 +109,7 @@ func isTestedInPart(n ast.NavigableExpr) bool {
 	if ok {
 		above, ok = above.Parent()
 	}
-	partial := append([]string{"startsWith", "endsWith", "contains", "matches"}, addedFunctions...)
+	partial := append([]string{"startsWith", "endsWith", "contains", "matches"}, nonRosterFunctions...)
 	return ok && slices.Contains(partial, functionOf(above))
 }
 

@@ -87,9 +87,9 @@ func (c *compiler) findCorrection(guesses []string) string {
 
 // diagnoseIssues describes the first error of CEL's parser or checker.
 func (c *compiler) diagnoseIssues(text string, issues *cel.Issues) *diagnosis {
-	if function := FindAddedFunction(text); function != "" && c.isForRoster {
+	if function := findNonRosterFunction(text); function != "" && c.isForRoster {
 		return &diagnosis{
-			problem: "a roster cannot use " + function + ", because an agent of release 0.3.0 could not read it",
+			problem: "a roster cannot use " + function,
 			advice:  "use ==, in, startsWith, endsWith, contains or matches",
 		}
 	}

@@ -88,12 +88,12 @@ func TestStringFunctionsAreBounded(t *testing.T) {
 	}
 }
 
-func TestEachFunctionThatARosterLacksCountsAsAdded(t *testing.T) {
+func TestEachFunctionThatARosterLacksIsListed(t *testing.T) {
 	today, _, _ := NewCalls(nil).language.openEnv()
-	released, _, _ := NewRosterCalls().language.openEnv()
+	ofRoster, _, _ := NewRosterCalls().language.openEnv()
 	for name := range today.Functions() {
-		if name[0] != '@' && released.HasFunction(name) != (FindAddedFunction(name+"()") == "") {
-			t.Errorf("addedFunctions is wrong about %s", name)
+		if name[0] != '@' && ofRoster.HasFunction(name) != (findNonRosterFunction(name+"()") == "") {
+			t.Errorf("nonRosterFunctions is wrong about %s", name)
 		}
 	}
 }
@@ -189,16 +189,6 @@ func TestOwnFactThatIsOneTextIsNamed(t *testing.T) {
 	}
 }
 
-func TestOldOverlordIsNamedOnlyWhereTheReleaseMatters(t *testing.T) {
-	for text, want := range map[string]bool{
-		`pkg("a") == "1"`: true, `pkg("a") <= version("1")`: true, `version("1") < version(name)`: true,
-		`pkg("a") < "1"`: false, `version("1") <= pkg("a")`: false, `pkg("a") == "1-1"`: false, `name == "1"`: false,
-	} {
-		if got := DescribeOldComparison(text, "dc1"); (got != "") != want {
-			t.Errorf("DescribeOldComparison(%s) = %q", text, got)
-		}
-	}
-}
 
 func FuzzAdviceQuotesNoForeignText(f *testing.F) {
 	const condition = `pkg("a") < "1" || facts.site.b == 1`
@@ -207,7 +197,7 @@ func FuzzAdviceQuotesNoForeignText(f *testing.F) {
 	f.Add(condition, doubtText, "facts.site.b == 1", "9")
 	f.Add(`has() || result.stdout.split().matches() || pkg("a") in []`, doubtSource, "`id`", "")
 	f.Fuzz(func(t *testing.T, text, kind, subject, detail string) {
-		findOutputMistakes(ExtractFactTests(text) + DescribeOldComparison(text, ""))
+		findOutputMistakes(ExtractFactTests(text))
 		findOutputMistakes(text)
 		e, err := New(facts.Schema()).Compile(text)
 		if err != nil || strings.ContainsAny(text, "`\\") {

@@ -18,19 +18,17 @@ const (
 	maxSearch      = 16 << 20 // maxSearch limits the product of the lengths in one indexOf.
 )
 
-// addedFunctions has the functions that release 0.3.0 lacks in steps, rules and policies.
-var addedFunctions = []string{
+// nonRosterFunctions has the functions that the grammar of rosters lacks.
+var nonRosterFunctions = []string{
 	"charAt", "format", "indexOf", "join", "lastIndexOf", "lowerAscii", "quote", "replace", "reverse", "split",
 	"substring", "trim", "upperAscii", "version",
 }
 
-// FindAddedFunction returns a function of some conditions that an agent of release 0.3.0 lacks, as "trim()", or "".
-func FindAddedFunction(conditions ...string) string {
-	for _, text := range conditions {
-		for _, n := range listNodes(text) {
-			if slices.Contains(addedFunctions, functionOf(n)) {
-				return functionOf(n) + "()"
-			}
+// findNonRosterFunction returns a function of a condition that a roster cannot use, as "trim()", or "".
+func findNonRosterFunction(condition string) string {
+	for _, n := range listNodes(condition) {
+		if slices.Contains(nonRosterFunctions, functionOf(n)) {
+			return functionOf(n) + "()"
 		}
 	}
 	return ""

@@ -2,7 +2,6 @@ package where
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -124,25 +123,4 @@ func rewriteVersionList(e ast.Expr) {
 	}
 	f := ast.NewExprFactory()
 	e.SetKindCase(f.NewCall(e.ID(), versionInList, version, f.NewList(list.ID(), wanted, nil)))
-}
-
-// DescribeOldComparison returns the likely mistake of giving a condition to an overlord of release 0.3.0, which takes
-// 5.6.1-1 for newer than 5.6.1. It returns "" if that makes no difference.
-func DescribeOldComparison(condition, overlord string) string {
-	for _, n := range listNodes(condition) {
-		results := accepted[functionOf(n)]
-		if results == nil {
-			continue
-		}
-
-		for i, side := range operandsOf(n) {
-			isVersion := functionOf(side) == "pkg" || functionOf(side) == "version"
-			tellsNewerFromEqual := slices.Contains(results, 0) != slices.Contains(results, 1-2*i)
-			if isVersion && tellsNewerFromEqual && lacksRelease(operandsOf(n)[1-i]) {
-				return fmt.Sprintf("%s is too old to ignore the release in %s, and may select the wrong machines; "+
-					"upgrade it, or compare only with >= and <", overlord, formatNode(n))
-			}
-		}
-	}
-	return ""
 }

@@ -41,7 +41,7 @@ type Language struct {
 	keepsEnv bool
 	env      *cel.Env
 
-	// isForRoster keeps the grammar of release 0.3.0. An agent that cannot read a roster is locked out.
+	// isForRoster keeps the grammar of signed rosters. An agent that cannot read a roster is locked out.
 	isForRoster bool
 }
 

@@ -1,17 +1,13 @@
 // Package errkind tells apart errors that share a call.Code, also across the API. A handler returns Mark(err, kind).
-// The caller makes its request with Keep(ctx), and asks Is(err, kind). Released programs ignore the kind.
+// The caller makes its request with Keep(ctx), and asks Is(err, kind).
 package errkind
 
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/wrapperspb"
-
-	"dominion/call"
-	"dominion/internal/text/errtext"
 )
 
 // Header is the metadata key of a Kind.
@@ -25,7 +21,6 @@ const (
 	Standby    Kind = "standby"      // This host of the overlord is not the active one.
 	NewKeyFits Kind = "new-key-fits" // The key is revoked, and the request's token admits another one.
 	DeniedOn   Kind = "denied-on"    // The policy forbids a call. The subject has the folded machines.
-	NoService  Kind = "no-service"   // The overlord is too old for an RPC. The client concludes this by itself.
 )
 
 type markedError struct {
@@ -54,24 +49,13 @@ func Is(err error, kind Kind) bool {
 	return ok
 }
 
-// Find returns the subject of an error, if the error is of a kind. An error without a kind may come from a released
-// overlord, so its text decides.
+// Find returns the subject of an error, if the error is of a kind.
 func Find(err error, kind Kind) (subject string, ok bool) {
 	marked, isMarked := errors.AsType[*markedError](err)
-	switch {
-	case isMarked && marked.kind == kind:
-		return marked.subject, true
-	case isMarked, err == nil:
-	case kind == Standby:
-		return "", strings.Contains(err.Error(), errtext.StandsBy)
-	case kind == NewKeyFits:
-		return "", strings.HasSuffix(err.Error(), errtext.NewKeyFits)
-	case kind == DeniedOn && call.CodeOf(err) == call.Denied:
-		if m := errtext.DeniedOn().FindStringSubmatch(call.DetailOf(err)); m != nil {
-			return m[1], true
-		}
+	if !isMarked || marked.kind != kind {
+		return "", false
 	}
-	return "", false
+	return marked.subject, true
 }
 
 // Attach adds the kind of err to its wire form. The subject is a detail, because it may be too long for a header.

@@ -7,10 +7,6 @@ import (
 	"time"
 )
 
-// TableLevel is the level of the API from which an overlord keeps a Table. An older one has one period for each
-// machine, and plans none.
-const TableLevel = 4
-
 // maxPeriods limits the periods of one machine.
 const maxPeriods = 64
 

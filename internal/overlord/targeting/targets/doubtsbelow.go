@@ -1,7 +1,6 @@
 package targets
 
 import (
-	"path"
 	"slices"
 
 	"dominion/internal/machine/where"
@@ -36,15 +35,9 @@ func unfoldDoubts(in []session.MatchDoubt, room *int) where.Doubts {
 
 // adviseOnCondition adds the doubts from below to this overlord's own, and describes them. A sub-overlord has
 // examined all its machines, so only those of the routes count.
-func (s *selector) adviseOnCondition(cond *where.Expr, routes []groupmembers.Route, here Verdicts) (advice where.Advice) {
-	needsSite := func(name string) bool { return !s.tr.decidesAlone(cond, name) }
-	var tooOld []string
+func (s *selector) adviseOnCondition(cond *where.Expr, routes []groupmembers.Route, here Verdicts) where.Advice {
 	for _, r := range routes {
-		v, heard := s.main.verdicts[r.Via]
-		if heard && !v.ignoresRelease && slices.ContainsFunc(r.Machines, needsSite) {
-			tooOld = append(tooOld, path.Base(r.Via))
-		}
-		for doubt, machines := range v.doubts {
+		for doubt, machines := range s.main.verdicts[r.Via].doubts {
 			for _, name := range nameset.Of(machines...).Intersect(nameset.Of(r.Machines...)).List() {
 				here.Doubts.Add(doubt, name)
 			}
@@ -59,14 +52,5 @@ func (s *selector) adviseOnCondition(cond *where.Expr, routes []groupmembers.Rou
 			seen = nil
 		}
 	}
-	advice = cond.Advise(here.Doubts, seen)
-
-	if len(tooOld) == 0 {
-		return advice
-	}
-	names := target.Fold(nameset.Sort(tooOld))
-	if text := where.DescribeOldComparison(cond.String(), "the sub-overlord "+names); text != "" {
-		advice.Mistakes = append(advice.Mistakes, text)
-	}
-	return advice
+	return cond.Advise(here.Doubts, seen)
 }
