@@ -13,6 +13,10 @@ import (
 // answerHello builds the reply to a minion's HELLO. It carries the revocation list if ours is newer, and the
 // audit log's head with a proof that it extends the minion's checkpoint.
 func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleetpb.Hello, error) {
+	if err := o.presence.RefuseUnsupported(s); err != nil {
+		return nil, err
+	}
+
 	out := &fleetpb.Hello{AgentVersion: o.Config.Version, TimeMs: time.Now().UnixMilli()}
 	if o.Fleet.IsSub(s.Peer().Name) {
 		out.Features = append(out.Features, session.FeaturePatience)

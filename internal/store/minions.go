@@ -53,6 +53,11 @@ func (tx *Tx) SeeMinion(ctx context.Context, name string, seen time.Time, agentV
 	return tx.changed(ctx, "machine "+name, "UPDATE minions SET last_seen_ms = $1, agent_version = $2, address = $3, away = '' WHERE name = $4", column.Millis(seen), agentVersion, address, name)
 }
 
+// SetAgentVersion stores the version of a known machine that got no session.
+func (tx *Tx) SetAgentVersion(ctx context.Context, name, version string) error {
+	return tx.changed(ctx, "machine "+name, "UPDATE minions SET agent_version = $1 WHERE name = $2", version, name)
+}
+
 // PutFacts stores a known machine's facts, JSON, with their SHA-256.
 func (tx *Tx) PutFacts(ctx context.Context, name string, gathered time.Time, digest, facts []byte) error {
 	tx.NoteMachine(name)

@@ -19,6 +19,7 @@ func (w *Watcher) Part() core.Part {
 				w.AskAgain(s)
 			}
 		},
+		Notices: w.listUnsupportedNotices,
 		Collect: w.collectMetrics,
 		Tasks: []core.Task{
 			core.Every(time.Second/2, "store presence", w.Save),

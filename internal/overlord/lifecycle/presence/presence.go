@@ -100,6 +100,9 @@ func (w *Watcher) write(ctx context.Context) error {
 	err := w.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		for _, name := range names {
 			if m, ok := w.Fleet.State(name); ok && m.Session == nil {
+				if err := w.storeUnsupported(ctx, tx, name, m); err != nil {
+					return err
+				}
 				if err := tx.MinionLeft(ctx, name, m.Since, m.Reason); err != nil {
 					return err
 				}

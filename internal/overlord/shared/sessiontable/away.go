@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/internal/store"
 	"dominion/internal/text/errtext"
+	"dominion/internal/text/release"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
@@ -112,6 +113,9 @@ func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (c
 			if m.Since, m.Reason = r.LastSeen, r.Away; r.Away == "" {
 				m.Since, m.Reason = time.UnixMilli(max(alive, apipb.Millis(r.LastSeen))), NotBackYet
 				cut = append(cut, r.Name)
+			}
+			if release.IsUnsupported(r.AgentVersion) {
+				f.addUnsupportedLocked(r.Name, r.AgentVersion)
 			}
 		}
 	}

@@ -25,6 +25,9 @@ type Fleet struct {
 	up     int
 	clones map[string]*clone // by name
 
+	// unsupported has the versions of the offline machines that last ran a release which the overlord refuses.
+	unsupported map[string]string
+
 	// older has the open sessions that a newer one with the same key has replaced. Each may be another machine's.
 	older map[string][]*session.Session
 
@@ -82,6 +85,7 @@ func (f *Fleet) Load(names []string, dial map[string]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.known, f.subs, f.clones = make(map[string]*State, len(names)), nil, make(map[string]*clone)
+	f.unsupported = nil
 	for _, n := range names {
 		f.known[n] = &State{Reason: NotBackYet, DialAddress: dial[n]}
 	}
@@ -162,6 +166,7 @@ func (f *Fleet) Forget(name string) (left *session.Session) {
 		}
 		delete(f.known, name)
 		delete(f.subs, name)
+		delete(f.unsupported, name)
 		f.forgetCloneLocked(name)
 		f.names = slices.Sorted(maps.Keys(f.known))
 		f.memberVersion++
@@ -184,6 +189,7 @@ func (f *Fleet) Join(s *session.Session, now time.Time, refused func() bool) (ol
 		f.keepOlderLocked(old, s)
 	}
 	f.version++
+	delete(f.unsupported, s.Peer().Name)
 	m.Session, m.Since, m.Reason, m.ends = s, now, "", s.PeerCert().NotAfter
 	if c := f.clones[s.Peer().Name]; c != nil && c.key != pki.FingerprintOf(s.PeerCert()) {
 		f.forgetCloneLocked(s.Peer().Name)
