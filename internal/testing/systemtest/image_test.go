@@ -44,9 +44,8 @@ func TestFleetStagedImageHasWhatAPackageHas(t *testing.T) {
 
 	s.binary = today
 	s.up("--config", s.dir+"/image/root/etc/dominion/overlord.yaml")
-	if !s.status().StrictOrders {
-		t.Error("the image's configuration lacks strict_orders")
-	}
+	s.addUnconfiguredTree()
+	s.wantSafeDefaults(s.root.run)
 }
 
 // A builtImage is the overlord's image in a store of buildah's, which needs neither a daemon nor cgroups.
@@ -156,8 +155,8 @@ func TestFleetImageRunsAFleet(t *testing.T) {
 	im.makeVolume("backups", "/var/backups/dominion")
 	stop := im.start()
 	s.shell(`test "$(stat -c '%a %u' state/overlord)" = '700 65532'`)
-	if status := s.status(); status.Name != "dc1" || !status.StrictOrders {
-		t.Errorf("the overlord is %q, with strict_orders %t; want dc1 and true", status.Name, status.StrictOrders)
+	if name := s.status().Name; name != "dc1" {
+		t.Errorf("the overlord is %q; want dc1", name)
 	}
 
 	// A machine gets the agent from the image.
@@ -212,6 +211,23 @@ func TestFleetImageRunsAFleet(t *testing.T) {
 	s.shell(inContainer + " backup - >piped.tar.gz && tar -tzf piped.tar.gz state/ca/root.key")
 	stop()
 	s.shell("cat piped.tar.gz | " + inContainer + " restore - --replace && test -d state/overlord/replaced-*")
+}
+
+// The overlord runs with the image's own configuration and command line, and the command runs in its container.
+func TestFleetImageHasSafeDefaults(t *testing.T) {
+	t.Parallel()
+	night.Only(t)
+	needPrograms(t, "buildah")
+	s := newSite(t, program.Today(t))
+	s.state, s.address = s.dir+"/state/overlord", freeport.Address(t, "tcp")
+	im := s.buildImage("")
+	im.makeVolume("state", "/var/lib/dominion")
+	im.makeVolume("backups", "/var/backups/dominion")
+	stop := im.start()
+
+	s.addUnconfiguredTree()
+	s.wantSafeDefaults(im.exec)
+	stop()
 }
 
 // wantRootUnchanged checks that the container's user has written only to the volumes.

@@ -192,9 +192,7 @@ func listLinkedMachines(page string) string {
 // callFromGo pings as the examples of the package client do, and returns the machines that answer.
 func (s *site) callFromGo(expr string) (machines string) {
 	ctx := s.t.Context()
-	delegates, err := s.conn.Delegates(ctx)
-	noError(s.t, err)
-	c, err := s.conn.Target(expr, client.Options{Delegate: delegates})
+	c, err := s.conn.Target(expr, client.Options{})
 	noError(s.t, err)
 	job, err := c.Call(ctx, "test.ping", nil)
 	noError(s.t, err)
