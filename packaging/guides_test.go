@@ -21,8 +21,6 @@ const (
 	// maskFailed keeps the units that have failed from starting again.
 	maskFailed = `systemctl --failed --plain --no-legend | while read -r unit _; do systemctl mask "$unit"; done; ` +
 		`systemctl reset-failed`
-	// isStrict checks that setup has made the manual's fleet refuse likely mistakes.
-	isStrict = "grep -x 'strict_orders: true' /etc/dominion/overlord.yaml"
 )
 
 // guides returns the pages that a new user follows with sudo and a key for ssh. No folder is shared between the hosts.
@@ -30,7 +28,6 @@ func guides() []page {
 	return []page{{
 		path:   "docs/start/quickstart.md",
 		before: "web1$ sudo systemctl -q enable --now nginx\nweb2$ sudo systemctl -q enable --now nginx",
-		after:  isStrict,
 		notes: map[string]note{
 			"make install":   {by: "the README's story"},
 			"setup overlord": {install: "db1"},

@@ -108,8 +108,7 @@ func firstDay() []page {
 
 func dailyWork() []page {
 	return []page{{
-		path:   "docs/daily/targets.md",
-		before: isStrict,
+		path: "docs/daily/targets.md",
 		notes: map[string]note{
 			"sinfo":          {after: "install -D block /etc/dominion/groups.d/batch; printf '#!/bin/sh\\n[ $2 = -N ] && echo db1 || echo idle\\n' | install /dev/fd/0 /usr/bin/sinfo"},
 			"--sources":      {says: "batch/idle"},

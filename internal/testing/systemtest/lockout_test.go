@@ -49,7 +49,8 @@ func TestFleetMoveObjectsToLeavingAHostOut(t *testing.T) {
 	p := newPair(t, program.Today(t), 1)
 	active, standby := p.hosts[0], p.hosts[1]
 	active.until("both hosts are known", func() bool { return len(active.status().Hosts) == 2 })
-	active.root.do("move "+standby.address).tells("likely mistake", "has 2 hosts")
+	active.root.ends(2, "move "+standby.address).tells("likely mistake", "has 2 hosts")
+	active.root.do("move --force " + standby.address)
 	active.root.ends(3, "status --strict").prints("listed only 1 of 2 hosts")
 	active.pasteMoveFix()
 	said := active.root.do("move " + active.address + "," + standby.address).err.String()

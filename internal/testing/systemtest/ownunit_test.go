@@ -106,7 +106,7 @@ func wantNoRestartIntoBrokenFile(s *site, b *box.Box) {
 	copied.prints(problem, "module_push")
 	s.root.sees("status", "the agent of m01 "+problem)
 	s.root.do("call m01 file.write /srv/other content=x").lacks(problem)
-	s.root.do("run m01 --shell -- false && echo >minion.yaml && systemctl restart dominion-minion; true").
+	s.root.ends(2, "run m01 --shell -- false && echo >minion.yaml && systemctl restart dominion-minion; true").
 		tells("likely mistake")
 
 	// After a package upgrade, the installed program decides.
