@@ -3,6 +3,7 @@
 package overlord
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"path/filepath"
@@ -10,10 +11,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/overlord/server/backupstatus"
 	"dominion/internal/overlord/server/retention"
+	"dominion/internal/store"
+	"dominion/internal/store/sqlite"
+	"dominion/internal/store/storetest"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/testing/fleettest/smalldisk"
+	"dominion/internal/work/job"
 )
 
 // openOnSmallDisk returns an overlord, and a function that fills its disk up to so many free bytes.
@@ -56,6 +62,59 @@ func TestClockIsTrustedAfterDaysOnAFullDisk(t *testing.T) {
 			}
 		}
 	})
+}
+
+// storeAndDeleteOutputs leaves 8 MiB of unused pages in the store.
+func storeAndDeleteOutputs(t *testing.T, db *store.DB) {
+	ctx := t.Context()
+	j := storetest.Job(time.Now().Add(-48 * time.Hour))
+	storetest.AddJob(t, db, &j)
+	for i := range 32 {
+		group := job.Group{Number: i, Folded: "web1", Count: 1, Output: bytes.Repeat([]byte{byte(i + 1)}, 256<<10)}
+		must(t, db.Update(ctx, func(tx *store.Tx) error { return tx.AddResults(ctx, j.ID, []job.Group{group}) }))
+	}
+	must(t, db.Update(ctx, func(tx *store.Tx) error { return tx.CloseJob(ctx, j.ID, j.Created, call.Counts{}, "") }))
+	_, err := db.Pruner(store.Retention{Jobs: time.Hour}).Run(ctx)
+	must(t, err)
+}
+
+func TestReaderOnlyDelaysTheFreeingOfAFullDisk(t *testing.T) {
+	t.Parallel()
+	for name, freedMeanwhile := range map[string]int{"still full": 0, "nearly full": 2 * store.FullBelow} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				o, leaveFree := openOnSmallDisk(t)
+				storeAndDeleteOutputs(t, o.Storage.DB)
+				other := filepath.Join(o.Config.State, "other")
+				must(t, os.WriteFile(other, make([]byte, freedMeanwhile), 0o600))
+
+				pool, err := sqlite.File(filepath.Join(o.Config.State, "store.db")).OpenExisting(sqlite.ReadOnly)
+				must(t, err)
+				defer pool.Close()
+				reader, err := pool.BeginTx(t.Context(), nil)
+				must(t, err)
+				must(t, reader.QueryRowContext(t.Context(), "SELECT count(*) FROM jobs").Scan(new(int)))
+
+				leaveFree(0)
+				c := retention.New(o.Core, o.files, o.targets.Inventories)
+				c.FreeFullDisk(t.Context())
+				if o.Storage.DB.DiskProblem() == "" {
+					t.Fatal("the reader was not in the way")
+				}
+				if o.log.count("nothing left that it can delete") > 0 {
+					t.Error("the log says that nothing can be deleted")
+				}
+
+				must(t, reader.Rollback())
+				must(t, os.Remove(other))
+				c.FreeFullDisk(t.Context())
+				if free, _, _ := diskfree.Of(o.Config.State); free < 6<<20 {
+					t.Errorf("the disk has %d bytes free; want most of the 8 MiB that were deleted", free)
+				}
+			})
+		})
+	}
 }
 
 func TestEventOpensBeforeTheDiskIsTooFullForBackups(t *testing.T) {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -59,8 +60,12 @@ func (db *DB) describeFullDisk() string {
 		"and restart the overlord", db.place)
 }
 
+// ErrBeingRead says that a reader has kept the store from freeing space, so that another attempt may free more.
+var ErrBeingRead = errors.New("a reader keeps the store from freeing space")
+
 // Shrink is for a full or crowded disk. It drops the outputs beyond MaxOutput, and gives the space of all deleted
-// rows of an SQLite store back to the disk.
+// rows of an SQLite store back to the disk. It returns ErrBeingRead if a reader was in its way, or in that of a
+// deletion since the last call.
 func (db *DB) Shrink(ctx context.Context) error { return askWriter(ctx, db.shrinks) }
 
 // A shrinker is a link that can give space back to its disk. Only SQLite's is one.
@@ -84,6 +89,11 @@ func (w *writer) shrink(ctx context.Context) (err error) {
 	if isCheckpointMissing && w.db.hasFreeSpace() {
 		w.db.publish(w.db.Checkpoint())
 	}
+
+	if err == nil && w.hasMetReader {
+		err = ErrBeingRead
+	}
+	w.hasMetReader = false
 	return err
 }
 
@@ -131,7 +141,8 @@ func (w *writer) borrowReserve(ctx context.Context, link shrinker, work func()) 
 	}
 
 	if emptied, err := link.TryEmptyLog(ctx); !emptied {
-		return err // It is nil if a reader is in the way.
+		w.hasMetReader = w.hasMetReader || err == nil
+		return err
 	}
 	work()
 	return link.ReleaseFreePages(ctx)

@@ -96,9 +96,10 @@ type writer struct {
 
 	reserveFound int64 // reserveFound is the most bytes that the reserve has had when the disk was full.
 
-	isBorrowing bool // isBorrowing is set while borrowReserve runs.
-	reserved    bool // the reserve is full
-	wiped       bool // no job was closed and no note redacted since wipeLog
+	isBorrowing  bool // isBorrowing is set while borrowReserve runs.
+	hasMetReader bool // hasMetReader is set if a reader has stopped borrowReserve since the last shrink.
+	reserved     bool // the reserve is full
+	wiped        bool // no job was closed and no note redacted since wipeLog
 
 	told     time.Time // when a fault was last logged
 	toldText string    // the text of that fault

@@ -33,6 +33,7 @@ type Cleaner struct {
 	clockStored  time.Time // clockStored is the last time at which the store had room for the state of the clock.
 	loggedError  string    // loggedError is the text of the last failure, until a run succeeds.
 	loggedAdvice string    // loggedAdvice is what the log has advised since the disk became full.
+	isShrinkDue  bool      // isShrinkDue is set while a reader has kept the store from freeing all that it can.
 }
 
 // New returns a Cleaner.
@@ -87,7 +88,17 @@ func (c *Cleaner) prune(ctx context.Context) error {
 	if err != nil || !db.IsDiskCrowded() || db.DiskProblem() != "" {
 		return err
 	}
-	return db.Shrink(ctx)
+	return c.shrink(ctx)
+}
+
+// shrink gives the store's unused space back to the disk. If a reader is in the way, FreeFullDisk tries again.
+func (c *Cleaner) shrink(ctx context.Context) error {
+	err := c.Storage.DB.Shrink(ctx)
+	c.isShrinkDue = errors.Is(err, store.ErrBeingRead)
+	if c.isShrinkDue {
+		return nil
+	}
+	return err
 }
 
 // pruneByAge removes nothing while the clock is in doubt, because a clock that is years ahead makes everything look
@@ -109,25 +120,29 @@ func (c *Cleaner) pruneByAge(ctx context.Context) error {
 	return c.inventories.Prune(ctx, now)
 }
 
-// FreeFullDisk does nothing unless the store's disk is full. Cached files go first, since they can be sent again.
+// FreeFullDisk does nothing unless the store's disk is full, or a reader was in the way of the last attempt. Cached
+// files go first, since they can be sent again.
 func (c *Cleaner) FreeFullDisk(ctx context.Context) {
 	db := c.Storage.DB
 	if db.DiskProblem() == "" {
 		c.loggedAdvice = ""
 		c.clockStored = time.Now()
+		if c.isShrinkDue {
+			c.logFailure(ctx, c.shrink(ctx))
+		}
 		return
 	}
 
 	c.files.DropCacheIfFull(ctx)
 	pruneErr := c.pruneByAge(ctx)
-	shrinkErr := db.Shrink(ctx)
+	shrinkErr := c.shrink(ctx)
 	if call.CodeOf(pruneErr) == call.Unavailable { // It must not hide the other error.
 		pruneErr = nil
 	}
 	c.logFailure(ctx, errors.Join(pruneErr, shrinkErr))
 
 	c.storeClock(ctx)
-	if db.DiskProblem() == "" || ctx.Err() != nil {
+	if db.DiskProblem() == "" || c.isShrinkDue || ctx.Err() != nil {
 		return
 	}
 	if advice := c.adviseOnFullDisk(); advice != c.loggedAdvice {
