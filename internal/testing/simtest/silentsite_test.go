@@ -10,6 +10,7 @@ import (
 
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/inbox"
+	"dominion/internal/testing/fleettest/memnet"
 )
 
 // startTwoSites starts web1 at the top, web2 and web3 at the site east, and web4 at the site west. Only east says
@@ -252,6 +253,37 @@ func TestWaitingWorkOutlastsMissingRecords(t *testing.T) {
 	})
 }
 
+// The top stores its directory once a second, so a restart may lose a machine for which an order waits.
+func TestWaitingOrderLosesARightOnAMachineThatTheStoredDirectoryLacks(t *testing.T) {
+	simulate(t, func(t *testing.T, top *site) {
+		east, _ := startDeepSite(top)
+		west := top.subLikeTop("west")
+		east.enrolWith("late1", "gold", "")
+		east.enrolWith("late2", "gold", "")
+		time.Sleep(newsTime)
+		alice, ran := top.login("alice"), top.ledger("ran")
+		top.silence(east)
+		job := alice.do("run late* --async --wait-for 1h --shell --", ran.Line).word()
+
+		top.Down()
+		top.editMeta(`UPDATE meta SET value = replace(value, 'late[1,2],', '')
+			WHERE name = 'site/east' AND value LIKE '%late[1,2],%'`)
+		east.Up()
+		east.root.do("label set late1 env=prod")
+		east.Until("late1 is back", func() bool { return east.machine("late1").GetConnected() })
+
+		// A site that hangs delays the survey of the tree, but not the order for east.
+		heal := east.Host.CutLink(top.Host.Host, memnet.Reset)
+		top.Up()
+		top.Until("west is back", func() bool { return top.machine("west").GetConnected() })
+		defer west.Host.Cut(memnet.Silence)()
+		heal()
+
+		top.root.ends(3, "job watch "+job+" -o json").prints("denied")
+		ran.ranOn("late2")
+	})
+}
+
 func TestDeadSiteAlertsTheDestinationsOfItsMachines(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
 		top.enableHooks()
@@ -277,16 +309,22 @@ func TestDeadSiteAlertsTheDestinationsOfItsMachines(t *testing.T) {
 	})
 }
 
-// forgetRecords gives a stopped overlord the store of a release that kept no records of its sites.
+// forgetRecords gives a stopped overlord an older store, which has no records of its sites.
 func (s *site) forgetRecords() {
+	s.t.Helper()
+	s.editMeta("DELETE FROM meta WHERE name LIKE 'site_records/%'")
+}
+
+// editMeta runs a statement on the store of a stopped overlord, and wants it to change a row.
+func (s *site) editMeta(statement string) {
 	s.t.Helper()
 	db, err := sql.Open("sqlite", filepath.Join(s.State, "store.db"))
 	noError(s.t, err)
 	defer db.Close()
 
-	result, err := db.ExecContext(s.t.Context(), "DELETE FROM meta WHERE name LIKE 'site_records/%'")
+	result, err := db.ExecContext(s.t.Context(), statement)
 	noError(s.t, err)
 	if n, _ := result.RowsAffected(); n == 0 {
-		s.t.Fatal("the store has no records")
+		s.t.Fatalf("%s changed no row", statement)
 	}
 }

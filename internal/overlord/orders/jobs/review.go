@@ -174,7 +174,9 @@ func (r *Running) awaitRights(ctx context.Context, s *session.Session, withdraw 
 
 	isBehind := func(m string) bool { return r.Run.Pending(m) && r.Run.NextHop(m) == s.Peer().Name }
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		if r.Run.Cancelled() || !slices.ContainsFunc(r.jm.judge.Now().ListUndecided(r.work).List(), isBehind) {
+		isOpen := r.awaitsMachineList(s.Peer().Name, isBehind) ||
+			slices.ContainsFunc(r.jm.judge.Now().ListUndecided(r.work).List(), isBehind)
+		if r.Run.Cancelled() || !isOpen {
 			return nil
 		}
 		if err := s.Err(); err != nil {
@@ -189,6 +191,18 @@ func (r *Running) awaitRights(ctx context.Context, s *session.Session, withdraw 
 		case <-time.After(pause):
 		}
 	}
+}
+
+// awaitsMachineList reports whether a right depends on a machine that the stored directory lacks, and whose
+// sub-overlord has yet to list its machines. The store gets a new machine up to a second after an order can name it.
+// Without its place, the policy would judge it without the labels and groups of its site.
+func (r *Running) awaitsMachineList(sub string, isBehind func(string) bool) bool {
+	readsSites := len(r.work.Rights) > 0 && r.jm.access.Policy().ReadsSites()
+	if !readsSites || r.jm.Directory.HasListed(sub) {
+		return false
+	}
+	known := r.jm.Directory.Last().Names
+	return slices.ContainsFunc(r.work.Machines, func(m string) bool { return !known.Has(m) && isBehind(m) })
 }
 
 // whyNot returns why a machine's call may not be sent now, or nil. The caller holds r.sending.

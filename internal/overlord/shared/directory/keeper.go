@@ -181,6 +181,14 @@ func (k *Keeper) SetSites(sites []Site, asked time.Time, revoked *pki.Revocation
 	})
 }
 
+// HasListed reports whether a sub-overlord has listed its machines since this process loaded the directory.
+func (k *Keeper) HasListed(via string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, hasListed := k.asked[via]
+	return hasListed
+}
+
 // ListReports returns a copy of what the sub-overlords have reported.
 func (k *Keeper) ListReports() Reports { return maps.Collect(maps.All(k.Last().reports)) }
 
