@@ -130,7 +130,7 @@ func TestScreenLosesWhatWasErased(t *testing.T) {
 }
 
 func TestOutputMayDifferOnlyInWhatVaries(t *testing.T) {
-	const shown = "web[1,2] (2): alive, 0.2 to 0.4 ms\nwritten  21K at 2026-01-02 10:05:12Z by 0.2.0+14.gabc, 3 machines\n" +
+	const shown = "web[1,2] (2): alive, 0.2 to 0.4 ms\nwritten  21K at 2026-01-02 10:05:12Z by 0.6.0+14.gabc, 3 machines\n" +
 		"58 audit records\n" +
 		`{"a":1,"b":2}`
 	for _, c := range []struct {
@@ -140,8 +140,8 @@ func TestOutputMayDifferOnlyInWhatVaries(t *testing.T) {
 		{old: "0.2 to 0.4 ms", now: "11 ms", same: true},
 		{old: "  21K", now: " 1.5M", same: true},
 		{old: "2026-01-02 10:05:12Z", now: "2031-12-31 23:59:59Z", same: true},
-		{old: "0.2.0+14.gabc", now: "0.3.0+1.g123.dirty", same: true},
-		{old: "0.2.0+14.gabc", now: "1.0.0", same: true},
+		{old: "0.6.0+14.gabc", now: "0.7.0+1.g123.dirty", same: true},
+		{old: "0.6.0+14.gabc", now: "1.0.0", same: true},
 		{old: "3 machines", now: "4 machines", more: `\d+ machines`, same: true},
 		{old: `,"b"`, now: `, "b"`, same: true},
 		{old: `,"b":2`, now: `, "b":3`, more: `"b":\d`, same: true},

@@ -415,7 +415,7 @@ func largerFleets() []page {
 			"token create":        {by: "TestInstallLineThroughProxy"},
 			"proxy_login_file":    {by: "TestInstallLineThroughProxy"},
 			"frontend":            {by: "TestFleetThroughBalancer"},
-			"req.ssl_sni -m":      {by: "TestFleetReleasedThroughBalancer"},
+			"req.ssl_sni -m":      {by: "TestFleetThroughBalancer"},
 			"proxy_protocol_from": {by: "TestFleetThroughBalancer"},
 			"option httpchk":      {by: "TestFleetFindsItsWayBackInEachTopology"},
 			"HostSNI":             {by: "TestFleetFindsItsWayBackInEachTopology"},

@@ -123,12 +123,12 @@ func TestFleetAnsibleRunsNoTemplateInAName(t *testing.T) {
 	showHosts().tells("left out an invalid entry")
 	s.root.run("minions").exits(0).prints("m01").tells("left out an invalid entry", "Minion.name")
 
-	// The plugin may run a released program, which passes every name on.
+	// The plugin checks the names too, even if the program passes them on.
 	rows := fmt.Sprintf(`{"name":"m01","connected":true,"groups":["web",%[1]q]}
 {"name":%[1]q,"connected":true,"groups":[]}`, hostile)
-	released := s.write("released", "#!/bin/sh\necho '"+rows+"'\n")
-	noError(t, os.Chmod(released, 0o700))
-	s.write("fleet.dominion.yml", "plugin: dominion\nprogram: "+released+"\n")
+	careless := s.write("careless", "#!/bin/sh\necho '"+rows+"'\n")
+	noError(t, os.Chmod(careless, 0o700))
+	s.write("fleet.dominion.yml", "plugin: dominion\nprogram: "+careless+"\n")
 	showHosts().tells("left out a machine", "left out a group")
 }
 

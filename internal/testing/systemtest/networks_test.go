@@ -236,6 +236,7 @@ frontend shared
   bind %[2]s
   tcp-request inspect-delay 60s
   tcp-request content accept if { req.ssl_hello_type 1 }
+  use_backend top.test if !{ req.ssl_sni -m found }
   use_backend %%[req.ssl_sni]
   default_backend web
 backend top.test
@@ -258,8 +259,9 @@ backend web
 			"--config", s.config, "--pin", s.pin, "--overlord", host+":"+portOf(at))
 	}
 	agent("m02", "v1.test")
-	s.await(2)
-	for _, name := range []string{"m01", "m02"} {
+	agent("m06", "127.0.0.1") // It sends no host name.
+	s.await(3)
+	for _, name := range []string{"m01", "m02", "m06"} {
 		if got := s.machine(name).Address; !strings.HasPrefix(got, "127.0.0.1:") {
 			t.Errorf("%s has the address %s; want its own, 127.0.0.1", name, got)
 		}

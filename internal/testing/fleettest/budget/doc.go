@@ -49,7 +49,7 @@
 //   - reads and writes for each MiB of a stream: TestLongStreamTakesFewSystemCalls
 //   - writes of an upload: TestWriteSendsManyRecordsAtOnce
 //   - bytes that a waiting connection buffers: TestAheadHasABufferOnlyForUnreadBytes
-//   - bytes in an event of live output: TestOutputEventsAreLargeOnlyForFewStreamsAtTheTop
+//   - bytes in an event of live output: TestOutputEventsAreLargeOnlyOnRequestAndForFewStreams
 //   - the delay of a ping beside streams: TestCallsDoNotQueueBehindStreams
 //   - bytes of a log on a slow link: TestOnlySlowLinksAndSomeStreamsAreCompressed
 //   - bytes of a copy over each hop: TestFleetOnlyChangedFilesOfATreeTravel

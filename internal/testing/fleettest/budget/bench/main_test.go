@@ -57,11 +57,11 @@ func TestRowsGoToTheirTablesAndAMissedGoalFailsNothing(t *testing.T) {
 	}
 }
 
-func TestPageKeepsLossesButNoGoalsOrOldReleases(t *testing.T) {
+func TestPageKeepsLossesButNoGoalsOrLastRelease(t *testing.T) {
 	r, _ := readEvents(t, "run A",
 		"attr A peers | copy | 3 s | scp | 1 s | 3 | 2, missed |",
 		"attr A traffic | status | 308 B | 10 KB | 2 MB | none |  |",
-		"attr A itself | run | 2 s | version 0.2.0 | 1 s | 2 | 1, missed |",
+		"attr A itself | run | 2 s | last release | 1 s | 2 | 1, missed |",
 		"attr A agent | system calls for run | 110 | 120 |",
 		"pass A")
 	const want = `
@@ -80,7 +80,7 @@ func TestPageKeepsLossesButNoGoalsOrOldReleases(t *testing.T) {
 	if got := r.formatPageTables(); got != want {
 		t.Errorf("the page has %s; want %s", got, want)
 	}
-	for _, text := range []string{"2, missed", "2 MB", "version 0.2.0", "system calls"} {
+	for _, text := range []string{"2, missed", "2 MB", "last release", "system calls"} {
 		if got := r.formatTables(); !strings.Contains(got, text) {
 			t.Errorf("the output of the run lacks %q: %s", text, got)
 		}

@@ -44,11 +44,11 @@ var layouts = []layout{
 	},
 }
 
-// A page leaves out what only contributors compare: goals, old releases, and costs inside the program.
+// A page leaves out what only contributors compare: goals, the last release, and costs inside the program.
 var (
-	contributorColumn = regexp.MustCompile(`^(goal$|version \d)`)
+	contributorColumn = regexp.MustCompile(`^(goal|last release)$`)
 	contributorRow    = regexp.MustCompile(
-		`version \d|^\| (system calls|syncs|checks of|storing|CPU (of|for)|round trips to|handshakes|the top's CPU)`)
+		`last release|^\| (system calls|syncs|checks of|storing|CPU (of|for)|round trips to|handshakes|the top's CPU)`)
 )
 
 // mainRows are the beginnings of the ten rows with which the page of make bench starts, with the other tool of each.
