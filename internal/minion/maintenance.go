@@ -20,7 +20,6 @@ const (
 
 // reportMaintenance keeps an event open for the machine's own maintenance, so that it cannot hide in one.
 func (d *daemon) reportMaintenance(ctx context.Context) {
-	defer d.agent.HeedMaintenance()()
 	for {
 		if err := d.agent.CheckMaintenance(d.agent.Now()); err != nil {
 			events.Report(d.agent, eventMaintenance, event.Warning, call.DetailOf(err))

@@ -256,10 +256,6 @@ func (m *maintaining) runHere() error {
 		return err
 	}
 
-	if len(change.Periods) > 0 && !m.end && !own.IsHeeded() {
-		m.a.Note("dominion maintenance: warning: no agent of this release is running on this machine; an older " +
-			"agent would ignore the maintenance and still accept changes")
-	}
 	if m.list {
 		return m.showList(document.ListSitePeriods("", change.Periods), listScope{})
 	}

@@ -1,12 +1,10 @@
 package agent
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"dominion/call"
@@ -49,28 +47,6 @@ func (m OwnMaintenance) ListBegunSteps() []string {
 		_, err := call.ParseJobID(name)
 		return err != nil
 	})
-}
-
-// lockJournal locks a folder that older agents never lock. Today's agent shares that lock while it runs.
-func (m OwnMaintenance) lockJournal(how int) (unlock func(), err error) {
-	f, err := m.Root().Open(DirJournal.Name)
-	if err != nil {
-		return func() {}, err
-	}
-	return func() { f.Close() }, syscall.Flock(int(f.Fd()), how)
-}
-
-// IsHeeded reports whether an agent runs that knows of the machine's own maintenance.
-func (m OwnMaintenance) IsHeeded() bool {
-	unlock, err := m.lockJournal(syscall.LOCK_EX | syscall.LOCK_NB)
-	unlock()
-	return errors.Is(err, syscall.EWOULDBLOCK)
-}
-
-// HeedMaintenance makes OwnMaintenance.IsHeeded true, until release.
-func (a *Agent) HeedMaintenance() (release func()) {
-	release, _ = a.maintenance.lockJournal(syscall.LOCK_SH) // Without it, the command warns in vain.
-	return release
 }
 
 // CheckMaintenance returns why the machine takes no change now, or nil. A damaged file counts as a maintenance.
