@@ -69,7 +69,7 @@ func (s *sender) retry(ctx context.Context, try func(context.Context) error) err
 	}
 }
 
-// askFor asks whether the overlord has a file, and in which ways it would take it.
+// askFor asks whether the overlord has a file, and whether a job may follow its upload.
 func (s *sender) askFor(ctx context.Context, f *outgoing) (haveFile, error) {
 	have, err := s.c.fileRequest(ctx, http.MethodGet, fmt.Sprintf("blobs/%s?size=%d", f.digest, f.size), nil)
 	f.isPresent = have.All

@@ -21,7 +21,7 @@ type DelegateFlags struct {
 // Register adds --delegate and --map to cmd.
 func (f *DelegateFlags) Register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.on, "delegate", false,
-		"also reach the machines below sub-overlords that the map lists (default: the key delegate in overlord.yaml)")
+		"also reach the machines below sub-overlords (default: true if there are any)")
 	cmd.Flags().StringVar(&f.File, "map", "", "use the map in the local `FILE`; implies --delegate")
 }
 

@@ -43,9 +43,8 @@ Filters remove machines from the target, and you can combine them:
                      picks the same machines again
   --max-machines N   fails and sends nothing if more than N machines remain
 
-With --delegate, the target is matched against the map, which also lists the
-machines below sub-overlords (see "dominion map"). The target can then use the
-groups of those sub-overlords too.
+A target also matches the machines below sub-overlords, and can use the groups
+of those sub-overlords. --delegate=false leaves these machines out.
 
 Examples:
   # Check the databases, except one

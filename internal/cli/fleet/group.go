@@ -108,7 +108,7 @@ func (a *app) groupShowCmd() *cobra.Command {
 	return cmd
 }
 
-const groupsBelowUsage = "also show the groups of sub-overlords (default: the key one_fleet in overlord.yaml)"
+const groupsBelowUsage = "also show the groups of sub-overlords (default: true if there are any)"
 
 // showGroups shows one group, or all if name is empty. It fails if some members are undecided.
 func (a *app) showGroups(ctx context.Context, cmd *cobra.Command, conn *client.Conn, name string) error {

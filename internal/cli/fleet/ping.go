@@ -34,15 +34,15 @@ func (a *app) pingCmd() *cobra.Command {
 round-trip time. It signs no order and creates no job. To test that a machine
 also accepts orders, call the method test.ping.
 
-With --delegate, each sub-overlord pings its own machines. If a sub-overlord
-does not answer, its machines are taken from the map and count as unreachable.
+Each sub-overlord pings its own machines. If a sub-overlord does not answer, its
+machines count as unreachable.
 
 -o jsonl prints {"machine", "status", "reason", "result": {"rtt_ms"}} for each
 machine. A machine below a sub-overlord also has the key "via".`,
 		Example: `  # Check all machines
   dominion ping '*'
-  # Include the machines below sub-overlords
-  dominion ping --delegate '*'
+  # Leave out the machines below sub-overlords
+  dominion ping --delegate=false '*'
   # Wait only a second
   dominion ping 'web[01-20]' -t 1s
   # Print only those that do not answer

@@ -45,10 +45,10 @@ the policy file was rejected, a restore is unfinished, or at least half of the
 online machines refuse every order. "dominion machines" shows why a machine
 refuses orders. With --strict, the exit status is 3 for any problem.
 
-With --delegate, the lines about machines and agents include the machines below
-sub-overlords, and each sub-overlord gets a line. A line that begins with
-SUB-OVERLORD reports a problem of a sub-overlord itself, such as a restore. All
-other lines are only about the overlord that you asked.
+The lines about machines and agents include the machines below sub-overlords,
+unless you use --delegate=false. Each sub-overlord gets a line. A line that
+begins with SUB-OVERLORD reports a problem of a sub-overlord itself, such as a
+restore. All other lines are only about the overlord that you asked.
 
 With --bundle, status writes a support bundle instead of its output. This is a
 tar.gz archive for a bug report, with the status, the machines, open events and

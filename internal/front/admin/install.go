@@ -84,9 +84,7 @@ func findRosterDigest(ctx context.Context, conn *client.Conn, made http.Header) 
 	digest := made.Get(install.RosterHeader)
 	if (served == roster.Hidden || digest != "") && pki.CheckPin(digest) != nil {
 		return "", errors.New("the fleet has a roster that you may not read, and the overlord did not report its " +
-			"digest, " +
-			"so new machines would be unprotected; upgrade the overlord, or ask a person in the roster for the " +
-			"install line")
+			"digest, so new machines would be unprotected; ask a person in the roster for the install line")
 	}
 	return digest, nil
 }
