@@ -26,12 +26,21 @@ func (p jobPages) Jobs(_ context.Context, r *apipb.JobsRequest) (*apipb.JobsResp
 	return &apipb.JobsResponse{Jobs: page}, nil
 }
 
+// noRequests is an overlord without requests for approval.
+type noRequests struct {
+	apipbconnect.RosterServiceClient
+}
+
+func (noRequests) ListRequests(context.Context, *apipb.ListRequestsRequest) (*apipb.ListRequestsResponse, error) {
+	return &apipb.ListRequestsResponse{}, nil
+}
+
 func TestShortIDFindsOldJob(t *testing.T) {
 	var pages jobPages
 	for range 2 * recentJobs {
 		pages.jobs = append(pages.jobs, &apipb.Job{Job: call.NewJobID(time.Now()).String()})
 	}
-	c, oldest := &Conn{Fleet: pages}, pages.jobs[len(pages.jobs)-1].Job
+	c, oldest := &Conn{Fleet: pages, Rosters: noRequests{}}, pages.jobs[len(pages.jobs)-1].Job
 	if info, err := c.FindJob(t.Context(), oldest[20:]); err != nil || info.ID.String() != oldest {
 		t.Errorf("FindJob(%s) = %s, %v; want %s", oldest[20:], info.ID, err, oldest)
 	}

@@ -41,6 +41,7 @@ import (
 // does not do when a test wants it: methods of its own, and broken connections.
 type fakeOverlord struct {
 	apipbconnect.UnimplementedFleetServiceHandler
+	apipbconnect.UnimplementedHistoryServiceHandler
 	state   string
 	methods []module.Method // of the module "fake"
 	known   []string
@@ -108,6 +109,12 @@ func (f *fakeOverlord) Cancel(_ context.Context, r *apipb.CancelRequest) (*apipb
 	return &apipb.CancelResponse{}, f.cancel(r.GetJob())
 }
 
+func (*fakeOverlord) LateResults(
+	context.Context, *apipb.LateResultsRequest, *connect.ServerStream[apipb.ResultGroup],
+) error {
+	return nil
+}
+
 // start serves f on a socket in a state directory.
 func (f *fakeOverlord) start(t *testing.T) {
 	t.Helper()
@@ -139,6 +146,7 @@ func (f *fakeOverlord) start(t *testing.T) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle(apipbconnect.NewFleetServiceHandler(f, connect.WithInterceptors(&apierr.Interceptor{})))
+	mux.Handle(apipbconnect.NewHistoryServiceHandler(f))
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)}
 	done := make(chan struct{})
 	go func() {
