@@ -5,6 +5,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -68,6 +69,10 @@ type fakeOverlord struct {
 
 // mapService is the fake's MapService.
 type mapService struct{ f *fakeOverlord }
+
+func (mapService) ConfirmName(context.Context, *apipb.ConfirmNameRequest) (*apipb.ConfirmNameResponse, error) {
+	return nil, errors.ErrUnsupported
+}
 
 func (m mapService) Build(_ context.Context, req *apipb.BuildMapRequest, s *connect.ServerStream[apipb.BuildMapEvent]) error {
 	return m.f.build(req, s.Send)

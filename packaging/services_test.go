@@ -78,7 +78,6 @@ func TestSetupConfinesOnlyNewTopOverlords(t *testing.T) {
 	sub.run("sudo systemctl stop dominion-overlord; sudo rm -r /var/lib/dominion /etc/dominion/overlord.yaml")
 	sub.Copy(top.Files+"/token", "token")
 	sub.run("sudo dominion setup overlord --parent 192.0.2.1:443 --token-file token --pin " + top.run(asRoot+" pin"))
-	sub.run("grep -x 'one_fleet: true' /etc/dominion/overlord.yaml")
 	top.await(asRoot + " ping site1 && test -e probe")
 	top.run(asRoot + " run site1 -- unshare -m touch /etc/by-order")
 	top.run("cat probe probe.errors",

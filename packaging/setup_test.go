@@ -127,8 +127,6 @@ func TestLineAfterTakeover(t *testing.T) {
 	first.run("sudo dominion token create --role overlord --name dc1 --to token; stat -c %a token", "600")
 	second.Copy(first.Files+"/token", "token")
 	second.run(setUp+" --join 192.0.2.1 --token-file token --pin "+first.run("sudo dominion pin"), "stands by")
-	first.run("grep -x 'one_fleet: true' /etc/dominion/overlord.yaml")
-	second.exits(1, "grep '^one_fleet' /etc/dominion/overlord.yaml") // It inherits the key.
 	both := first.line("sudo dominion token create --install", "https://192.0.2.1:51235/install https://192.0.2.2:51235/install")
 
 	first.run("sudo systemctl stop dominion-overlord")

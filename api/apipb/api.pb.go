@@ -450,7 +450,7 @@ type StatusResponse struct {
 	Pin              string                 `protobuf:"bytes,15,opt,name=pin,proto3" json:"pin,omitempty"`
 	Parent           *Parent                `protobuf:"bytes,16,opt,name=parent,proto3" json:"parent,omitempty"`                     // the overlord above this one; absent if there is none
 	RootHost         string                 `protobuf:"bytes,17,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"` // the overlord that has the root key; empty if this overlord has it
-	// the configuration key delegate: by default, orders also go to machines below sub-overlords
+	// true if orders also go to machines below sub-overlords by default
 	Delegate bool        `protobuf:"varint,18,opt,name=delegate,proto3" json:"delegate,omitempty"`
 	Nodes    *NodeCounts `protobuf:"bytes,19,opt,name=nodes,proto3" json:"nodes,omitempty"` // the numbers of network-booted nodes; absent if provisioning is off
 	// something that still works but may fail soon, in the database or the renewal of certificates; empty if nothing is
@@ -1034,9 +1034,11 @@ type TreeSummary struct {
 	Overlords []*TreeOverlord `protobuf:"bytes,2,rep,name=overlords,proto3" json:"overlords,omitempty"` // the sub-overlords; each comes before those below it
 	// notices about the map; they replace the notices with the same subject in StatusResponse
 	Notices []*Notice `protobuf:"bytes,3,rep,name=notices,proto3" json:"notices,omitempty"`
-	Missing string    `protobuf:"bytes,4,opt,name=missing,proto3" json:"missing,omitempty"` // machines to which the map has no route (folded, as in web[1-3])
+	Missing string    `protobuf:"bytes,4,opt,name=missing,proto3" json:"missing,omitempty"` // always empty, because the overlord has a route to every machine
 	// names that are used by several machines with different keys (folded, as in web[1-3])
-	Conflicts     string `protobuf:"bytes,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
+	Conflicts string `protobuf:"bytes,5,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
+	// names that may need MapService.ConfirmName (folded, as in web[1-3])
+	Unconfirmed   string `protobuf:"bytes,6,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1106,10 +1108,17 @@ func (x *TreeSummary) GetConflicts() string {
 	return ""
 }
 
+func (x *TreeSummary) GetUnconfirmed() string {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return ""
+}
+
 type TreeOverlord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // the way to the sub-overlord, such as dc1/rack1
-	// the number of machines directly below this sub-overlord; if problem is set, the number comes from the map
+	// the number of machines directly below this sub-overlord; if problem is set, the last known number
 	Machines  uint64 `protobuf:"varint,2,opt,name=machines,proto3" json:"machines,omitempty"`
 	Connected uint64 `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
 	Problem   string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why the machines of this sub-overlord are unreachable; empty if it answered
@@ -5017,6 +5026,102 @@ func (x *DeleteGroupResponse) GetHints() []string {
 	return nil
 }
 
+type ConfirmNameRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Site          string                 `protobuf:"bytes,2,opt,name=site,proto3" json:"site,omitempty"` // the sub-overlord at which the machine is enrolled, at any level
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmNameRequest) Reset() {
+	*x = ConfirmNameRequest{}
+	mi := &file_apipb_api_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmNameRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmNameRequest) ProtoMessage() {}
+
+func (x *ConfirmNameRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmNameRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmNameRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *ConfirmNameRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConfirmNameRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+type ConfirmNameResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changed       bool                   `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"` // false if the machine already had the name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmNameResponse) Reset() {
+	*x = ConfirmNameResponse{}
+	mi := &file_apipb_api_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmNameResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmNameResponse) ProtoMessage() {}
+
+func (x *ConfirmNameResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmNameResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmNameResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *ConfirmNameResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
 type BuildMapRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Append        bool                   `protobuf:"varint,1,opt,name=append,proto3" json:"append,omitempty"`                        // merge the result into the existing map
@@ -5029,7 +5134,7 @@ type BuildMapRequest struct {
 
 func (x *BuildMapRequest) Reset() {
 	*x = BuildMapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5146,7 @@ func (x *BuildMapRequest) String() string {
 func (*BuildMapRequest) ProtoMessage() {}
 
 func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5159,7 @@ func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapRequest.ProtoReflect.Descriptor instead.
 func (*BuildMapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BuildMapRequest) GetAppend() bool {
@@ -5098,7 +5203,7 @@ type BuildMapEvent struct {
 
 func (x *BuildMapEvent) Reset() {
 	*x = BuildMapEvent{}
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5215,7 @@ func (x *BuildMapEvent) String() string {
 func (*BuildMapEvent) ProtoMessage() {}
 
 func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5123,7 +5228,7 @@ func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapEvent.ProtoReflect.Descriptor instead.
 func (*BuildMapEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *BuildMapEvent) GetLine() string {
@@ -5155,7 +5260,7 @@ type MapRequest struct {
 
 func (x *MapRequest) Reset() {
 	*x = MapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5272,7 @@ func (x *MapRequest) String() string {
 func (*MapRequest) ProtoMessage() {}
 
 func (x *MapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5285,7 @@ func (x *MapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapRequest.ProtoReflect.Descriptor instead.
 func (*MapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_apipb_api_proto_rawDescGZIP(), []int{59}
 }
 
 type MapResponse struct {
@@ -5193,7 +5298,7 @@ type MapResponse struct {
 
 func (x *MapResponse) Reset() {
 	*x = MapResponse{}
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5205,7 +5310,7 @@ func (x *MapResponse) String() string {
 func (*MapResponse) ProtoMessage() {}
 
 func (x *MapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5218,7 +5323,7 @@ func (x *MapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapResponse.ProtoReflect.Descriptor instead.
 func (*MapResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_apipb_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MapResponse) GetMap() *FleetMap {
@@ -5247,7 +5352,7 @@ type FleetMap struct {
 
 func (x *FleetMap) Reset() {
 	*x = FleetMap{}
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5364,7 @@ func (x *FleetMap) String() string {
 func (*FleetMap) ProtoMessage() {}
 
 func (x *FleetMap) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5377,7 @@ func (x *FleetMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FleetMap.ProtoReflect.Descriptor instead.
 func (*FleetMap) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{59}
+	return file_apipb_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *FleetMap) GetRoot() *MapNode {
@@ -5311,7 +5416,7 @@ type MapNode struct {
 
 func (x *MapNode) Reset() {
 	*x = MapNode{}
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5323,7 +5428,7 @@ func (x *MapNode) String() string {
 func (*MapNode) ProtoMessage() {}
 
 func (x *MapNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5336,7 +5441,7 @@ func (x *MapNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapNode.ProtoReflect.Descriptor instead.
 func (*MapNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{60}
+	return file_apipb_api_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MapNode) GetName() string {
@@ -5391,7 +5496,7 @@ type MapConflict struct {
 
 func (x *MapConflict) Reset() {
 	*x = MapConflict{}
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5508,7 @@ func (x *MapConflict) String() string {
 func (*MapConflict) ProtoMessage() {}
 
 func (x *MapConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5521,7 @@ func (x *MapConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapConflict.ProtoReflect.Descriptor instead.
 func (*MapConflict) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{61}
+	return file_apipb_api_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MapConflict) GetName() string {
@@ -5445,7 +5550,7 @@ type ClusterChanged struct {
 
 func (x *ClusterChanged) Reset() {
 	*x = ClusterChanged{}
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +5562,7 @@ func (x *ClusterChanged) String() string {
 func (*ClusterChanged) ProtoMessage() {}
 
 func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +5575,7 @@ func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChanged.ProtoReflect.Descriptor instead.
 func (*ClusterChanged) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{62}
+	return file_apipb_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClusterChanged) GetSerial() uint64 {
@@ -5502,7 +5607,7 @@ type ClusterShowRequest struct {
 
 func (x *ClusterShowRequest) Reset() {
 	*x = ClusterShowRequest{}
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5514,7 +5619,7 @@ func (x *ClusterShowRequest) String() string {
 func (*ClusterShowRequest) ProtoMessage() {}
 
 func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5527,7 +5632,7 @@ func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{63}
+	return file_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 type ClusterShowResponse struct {
@@ -5553,7 +5658,7 @@ type ClusterShowResponse struct {
 
 func (x *ClusterShowResponse) Reset() {
 	*x = ClusterShowResponse{}
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5670,7 @@ func (x *ClusterShowResponse) String() string {
 func (*ClusterShowResponse) ProtoMessage() {}
 
 func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5683,7 @@ func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowResponse.ProtoReflect.Descriptor instead.
 func (*ClusterShowResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{64}
+	return file_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterShowResponse) GetExists() bool {
@@ -5697,7 +5802,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5814,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5827,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{65}
+	return file_apipb_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClusterNode) GetName() string {
@@ -5799,7 +5904,7 @@ type ClusterCandidate struct {
 
 func (x *ClusterCandidate) Reset() {
 	*x = ClusterCandidate{}
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +5916,7 @@ func (x *ClusterCandidate) String() string {
 func (*ClusterCandidate) ProtoMessage() {}
 
 func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +5929,7 @@ func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCandidate.ProtoReflect.Descriptor instead.
 func (*ClusterCandidate) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{66}
+	return file_apipb_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClusterCandidate) GetName() string {
@@ -5885,7 +5990,7 @@ type ClusterSetMasterRequest struct {
 
 func (x *ClusterSetMasterRequest) Reset() {
 	*x = ClusterSetMasterRequest{}
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5897,7 +6002,7 @@ func (x *ClusterSetMasterRequest) String() string {
 func (*ClusterSetMasterRequest) ProtoMessage() {}
 
 func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5910,7 +6015,7 @@ func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetMasterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetMasterRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{67}
+	return file_apipb_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClusterSetMasterRequest) GetNode() string {
@@ -5930,7 +6035,7 @@ type ClusterSetCandidatesRequest struct {
 
 func (x *ClusterSetCandidatesRequest) Reset() {
 	*x = ClusterSetCandidatesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5942,7 +6047,7 @@ func (x *ClusterSetCandidatesRequest) String() string {
 func (*ClusterSetCandidatesRequest) ProtoMessage() {}
 
 func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5955,7 +6060,7 @@ func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetCandidatesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetCandidatesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{68}
+	return file_apipb_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClusterSetCandidatesRequest) GetNodes() []string {
@@ -5984,7 +6089,7 @@ type ClusterSetNodeRequest struct {
 
 func (x *ClusterSetNodeRequest) Reset() {
 	*x = ClusterSetNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5996,7 +6101,7 @@ func (x *ClusterSetNodeRequest) String() string {
 func (*ClusterSetNodeRequest) ProtoMessage() {}
 
 func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6009,7 +6114,7 @@ func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{69}
+	return file_apipb_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClusterSetNodeRequest) GetNode() string {
@@ -6049,7 +6154,7 @@ type ClusterRemoveNodeRequest struct {
 
 func (x *ClusterRemoveNodeRequest) Reset() {
 	*x = ClusterRemoveNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6061,7 +6166,7 @@ func (x *ClusterRemoveNodeRequest) String() string {
 func (*ClusterRemoveNodeRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6074,7 +6179,7 @@ func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{70}
+	return file_apipb_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClusterRemoveNodeRequest) GetNode() string {
@@ -6093,7 +6198,7 @@ type ClusterInstancesRequest struct {
 
 func (x *ClusterInstancesRequest) Reset() {
 	*x = ClusterInstancesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6105,7 +6210,7 @@ func (x *ClusterInstancesRequest) String() string {
 func (*ClusterInstancesRequest) ProtoMessage() {}
 
 func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6118,7 +6223,7 @@ func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{71}
+	return file_apipb_api_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClusterInstancesRequest) GetName() string {
@@ -6138,7 +6243,7 @@ type ClusterInstancesResponse struct {
 
 func (x *ClusterInstancesResponse) Reset() {
 	*x = ClusterInstancesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6150,7 +6255,7 @@ func (x *ClusterInstancesResponse) String() string {
 func (*ClusterInstancesResponse) ProtoMessage() {}
 
 func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6163,7 +6268,7 @@ func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesResponse.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{72}
+	return file_apipb_api_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClusterInstancesResponse) GetInstances() []*ClusterInstance {
@@ -6196,7 +6301,7 @@ type ClusterInstance struct {
 
 func (x *ClusterInstance) Reset() {
 	*x = ClusterInstance{}
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6208,7 +6313,7 @@ func (x *ClusterInstance) String() string {
 func (*ClusterInstance) ProtoMessage() {}
 
 func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6221,7 +6326,7 @@ func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstance.ProtoReflect.Descriptor instead.
 func (*ClusterInstance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{73}
+	return file_apipb_api_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClusterInstance) GetName() string {
@@ -6290,7 +6395,7 @@ type ClusterNIC struct {
 
 func (x *ClusterNIC) Reset() {
 	*x = ClusterNIC{}
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6407,7 @@ func (x *ClusterNIC) String() string {
 func (*ClusterNIC) ProtoMessage() {}
 
 func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6420,7 @@ func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNIC.ProtoReflect.Descriptor instead.
 func (*ClusterNIC) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{74}
+	return file_apipb_api_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ClusterNIC) GetIp() string {
@@ -6348,7 +6453,7 @@ type ClusterInstanceRequest struct {
 
 func (x *ClusterInstanceRequest) Reset() {
 	*x = ClusterInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6360,7 +6465,7 @@ func (x *ClusterInstanceRequest) String() string {
 func (*ClusterInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6373,7 +6478,7 @@ func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{75}
+	return file_apipb_api_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ClusterInstanceRequest) GetName() string {
@@ -6441,7 +6546,7 @@ type ClusterRemoveInstanceRequest struct {
 
 func (x *ClusterRemoveInstanceRequest) Reset() {
 	*x = ClusterRemoveInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6453,7 +6558,7 @@ func (x *ClusterRemoveInstanceRequest) String() string {
 func (*ClusterRemoveInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6466,7 +6571,7 @@ func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{76}
+	return file_apipb_api_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ClusterRemoveInstanceRequest) GetName() string {
@@ -6489,7 +6594,7 @@ type ClusterImportRequest struct {
 
 func (x *ClusterImportRequest) Reset() {
 	*x = ClusterImportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6501,7 +6606,7 @@ func (x *ClusterImportRequest) String() string {
 func (*ClusterImportRequest) ProtoMessage() {}
 
 func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6514,7 +6619,7 @@ func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterImportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterImportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{77}
+	return file_apipb_api_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ClusterImportRequest) GetData() []byte {
@@ -6546,7 +6651,7 @@ type ClusterExportRequest struct {
 
 func (x *ClusterExportRequest) Reset() {
 	*x = ClusterExportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6558,7 +6663,7 @@ func (x *ClusterExportRequest) String() string {
 func (*ClusterExportRequest) ProtoMessage() {}
 
 func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6571,7 +6676,7 @@ func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterExportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{78}
+	return file_apipb_api_proto_rawDescGZIP(), []int{80}
 }
 
 type ClusterExportResponse struct {
@@ -6584,7 +6689,7 @@ type ClusterExportResponse struct {
 
 func (x *ClusterExportResponse) Reset() {
 	*x = ClusterExportResponse{}
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6596,7 +6701,7 @@ func (x *ClusterExportResponse) String() string {
 func (*ClusterExportResponse) ProtoMessage() {}
 
 func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6609,7 +6714,7 @@ func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportResponse.ProtoReflect.Descriptor instead.
 func (*ClusterExportResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{79}
+	return file_apipb_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ClusterExportResponse) GetData() []byte {
@@ -6634,7 +6739,7 @@ type ClusterShowKeyRequest struct {
 
 func (x *ClusterShowKeyRequest) Reset() {
 	*x = ClusterShowKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6646,7 +6751,7 @@ func (x *ClusterShowKeyRequest) String() string {
 func (*ClusterShowKeyRequest) ProtoMessage() {}
 
 func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6659,7 +6764,7 @@ func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{80}
+	return file_apipb_api_proto_rawDescGZIP(), []int{82}
 }
 
 type ClusterKeyResponse struct {
@@ -6671,7 +6776,7 @@ type ClusterKeyResponse struct {
 
 func (x *ClusterKeyResponse) Reset() {
 	*x = ClusterKeyResponse{}
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +6788,7 @@ func (x *ClusterKeyResponse) String() string {
 func (*ClusterKeyResponse) ProtoMessage() {}
 
 func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +6801,7 @@ func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterKeyResponse.ProtoReflect.Descriptor instead.
 func (*ClusterKeyResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{81}
+	return file_apipb_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ClusterKeyResponse) GetKey() []byte {
@@ -6715,7 +6820,7 @@ type ClusterRotateKeyRequest struct {
 
 func (x *ClusterRotateKeyRequest) Reset() {
 	*x = ClusterRotateKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6727,7 +6832,7 @@ func (x *ClusterRotateKeyRequest) String() string {
 func (*ClusterRotateKeyRequest) ProtoMessage() {}
 
 func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6740,7 +6845,7 @@ func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{82}
+	return file_apipb_api_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ClusterRotateKeyRequest) GetKey() []byte {
@@ -6760,7 +6865,7 @@ type CertsRequest struct {
 
 func (x *CertsRequest) Reset() {
 	*x = CertsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6772,7 +6877,7 @@ func (x *CertsRequest) String() string {
 func (*CertsRequest) ProtoMessage() {}
 
 func (x *CertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6785,7 +6890,7 @@ func (x *CertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsRequest.ProtoReflect.Descriptor instead.
 func (*CertsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{83}
+	return file_apipb_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CertsRequest) GetPendingOnly() bool {
@@ -6812,7 +6917,7 @@ type CertsResponse struct {
 
 func (x *CertsResponse) Reset() {
 	*x = CertsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6824,7 +6929,7 @@ func (x *CertsResponse) String() string {
 func (*CertsResponse) ProtoMessage() {}
 
 func (x *CertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6837,7 +6942,7 @@ func (x *CertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsResponse.ProtoReflect.Descriptor instead.
 func (*CertsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{84}
+	return file_apipb_api_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CertsResponse) GetPending() []*PendingRequest {
@@ -6870,7 +6975,7 @@ type PendingRequest struct {
 
 func (x *PendingRequest) Reset() {
 	*x = PendingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6882,7 +6987,7 @@ func (x *PendingRequest) String() string {
 func (*PendingRequest) ProtoMessage() {}
 
 func (x *PendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6895,7 +7000,7 @@ func (x *PendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRequest.ProtoReflect.Descriptor instead.
 func (*PendingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{85}
+	return file_apipb_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PendingRequest) GetName() string {
@@ -6971,7 +7076,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6983,7 +7088,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6996,7 +7101,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{86}
+	return file_apipb_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Cert) GetName() string {
@@ -7073,7 +7178,7 @@ type SignCertRequest struct {
 
 func (x *SignCertRequest) Reset() {
 	*x = SignCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7085,7 +7190,7 @@ func (x *SignCertRequest) String() string {
 func (*SignCertRequest) ProtoMessage() {}
 
 func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7098,7 +7203,7 @@ func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertRequest.ProtoReflect.Descriptor instead.
 func (*SignCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+	return file_apipb_api_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SignCertRequest) GetName() string {
@@ -7134,7 +7239,7 @@ type SignCertResponse struct {
 
 func (x *SignCertResponse) Reset() {
 	*x = SignCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7146,7 +7251,7 @@ func (x *SignCertResponse) String() string {
 func (*SignCertResponse) ProtoMessage() {}
 
 func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7159,7 +7264,7 @@ func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertResponse.ProtoReflect.Descriptor instead.
 func (*SignCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{88}
+	return file_apipb_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SignCertResponse) GetSigned() []string {
@@ -7186,7 +7291,7 @@ type RejectCertRequest struct {
 
 func (x *RejectCertRequest) Reset() {
 	*x = RejectCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7198,7 +7303,7 @@ func (x *RejectCertRequest) String() string {
 func (*RejectCertRequest) ProtoMessage() {}
 
 func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7211,7 +7316,7 @@ func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertRequest.ProtoReflect.Descriptor instead.
 func (*RejectCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{89}
+	return file_apipb_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RejectCertRequest) GetName() string {
@@ -7237,7 +7342,7 @@ type RejectCertResponse struct {
 
 func (x *RejectCertResponse) Reset() {
 	*x = RejectCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7249,7 +7354,7 @@ func (x *RejectCertResponse) String() string {
 func (*RejectCertResponse) ProtoMessage() {}
 
 func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7262,7 +7367,7 @@ func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertResponse.ProtoReflect.Descriptor instead.
 func (*RejectCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{90}
+	return file_apipb_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RejectCertResponse) GetRejected() []string {
@@ -7287,7 +7392,7 @@ type RevokeCertRequest struct {
 
 func (x *RevokeCertRequest) Reset() {
 	*x = RevokeCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7299,7 +7404,7 @@ func (x *RevokeCertRequest) String() string {
 func (*RevokeCertRequest) ProtoMessage() {}
 
 func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7312,7 +7417,7 @@ func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{91}
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RevokeCertRequest) GetName() string {
@@ -7406,7 +7511,7 @@ type RevokeCertResponse struct {
 
 func (x *RevokeCertResponse) Reset() {
 	*x = RevokeCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7418,7 +7523,7 @@ func (x *RevokeCertResponse) String() string {
 func (*RevokeCertResponse) ProtoMessage() {}
 
 func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7431,7 +7536,7 @@ func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{92}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RevokeCertResponse) GetSerials() []string {
@@ -7625,7 +7730,7 @@ type MovedMachine struct {
 
 func (x *MovedMachine) Reset() {
 	*x = MovedMachine{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7637,7 +7742,7 @@ func (x *MovedMachine) String() string {
 func (*MovedMachine) ProtoMessage() {}
 
 func (x *MovedMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7650,7 +7755,7 @@ func (x *MovedMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovedMachine.ProtoReflect.Descriptor instead.
 func (*MovedMachine) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MovedMachine) GetName() string {
@@ -7715,7 +7820,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7727,7 +7832,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7740,7 +7845,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -7816,7 +7921,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7828,7 +7933,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7841,7 +7946,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -7879,7 +7984,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7891,7 +7996,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7904,7 +8009,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Token) GetId() string {
@@ -8006,7 +8111,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8018,7 +8123,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8031,7 +8136,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 type TokensResponse struct {
@@ -8046,7 +8151,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8058,7 +8163,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8071,7 +8176,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *TokensResponse) GetTokens() []*Token {
@@ -8106,7 +8211,7 @@ type Install struct {
 
 func (x *Install) Reset() {
 	*x = Install{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8118,7 +8223,7 @@ func (x *Install) String() string {
 func (*Install) ProtoMessage() {}
 
 func (x *Install) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8131,7 +8236,7 @@ func (x *Install) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Install.ProtoReflect.Descriptor instead.
 func (*Install) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Install) GetHosts() []string {
@@ -8157,7 +8262,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8169,7 +8274,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8182,7 +8287,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -8200,7 +8305,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8212,7 +8317,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8225,7 +8330,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 type AddOperatorRequest struct {
@@ -8238,7 +8343,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8250,7 +8355,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8263,7 +8368,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -8290,7 +8395,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8302,7 +8407,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8315,7 +8420,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103}
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -8340,7 +8445,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8352,7 +8457,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8365,7 +8470,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
 }
 
 type OperatorsResponse struct {
@@ -8377,7 +8482,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8389,7 +8494,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8402,7 +8507,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -8421,7 +8526,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8433,7 +8538,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8446,7 +8551,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -8465,7 +8570,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8477,7 +8582,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8490,7 +8595,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -8518,7 +8623,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8530,7 +8635,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8543,7 +8648,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -8627,7 +8732,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8639,7 +8744,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8652,7 +8757,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -8700,7 +8805,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8712,7 +8817,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8725,7 +8830,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110}
+	return file_apipb_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -8750,7 +8855,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8762,7 +8867,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8775,7 +8880,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{111}
+	return file_apipb_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -8837,7 +8942,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8849,7 +8954,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8862,7 +8967,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{112}
+	return file_apipb_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -8886,7 +8991,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8898,7 +9003,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8911,7 +9016,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{113}
+	return file_apipb_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -8962,7 +9067,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8974,7 +9079,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8987,7 +9092,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{114}
+	return file_apipb_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -9016,7 +9121,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9028,7 +9133,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9041,7 +9146,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{115}
+	return file_apipb_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -9088,7 +9193,7 @@ type Search struct {
 
 func (x *Search) Reset() {
 	*x = Search{}
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9100,7 +9205,7 @@ func (x *Search) String() string {
 func (*Search) ProtoMessage() {}
 
 func (x *Search) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9113,7 +9218,7 @@ func (x *Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Search.ProtoReflect.Descriptor instead.
 func (*Search) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{116}
+	return file_apipb_api_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Search) GetMachine() string {
@@ -9167,7 +9272,7 @@ type LateResultsRequest struct {
 
 func (x *LateResultsRequest) Reset() {
 	*x = LateResultsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9179,7 +9284,7 @@ func (x *LateResultsRequest) String() string {
 func (*LateResultsRequest) ProtoMessage() {}
 
 func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9192,7 +9297,7 @@ func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
 func (*LateResultsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{117}
+	return file_apipb_api_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *LateResultsRequest) GetJob() string {
@@ -9211,7 +9316,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[118]
+	mi := &file_apipb_api_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9223,7 +9328,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[118]
+	mi := &file_apipb_api_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9236,7 +9341,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{118}
+	return file_apipb_api_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -9262,7 +9367,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[119]
+	mi := &file_apipb_api_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9274,7 +9379,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[119]
+	mi := &file_apipb_api_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9287,7 +9392,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{119}
+	return file_apipb_api_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -9343,7 +9448,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[129]
+	mi := &file_apipb_api_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9355,7 +9460,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[129]
+	mi := &file_apipb_api_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9368,7 +9473,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{111, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{113, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -9483,13 +9588,14 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\ragent_version\x18\t \x01(\tR\fagentVersion\x12\x16\n" +
 	"\x06groups\x18\n" +
 	" \x03(\tR\x06groups\x12\x1c\n" +
-	"\tephemeral\x18\v \x01(\bR\tephemeral\"\xc3\x01\n" +
+	"\tephemeral\x18\v \x01(\bR\tephemeral\"\xe5\x01\n" +
 	"\vTreeSummary\x12\x14\n" +
 	"\x05below\x18\x01 \x01(\x04R\x05below\x127\n" +
 	"\toverlords\x18\x02 \x03(\v2\x19.dominion.v1.TreeOverlordR\toverlords\x12-\n" +
 	"\anotices\x18\x03 \x03(\v2\x13.dominion.v1.NoticeR\anotices\x12\x18\n" +
 	"\amissing\x18\x04 \x01(\tR\amissing\x12\x1c\n" +
-	"\tconflicts\x18\x05 \x01(\tR\tconflicts\"\xd1\x01\n" +
+	"\tconflicts\x18\x05 \x01(\tR\tconflicts\x12 \n" +
+	"\vunconfirmed\x18\x06 \x01(\tR\vunconfirmed\"\xd1\x01\n" +
 	"\fTreeOverlord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\x04R\bmachines\x12\x1c\n" +
@@ -9835,7 +9941,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x12DeleteGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"+\n" +
 	"\x13DeleteGroupResponse\x12\x14\n" +
-	"\x05hints\x18\x01 \x03(\tR\x05hints\"y\n" +
+	"\x05hints\x18\x01 \x03(\tR\x05hints\"<\n" +
+	"\x12ConfirmNameRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04site\x18\x02 \x01(\tR\x04site\"/\n" +
+	"\x13ConfirmNameResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\"y\n" +
 	"\x0fBuildMapRequest\x12\x16\n" +
 	"\x06append\x18\x01 \x01(\bR\x06append\x12\x1d\n" +
 	"\n" +
@@ -10209,11 +10320,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06Cancel\x12\x1a.dominion.v1.CancelRequest\x1a\x1b.dominion.v1.CancelResponse\x12F\n" +
 	"\x06Groups\x12\x1a.dominion.v1.GroupsRequest\x1a\x1b.dominion.v1.GroupsResponse\"\x03\x90\x02\x01\x12G\n" +
 	"\bSetGroup\x12\x1c.dominion.v1.SetGroupRequest\x1a\x1d.dominion.v1.SetGroupResponse\x12P\n" +
-	"\vDeleteGroup\x12\x1f.dominion.v1.DeleteGroupRequest\x1a .dominion.v1.DeleteGroupResponse2\x90\x01\n" +
+	"\vDeleteGroup\x12\x1f.dominion.v1.DeleteGroupRequest\x1a .dominion.v1.DeleteGroupResponse2\xe2\x01\n" +
 	"\n" +
 	"MapService\x12C\n" +
 	"\x05Build\x12\x1c.dominion.v1.BuildMapRequest\x1a\x1a.dominion.v1.BuildMapEvent0\x01\x12=\n" +
-	"\x03Map\x12\x17.dominion.v1.MapRequest\x1a\x18.dominion.v1.MapResponse\"\x03\x90\x02\x012\xbc\b\n" +
+	"\x03Map\x12\x17.dominion.v1.MapRequest\x1a\x18.dominion.v1.MapResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\vConfirmName\x12\x1f.dominion.v1.ConfirmNameRequest\x1a .dominion.v1.ConfirmNameResponse2\xbc\b\n" +
 	"\x0eClusterService\x12N\n" +
 	"\x04Show\x12\x1f.dominion.v1.ClusterShowRequest\x1a .dominion.v1.ClusterShowResponse\"\x03\x90\x02\x01\x12]\n" +
 	"\tInstances\x12$.dominion.v1.ClusterInstancesRequest\x1a%.dominion.v1.ClusterInstancesResponse\"\x03\x90\x02\x01\x12N\n" +
@@ -10264,7 +10376,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -10323,93 +10435,95 @@ var file_apipb_api_proto_goTypes = []any{
 	(*SetGroupResponse)(nil),             // 54: dominion.v1.SetGroupResponse
 	(*DeleteGroupRequest)(nil),           // 55: dominion.v1.DeleteGroupRequest
 	(*DeleteGroupResponse)(nil),          // 56: dominion.v1.DeleteGroupResponse
-	(*BuildMapRequest)(nil),              // 57: dominion.v1.BuildMapRequest
-	(*BuildMapEvent)(nil),                // 58: dominion.v1.BuildMapEvent
-	(*MapRequest)(nil),                   // 59: dominion.v1.MapRequest
-	(*MapResponse)(nil),                  // 60: dominion.v1.MapResponse
-	(*FleetMap)(nil),                     // 61: dominion.v1.FleetMap
-	(*MapNode)(nil),                      // 62: dominion.v1.MapNode
-	(*MapConflict)(nil),                  // 63: dominion.v1.MapConflict
-	(*ClusterChanged)(nil),               // 64: dominion.v1.ClusterChanged
-	(*ClusterShowRequest)(nil),           // 65: dominion.v1.ClusterShowRequest
-	(*ClusterShowResponse)(nil),          // 66: dominion.v1.ClusterShowResponse
-	(*ClusterNode)(nil),                  // 67: dominion.v1.ClusterNode
-	(*ClusterCandidate)(nil),             // 68: dominion.v1.ClusterCandidate
-	(*ClusterSetMasterRequest)(nil),      // 69: dominion.v1.ClusterSetMasterRequest
-	(*ClusterSetCandidatesRequest)(nil),  // 70: dominion.v1.ClusterSetCandidatesRequest
-	(*ClusterSetNodeRequest)(nil),        // 71: dominion.v1.ClusterSetNodeRequest
-	(*ClusterRemoveNodeRequest)(nil),     // 72: dominion.v1.ClusterRemoveNodeRequest
-	(*ClusterInstancesRequest)(nil),      // 73: dominion.v1.ClusterInstancesRequest
-	(*ClusterInstancesResponse)(nil),     // 74: dominion.v1.ClusterInstancesResponse
-	(*ClusterInstance)(nil),              // 75: dominion.v1.ClusterInstance
-	(*ClusterNIC)(nil),                   // 76: dominion.v1.ClusterNIC
-	(*ClusterInstanceRequest)(nil),       // 77: dominion.v1.ClusterInstanceRequest
-	(*ClusterRemoveInstanceRequest)(nil), // 78: dominion.v1.ClusterRemoveInstanceRequest
-	(*ClusterImportRequest)(nil),         // 79: dominion.v1.ClusterImportRequest
-	(*ClusterExportRequest)(nil),         // 80: dominion.v1.ClusterExportRequest
-	(*ClusterExportResponse)(nil),        // 81: dominion.v1.ClusterExportResponse
-	(*ClusterShowKeyRequest)(nil),        // 82: dominion.v1.ClusterShowKeyRequest
-	(*ClusterKeyResponse)(nil),           // 83: dominion.v1.ClusterKeyResponse
-	(*ClusterRotateKeyRequest)(nil),      // 84: dominion.v1.ClusterRotateKeyRequest
-	(*CertsRequest)(nil),                 // 85: dominion.v1.CertsRequest
-	(*CertsResponse)(nil),                // 86: dominion.v1.CertsResponse
-	(*PendingRequest)(nil),               // 87: dominion.v1.PendingRequest
-	(*Cert)(nil),                         // 88: dominion.v1.Cert
-	(*SignCertRequest)(nil),              // 89: dominion.v1.SignCertRequest
-	(*SignCertResponse)(nil),             // 90: dominion.v1.SignCertResponse
-	(*RejectCertRequest)(nil),            // 91: dominion.v1.RejectCertRequest
-	(*RejectCertResponse)(nil),           // 92: dominion.v1.RejectCertResponse
-	(*RevokeCertRequest)(nil),            // 93: dominion.v1.RevokeCertRequest
-	(*RevokeCertResponse)(nil),           // 94: dominion.v1.RevokeCertResponse
-	(*MovedMachine)(nil),                 // 95: dominion.v1.MovedMachine
-	(*CreateTokenRequest)(nil),           // 96: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 97: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 98: dominion.v1.Token
-	(*TokensRequest)(nil),                // 99: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 100: dominion.v1.TokensResponse
-	(*Install)(nil),                      // 101: dominion.v1.Install
-	(*RevokeTokenRequest)(nil),           // 102: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 103: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 104: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 105: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 106: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 107: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 108: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 109: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 110: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 111: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 112: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 113: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 114: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 115: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 116: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 117: dominion.v1.AuditRecoverResponse
-	(*Search)(nil),                       // 118: dominion.v1.Search
-	(*LateResultsRequest)(nil),           // 119: dominion.v1.LateResultsRequest
-	(*RedactRequest)(nil),                // 120: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 121: dominion.v1.RedactResponse
-	nil,                                  // 122: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 123: dominion.v1.JobNotes.WaitsEntry
-	nil,                                  // 124: dominion.v1.JobNotes.WarningsEntry
-	nil,                                  // 125: dominion.v1.JobNotes.OfflineEntry
-	nil,                                  // 126: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 127: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 128: dominion.v1.MovedMachine.LabelsEntry
-	nil,                                  // 129: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 130: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 131: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 132: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 133: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 134: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 135: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 136: dominion.v1.SteerResponse
+	(*ConfirmNameRequest)(nil),           // 57: dominion.v1.ConfirmNameRequest
+	(*ConfirmNameResponse)(nil),          // 58: dominion.v1.ConfirmNameResponse
+	(*BuildMapRequest)(nil),              // 59: dominion.v1.BuildMapRequest
+	(*BuildMapEvent)(nil),                // 60: dominion.v1.BuildMapEvent
+	(*MapRequest)(nil),                   // 61: dominion.v1.MapRequest
+	(*MapResponse)(nil),                  // 62: dominion.v1.MapResponse
+	(*FleetMap)(nil),                     // 63: dominion.v1.FleetMap
+	(*MapNode)(nil),                      // 64: dominion.v1.MapNode
+	(*MapConflict)(nil),                  // 65: dominion.v1.MapConflict
+	(*ClusterChanged)(nil),               // 66: dominion.v1.ClusterChanged
+	(*ClusterShowRequest)(nil),           // 67: dominion.v1.ClusterShowRequest
+	(*ClusterShowResponse)(nil),          // 68: dominion.v1.ClusterShowResponse
+	(*ClusterNode)(nil),                  // 69: dominion.v1.ClusterNode
+	(*ClusterCandidate)(nil),             // 70: dominion.v1.ClusterCandidate
+	(*ClusterSetMasterRequest)(nil),      // 71: dominion.v1.ClusterSetMasterRequest
+	(*ClusterSetCandidatesRequest)(nil),  // 72: dominion.v1.ClusterSetCandidatesRequest
+	(*ClusterSetNodeRequest)(nil),        // 73: dominion.v1.ClusterSetNodeRequest
+	(*ClusterRemoveNodeRequest)(nil),     // 74: dominion.v1.ClusterRemoveNodeRequest
+	(*ClusterInstancesRequest)(nil),      // 75: dominion.v1.ClusterInstancesRequest
+	(*ClusterInstancesResponse)(nil),     // 76: dominion.v1.ClusterInstancesResponse
+	(*ClusterInstance)(nil),              // 77: dominion.v1.ClusterInstance
+	(*ClusterNIC)(nil),                   // 78: dominion.v1.ClusterNIC
+	(*ClusterInstanceRequest)(nil),       // 79: dominion.v1.ClusterInstanceRequest
+	(*ClusterRemoveInstanceRequest)(nil), // 80: dominion.v1.ClusterRemoveInstanceRequest
+	(*ClusterImportRequest)(nil),         // 81: dominion.v1.ClusterImportRequest
+	(*ClusterExportRequest)(nil),         // 82: dominion.v1.ClusterExportRequest
+	(*ClusterExportResponse)(nil),        // 83: dominion.v1.ClusterExportResponse
+	(*ClusterShowKeyRequest)(nil),        // 84: dominion.v1.ClusterShowKeyRequest
+	(*ClusterKeyResponse)(nil),           // 85: dominion.v1.ClusterKeyResponse
+	(*ClusterRotateKeyRequest)(nil),      // 86: dominion.v1.ClusterRotateKeyRequest
+	(*CertsRequest)(nil),                 // 87: dominion.v1.CertsRequest
+	(*CertsResponse)(nil),                // 88: dominion.v1.CertsResponse
+	(*PendingRequest)(nil),               // 89: dominion.v1.PendingRequest
+	(*Cert)(nil),                         // 90: dominion.v1.Cert
+	(*SignCertRequest)(nil),              // 91: dominion.v1.SignCertRequest
+	(*SignCertResponse)(nil),             // 92: dominion.v1.SignCertResponse
+	(*RejectCertRequest)(nil),            // 93: dominion.v1.RejectCertRequest
+	(*RejectCertResponse)(nil),           // 94: dominion.v1.RejectCertResponse
+	(*RevokeCertRequest)(nil),            // 95: dominion.v1.RevokeCertRequest
+	(*RevokeCertResponse)(nil),           // 96: dominion.v1.RevokeCertResponse
+	(*MovedMachine)(nil),                 // 97: dominion.v1.MovedMachine
+	(*CreateTokenRequest)(nil),           // 98: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 99: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 100: dominion.v1.Token
+	(*TokensRequest)(nil),                // 101: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 102: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 103: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 104: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 105: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 106: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 107: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 108: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 109: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 110: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 111: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 112: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 113: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 114: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 115: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 116: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 117: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 118: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 119: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 120: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 121: dominion.v1.LateResultsRequest
+	(*RedactRequest)(nil),                // 122: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 123: dominion.v1.RedactResponse
+	nil,                                  // 124: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 125: dominion.v1.JobNotes.WaitsEntry
+	nil,                                  // 126: dominion.v1.JobNotes.WarningsEntry
+	nil,                                  // 127: dominion.v1.JobNotes.OfflineEntry
+	nil,                                  // 128: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 129: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 130: dominion.v1.MovedMachine.LabelsEntry
+	nil,                                  // 131: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 132: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 133: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 134: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 135: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 136: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 137: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 138: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	132, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	134, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -10421,21 +10535,21 @@ var file_apipb_api_proto_depIdxs = []int32{
 	24,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
 	17,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
 	20,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	122, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	124, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
 	17,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
 	25,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
 	26,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
 	29,  // 20: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
 	30,  // 21: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
 	31,  // 22: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	118, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	120, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	133, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	135, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
-	123, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
-	124, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	125, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	125, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	126, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	127, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
 	39,  // 31: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
 	41,  // 32: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
 	42,  // 33: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
@@ -10444,7 +10558,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	40,  // 36: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
 	30,  // 37: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	30,  // 38: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	134, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	136, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	37,  // 40: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
 	30,  // 41: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	47,  // 42: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
@@ -10453,35 +10567,35 @@ var file_apipb_api_proto_depIdxs = []int32{
 	51,  // 45: dominion.v1.GroupsResponse.coverage:type_name -> dominion.v1.Coverage
 	1,   // 46: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
 	49,  // 47: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	61,  // 48: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	61,  // 49: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	62,  // 50: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	63,  // 51: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	62,  // 52: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	67,  // 53: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	68,  // 54: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	75,  // 55: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	76,  // 56: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	76,  // 57: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	87,  // 58: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	88,  // 59: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	98,  // 60: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	98,  // 61: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	63,  // 48: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	63,  // 49: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	64,  // 50: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	65,  // 51: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	64,  // 52: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	69,  // 53: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	70,  // 54: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	77,  // 55: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	78,  // 56: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	78,  // 57: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	89,  // 58: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	90,  // 59: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	100, // 60: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	100, // 61: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
 	47,  // 62: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	126, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	127, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	95,  // 65: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
-	128, // 66: dominion.v1.MovedMachine.labels:type_name -> dominion.v1.MovedMachine.LabelsEntry
-	129, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	98,  // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	130, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	98,  // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	101, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	98,  // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	98,  // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	88,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	118, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	131, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	128, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	129, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	97,  // 65: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
+	130, // 66: dominion.v1.MovedMachine.labels:type_name -> dominion.v1.MovedMachine.LabelsEntry
+	131, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	100, // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	132, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	100, // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	103, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	100, // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	100, // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	90,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	120, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	133, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
 	2,   // 77: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
 	5,   // 78: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
 	15,  // 79: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
@@ -10491,93 +10605,95 @@ var file_apipb_api_proto_depIdxs = []int32{
 	27,  // 83: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
 	31,  // 84: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
 	32,  // 85: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	135, // 86: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	137, // 86: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
 	33,  // 87: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
 	34,  // 88: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
 	45,  // 89: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
 	48,  // 90: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
 	53,  // 91: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
 	55,  // 92: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	57,  // 93: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	59,  // 94: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	65,  // 95: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	73,  // 96: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	69,  // 97: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	70,  // 98: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	71,  // 99: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	72,  // 100: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	77,  // 101: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	77,  // 102: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	78,  // 103: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	79,  // 104: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	80,  // 105: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	82,  // 106: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	84,  // 107: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	85,  // 108: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	89,  // 109: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	91,  // 110: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	93,  // 111: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	96,  // 112: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	99,  // 113: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	102, // 114: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	104, // 115: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	106, // 116: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	108, // 117: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	110, // 118: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	112, // 119: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	114, // 120: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	116, // 121: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	119, // 122: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	120, // 123: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 124: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 125: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 126: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 127: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 128: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 129: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 130: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	38,  // 131: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	38,  // 132: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	136, // 133: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	38,  // 134: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 135: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	46,  // 136: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	50,  // 137: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	54,  // 138: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	56,  // 139: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	58,  // 140: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	60,  // 141: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	66,  // 142: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	74,  // 143: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	64,  // 144: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	64,  // 145: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	64,  // 146: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	64,  // 147: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	64,  // 148: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	64,  // 149: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	64,  // 150: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	64,  // 151: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	81,  // 152: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	83,  // 153: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	64,  // 154: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	86,  // 155: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	90,  // 156: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	92,  // 157: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	94,  // 158: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	97,  // 159: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	100, // 160: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	103, // 161: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	105, // 162: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	107, // 163: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	109, // 164: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	111, // 165: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	113, // 166: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	115, // 167: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	117, // 168: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	42,  // 169: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	121, // 170: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	124, // [124:171] is the sub-list for method output_type
-	77,  // [77:124] is the sub-list for method input_type
+	59,  // 93: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	61,  // 94: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	57,  // 95: dominion.v1.MapService.ConfirmName:input_type -> dominion.v1.ConfirmNameRequest
+	67,  // 96: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	75,  // 97: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	71,  // 98: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	72,  // 99: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	73,  // 100: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	74,  // 101: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	79,  // 102: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	79,  // 103: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	80,  // 104: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	81,  // 105: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	82,  // 106: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	84,  // 107: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	86,  // 108: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	87,  // 109: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	91,  // 110: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	93,  // 111: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	95,  // 112: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	98,  // 113: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	101, // 114: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	104, // 115: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	106, // 116: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	108, // 117: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	110, // 118: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	112, // 119: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	114, // 120: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	116, // 121: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	118, // 122: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	121, // 123: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	122, // 124: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 125: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 126: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 127: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 128: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 129: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 130: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 131: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 132: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 133: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	138, // 134: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 135: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 136: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 137: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 138: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	54,  // 139: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	56,  // 140: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	60,  // 141: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	62,  // 142: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	58,  // 143: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
+	68,  // 144: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	76,  // 145: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	66,  // 146: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	66,  // 147: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	66,  // 148: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 149: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 150: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 151: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 152: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 153: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	83,  // 154: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	85,  // 155: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	66,  // 156: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	88,  // 157: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	92,  // 158: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	94,  // 159: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	96,  // 160: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	99,  // 161: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	102, // 162: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	105, // 163: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	107, // 164: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	109, // 165: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	111, // 166: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	113, // 167: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	115, // 168: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	117, // 169: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	119, // 170: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 171: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	123, // 172: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	125, // [125:173] is the sub-list for method output_type
+	77,  // [77:125] is the sub-list for method input_type
 	77,  // [77:77] is the sub-list for extension type_name
 	77,  // [77:77] is the sub-list for extension extendee
 	0,   // [0:77] is the sub-list for field type_name
@@ -10600,15 +10716,15 @@ func file_apipb_api_proto_init() {
 		(*CallEvent_Closed)(nil),
 		(*CallEvent_Recent)(nil),
 	}
-	file_apipb_api_proto_msgTypes[69].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[75].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[71].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[77].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   130,
+			NumMessages:   132,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

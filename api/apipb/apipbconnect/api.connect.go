@@ -85,6 +85,8 @@ const (
 	MapServiceBuildProcedure = "/dominion.v1.MapService/Build"
 	// MapServiceMapProcedure is the fully-qualified name of the MapService's Map RPC.
 	MapServiceMapProcedure = "/dominion.v1.MapService/Map"
+	// MapServiceConfirmNameProcedure is the fully-qualified name of the MapService's ConfirmName RPC.
+	MapServiceConfirmNameProcedure = "/dominion.v1.MapService/ConfirmName"
 	// ClusterServiceShowProcedure is the fully-qualified name of the ClusterService's Show RPC.
 	ClusterServiceShowProcedure = "/dominion.v1.ClusterService/Show"
 	// ClusterServiceInstancesProcedure is the fully-qualified name of the ClusterService's Instances
@@ -768,6 +770,8 @@ type MapServiceClient interface {
 	Build(context.Context, *apipb.BuildMapRequest) (*connect.ServerStreamForClient[apipb.BuildMapEvent], error)
 	// Map returns the map as it was last saved, with the problems that were found when it was built.
 	Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse, error)
+	// ConfirmName gives a name, with its labels, groups and rights, to the machine that has it at one sub-overlord.
+	ConfirmName(context.Context, *apipb.ConfirmNameRequest) (*apipb.ConfirmNameResponse, error)
 }
 
 // NewMapServiceClient constructs a client for the dominion.v1.MapService service. By default, it
@@ -794,13 +798,20 @@ func NewMapServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		confirmName: connect.NewClient[apipb.ConfirmNameRequest, apipb.ConfirmNameResponse](
+			httpClient,
+			baseURL+MapServiceConfirmNameProcedure,
+			connect.WithSchema(mapServiceMethods.ByName("ConfirmName")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
 // mapServiceClient implements MapServiceClient.
 type mapServiceClient struct {
-	build *connect.Client[apipb.BuildMapRequest, apipb.BuildMapEvent]
-	_map  *connect.Client[apipb.MapRequest, apipb.MapResponse]
+	build       *connect.Client[apipb.BuildMapRequest, apipb.BuildMapEvent]
+	_map        *connect.Client[apipb.MapRequest, apipb.MapResponse]
+	confirmName *connect.Client[apipb.ConfirmNameRequest, apipb.ConfirmNameResponse]
 }
 
 // Build calls dominion.v1.MapService.Build.
@@ -817,12 +828,23 @@ func (c *mapServiceClient) Map(ctx context.Context, req *apipb.MapRequest) (*api
 	return nil, err
 }
 
+// ConfirmName calls dominion.v1.MapService.ConfirmName.
+func (c *mapServiceClient) ConfirmName(ctx context.Context, req *apipb.ConfirmNameRequest) (*apipb.ConfirmNameResponse, error) {
+	response, err := c.confirmName.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // MapServiceHandler is an implementation of the dominion.v1.MapService service.
 type MapServiceHandler interface {
 	// Build asks every sub-overlord for the machines below it, and saves the result as the map.
 	Build(context.Context, *apipb.BuildMapRequest, *connect.ServerStream[apipb.BuildMapEvent]) error
 	// Map returns the map as it was last saved, with the problems that were found when it was built.
 	Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse, error)
+	// ConfirmName gives a name, with its labels, groups and rights, to the machine that has it at one sub-overlord.
+	ConfirmName(context.Context, *apipb.ConfirmNameRequest) (*apipb.ConfirmNameResponse, error)
 }
 
 // NewMapServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -845,12 +867,20 @@ func NewMapServiceHandler(svc MapServiceHandler, opts ...connect.HandlerOption) 
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	mapServiceConfirmNameHandler := connect.NewUnaryHandlerSimple(
+		MapServiceConfirmNameProcedure,
+		svc.ConfirmName,
+		connect.WithSchema(mapServiceMethods.ByName("ConfirmName")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/dominion.v1.MapService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case MapServiceBuildProcedure:
 			mapServiceBuildHandler.ServeHTTP(w, r)
 		case MapServiceMapProcedure:
 			mapServiceMapHandler.ServeHTTP(w, r)
+		case MapServiceConfirmNameProcedure:
+			mapServiceConfirmNameHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -866,6 +896,10 @@ func (UnimplementedMapServiceHandler) Build(context.Context, *apipb.BuildMapRequ
 
 func (UnimplementedMapServiceHandler) Map(context.Context, *apipb.MapRequest) (*apipb.MapResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MapService.Map is not implemented"))
+}
+
+func (UnimplementedMapServiceHandler) ConfirmName(context.Context, *apipb.ConfirmNameRequest) (*apipb.ConfirmNameResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.MapService.ConfirmName is not implemented"))
 }
 
 // ClusterServiceClient is a client for the dominion.v1.ClusterService service.

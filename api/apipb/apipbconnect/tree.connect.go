@@ -45,7 +45,7 @@ const (
 
 // TreeServiceClient is a client for the dominion.v1.TreeService service.
 type TreeServiceClient interface {
-	// Summary counts the machines, and compares them with the map. It waits only a second for a sub-overlord.
+	// Summary counts the machines, and lists the names in dispute. It waits only a second for a sub-overlord.
 	Summary(context.Context, *apipb.TreeSummaryRequest) (*apipb.TreeSummary, error)
 	// Resolve is like FleetService.Resolve, for the whole tree. It ignores the fields delegate, map and method.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
@@ -138,7 +138,7 @@ func (c *treeServiceClient) Ping(ctx context.Context, req *apipb.PingRequest) (*
 
 // TreeServiceHandler is an implementation of the dominion.v1.TreeService service.
 type TreeServiceHandler interface {
-	// Summary counts the machines, and compares them with the map. It waits only a second for a sub-overlord.
+	// Summary counts the machines, and lists the names in dispute. It waits only a second for a sub-overlord.
 	Summary(context.Context, *apipb.TreeSummaryRequest) (*apipb.TreeSummary, error)
 	// Resolve is like FleetService.Resolve, for the whole tree. It ignores the fields delegate, map and method.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)

@@ -23,11 +23,11 @@ import (
 
 func (a *app) mapCmd() *cobra.Command {
 	return cli.ParentCommand("map", "Build and show the map of sub-overlords and their machines",
-		`The map lists the tree of sub-overlords and machines below an overlord. An order
-with --delegate reaches only the machines that are in the map. The map is stored
-as the file "map" in the overlord's state directory, in the format of
+		`The map lists the tree of sub-overlords and machines below an overlord, which
+keeps it up to date by itself. Only Func's programs need a built map. That is
+the file "map" in the overlord's state directory, in the format of
 func-build-map.`,
-		`  # Find all sub-overlords and machines
+		`  # Write the map for Func's programs
   dominion map build
   # Show the tree
   dominion map show
@@ -281,7 +281,7 @@ the picture shows the content of that file.`,
 			return a.Write([]byte(renderMap(m, a.Wording().State("silent"))))
 		}),
 	}
-	cmd.Flags().BoolVar(&isBuilt, "built", false, "show the map of the last build, even if overlord.yaml has live_map")
+	cmd.Flags().BoolVar(&isBuilt, "built", false, "show the map of the last build, which Func's programs follow")
 	cmd.Flags().StringVar(&svg, "svg", "", "write a picture to `FILE`; - is standard output")
 	mapFileFlag(cmd, &file)
 	return cmd

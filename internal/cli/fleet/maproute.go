@@ -26,8 +26,8 @@ func (a *app) mapRouteCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "route TARGET",
 		Short: "Show the routes that orders take to machines",
-		Long: `Route shows through which sub-overlords an order with --delegate reaches each
-machine. If a machine has several routes, the shortest is used, and of equally
+		Long: `Route shows through which sub-overlords an order reaches each machine.
+If a machine has several routes, the shortest is used, and of equally
 short routes the first by name. The other routes are used for failover, when the
 connection to the first sub-overlord of that route is lost.`,
 		Example: `  # Show the route to one machine
@@ -65,7 +65,7 @@ connection to the first sub-overlord of that route is lost.`,
 				return err
 			}
 			if len(res.Unknown) > 0 {
-				const text = "the map does not contain %s; rebuild it with: dominion map build --append"
+				const text = "the map does not contain %s; see: dominion map show"
 				return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf(text, target.Fold(res.Unknown)))
 			}
 			return nil

@@ -95,7 +95,7 @@ dominion call '*' facts.all -o csv
 	if err := cmd.RegisterFlagCompletionFunc("state", states); err != nil {
 		panic(err) // a bug: the flag does not exist
 	}
-	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd(), a.minionsRenameCmd())
+	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd(), a.minionsRenameCmd(), a.minionsConfirmCmd())
 	return cmd
 }
 

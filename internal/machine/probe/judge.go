@@ -30,8 +30,6 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	switch {
 	case after.Outcome == Silent:
 		return Verdict{Failure: "then the machine did not respond: " + after.Why}
-	case after.Outcome == Unprobed:
-		return Verdict{Failure: "its health cannot be checked: " + after.Why}
 	case after.Outcome == Unreadable && before.Outcome != Unreadable && before.Outcome != Pinged:
 		return Verdict{Failure: "then its services could not be read: " + after.Why}
 	case after.Outcome != Checked:

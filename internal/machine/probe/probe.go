@@ -17,8 +17,7 @@ type Outcome string
 // The outcomes. A machine reports only the last three.
 const (
 	Silent     Outcome = ""           // The machine, or a sub-overlord on its way, did not answer.
-	Unprobed   Outcome = "unprobed"   // A sub-overlord on its way cannot pass the question on.
-	Pinged     Outcome = "pinged"     // The machine answered, but has no systemd.
+	Pinged     Outcome = "pinged"     // The machine answered, but did not report services, as without systemd.
 	Unreadable Outcome = "unreadable" // The machine answered, but could not read its services.
 	Checked    Outcome = "checked"    // The machine has reported its services.
 )
@@ -64,7 +63,7 @@ func NewReport(outcome Outcome, why string) Report {
 }
 
 // HasAnswered reports whether the machine is known to be alive.
-func (r Report) HasAnswered() bool { return r.Outcome != Silent && r.Outcome != Unprobed }
+func (r Report) HasAnswered() bool { return r.Outcome != Silent }
 
 // IsFlawless reports whether no service of the machine is or was in trouble.
 func (r Report) IsFlawless() bool { return r.Outcome == Checked && len(r.Services) == 0 }

@@ -37,7 +37,6 @@ func restarted(restarts, upSeconds uint32) probe.Service {
 func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 	var (
 		silent     = probe.NewReport(probe.Silent, "why")
-		unprobed   = probe.NewReport(probe.Unprobed, "why")
 		pinged     = probe.NewReport(probe.Pinged, "why")
 		unreadable = probe.NewReport(probe.Unreadable, "why")
 
@@ -78,13 +77,12 @@ func TestJudgeBlamesAChangeOnlyForNewTrouble(t *testing.T) {
 		"booted during the wait": {checked(), upFor(59), probe.Verdict{HasBooted: true}},
 		"booted before the wait": {checked(), upFor(60), healthy},
 
-		"silent":          {checked(), silent, probe.Verdict{Failure: "then the machine did not respond: why"}},
-		"always silent":   {silent, silent, probe.Verdict{Failure: "then the machine did not respond: why"}},
-		"cannot be asked": {unprobed, unprobed, probe.Verdict{Failure: "its health cannot be checked: why"}},
-		"no systemd":      {pinged, pinged, onlyPinged},
-		"systemd broke":   {checked(), unreadable, probe.Verdict{Failure: "then its services could not be read: why"}},
-		"never readable":  {unreadable, unreadable, onlyPinged},
-		"a new agent":     {pinged, checked(), healthy},
+		"silent":         {checked(), silent, probe.Verdict{Failure: "then the machine did not respond: why"}},
+		"always silent":  {silent, silent, probe.Verdict{Failure: "then the machine did not respond: why"}},
+		"no systemd":     {pinged, pinged, onlyPinged},
+		"systemd broke":  {checked(), unreadable, probe.Verdict{Failure: "then its services could not be read: why"}},
+		"never readable": {unreadable, unreadable, onlyPinged},
+		"a new agent":    {pinged, checked(), healthy},
 		"a new agent finds a failure": {
 			pinged, checked(failed("a", 1)),
 			probe.Verdict{Warning: "a service has failed or was restarted, but perhaps before the change"},
@@ -140,10 +138,10 @@ func TestParseAcceptsOnlyWhatAMachineMaySay(t *testing.T) {
 		string(encodeFailures(probe.MaxServices+1, "a")): probe.Unreadable,
 		string(encodeFailures(1, "\x1b[2J")):             probe.Unreadable,
 
-		`{"outcome": "pinged"}`:   probe.Pinged,
-		`{"outcome": "unprobed"}`: probe.Unreadable,
-		`{}`:                      probe.Unreadable,
-		`null`:                    probe.Unreadable,
+		`{"outcome": "pinged"}`: probe.Pinged,
+		`{"outcome": "other"}`:  probe.Unreadable,
+		`{}`:                    probe.Unreadable,
+		`null`:                  probe.Unreadable,
 	} {
 		if got := probe.Parse([]byte(answer)); got.Outcome != want {
 			t.Errorf("Parse(%.80q) has the outcome %q; want %q", answer, got.Outcome, want)

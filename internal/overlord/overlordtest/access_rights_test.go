@@ -70,6 +70,7 @@ func attempts(job string) []attempt {
 		{policy.JobResume, "FleetService/Steer", &apipb.SteerRequest{Job: job}},
 		{policy.JobCancel, "FleetService/Cancel", &apipb.CancelRequest{Job: job}},
 		{policy.MapBuild, "MapService/Build", nil},
+		{policy.MapConfirm, "MapService/ConfirmName", &apipb.ConfirmNameRequest{Name: "m01", Site: "east"}},
 		{policy.RulesSet, "RuleService/SetRules", &apipb.SignedRules{}},
 		{policy.AlertsSet, "AlertService/SetDestination", &apipb.SetDestinationRequest{}},
 		{policy.AlertsSet, "AlertService/RemoveDestination", &apipb.RemoveDestinationRequest{}},

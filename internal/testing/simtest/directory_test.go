@@ -49,7 +49,7 @@ func TestSilentSiteKeepsItsMachinesAcrossARestart(t *testing.T) {
 	})
 }
 
-func TestLabelledNameChangesItsBranchOnlyByABuild(t *testing.T) {
+func TestLabelledNameChangesItsBranchOnlyByAConfirmation(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
 		east, west := startLiveTree(top)
 		east.enrol("db1")
@@ -70,8 +70,51 @@ func TestLabelledNameChangesItsBranchOnlyByABuild(t *testing.T) {
 			t.Error("the machine in the other branch has the schedule")
 		}
 
-		top.root.do("map build")
+		top.root.do("machines confirm db1 --site west")
 		top.root.do("run db* --shell --", ran.Line).neverTells("left out")
+		ran.once(1)
+
+		top.root.do("machines confirm twin --site east")
+		top.root.do("run twin --dry-run -- true").prints("east").lacks("west")
+	})
+}
+
+func TestBuildOfTheMapGivesNoGroupToANewMachine(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		east, west := startLiveTree(top)
+		rack := west.sub("rack")
+		east.enrol("db1")
+		top.root.do("group set prod db1")
+		top.root.do("map build")
+		east.root.do("machines remove db1")
+		rack.enrol("db1")
+
+		const confirm = "machines confirm db1 --site rack"
+		ran := top.ledger("ran")
+		for _, build := range []string{"map build --append", "map build"} {
+			top.root.do(build)
+			top.root.do(build + " --map given")
+			top.restart()
+			top.root.sees("call rack test.ping", "rack")
+			top.root.try("run @prod --shell --", ran.Line).exits(3).tells("dominion " + confirm)
+			top.root.try("run @prod --map given --shell --", ran.Line)
+			top.root.try("func --delegate @prod call command run", ran.Line)
+		}
+		ran.ranOn("")
+
+		top.root.do("__complete machines confirm d").prints("db1")
+		top.root.do("__complete machines confirm db1 --site r").prints("rack")
+		top.root.try("machines confirm db1 --site east").tells("no site named east has reported")
+		top.root.do(confirm).prints("confirmed db1 at rack")
+		top.root.do(confirm).prints("nothing changed")
+		top.root.do("audit list --action map.confirm").prints("db1")
+
+		top.restart()
+		top.root.sees("call rack test.ping", "rack")
+		top.root.do("run @prod --shell --", ran.Line).neverTells("left out")
+		top.root.do("func --delegate @prod call test ping").prints("db1")
+		top.root.do("run @prod --map given -- true")
+		top.root.try("status").lacks("confirm")
 		ran.once(1)
 	})
 }

@@ -61,7 +61,8 @@ var (
 	BeginRoster = Action{"overlord.roster", "", nil, "proposes the first roster; only the roster's keepers can sign later versions"}
 	AuditRedact = Action{"audit.redact", "", nil, "hides an order's arguments and output; the audit log keeps its " +
 		"method, digest and the redaction"}
-	MapBuild         = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
+	MapBuild         = Action{"map.build", "", nil, "changes which machines Func's programs reach through sub-overlords"}
+	MapConfirm       = Action{"map.build", "for `machines confirm`", nil, "gives a name, with its groups, to another machine"}
 	ClusterSet       = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
 	ClusterImport    = Action{"cluster.import", "", nil, "the same as `cluster.set`, for all data at once"}
 	ClusterImportKey = Action{"cluster.import", "with a key", []string{"cluster.key.rotate"}, "also sets the " +
@@ -92,7 +93,7 @@ func Actions() []Action {
 		ClusterSet, ClusterImport, ClusterImportKey, ClusterExport, ClusterKeyShow, ClusterKeyRotate,
 		NodeAdd, NodeApprove, NodeReplace, NodeSet, NodeSetProvision, NodeSetGroup, NodeDelete,
 		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet, Maintenance, Move, Schedules, ShowPolicy, Readmit,
-		BeginRoster, CloseEvents,
+		BeginRoster, CloseEvents, MapConfirm,
 	}
 }
 

@@ -109,9 +109,10 @@ func declareFields() map[string]fields {
 			"groups":        omittable(group),
 		},
 		"TreeSummary": {
-			"overlords": rows,
-			"missing":   omittable(folded),
-			"conflicts": omittable(folded),
+			"overlords":   rows,
+			"missing":     omittable(folded),
+			"conflicts":   omittable(folded),
+			"unconfirmed": omittable(folded),
 		},
 		"TreeOverlord": {
 			"path":    route,

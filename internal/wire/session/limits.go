@@ -5,7 +5,7 @@ const MethodLimits = "session.limits"
 
 // PolicyLimits says what the policies above a sub-overlord restrict.
 type PolicyLimits struct {
-	Calls   bool `json:"calls,omitempty"`   // One has teams or conditions, or its overlord has one_fleet.
+	Calls   bool `json:"calls,omitempty"`   // An overlord above has a policy.
 	Reading bool `json:"reading,omitempty"` // One has rights to read.
 }
 

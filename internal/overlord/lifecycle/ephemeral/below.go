@@ -62,7 +62,7 @@ func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.E
 	}
 
 	if page.HasNews {
-		k.Directory.NoteNews(s)
+		k.Directory.Refresh()
 	}
 	k.Records.NoteNews(sub, page.Changed, page.IsFirst)
 

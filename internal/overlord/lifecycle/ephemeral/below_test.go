@@ -10,7 +10,6 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/delegation"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/directory"
@@ -105,8 +104,8 @@ func TestLongListArrivesInPages(t *testing.T) {
 func TestSubOverlordCannotClaimTheMachinesOfOthers(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.Fleet.Enrolled("own")
-		s.Directory.SetFile(directory.NewRoutes(must(delegation.Parse([]byte("honest: {mapped: {}}\n"))), nameset.Of()))
 		honest, hostile := s.addSub("honest"), s.addSub("hostile")
+		s.Directory.SetSites([]directory.Site{{Via: "honest", Machines: nameset.Of("mapped")}}, time.Now(), nil)
 		honest.tell(time.Now(), "e1", "plain")
 		s.setLabel("e1", "mapped", "own")
 

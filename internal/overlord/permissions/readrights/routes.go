@@ -64,7 +64,7 @@ var decisions = []struct {
 	{0, "minion.set", "FleetService/SetMinion"},
 	{0, "groups.set", "FleetService/SetGroup GroupService/SetGroups LabelService/SetLabels"},
 	{0, "groups.delete", "FleetService/DeleteGroup"},
-	{0, "map.build", "MapService/Build"},
+	{0, "map.build", "MapService/Build MapService/ConfirmName"},
 	{0, "rules.set", "RuleService/SetRules"},
 	{0, "overlord.alerts", "AlertService/SetDestination AlertService/RemoveDestination AlertService/TestDestination"},
 	{0, "overlord.move", "MoveService/AnnounceAddress"},

@@ -33,17 +33,13 @@ func (d Claims) mayClaim(m Machine) bool {
 	return d.judgeClaim(m, d.accepted.find(m.Name), d.listHolders(m.Name))
 }
 
-// LeadsTo reports whether work for a name may go to a direct sub-overlord that says that it has the machine. Of several
-// branches, that of the map's file wins.
+// LeadsTo reports whether work for a name may go to a direct sub-overlord that says that it has the machine.
 func (d Claims) LeadsTo(sub, name string) bool {
-	claim, places := Machine{Name: name, Via: sub}, d.Find(name)
-	switch {
-	case len(places) == 0: // The news of it may be on its way.
-		return len(d.refused.find(name)) == 0 && d.mayClaim(claim)
-	case len(places) > 1 && (d.Conflicts.Has(name) || slices.ContainsFunc(places, d.isMapped)):
-		return d.isMapped(claim)
+	places := d.Find(name)
+	if len(places) == 0 { // The news of it may be on its way.
+		return len(d.refused.find(name)) == 0 && d.mayClaim(Machine{Name: name, Via: sub})
 	}
-	return slices.ContainsFunc(places, func(m Machine) bool { return m.Branch() == sub })
+	return !d.Conflicts.Has(name) && slices.ContainsFunc(places, func(m Machine) bool { return m.Branch() == sub })
 }
 
 // listHolders returns the machines below sub-overlords to which the labels and groups of a name belong.
@@ -89,23 +85,20 @@ func (d Claims) judgeClaim(m Machine, rivals, holders machines) bool {
 	isPermanentElsewhere := func(rival Machine) bool { return rival.Via != m.Via && !rival.IsEphemeral }
 	isEphemeralHere := d.isRetiredHere(m.Name) || len(machines(d.pools[""]).find(m.Name)) > 0
 	isOurs := isEphemeralHere && d.isPinned(m.Name) || !isEphemeralHere && d.own.Has(m.Name)
+	isConfirmed := d.holders[m.Name].IsConfirmed && slices.ContainsFunc(holders, rivals.has)
 
 	switch {
 	case holders.has(m):
 		return true
 	case m.Via != "" && isOurs:
-		return d.isMapped(m) // Only the map gives an own machine a second route.
+		return false
 	case m.IsEphemeral && slices.ContainsFunc(rivals, isPermanentElsewhere):
 		return false
-	case len(holders) == 0 || !d.isPinned(m.Name):
-		return true
-	case m.IsEphemeral || holders[0].IsEphemeral:
-		return false // A successor gets the name once the keeper has stripped it.
-	case !slices.ContainsFunc(holders, rivals.has):
-		return d.isMapped(m)
 	}
-	// The holder is still there, although its site may be silent. So this is a conflict, or a second route.
-	return m.Via != "" && d.isMapped(m) && slices.ContainsFunc(holders, d.isMapped)
+
+	// A held name passes on only if an operator confirms that, or once the keeper has stripped it for a successor.
+	isHeld := len(holders) > 0 && (isConfirmed || d.isPinned(m.Name))
+	return !isHeld
 }
 
 // buildNext returns the directory that follows d.
@@ -195,17 +188,21 @@ func (d Claims) findHolders(last *Directory, now time.Time) map[string]holder {
 		}
 
 		stays := slices.IndexFunc(before, d.accepted.has)
-		h := holder{before[max(stays, 0)], last.holders[name].Left}
+		h := last.holders[name]
+		h.Machine = before[max(stays, 0)]
 		switch {
-		case d.builds != last.builds && d.IsPermanent(name), stays >= 0 && h.IsEphemeral:
+		case stays >= 0 && h.IsEphemeral:
 			h.Left = time.Time{}
 		case stays < 0 && h.Left.IsZero():
 			h.Left = now
+			h.IsConfirmed = false
 		}
 
 		isDisputed := stays >= 0 && len(d.refused.find(name)) > 0
 		precedesOwn := stays >= 0 && d.own.Has(name)
-		if precedesOwn || (isDisputed || !h.Left.IsZero()) && d.isPinned(name) {
+		guardsPin := (isDisputed || !h.Left.IsZero()) && d.isPinned(name)
+		settlesConflict := isDisputed && h.IsConfirmed
+		if precedesOwn || guardsPin || settlesConflict {
 			holders[name] = h
 		}
 	}
@@ -219,9 +216,7 @@ func (d *Directory) listSucceeded(before time.Time) (names []string) {
 		if !h.IsEphemeral || h.Left.IsZero() || d.Names.Has(name) {
 			continue
 		}
-		isSuccessor := func(m Machine) bool {
-			return !m.isSameAs(h.Machine) && (m.Branch() == h.Branch() || d.isMapped(m))
-		}
+		isSuccessor := func(m Machine) bool { return !m.isSameAs(h.Machine) && m.Branch() == h.Branch() }
 		if h.Left.Before(before) || slices.ContainsFunc(d.refused.find(name), isSuccessor) {
 			names = append(names, name)
 		}

@@ -24,7 +24,7 @@ func readSources(t *testing.T, words string) sources {
 			if err != nil {
 				t.Fatal(err)
 			}
-			src.File, src.builds = NewRoutes(m, nameset.Of()), 1
+			src.File = NewRoutes(m, nameset.Of())
 			continue
 		}
 
@@ -39,6 +39,7 @@ func readSources(t *testing.T, words string) sources {
 		}
 
 		site := src.sites[via]
+		site.Via = via
 		site.Machines, site.Keys = site.Machines.With(name), map[string]string{name: key}
 		if strings.HasSuffix(word, "/") {
 			site.Subs, src.sites[path.Clean(word)] = site.Subs.With(name), Site{}
@@ -75,25 +76,56 @@ func describeName(t *testing.T, d *Directory, name string) string {
 	return strings.Join(nameset.Sort(words), " ")
 }
 
+// replay builds a directory for each part of a history. A part such as !a confirms x at the site a.
+func replay(t *testing.T, history string, isPinned bool) *Directory {
+	d := new(Directory)
+	for words := range strings.SplitSeq(history, ";") {
+		site, isConfirmation := strings.CutPrefix(words, " !")
+		if !isConfirmation {
+			src := readSources(t, words)
+			src.holders = d.holders
+			d = newClaims(d, isPinned).buildNext(src, time.Now())
+			continue
+		}
+
+		m, err := newClaims(d, isPinned).FindConfirmable("x", site)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d = d.withHolder(m)
+		d = newClaims(d, isPinned).buildNext(d.sources, time.Now())
+	}
+	return d
+}
+
 func TestWhoGetsAName(t *testing.T) {
 	for _, tt := range []struct{ name, history, plain, labelled string }{
 		{"a new machine", "; a/x", "a/x", "a/x"},
 		{"it leaves", "a/x;", "", "departed"},
 		{"another takes its place", "a/x; ; a/x", "a/x", "a/x departed"},
-		{"a build confirms that", "a/x; ; a/x; a/x {a:{x}}", "a/x", "a/x"},
-		{"a build confirms no absence", "a/x; ; {a}", "", "departed"},
+		{"a build does not confirm that", "a/x; ; a/x; a/x {a:{x}}", "a/x", "a/x departed"},
+		{"an operator confirms that", "a/x; ; a/x; !a", "a/x", "a/x"},
+		{"the file invents no machine", "; {a:{x}}", "", ""},
 		{"a new key", "a/x=1; a/x=2", "a/x", "a/x"},
 		{"a move within the branch", "a/x; a/r/ a/r/x", "a/r/x", "a/r/x"},
 		{"a move to another branch", "a/x; b/x", "b/x", "departed refused"},
-		{"a build follows the move", "a/x; b/x; b/x {b:{x}}", "b/x", "b/x"},
+		{"a build does not follow the move", "a/x; b/x; b/x {b:{x}}", "b/x", "departed refused"},
+		{"an operator confirms the move", "a/x; b/x; !b; b/x", "b/x", "b/x"},
+		{"the confirmed machine leaves", "a/x; b/x; !b; a/x", "a/x", "departed refused"},
 		{"a move with the key", "a/x; a/x=1 b/x=1; b/x", "b/x", "b/x"},
 		{"a move with another key", "a/x; a/x=1 b/x=2; b/x", "b/x", "departed refused"},
 		{"a move to this overlord", "a/x; a/x=1 x=1; x", "x", "x"},
 		{"a move from this overlord", "x; x=1 b/x=1; b/x", "b/x", "b/x"},
 		{"two sites", "a/x; a/x=1 b/x=2", "conflict", "a/x refused"},
 		{"two sites at once", "a/x=1 b/x=2", "conflict", "conflict"},
+		{"an operator keeps the first", "a/x; a/x=1 b/x=2; !a; a/x=1 b/x=2", "a/x refused", "a/x refused"},
+		{"an operator takes the second", "a/x; a/x=1 b/x=2; !b; a/x=1 b/x=2", "b/x refused", "b/x refused"},
+		{"the chosen one leaves", "a/x=1 b/x=2; !b; a/x", "a/x", "departed refused"},
 		{"the intruder gives up", "a/x; a/x=1 b/x=2; a/x", "a/x", "a/x"},
 		{"a second route", "a/x; a/x=1 b/x=1", "a/x b/x", "a/x"},
+		{"a confirmed second route", "a/x; a/x=1 b/x=1; !b; a/x=1 b/x=1", "a/x b/x", "a/x b/x"},
+		{"a second route to an own machine", "x; x=1 b/x=1 {x,b:{x}}", "x", "x"},
+		{"an operator confirms that route", "x; x=1 b/x=1; !b; x=1 b/x=1", "b/x x", "b/x x"},
 		{"a build while the holder's site is silent", "a/x; a/x=1 b/x=2 {b:{x}}", "conflict", "a/x refused"},
 		{"an own machine comes second", "a/x; a/x=1 x=2", "conflict", "conflict"},
 		{"an own name", "x; x b/x", "refused x", "refused x"},
@@ -109,16 +141,66 @@ func TestWhoGetsAName(t *testing.T) {
 		{"two pools", "a/x#1; a/x#1 b/x#2", "conflict", "a/x refused"},
 	} {
 		for isPinned, want := range map[bool]string{false: tt.plain, true: tt.labelled} {
-			d := new(Directory)
-			for words := range strings.SplitSeq(tt.history, ";") {
-				d = newClaims(d, isPinned).buildNext(readSources(t, words), time.Now())
-			}
-
+			d := replay(t, tt.history, isPinned)
 			src := d.sources
 			restarted := newClaims(&Directory{sources: src}, isPinned).buildNext(src, time.Now())
 			if got, later := describeName(t, d, "x"), describeName(t, restarted, "x"); got != want || later != want {
 				t.Errorf("%s, with labels %v: %q, and after a restart %q; want %q", tt.name, isPinned, got, later, want)
 			}
+		}
+	}
+}
+
+func TestConfirmationIsRefusedIfItCannotHelp(t *testing.T) {
+	for history, want := range map[string]string{
+		"a/x":                "no site named b has reported",
+		"a/x; a/x b/x#1":     "it is ephemeral",
+		"a/x#1; ; b/x":       "dominion machines remove x",
+		"x; x=1 b/x=2":       "a machine of this overlord has that name",
+		"b/x=1 b/r/ b/r/x=2": "another machine below b",
+	} {
+		_, err := newClaims(replay(t, history, true), true).FindConfirmable("x", "b")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("after %q: %v; want %q", history, err, want)
+		}
+	}
+}
+
+func TestMapThatLeadsToARefusedMachineIsNoticed(t *testing.T) {
+	for history, want := range map[string]bool{
+		"a/x; b/x {b:{x}}":               true,
+		"a/x; b/x {b:{x}}; !b":           false,
+		"a/x; a/x=1 b/x=2 {a:{x}}":       false,
+		"a/x; a/x=1 b/x=1 {a:{x},b:{x}}": false,
+	} {
+		d := replay(t, history, true)
+		if got := d.ListMisrouted(d.File.Index).Has("x"); got != want {
+			t.Errorf("after %q, x is misrouted: %t; want %t", history, got, want)
+		}
+	}
+}
+
+func TestOwnersByTheFileAreImported(t *testing.T) {
+	for _, tt := range []struct {
+		name, history, want string
+		isPinned            bool
+	}{
+		{name: "a move", history: "a/x; b/x {b:{x}}", isPinned: true, want: "b/x departed"},
+		{name: "a move that no build has seen", history: "a/x; b/x {a:{x}}", isPinned: true, want: "departed refused"},
+		{name: "an intruder", history: "a/x; a/x=1 b/x=2 {b:{x}}", isPinned: true, want: "a/x refused"},
+		{name: "a second route", history: "a/x; a/x=1 b/x=1 {a:{x},b:{x}}", isPinned: true, want: "a/x b/x"},
+		{name: "a second route to an own machine", history: "x; x=1 b/x=1 {x,b:{x}}", want: "b/x x"},
+		{name: "a conflict", history: "a/x; a/x=1 b/x=2 {a:{x}}", want: "a/x refused"},
+		{name: "a conflict that the file lacks", history: "a/x=1 b/x=2 {a}", want: "conflict"},
+		{name: "a conflict that the file has", history: "a/x=1 b/x=2 {a:{x},b:{x}}", want: "conflict"},
+	} {
+		d := replay(t, tt.history, tt.isPinned)
+		src := d.sources
+		src.holders = d.importHolders()
+		src.File = nil
+		d = newClaims(&Directory{sources: src}, tt.isPinned).buildNext(src, time.Now())
+		if got := describeName(t, d, "x"); got != tt.want {
+			t.Errorf("%s: %q; want %q", tt.name, got, tt.want)
 		}
 	}
 }

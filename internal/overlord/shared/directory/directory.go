@@ -149,9 +149,7 @@ func (d *Directory) ListOverlords() nameset.Set {
 
 // ListRefused returns the names that a machine claims in vain. A refused second route to one machine does not count.
 func (d *Directory) ListRefused() nameset.Set {
-	return d.refused.selectNames(func(m Machine) bool {
-		return m.Key == "" || !slices.ContainsFunc(d.Find(m.Name), func(other Machine) bool { return other.Key == m.Key })
-	})
+	return d.refused.selectNames(func(m Machine) bool { return !slices.ContainsFunc(d.Find(m.Name), m.hasKeyOf) })
 }
 
 // HasLeft reports whether a machine has left its site, and its name still has labels or groups here.

@@ -26,8 +26,6 @@ type Keeper struct {
 	// Outdated has a value when the sub-overlords should be asked for their machines.
 	Outdated chan struct{}
 
-	telling sync.Map // telling has the start of the session in which each sub-overlord has last sent news.
-
 	last atomic.Pointer[Directory]
 
 	mu    sync.Mutex
@@ -36,6 +34,8 @@ type Keeper struct {
 
 	settling sync.Mutex
 	settled  *Directory // settled is stored and announced.
+	// hasImportedMap reports whether the store has metaMapImported.
+	hasImportedMap bool
 }
 
 // stamp identifies the sources that the keeper reads by itself.
@@ -155,14 +155,6 @@ func (k *Keeper) SetFile(file *Routes) *Directory {
 	})
 }
 
-// NoteBuild gives the machines that have the names of departed ones their labels and groups for good.
-func (k *Keeper) NoteBuild() {
-	k.update(func(src *sources) bool {
-		src.builds++
-		return true
-	})
-}
-
 // SetSites takes the answers of overlords that were asked at one time. The others keep their last word.
 func (k *Keeper) SetSites(sites []Site, asked time.Time, revoked *pki.RevocationList) *Directory {
 	return k.update(func(src *sources) bool {
@@ -207,20 +199,6 @@ func (k *Keeper) Refresh() {
 	case k.Outdated <- struct{}{}:
 	default:
 	}
-}
-
-// NoteNews is Refresh at the word of a sub-overlord.
-func (k *Keeper) NoteNews(s *session.Session) {
-	k.telling.Store(s.Peer().Name, s.Since())
-	k.Refresh()
-}
-
-// HearsAllNews reports whether each connected sub-overlord says when its machines change. No released one does.
-func (k *Keeper) HearsAllNews() bool {
-	return !slices.ContainsFunc(k.fleet.SessionsOf(k.fleet.Subs()), func(s *session.Session) bool {
-		since, _ := k.telling.Load(s.Peer().Name)
-		return since != s.Since()
-	})
 }
 
 // HasSamePermanent reports whether two directories agree in all that the parent asks for.

@@ -26,11 +26,9 @@ const (
 
 // Records is what one sub-overlord has last said of the machines at all levels below it. It never changes.
 type Records struct {
-	Via string
-	// Version is empty for a released sub-overlord, which cannot tell when its records change. Such a one reports only
-	// the labels of its own machines, and all its groups look static.
-	Version   string
-	Key       string // Key is the fingerprint of the sub-overlord. It is empty for a released one.
+	Via       string
+	Version   string // Version changes with the records. It may be empty in an older store, until the site answers.
+	Key       string // Key is the fingerprint of the sub-overlord. It is empty if Version is.
 	Catalogue session.GroupCatalogue
 	Size      int // Size is what the records count against MaxBranchRecords.
 

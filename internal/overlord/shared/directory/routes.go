@@ -54,6 +54,22 @@ func (d *Directory) routeAll() (*Routes, error) {
 
 func (d *Directory) routeByFile() (*Routes, error) { return d.Complete(d.File) }
 
+// ListMisrouted returns the names for which a map leads to a refused machine. No map may give that one the groups and
+// rights of its name.
+func (d *Directory) ListMisrouted(ix *delegation.Index) nameset.Set {
+	return d.refused.selectNames(func(m Machine) bool {
+		isSecondRoute := slices.ContainsFunc(d.Find(m.Name), m.hasKeyOf)
+		return !isSecondRoute && !d.own.Has(m.Name) && leadsThrough(ix, m)
+	})
+}
+
+// leadsThrough reports whether a map has the name of a machine in its branch.
+func leadsThrough(ix *delegation.Index, m Machine) bool {
+	return slices.ContainsFunc(ix.Ways(m.Name), func(way delegation.Path) bool {
+		return len(way) > 1 && way[0] == m.Branch()
+	})
+}
+
 // Complete adds the ephemeral machines to a built map, which would keep the dead ones and lack the new ones.
 func (d *Directory) Complete(built *Routes) (r *Routes, err error) {
 	var added, leftOut machines

@@ -35,7 +35,10 @@ type Reports = map[string]session.EphemeralMachine
 // the machine has left, or another one claims its name.
 type holder struct {
 	Machine
+	// Left is when the machine left. It stays set if another one takes its place, until an operator confirms that one.
 	Left time.Time `json:"left,omitzero"`
+	// IsConfirmed reports whether an operator has chosen the machine. It then keeps even a name that is not pinned.
+	IsConfirmed bool `json:"confirmed,omitempty"`
 }
 
 // record is the part of a directory that is stored. Its maps are replaced, never changed.
@@ -49,41 +52,21 @@ type record struct {
 // sources is all that a directory is made from.
 type sources struct {
 	record
-	// File is the map's file, or nil.
+	// File is the map's file, or nil. It has no say in who exists or owns a name.
 	File *Routes
 
 	self      string
-	builds    int // builds counts the runs of dominion map build.
 	own, subs nameset.Set
 	pools     map[string][]Machine // pools has the ephemeral machines by Via.
 }
 
-// findSite returns the last word of an overlord. For one that has never answered, the map's file speaks.
+// findSite returns the last word of an overlord.
 func (s *sources) findSite(via string) (site Site, isKnown bool) {
 	site, isKnown = s.sites[via]
 	if via == "" {
 		return Site{Machines: s.own, Subs: s.subs, Keys: site.Keys}, true
 	}
-	if isKnown || s.File == nil {
-		return site, isKnown
-	}
-
-	node, isMapped := s.File.Map.Find(strings.Split(via, "/")...)
-	if !isMapped {
-		return site, false
-	}
-	var names, subs []string
-	keys := make(map[string]string)
-	for _, n := range node.Below {
-		names = append(names, n.Name)
-		if n.Overlord || len(n.Below) > 0 {
-			subs = append(subs, n.Name)
-		}
-		if s.File.Barred.Has(n.Name) { // Any other machine may have moved, and got a new key.
-			keys[n.Name] = n.Fingerprint
-		}
-	}
-	return Site{Machines: nameset.Of(names...), Subs: nameset.Of(subs...), Keys: keys}, len(names) > 0
+	return site, isKnown
 }
 
 // ListClaims returns the sorted machines that the overlord at via has, by its last word, accepted or not.
@@ -102,20 +85,4 @@ func (s *sources) ListClaims(via string) (claims []Machine, isKnown bool) {
 
 func compareMachines(a, b Machine) int {
 	return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Via, b.Via))
-}
-
-// listMappedBranches returns the branches in which the map's file has a name. That of an own machine is "".
-func (s *sources) listMappedBranches(name string) (branches []string) {
-	if s.File == nil {
-		return nil
-	}
-	for _, way := range s.File.Index.Ways(name) {
-		branches = append(branches, findBranch(strings.Join(way[:len(way)-1], "/")))
-	}
-	return branches
-}
-
-// isMapped reports whether the map's file has the name of a permanent machine in its branch.
-func (s *sources) isMapped(m Machine) bool {
-	return !m.IsEphemeral && slices.Contains(s.listMappedBranches(m.Name), m.Branch())
 }

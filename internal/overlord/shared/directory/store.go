@@ -22,6 +22,9 @@ var (
 	metaRecords = meta.NewFamily[*Records]("site_records/", meta.JSON, meta.Warn)
 )
 
+// metaMapImported marks a store whose record no longer depends on the map's file.
+var metaMapImported = meta.NewKey[bool]("map_imported", meta.JSON, meta.Fail)
+
 // Load reads the stored record. Call it once the own machines and the map's file are known.
 func (k *Keeper) Load(ctx context.Context) error {
 	db := k.storage.DB
@@ -29,9 +32,19 @@ func (k *Keeper) Load(ctx context.Context) error {
 	holders, holdersErr := loadRows(ctx, db, metaHolders, func(h holder) string { return h.Name })
 	reports, reportsErr := loadRows(ctx, db, metaReports, session.EphemeralMachine.Path)
 	records, recordsErr := loadRows(ctx, db, metaRecords, (*Records).findPath)
+	_, hasImportedMap, markErr := metaMapImported.Get(ctx, db)
 	stored := record{sites: sites, reports: reports, holders: holders, records: records}
-	k.restart(sources{record: stored, File: k.Last().File})
-	return cmp.Or(sitesErr, holdersErr, reportsErr, recordsErr)
+
+	src := sources{record: stored, File: k.Last().File}
+	if !hasImportedMap && src.File != nil {
+		src.sites = importSites(stored.sites, src.File)
+		k.restart(src)
+		src.holders = k.Last().importHolders()
+	}
+	k.restart(src)
+	k.settled.record = stored // The first Settle stores what was imported, with the mark.
+	k.hasImportedMap = hasImportedMap
+	return cmp.Or(sitesErr, holdersErr, reportsErr, recordsErr, markErr)
 }
 
 // findPath allows a row that a damaged store has as null.
@@ -99,6 +112,10 @@ func (k *Keeper) Settle(ctx context.Context, now time.Time) error {
 		listWrites(metaHolders, last.holders, d.holders, isEqual),
 		listWrites(metaReports, omitPresence(last.reports), omitPresence(d.reports), isEqual),
 	)
+	needsMark := !k.hasImportedMap && d.subs.Len() > 0
+	if needsMark {
+		writes = append(writes, func(t storage.EnrolTx) error { return metaMapImported.Set(t.Ctx, t.Tx, true) })
+	}
 	if len(succeeded) > 0 {
 		writes = append(writes, func(t storage.EnrolTx) error { return t.StripMachines(succeeded...) })
 	}
@@ -112,6 +129,7 @@ func (k *Keeper) Settle(ctx context.Context, now time.Time) error {
 	}
 
 	k.settled = d
+	k.hasImportedMap = k.hasImportedMap || needsMark
 	var failed error
 	changes := []Change{{Kind: Retired, Names: retired}, {Kind: Left, Names: left}, {Kind: Arrived, Names: arrived}}
 	for _, c := range changes {

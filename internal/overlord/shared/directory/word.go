@@ -81,9 +81,9 @@ func DescribeMaintenance(p session.MapMaintenance, folded, site string) *apipb.M
 	}
 }
 
-// HasReleased reports whether a sub-overlord cannot tell when its records change, or has never reported any.
-func (words Words) HasReleased() bool {
-	return slices.ContainsFunc(words, func(w Word) bool { return w.Records == nil || w.Records.Version == "" })
+// LacksRecords reports whether a sub-overlord has never reported its records.
+func (words Words) LacksRecords() bool {
+	return slices.ContainsFunc(words, func(w Word) bool { return w.Records == nil })
 }
 
 // HasMaintenance reports whether the records of any sub-overlord have a maintenance.

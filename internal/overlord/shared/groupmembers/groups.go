@@ -67,14 +67,13 @@ func (f *Finder) limitToRoute(r Route, found partial.Group) partial.Group {
 // findAtSite returns the machines of a route that are in one sub-overlord's group.
 func (f *Finder) findAtSite(ctx context.Context, name string, r Route, w directory.Word, isStale bool) partial.Group {
 	source, _, isSourced := target.Source(name)
-	isReleased := w.Records == nil || w.Records.Version == ""
 	hasAnswered := f.HasAskedForMembers && !isStale && !r.IsSecond
 	switch {
-	case hasAnswered && (isReleased || isSourced):
+	case hasAnswered && (w.Records == nil || isSourced):
 		return partial.Group{}
 	case w.Records == nil:
 		return findInStaticGroup(name, r, w, false)
-	case isSourced && (isReleased || slices.Contains(w.Records.Catalogue.Sources, source)):
+	case isSourced && slices.Contains(w.Records.Catalogue.Sources, source):
 		return partial.Group{Unknown: r.Machines}
 	}
 

@@ -33,7 +33,7 @@ type Finder struct {
 
 	// IsSilent has the names of the sub-overlords that were asked in vain.
 	IsSilent map[string]bool
-	// HasAskedForMembers reports whether the caller adds the members that released sub-overlords and sources have named.
+	// HasAskedForMembers reports whether the caller adds the members that the sub-overlords have just named.
 	HasAskedForMembers bool
 	// GroupVerdicts has the answers for the conditions of dynamic groups, by the condition's text and then by Via.
 	GroupVerdicts map[string]map[string]Verdicts

@@ -120,7 +120,6 @@ type Outcome int
 const (
 	Answered Outcome = iota
 	Offline          // The peer had no session.
-	TooOld           // The peer does not know the method.
 	Silent           // The peer was late, failed, lost its session meanwhile, or gave an answer that cannot be used.
 )
 
@@ -131,8 +130,6 @@ func OutcomeOf(err error) Outcome {
 		return Answered
 	case call.NoSession:
 		return Offline
-	case call.NotFound:
-		return TooOld
 	}
 	return Silent
 }

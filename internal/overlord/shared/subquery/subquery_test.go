@@ -74,7 +74,7 @@ func TestEachMissingAnswerHasOneMeaning(t *testing.T) {
 		join(t, co, "broken", call.Failed)
 		join(t, co, "no-method", call.NotFound)
 		want := map[string]Outcome{
-			"busy": Answered, "hung": Silent, "broken": Silent, "no-method": TooOld, "gone": Offline,
+			"busy": Answered, "hung": Silent, "broken": Silent, "no-method": Silent, "gone": Offline,
 		}
 
 		parent, stop := context.WithTimeout(t.Context(), time.Second)

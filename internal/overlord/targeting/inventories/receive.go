@@ -9,7 +9,6 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/store"
-	"dominion/internal/wire/session"
 )
 
 const (
@@ -29,15 +28,6 @@ func (k *Keeper) Receive(ctx context.Context, machine string, args []byte) (inve
 	report, err := inventory.ParseReport(args)
 	if err != nil {
 		return inventory.Receipt{}, call.Errorf(call.Invalid, "%v", err)
-	}
-	if link := k.Fleet.Session(machine); link != nil && !link.PeerHas(session.FeatureSources) && report.States != nil {
-		// After a downgrade, the stored sections would otherwise count as current.
-		tooOld := inventory.State{Problem: "the agent is too old for this section"}
-		for _, section := range inventory.Sections() {
-			if inventory.IsPackageDetail(section) {
-				report.States[section] = tooOld
-			}
-		}
 	}
 
 	var in *intake

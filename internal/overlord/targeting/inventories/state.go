@@ -22,7 +22,7 @@ type State struct {
 
 // These are the reasons why a machine is unknown.
 const (
-	whyNoInventory = "the agent is too old, or has inventory: off"
+	whyNoInventory = "the agent has inventory: off"
 	whyNoReport    = "there is no report yet; ask for one with the method agent.inventory"
 	whyLater       = "the inventory history does not go back that far"
 	whyCloned      = "two machines use this name, so the report may come from the other one"

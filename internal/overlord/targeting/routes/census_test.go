@@ -30,7 +30,7 @@ import (
 	"dominion/internal/work/maintenance"
 )
 
-// answerPlainly serves the parent as release 0.3.0 does, which knows no census and sends all rows.
+// answerPlainly serves the parent with all rows instead of a census.
 func (s *site) answerPlainly(ctx context.Context, method string, args []byte) (any, error) {
 	var in session.MapArgs
 	if method == session.MethodMap && json.Unmarshal(args, &in) == nil {
@@ -82,21 +82,21 @@ func newRandomTree(t *testing.T, random *rand.Rand) *randomTree {
 	must(side.summary())
 
 	if r.chance(80) {
-		list := func() string { return strings.Join(append(r.pickNames(30), "gone"), ", ") }
-		text := fmt.Sprintf("{%s, mid: {%s, low: {%s}}, side: {%s}}", list(), list(), list(), list())
-		coretest.WriteFile(t, r.top.Core, fileMap, text)
+		for _, via := range []string{"mid", "side"} { // A silent one keeps this word.
+			r.top.remember(via, append(r.pickNames(30), "gone")...)
+		}
 	}
 	return r
 }
 
 func (r *randomTree) link(above, below *site) {
-	name, isReleased := below.Config.Name, r.chance(15)
+	name, isAlwaysPlain := below.Config.Name, r.chance(15)
 	if r.chance(12) {
 		above.Fleet.EnrolledSub(name)
 		return
 	}
 	answer := func(ctx context.Context, method string, args []byte) (any, error) {
-		if isReleased || r.isPlain.Load() {
+		if isAlwaysPlain || r.isPlain.Load() {
 			return below.answerPlainly(ctx, method, args)
 		}
 		return below.answer(ctx, method, args)
@@ -207,7 +207,7 @@ func (r *randomTree) viewByCensus(ctx context.Context) (v views) {
 		v.LabelPaths = append(v.LabelPaths, label.Prefix+key)
 	}
 
-	own := machinelist.ExpandCensus(must(r.top.CountMachines(ctx, new(apipb.CensusRequest))))
+	own := machinelist.ExpandCensus(must(r.top.CountMachines(ctx, &apipb.CensusRequest{Delegate: new(false)})))
 	var machines []*apipb.Minion
 	for _, row := range own.Minions {
 		machines = append(machines, row.Minion)

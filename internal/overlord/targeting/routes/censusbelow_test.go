@@ -61,6 +61,7 @@ func TestCountsAndOneRowCostTheSameFromALargerSite(t *testing.T) {
 				t.Errorf("the first census of %d numbered machines has %d bytes", len(names), first)
 			}
 
+			top.fetchRecords()
 			for what, work := range map[string]func() bool{
 				"the summary": func() bool { return must(top.summary()).Below == uint64(len(names)) },
 				"the census":  func() bool { return top.countTree().Summary.Below == uint64(len(names)) },
@@ -114,7 +115,6 @@ func TestSiteThatIsSendingIsNotUnreachable(t *testing.T) {
 		coretest.SetGroup(t, low.Core, "all", listUnfoldable(thinSite)...)
 		top.joinSub("mid", mid.answer)
 		link := mid.joinSub("low", low.answerPlainly)
-		coretest.WriteFile(t, top.Core, fileMap, "{mid: {low: {aaa.example.org}}}")
 		slowly := func(what string, rate int64, isComplete func() bool) {
 			link.perSecond.Store(rate)
 			if began := time.Now(); !isComplete() || time.Since(began) <= listWait {
@@ -136,7 +136,7 @@ func TestSiteThatIsSendingIsNotUnreachable(t *testing.T) {
 		top.fetchRecords()
 		slowly("the group", thinRate/8, func() bool {
 			got, err := top.byMap("@all", "")
-			return err == nil && got.Count == 1 && got.Silent == ""
+			return err == nil && got.Count == thinSite && got.Silent == ""
 		})
 	})
 }
@@ -154,7 +154,8 @@ func TestSiteThatSendsForTooLongIsLeft(t *testing.T) {
 		began := time.Now()
 		got := must(top.list(nil))
 		const late = "no complete answer within 20s"
-		if old := got.Summary.Overlords[1]; !strings.Contains(old.Problem, late) || time.Since(began) != listTotal {
+		isOnTime := time.Since(began).Truncate(time.Second) == listTotal // The question for the records follows.
+		if old := got.Summary.Overlords[1]; !strings.Contains(old.Problem, late) || !isOnTime {
 			t.Errorf("after %s, the overlord without a census is %v", time.Since(began), old)
 		}
 		if row := got.Minions[0]; row.Unreachable || row.Via != "mid" || !strings.Contains(row.Minion.Problem, late) {

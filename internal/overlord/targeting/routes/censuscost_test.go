@@ -44,25 +44,21 @@ func TestCensusOfTheTreeAllocatesLittleForEachMachine(t *testing.T) {
 	}
 }
 
-func TestIdleTreeIsSurveyedOnlyForReleasedSubOverlords(t *testing.T) {
-	for sendsNews, want := range map[bool]int64{true: 1, false: 10} {
-		synctest.Test(t, func(t *testing.T) {
-			var surveys atomic.Int64
-			top, answer := newSite(t, "top"), answerWithCensus(0, 10)
-			top.join("site", func(ctx context.Context, method string, args []byte) (any, error) {
-				surveys.Add(1)
-				return answer(ctx, method, args)
-			}, nil)
-			if sendsNews {
-				top.Directory.NoteNews(top.Fleet.Session("site"))
-			}
+func TestIdleTreeIsSurveyedOnlyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var surveys atomic.Int64
+		top, answer := newSite(t, "top"), answerWithCensus(0, 10)
+		top.join("site", func(ctx context.Context, method string, args []byte) (any, error) {
+			surveys.Add(1)
+			return answer(ctx, method, args)
+		}, nil)
+		top.Directory.Refresh()
 
-			ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute+time.Second)
-			defer stop()
-			top.followSites(ctx)
-			if known := top.Directory.Last().ListBelow("site").Len(); surveys.Load() != want || known != 10 {
-				t.Errorf("with news %v: %d surveys, %d machines; want %d and 10", sendsNews, surveys.Load(), known, want)
-			}
-		})
-	}
+		ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute+time.Second)
+		defer stop()
+		top.followSites(ctx)
+		if known := top.Directory.Last().ListBelow("site").Len(); surveys.Load() != 1 || known != 10 {
+			t.Errorf("%d surveys, %d machines; want 1 and 10", surveys.Load(), known)
+		}
+	})
 }

@@ -7,10 +7,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/machine/inventory"
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/directory"
-	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/target"
@@ -33,6 +31,7 @@ func (rt *Router) Machines(ctx context.Context, names []string, facts, certs boo
 	out := make([]*apipb.Minion, len(names))
 	for i, n := range names {
 		m := rows[n]
+		m.HasStringFunctions = true // A command of release 0.6.0 warns of a machine without it.
 		out[i] = m
 		st, ok := rt.Fleet.State(n)
 		if !ok {
@@ -41,7 +40,6 @@ func (rt *Router) Machines(ctx context.Context, names []string, facts, certs boo
 		m.Connected, m.Problem = st.Session != nil, st.Problem(time.Now(), rt.access.Revocations().Number())
 		m.SinceMs, m.LastSeenMs = apipb.Millis(st.Since), apipb.Millis(st.Since)
 		m.Overlord, m.DialAddress, m.Ephemeral = st.Sub, st.DialAddress, rt.IsEphemeral(n)
-		m.HasStringFunctions = rt.hasStringFunctions(st.Session, m.AgentVersion)
 		if text := rt.Fleet.CloneText(n); text != "" {
 			m.Cloned, m.Problem = true, text
 		}
@@ -57,28 +55,6 @@ func (rt *Router) Machines(ctx context.Context, names []string, facts, certs boo
 		}
 	}
 	return out, nil
-}
-
-var releaseNumber = lazyregexp.New(`^v?([0-9]+\.[0-9]+\.[0-9]+)`)
-
-// hasStringFunctions goes by the agent's last version if the machine is offline.
-func (rt *Router) hasStringFunctions(link *session.Session, version string) bool {
-	if link != nil {
-		return link.PeerHas(session.FeatureStrings)
-	}
-	number := releaseNumber().FindStringSubmatch(version)
-	return version == rt.Config.Version || number != nil && inventory.Deb.Compare(number[1], "0.3.0") > 0
-}
-
-// hasStringFunctionsBelow goes by the agent's version if its overlord is too old to tell. m may be nil.
-func (rt *Router) hasStringFunctionsBelow(m *session.MapMachine) bool {
-	switch {
-	case m == nil || m.Detail == nil:
-		return false
-	case m.Detail.HasStrings != nil:
-		return *m.Detail.HasStrings
-	}
-	return rt.hasStringFunctions(nil, m.Detail.Version)
 }
 
 // addDetails gives each of this overlord's machines its Detail.

@@ -3,6 +3,7 @@ package routes
 import (
 	"context"
 	"maps"
+	"path"
 	"slices"
 
 	"dominion/api/apipb"
@@ -59,7 +60,7 @@ func (rt *Router) nameLeftOut(
 		hints = addLeftOut(hints, "they are missing from the map", missed, "run: dominion map build --append")
 	}
 
-	d := rt.Directory.Last()
+	d := rt.Directory.ReadClaims(rt.Directory.Last())
 	byPlace := make(map[string][]string)
 	for _, name := range rt.targets.MatchByRecords(ctx, e, d.ListRefused().List()).List() {
 		for _, m := range d.ListRefusedPlaces(name) {
@@ -68,9 +69,20 @@ func (rt *Router) nameLeftOut(
 	}
 	for _, via := range slices.Sorted(maps.Keys(byPlace)) {
 		hints = append(hints, "left out, because they claim the name of another machine: "+
-			phrase.ReadableNames(byPlace[via])+" below "+via+"; see: dominion status")
+			phrase.ReadableNames(byPlace[via])+" below "+via+"; "+adviseOnRefused(d, byPlace[via], path.Base(via)))
 	}
 	return hints
+}
+
+// adviseOnRefused returns the next step for the refused machines of one site.
+func adviseOnRefused(d directory.Claims, names []string, site string) string {
+	for _, name := range names {
+		if _, err := d.FindConfirmable(name, site); err == nil {
+			return "to give " + name + " that name, with its labels, groups and rights, run: " +
+				"dominion machines confirm " + name + " --site " + site
+		}
+	}
+	return "see: dominion status"
 }
 
 // unfoldAll returns the names of some lists that this overlord has folded.

@@ -46,7 +46,7 @@ func TestOrderByTheMapNamesWhatItMisses(t *testing.T) {
 			"web1":      nil,
 			"web1,web2": nil, // The order reports web2 as unknown.
 		} {
-			wantLines(t, target, must(top.byMap(target, "")).GetHints(), want...)
+			wantLines(t, target, must(top.byFile(target)).GetHints(), want...)
 		}
 	})
 }

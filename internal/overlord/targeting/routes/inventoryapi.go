@@ -149,8 +149,6 @@ func (rt *Router) askStations(
 		switch {
 		case at.report == nil:
 			answer.AddUnknown(at.problem, machines...)
-		case subquery.OutcomeOf(err) == subquery.TooOld:
-			answer.AddUnknown("sub-overlord "+at.via+", or one above it, is too old", machines...)
 		case err != nil:
 			answer.AddUnknown("sub-overlord "+at.via+": "+call.DetailOf(err), machines...)
 		}

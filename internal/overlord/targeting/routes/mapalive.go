@@ -43,9 +43,6 @@ func (rt *Router) NewPingingProbe(warn func(text string)) delegation.Probe {
 		}
 		if err != nil {
 			why := truncate.Line(err.Error(), maxWhy)
-			if subquery.OutcomeOf(err) == subquery.TooOld {
-				why = "it or an overlord above it is older than 0.3.0"
-			}
 			warn(fmt.Sprintf("%s did not ping its machines, so those that are connected stay in the map: %s",
 				path, why))
 		}

@@ -1,12 +1,15 @@
 package routes
 
 import (
-	"slices"
+	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/wire/session"
 )
 
 func TestPingingProbeFindsHungMachinesAtEveryLevel(t *testing.T) {
@@ -17,17 +20,31 @@ func TestPingingProbeFindsHungMachinesAtEveryLevel(t *testing.T) {
 		mid.join("hung2", nil, t.Context().Done())
 
 		for _, timeout := range []time.Duration{time.Minute, time.Second} {
-			warnings := make(chan string, 10) // It has room for each overlord.
-			probe := top.NewPingingProbe(func(text string) { warnings <- text })
+			probe := top.NewPingingProbe(func(text string) { t.Error(text) })
 			m := must(delegation.Build(t.Context(), probe, delegation.Options{Name: "top", Timeout: timeout}))
 			wantLines(t, "alive", delegation.OnlyAlive(m).Index().Names(),
 				"a1", "b1", "c1", "low", "mid", "o1", "old", "twin")
+		}
+	})
+}
 
-			const text = " did not ping its machines, so those that are connected stay in the map: " +
-				"it or an overlord above it is older than 0.3.0"
-			got := []string{<-warnings, <-warnings}
-			slices.Sort(got)
-			wantLines(t, "warnings", got, "mid/low"+text, "old"+text)
+func TestPingingProbeKeepsConnectedMachinesIfPingsFail(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		top := newSite(t, "top")
+		top.join("mid", func(_ context.Context, method string, _ []byte) (any, error) {
+			if method == session.MethodPings {
+				return nil, call.Errorf(call.Failed, "broken")
+			}
+			return session.MapResult{Machines: []session.MapMachine{{Name: "b1", Alive: true}, {Name: "b2"}}}, nil
+		}, nil)
+
+		var warnings []string
+		probe := top.NewPingingProbe(func(text string) { warnings = append(warnings, text) })
+		m := must(delegation.Build(t.Context(), probe, delegation.Options{Name: "top"}))
+		wantLines(t, "alive", delegation.OnlyAlive(m).Index().Names(), "b1", "mid")
+		if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "mid did not ping its machines") {
+			t.Errorf("warnings %q; want one about mid", warnings)
 		}
 	})
 }

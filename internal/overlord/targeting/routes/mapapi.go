@@ -276,9 +276,6 @@ func (b *mapBuild) finish(ctx context.Context, c caller.Caller, m delegation.Map
 	if err := b.rt.writeMap(m, pb, found); err != nil {
 		return err
 	}
-	if !b.req.Append { // The daily timer appends, and nobody reads its result.
-		b.rt.Directory.NoteBuild()
-	}
 	where, err := filepath.Abs(b.rt.MapPath())
 	if err != nil {
 		where = b.rt.MapPath()

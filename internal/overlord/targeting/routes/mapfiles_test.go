@@ -23,6 +23,7 @@ import (
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/store"
 	"dominion/internal/store/metatest"
+	"dominion/internal/text/nameset"
 )
 
 func TestHostTakesTheMapThatAnotherHostBuilt(t *testing.T) {
@@ -40,7 +41,11 @@ func TestHostTakesTheMapThatAnotherHostBuilt(t *testing.T) {
 	wantBelow := func(when string, want ...string) {
 		t.Helper()
 		check(t, s.LoadStoredMap(ctx))
-		if got := must(s.readDirectory()).ListBelow("mid").List(); !slices.Equal(got, want) {
+		var got []string
+		if file := must(s.readDirectory()).File; file != nil {
+			got = nameset.Subtract(file.Index.Names(), []string{"a1", "mid"})
+		}
+		if !slices.Equal(got, want) {
 			t.Errorf("%s: %q are below mid; want %q", when, got, want)
 		}
 	}
@@ -102,7 +107,7 @@ func TestUnreadableFilesAreNotTakenForNoMap(t *testing.T) {
 	check(t, os.Remove(s.MapPath()))
 	coretest.WriteFile(t, s.Core, fileMap, "{a1}")
 	check(t, os.Symlink(fileMapFound, s.mapFoundPath()))
-	if _, err := s.Map(t.Context(), new(apipb.MapRequest)); !errors.Is(err, syscall.ELOOP) {
+	if _, err := s.byFile("*"); !errors.Is(err, syscall.ELOOP) {
 		t.Errorf("findings that are a link to themselves: %v", err)
 	}
 }
@@ -113,7 +118,7 @@ func TestReplacedMapIsReadAgain(t *testing.T) {
 	for _, name := range []string{"a1", "b1"} { // Size and time stay the same, as with rsync.
 		coretest.WriteFile(t, s.Core, fileMap, "{"+name+"}")
 		check(t, os.Chtimes(s.MapPath(), time.Unix(1, 0), time.Unix(1, 0)))
-		if first, again := must(s.byMap("*", "")), must(s.byMap("*", "")); first.Names != name || again.Names != name {
+		if first, again := must(s.byFile("*")), must(s.byFile("*")); first.Names != name || again.Names != name {
 			t.Errorf("the map has %s, then %s; want %s", first.Names, again.Names, name)
 		}
 	}
@@ -130,9 +135,11 @@ func TestNamesInConflictStayBarredInAnEditedMap(t *testing.T) {
 	coretest.WriteFile(t, s.Core, fileMapFound, string(must(proto.Marshal(found))))
 	coretest.WriteFile(t, s.Core, fileMap, "{a1, listed}")
 	names := []string{"a1", "listed", "omitted"}
-	got, _ := s.ExplainUnknown(&apipb.CallRequest{Delegate: true}, names)
-	wantLines(t, "by the map", slices.Compact(slices.Sorted(slices.Values(got))), "listed", "omitted")
+	got, _ := s.ExplainUnknown(&apipb.CallRequest{Delegate: true, Map: []byte("{a1, listed}")}, names)
+	wantLines(t, "by a given map", slices.Compact(slices.Sorted(slices.Values(got))), "listed")
 	got, _ = s.ExplainUnknown(&apipb.CallRequest{}, names)
 	wantLines(t, "without the map", got)
-	wantLines(t, "the map's conflicts", apimap.Conflicts(must(s.Map(t.Context(), new(apipb.MapRequest))).Map), "listed", "omitted")
+	if found := must(s.byFile("*")); found.Names != "a1" || found.Conflicts != "listed,omitted" {
+		t.Errorf("by the file: %v; want a1, and both conflicts", found)
+	}
 }

@@ -11,6 +11,7 @@ import (
 )
 
 const (
+	confirmLine    = "dominion machines confirm NAME --site SITE"
 	subjectMap     = "map"
 	maxNoticeNames = 200 // bytes of folded names in a notice
 )
@@ -42,15 +43,16 @@ func (g gaps) listNotices(named bool) (out []*apipb.Notice) {
 	}
 
 	add(g.conflicts, "name cannot be routed, because machines with different keys share it",
-		"names cannot be routed, because machines with different keys share them", "see: dominion machines")
+		"names cannot be routed, because machines with different keys share them",
+		"rename or remove one of them, or choose one with: "+confirmLine)
 	add(g.refused, "machine is excluded, because it claims the name of another machine",
 		"machines are excluded, because they claim the names of other machines",
-		"rename it, or remove the other; if it has moved, run: dominion map build")
+		"rename it, or remove the other; if it is the right one, run: "+confirmLine)
 	add(g.departed, "machine has left its site, but labels, groups or maintenance are still set for its "+
 		"name here",
 		"machines have left their sites, but labels, groups or maintenance are still set for their names here",
 		"remove those settings with: dominion machines remove NAME; or confirm a new machine of that name with: "+
-			"dominion map build")
+			confirmLine)
 	add(g.awaited, "machine has not enrolled again at its rebuilt site",
 		"machines have not enrolled again at their rebuilt sites",
 		"sign their enrolment requests at the site, or remove the machines that will not return with: dominion "+

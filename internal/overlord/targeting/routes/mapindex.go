@@ -95,7 +95,7 @@ func errNoMap() error {
 func (rt *Router) findRoutes(text []byte, choice string) (*directory.Routes, error) {
 	switch d, err := rt.readDirectory(); {
 	case len(text) > 0:
-		return rt.parseRoutes(text, cmp.Or(d.File, new(directory.Routes)).Barred)
+		return rt.parseRoutes(text, d)
 	case choice != mapchoice.File:
 		return d.Live()
 	case err != nil || d.File == nil:
@@ -105,7 +105,7 @@ func (rt *Router) findRoutes(text []byte, choice string) (*directory.Routes, err
 	}
 }
 
-func (rt *Router) parseRoutes(text []byte, barred nameset.Set) (*directory.Routes, error) {
+func (rt *Router) parseRoutes(text []byte, d *directory.Directory) (*directory.Routes, error) {
 	m, err := delegation.Parse(text)
 	if err == nil {
 		m, err = rt.ownMap(m)
@@ -113,7 +113,13 @@ func (rt *Router) parseRoutes(text []byte, barred nameset.Set) (*directory.Route
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the map sent with the request is invalid: %v", err)
 	}
-	return &directory.Routes{Index: m.Index(barred.List()...)}, nil
+
+	barred := cmp.Or(d.File, new(directory.Routes)).Barred
+	ix := m.Index(barred.List()...)
+	if misrouted := d.ListMisrouted(ix); misrouted.Len() > 0 {
+		ix = m.Index(barred.With(misrouted.List()...).List()...)
+	}
+	return &directory.Routes{Index: ix}, nil
 }
 
 // ownMap makes this overlord the root of a parsed map. It does not appear again below itself.

@@ -82,15 +82,12 @@ func (rt *Router) probeAt(ctx context.Context, in session.PingsArgs) []probe.Rep
 
 	reports := make([]probe.Report, len(in.Names))
 	for i := range reports {
-		switch {
-		case err == nil:
-			reports[i] = readPong(answer.Pongs[i], overlord)
-		case subquery.OutcomeOf(err) == subquery.TooOld:
-			reports[i] = probe.NewReport(probe.Unprobed, "overlord/"+overlord+" cannot ping: "+call.DetailOf(err))
-		default:
+		if err != nil {
 			reports[i] = probe.NewReport(probe.Silent, "overlord/"+overlord+" is not responding: "+call.DetailOf(err))
+			continue
 		}
-		if err == nil && len(in.Path) > 0 {
+		reports[i] = readPong(answer.Pongs[i])
+		if len(in.Path) > 0 {
 			reports[i].SiteUptime = pingTimeout(answer.UptimeMs)
 		}
 	}
@@ -98,12 +95,12 @@ func (rt *Router) probeAt(ctx context.Context, in session.PingsArgs) []probe.Rep
 }
 
 // readPong converts what an overlord says of one machine.
-func readPong(p session.Pong, overlord string) probe.Report {
+func readPong(p session.Pong) probe.Report {
 	switch {
 	case p.Code != uint32(call.OK):
 		return probe.NewReport(probe.Silent, p.Detail)
 	case p.Probe == nil:
-		return probe.NewReport(probe.Pinged, "overlord/"+overlord+", or one above it, is too old")
+		return probe.NewReport(probe.Pinged, "its overlord did not ask for them")
 	}
 	return probe.Parse(p.Probe)
 }
@@ -154,16 +151,10 @@ func (rt *Router) addServices(ctx context.Context, names []string, pongs []sessi
 
 func (rt *Router) askForServices(ctx context.Context, name string) session.Pong {
 	var answer []byte
-	var report probe.Report
-	switch err := subquery.Ask(ctx, rt.Core, name, session.MethodProbe, nil, &answer); subquery.OutcomeOf(err) {
-	case subquery.Answered:
-		report = probe.Parse(answer)
-	case subquery.TooOld:
-		report = probe.NewReport(probe.Pinged, "its agent is too old")
-	default:
+	if err := subquery.Ask(ctx, rt.Core, name, session.MethodProbe, nil, &answer); err != nil {
 		return session.Pong{Code: uint32(call.NoAnswer), Detail: truncate.Line(call.DetailOf(err), maxWhy)}
 	}
 
-	encoded, _ := json.Marshal(report) // It has only numbers and strings.
+	encoded, _ := json.Marshal(probe.Parse(answer)) // It has only numbers and strings.
 	return session.Pong{Probe: encoded}
 }

@@ -83,7 +83,8 @@ func TestNamesThatDoNotFitInAnAnswerAreRefused(t *testing.T) {
 	s.Fleet.Load(names, nil)
 	s.setLiveGroup("all", "*", "")
 	coretest.SetGroup(t, s.Core, "listed", names...)
-	coretest.WriteFile(t, s.Core, fileMap, "{low: {a1}}")
+	s.Fleet.EnrolledSub("low")
+	s.remember("low", "a1")
 	wantCode(t, errOf(s.foldedGroups(t.Context())), call.TooMany, "lists of its groups")
 	wantCode(t, errOf(s.byMap("*", `"listed" in groups`)), call.TooMany, "target instead, as in @listed")
 	wantCode(t, errOf(s.targets.GroupsBelow(t.Context(), []byte(`{"where":"name != \"\""}`))), call.TooMany, "machine names")
@@ -101,9 +102,9 @@ func TestScopeOfAnOrderHasItsRoutes(t *testing.T) {
 		whom, _, err := s.ScopeOf(&apipb.CallRequest{Names: names, Delegate: delegate})
 		return whom.Reach, err
 	}
-	wantCode(t, errOf(scope("web1", true)), call.NotFound, "no map yet")
 	wantCode(t, errOf(scope("web[", false)), call.Invalid, "names: ")
-	coretest.WriteFile(t, s.Core, fileMap, "{mid: {web1, web2}}")
+	s.Fleet.EnrolledSub("mid")
+	s.remember("mid", "web1", "web2")
 	if below := must(scope("web1", true)).GetBelow(); len(below) != 1 || below[0].Machines != "web1" {
 		t.Errorf("by the map: %v; want web1 below mid", below)
 	}
@@ -128,13 +129,12 @@ func TestHintsExplainUnknownNames(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "top")
 	listHints := func(expr string, unknown []string) []string {
-		must(s.readDirectory())
 		return s.Hints(t.Context(), expr, must(target.Parse(expr)), unknown)
 	}
 	wantLines(t, "without a tree", listHints("*", []string{"web1"}))
 	s.Fleet.EnrolledSub("mid")
 	coretest.SetGroup(t, s.Core, "web", "web1")
-	coretest.WriteFile(t, s.Core, fileMap, "{own, mid: {web1}}")
+	s.remember("mid", "web1")
 	wantLines(t, "names", listHints("own,web,web1", []string{"own", "web", "web1"}),
 		"web: it is a group; did you mean @web?", "web1: it is below mid: add --delegate")
 	wantLines(t, "a pattern", listHints("w*", nil),

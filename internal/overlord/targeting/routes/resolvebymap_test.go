@@ -9,14 +9,15 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/wire/mapchoice"
 	"dominion/target"
 )
 
 // A target is held against the map, whoever is connected.
 func TestResolveBelow(t *testing.T) {
 	t.Parallel()
-	o := opened(t)
-	if _, err := o.ResolveByMap(t.Context(), &apipb.ResolveRequest{Target: "*"}); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
+	o, ctx := opened(t), mapchoice.With(t.Context(), mapchoice.File)
+	if _, err := o.ResolveByMap(ctx, &apipb.ResolveRequest{Target: "*"}); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
 		t.Errorf("without a map: %v; want not found, and what makes one", err)
 	}
 	coretest.WriteFile(t, o.Core, "map", "---\ndc1:\n    rack1:\n        web1: {}\n        web2: {}\n    db1: {}\ndc2:\n    db1: {}\n    ns1: {}\n    web9: {}\nmail1: {}\n")
@@ -52,7 +53,7 @@ func TestResolveBelow(t *testing.T) {
 		{"nothing to leave out", &apipb.ResolveRequest{Target: "*", Exclude: "web["}, nil, call.Invalid, "exclude"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := o.ResolveByMap(t.Context(), tt.req)
+			got, err := o.ResolveByMap(ctx, tt.req)
 			if call.CodeOf(err) != tt.code {
 				t.Fatalf("Resolve = %v, %v; want code %v", got, err, tt.code)
 			}

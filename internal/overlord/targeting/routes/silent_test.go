@@ -17,7 +17,7 @@ func TestHungSubOverlordIsReportedInTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, "mid")
-		s.join("hung", released(), t.Context().Done())
+		s.join("hung", answerBriefly(), t.Context().Done())
 		s.join("low", func(context.Context, string, []byte) (any, error) { return struct{}{}, nil }, nil)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -24,10 +24,13 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/mapchoice"
 	"dominion/internal/wire/session"
 )
 
@@ -114,14 +117,30 @@ func (s *site) answer(ctx context.Context, method string, args []byte) (any, err
 	return s.targets.GroupsBelow(ctx, args)
 }
 
-// released answers like a sub-overlord that knows only session.map, without details.
-func released(machines ...session.MapMachine) answerer {
-	return func(_ context.Context, method string, _ []byte) (any, error) {
-		if method != session.MethodMap {
-			return nil, call.Errorf(call.NotFound, "no such method")
+// answerBriefly answers like a sub-overlord that cannot read its store: only with names, states and pings.
+func answerBriefly(machines ...session.MapMachine) answerer {
+	return func(_ context.Context, method string, args []byte) (any, error) {
+		if method == session.MethodMap {
+			return session.MapResult{Machines: machines}, nil
 		}
-		return session.MapResult{Machines: machines}, nil
+		var in session.PingsArgs
+		if method != session.MethodPings || json.Unmarshal(args, &in) != nil {
+			return nil, call.Errorf(call.Unavailable, "the store cannot be read")
+		}
+
+		out := session.PingsResult{Pongs: make([]session.Pong, len(in.Names))}
+		for _, m := range machines {
+			if i := slices.Index(in.Names, m.Name); i >= 0 && !m.Alive {
+				out.Pongs[i] = session.Pong{Code: uint32(call.NoSession), Detail: m.Problem}
+			}
+		}
+		return out, nil
 	}
+}
+
+// remember gives the directory the last word of a sub-overlord.
+func (s *site) remember(via string, machines ...string) {
+	s.Directory.SetSites([]directory.Site{{Via: via, Machines: nameset.Of(machines...)}}, time.Now(), nil)
 }
 
 // join gives a machine a session, or a sub-overlord if there is an answerer. The far end reads nothing until awake,
@@ -253,8 +272,13 @@ func (s *site) byMap(target, where string) (*apipb.ResolveResponse, error) {
 	return s.ResolveByMap(s.t.Context(), &apipb.ResolveRequest{Target: target, Where: where})
 }
 
+// byFile resolves a target as Func's programs do.
+func (s *site) byFile(target string) (*apipb.ResolveResponse, error) {
+	return s.ResolveByMap(mapchoice.With(s.t.Context(), mapchoice.File), &apipb.ResolveRequest{Target: target})
+}
+
 func (rt *Router) indexOf(text []byte) (*delegation.Index, error) {
-	routes, err := rt.findRoutes(text, "")
+	routes, err := rt.findRoutes(text, mapchoice.File)
 	if err != nil {
 		return nil, err
 	}

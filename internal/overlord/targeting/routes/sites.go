@@ -11,7 +11,7 @@ import (
 	"dominion/internal/text/nameset"
 )
 
-// retrySurvey is the pause before sub-overlords are asked again that send no news, or have not answered.
+// retrySurvey is the pause before sub-overlords are asked again that have not answered.
 const retrySurvey = time.Minute
 
 // LoadDirectory reads the map and the stored directory.
@@ -20,7 +20,7 @@ func (rt *Router) LoadDirectory(ctx context.Context) error {
 		rt.Log.Warn("cannot load the map from the store; using this host's own map", "error", err, "next",
 			"dominion map build")
 	}
-	_, _ = rt.readDirectory() // Orders and the status report an unreadable map.
+	_, _ = rt.readDirectory() // Orders that need the map report it if it is unreadable.
 	return rt.Directory.Load(ctx)
 }
 
@@ -58,7 +58,7 @@ func (rt *Router) followSites(ctx context.Context) {
 			return
 		case <-rt.Directory.Outdated:
 		case <-time.After(retrySurvey):
-			if isComplete && rt.Directory.HearsAllNews() {
+			if isComplete {
 				continue
 			}
 		}

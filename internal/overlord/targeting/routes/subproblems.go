@@ -7,9 +7,7 @@ import (
 	"strings"
 
 	"dominion/api/apipb"
-	"dominion/internal/machine/event"
 	"dominion/internal/overlord/shared/caller"
-	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
@@ -58,52 +56,24 @@ func (rt *Router) listSubNotices(ctx context.Context, s *survey) (out []*apipb.N
 		out = append(out, &apipb.Notice{Subject: subjectSub, Level: level, Text: text})
 	}
 	seesAll := caller.ViewOf(ctx).HasAll(policy.Facts)
-	counts, open := make(map[string]int), make(map[string][]store.Event)
-
-	var tooOld []string
+	counts := make(map[string]int)
 	for _, sub := range s.subs {
 		if sub.report == nil {
 			continue
 		}
 
-		branch, problems := sub.path[0], sub.report.problems
-		if problems == nil {
-			if _, isRead := open[branch]; !isRead {
-				open[branch], _ = rt.Storage.DB.OpenEventsOf(ctx, branch) // The problems count as unknown anyway.
-			}
-			problems = findProblemsInEvents(open[branch], sub.via)
-			tooOld = append(tooOld, sub.via)
-		}
-
-		for _, text := range describeProblems(problems, seesAll) {
+		branch := sub.path[0]
+		for _, text := range describeProblems(sub.report.problems, seesAll) {
 			counts[branch]++
 			if counts[branch] < maxBranchNotices {
 				add(apipb.NoticeWarning, sub.via+": "+text)
 			} else if counts[branch] == maxBranchNotices {
 				add(apipb.NoticeWarning, branch+": there are more problems below this sub-overlord; see there: "+
-					"dominion status --delegate")
+					"dominion status")
 			}
 		}
 	}
-
-	if len(tooOld) > 0 {
-		add(apipb.NoticeAdvice, truncate.Marked(strings.Join(tooOld, ", "), maxNoticeNames)+
-			": runs an older version, so only problems that raise an event are shown here; see there: dominion status")
-	}
 	return out
-}
-
-// findProblemsInEvents returns the problems for which the sub-overlord at a path has an open event.
-func findProblemsInEvents(open []store.Event, via string) []session.MapProblem {
-	var all []session.MapProblem
-	for _, e := range open {
-		subject, isNotice := strings.CutPrefix(e.Name, "overlord-")
-		if isNotice && strings.TrimPrefix(e.Way+"/"+e.Machine, "/") == via {
-			isFailure := e.Level == int(event.Critical)
-			all = append(all, session.MapProblem{Text: subject + ": " + e.Text, IsFailure: isFailure})
-		}
-	}
-	return limitProblems(all)
 }
 
 // describeProblems returns the texts for an operator. They may name any machine, so a limited view learns only that

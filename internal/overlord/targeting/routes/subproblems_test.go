@@ -4,10 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"dominion/delegation"
-	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/wire/session"
 )
 
@@ -27,30 +24,5 @@ func TestLimitedViewGetsNoTextOfASubOverlord(t *testing.T) {
 	}
 	if got := describeProblems(problems, false); len(got) != 1 || strings.Contains(got[0], "db1") {
 		t.Errorf("a failure gives %q; want one line without names", got)
-	}
-}
-
-func TestSilentSubOverlordClearsNoGapOfTheMap(t *testing.T) {
-	t.Parallel()
-	rt := newSite(t, "top")
-	rt.Fleet.EnrolledSub("site")
-	coretest.WriteFile(t, rt.Core, fileMap, "{site}")
-
-	for _, step := range []struct {
-		name string
-		site delegation.Node
-		want int
-	}{
-		{"a new machine", delegation.Node{Below: []delegation.Node{{Name: "web1"}}}, 1},
-		{"a restart of site", delegation.Node{Problem: "offline"}, 1},
-		{"the machine's removal", delegation.Node{}, 0},
-	} {
-		step.site.Name, step.site.Overlord, step.site.Life = "site", true, delegation.Alive
-		live := delegation.Map{Self: delegation.Node{Name: "top", Below: []delegation.Node{step.site}}}
-		rt.Directory.SetSites(rt.listSites(live, live.Index(), nil), time.Now(), nil)
-		rt.noteGaps()
-		if got := rt.Notices(); len(got) != step.want {
-			t.Errorf("after %s: %v; want %d notices", step.name, got, step.want)
-		}
 	}
 }

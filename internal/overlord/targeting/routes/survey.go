@@ -56,7 +56,7 @@ type report struct {
 	machines []session.MapMachine // They are sorted by name.
 	groups   map[string][]string  // The key is a machine's name.
 	detailed bool
-	problems []session.MapProblem // problems is nil if the overlord, or one on the way, is too old for them.
+	problems []session.MapProblem
 	policy   session.PolicyState
 	pending  *uint32 // pending counts the requests for a certificate. It is nil if that is unknown.
 
@@ -246,7 +246,7 @@ func (rt *Router) reportOwnCensus(ctx context.Context, ask session.MapArgs) (*re
 	return r, nil
 }
 
-// askBelow asks for a census. A released overlord sends pages of rows instead.
+// askBelow asks for a census. An overlord that cannot take one sends pages of rows instead.
 func (p *prober) askBelow(ctx context.Context, path delegation.Path) (*report, error) {
 	if err := subquery.CheckDepth(len(path)); err != nil {
 		return nil, err

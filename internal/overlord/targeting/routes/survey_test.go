@@ -9,34 +9,34 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	"dominion/api/apimap"
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/overlord/shared/coretest"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
 )
 
-// mixedTree returns a tree with a sub-overlord of each kind: mid is current and has low below it, old is a released
-// one, dead is away and in the map, and bare is away and not in the map. Two machines have the name twin.
+// mixedTree returns a tree with a sub-overlord of each kind: mid works and has low below it, low and old cannot read
+// their stores, dead is away, and bare has never answered. Two machines have the name twin.
 func mixedTree(t *testing.T) (top, mid *site) {
 	t.Helper()
 	top, mid = newSite(t, "top"), newSite(t, "mid")
 	top.join("a1", nil, nil)
 	top.Fleet.Enrolled("a2")
 	top.join("mid", mid.answer, nil)
-	top.join("old", released(
+	top.join("old", answerBriefly(
 		session.MapMachine{Name: "o1", Alive: true}, session.MapMachine{Name: "o2", Problem: "stopped"},
 		session.MapMachine{Name: "old"}, session.MapMachine{Name: "twin", Alive: true, Fingerprint: "sha256:other"},
 	), nil)
 	top.Fleet.EnrolledSub("dead")
+	top.remember("dead", "d1")
 	top.Fleet.EnrolledSub("bare")
 	mid.join("b1", nil, nil)
 	mid.join("twin", nil, nil)
-	mid.join("low", released(session.MapMachine{Name: "c1", Alive: true}), nil)
+	mid.join("low", answerBriefly(session.MapMachine{Name: "c1", Alive: true}), nil)
 	coretest.WriteFile(t, top.Core, fileMap, "{a1, a2, bare, gone, dead: {d1}, mid: {b1, low}, old: {o1, o2, c1}}")
 	return top, mid
 }
@@ -51,6 +51,7 @@ func TestListHasTheMachinesOfEveryLevel(t *testing.T) {
 		coretest.SetGroup(t, mid.Core, "rack", "b1", "c1", "a1")
 		coretest.AddMachine(t, mid.Core, "b1", `{"os":"debian"}`)
 		mid.Fleet.AddTwin("b1", "key", "it is cloned")
+		must(mid.summary()) // A running overlord surveys its branch by itself.
 		got := must(top.list(&apipb.MinionsRequest{Target: "a1,a2,b1,c1,d1,old,twin", Facts: true}))
 		var rows []string
 		for _, r := range got.Minions {
@@ -84,22 +85,15 @@ func noticeLines(notices []*apipb.Notice) (out []string) {
 	return out
 }
 
-func TestNoticesSayWhatOrdersByTheMapWouldMiss(t *testing.T) {
+func TestNoticesNameConflictsButNoStaleMap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		top, _ := mixedTree(t)
 		const clash = ": 1 name cannot be routed, because machines with different keys share it"
-		wantLines(t, "the summary", noticeLines(must(top.summary()).Notices),
-			apipb.NoticeAdvice+": 1 machine is missing from the map: c1",
-			apipb.NoticeAdvice+clash+": twin",
-			apipb.NoticeAdvice+": 1 machine in the map has left the fleet: gone")
-		wantLines(t, "the status of an overlord that does not delegate", noticeLines(top.Notices()))
+		wantLines(t, "the summary", noticeLines(must(top.summary()).Notices), apipb.NoticeWarning+clash+": twin")
 
 		check(t, top.CheckMap(t.Context()))
-		wantLines(t, "the status", noticeLines(top.Notices()),
-			apipb.NoticeWarning+": 1 machine is missing from the map",
-			apipb.NoticeWarning+clash,
-			apipb.NoticeAdvice+": 1 machine in the map has left the fleet")
+		wantLines(t, "the status", noticeLines(top.Notices()), apipb.NoticeWarning+clash)
 	})
 }
 
@@ -113,17 +107,16 @@ func TestOverlordWithoutTreeAndMapHasNothingToSurvey(t *testing.T) {
 	}
 	s.faults.Mend()
 	s.Fleet.EnrolledSub("mid")
-	wantLines(t, "with a sub-overlord", noticeLines(must(s.summary()).Notices),
-		apipb.NoticeAdvice+": no map has been built, so orders routed by the map reach no machine")
+	wantLines(t, "with a sub-overlord", noticeLines(must(s.summary()).Notices))
 }
 
-func pong(name, via string, code call.Code, unmeasured bool, detail string) string {
-	return fmt.Sprintf("%s via %q: %v %v %s", name, via, code, unmeasured, detail)
+func pong(name, via string, code call.Code, detail string) string {
+	return fmt.Sprintf("%s via %q: %v %s", name, via, code, detail)
 }
 
 func pongLines(e *apipb.PingEvent) (out []string) {
 	for _, p := range e.Pongs {
-		out = append(out, pong(p.Machine, p.Via, call.Code(p.Code), p.Unmeasured, p.Detail))
+		out = append(out, pong(p.Machine, p.Via, call.Code(p.Code), p.Detail))
 	}
 	slices.Sort(out)
 	return out
@@ -138,15 +131,16 @@ func TestPingReachesEveryLevel(t *testing.T) {
 		top.fetchRecords()
 		got := must(top.ping(&apipb.PingRequest{Target: "@site,a2,b1,c1,d1,hung,o2,site,twin"}))
 		wantLines(t, "pongs", pongLines(got),
-			pong("a1", "", call.OK, false, ""),
-			pong("a2", "", call.NoSession, false, neverSeen),
-			pong("b1", "mid", call.OK, false, ""),
-			pong("c1", "mid/low", call.OK, true, ""),
-			pong("d1", "dead", call.NoSession, false, "sub-overlord dead does not answer ("+neverSeen+")"),
-			pong("hung", "mid", call.NoAnswer, false, "no answer within 5s, at mid"),
-			pong("o2", "old", call.NoSession, false, "stopped, at old"),
-			pong("site", "", call.UnknownName, false, "it is a group; did you mean @site?"),
-			pong("twin", "", call.UnknownName, false, detailClash+"; see: dominion machines --delegate"))
+			pong("a1", "", call.OK, ""),
+			pong("a2", "", call.NoSession, neverSeen),
+			pong("b1", "mid", call.OK, ""),
+			pong("c1", "mid/low", call.OK, ""),
+			pong("d1", "dead", call.NoSession, "sub-overlord dead does not answer ("+neverSeen+")"),
+			pong("hung", "mid", call.NoAnswer, "no answer within 5s, at mid"),
+			pong("o1", "old", call.NoSession, "its sub-overlord did not say whether the target includes it"),
+			pong("o2", "old", call.NoSession, "stopped, at old"),
+			pong("site", "", call.UnknownName, "it is a group; did you mean @site?"),
+			pong("twin", "", call.UnknownName, detailClash+"; see: dominion machines"))
 		wantLines(t, "hints", got.Hints,
 			"dead,low,old did not report the members of its groups: machines may be missing",
 			"no answer from bare, and the machines below are unknown, so some may be missing")
@@ -180,25 +174,20 @@ func TestConditionIsJudgedWhereTheFactsAre(t *testing.T) {
 	})
 }
 
-// While a sub-overlord is away, only the map says which key a name had there.
+// While a sub-overlord is away, only its last word says which key a name had there.
 func TestConflictIsRememberedBehindASilentOverlord(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		top := newSite(t, "top")
-		top.join("mid", released(
+		top.join("mid", answerBriefly(
 			session.MapMachine{Name: "moved", Alive: true, Fingerprint: "sha256:new"},
 			session.MapMachine{Name: "twin", Alive: true, Fingerprint: "sha256:1"},
 		), nil)
 		top.Fleet.EnrolledSub("dead")
-		type nodes = []delegation.Node
-		m := must(delegation.New(delegation.Node{Name: "top", Below: nodes{
-			{Name: "dead", Overlord: true, Below: nodes{
-				{Name: "moved", Fingerprint: "sha256:old"}, {Name: "twin", Fingerprint: "sha256:2"},
-			}},
-			{Name: "mid", Overlord: true, Below: nodes{{Name: "twin", Fingerprint: "sha256:1"}}},
-		}}))
-		pb := apimap.Encode(m)
-		check(t, top.writeMap(m, pb, must(proto.Marshal(&apipb.MapResponse{Map: pb, BuiltMs: 1}))))
+		last := directory.Site{
+			Via: "dead", Machines: nameset.Of("moved", "twin"), Keys: map[string]string{"twin": "sha256:2"},
+		}
+		top.Directory.SetSites([]directory.Site{last}, time.Now(), nil)
 		if got := must(top.summary()); got.Conflicts != "twin" {
 			t.Errorf("conflicts %q; want only twin", got.Conflicts)
 		}

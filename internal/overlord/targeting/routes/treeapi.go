@@ -47,6 +47,7 @@ func (a TreeAPI) Summary(ctx context.Context, _ *apipb.TreeSummaryRequest) (*api
 // summarize counts a survey's machines. detailed says that the survey asked for details.
 func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb.TreeSummary {
 	out := &apipb.TreeSummary{Notices: a.noteGaps().listNotices(true)}
+	out.Unconfirmed = a.Directory.Last().ListUnconfirmed().String()
 	out.Conflicts = target.Fold(s.ix.Unrouted(s.ix.Names()))
 	for _, places := range s.places {
 		out.Below += uint64(len(places))
@@ -140,7 +141,7 @@ func (a TreeAPI) Minions(ctx context.Context, r *apipb.TreeMinionsRequest) (*api
 			addRecords(row.Minion, p)
 			row.Minion.Labels = label.Merge(row.Minion.Labels, a.Storage.Labels.Of(name))
 			row.Minion.Maintenance = cmp.Or(a.Storage.Maintenance().DescribeOne(name), row.Minion.Maintenance)
-			row.Minion.HasStringFunctions = a.hasStringFunctionsBelow(p.said)
+			row.Minion.HasStringFunctions = true
 			out.Minions = append(out.Minions, row)
 		}
 	}

@@ -146,17 +146,11 @@ func (rt *Router) pingThrough(
 	r, err := rt.pingsFrom(ctx, args)
 	out := make([]*apipb.Pong, len(names))
 	for i, name := range names {
-		switch said := at.report.find(name); {
-		case err == nil:
+		if err == nil {
 			out[i] = pongOf(name, at.node.Name, r.Pongs[i])
-		case subquery.OutcomeOf(err) != subquery.TooOld:
+		} else {
 			why := truncate.Line(err.Error(), maxWhy)
 			out[i] = sessiontable.NewPong(name, call.NoAnswer, "sub-overlord "+at.node.Name+" does not answer ("+why+")", 0)
-		case said.Alive: // an overlord on the way is older than the method
-			out[i] = sessiontable.NewPong(name, call.OK, "", 0)
-			out[i].Unmeasured = true
-		default:
-			out[i] = pongOf(name, at.node.Name, session.Pong{Code: uint32(call.NoSession), Detail: said.Problem})
 		}
 		out[i].Via = at.via
 	}

@@ -25,7 +25,7 @@ func FuzzPongs(f *testing.F) {
 			}
 			return
 		}
-		if why := readPong(r.Pongs[0], "dc1").Why; len(why) > 2*maxWhy || strings.ContainsFunc(why, unicode.IsControl) {
+		if why := readPong(r.Pongs[0]).Why; len(why) > 2*maxWhy || strings.ContainsFunc(why, unicode.IsControl) {
 			t.Fatalf("%q became a report with %q", b, why)
 		}
 

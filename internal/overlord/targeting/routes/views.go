@@ -25,6 +25,7 @@ func narrowSummary(ctx context.Context, s *survey, out *apipb.TreeSummary) {
 		return
 	}
 	out.Notices, out.Below = nil, 0
+	out.Unconfirmed, _ = view.SelectFolded(policy.Names, out.Unconfirmed)
 	out.Conflicts, _ = view.SelectFolded(policy.Names, out.Conflicts)
 	for i, sub := range s.subs {
 		var names []string

@@ -32,7 +32,7 @@ const (
 	backgroundTime = 10 * time.Minute
 	// newcomerTime lets the news of an enrolment climb two levels.
 	newcomerTime = 3 * time.Second
-	// pollPause lies between two questions to a sub-overlord that sends no news, or keeps failing.
+	// pollPause lies between two questions to a sub-overlord that keeps failing.
 	pollPause = time.Minute
 )
 
@@ -124,15 +124,9 @@ func (k *Keeper) followSites(ctx context.Context) {
 	var questions sync.WaitGroup
 	defer questions.Wait()
 
-	var checked *directory.Directory
-	var incomplete []string
 	for ctx.Err() == nil {
 		began := time.Now()
-		if d := k.Directory.Last(); d != checked && len(d.ListSites()) > 0 {
-			checked = d
-			incomplete = d.ListIncompleteSites(d.Names.List())
-		}
-		due, pause := k.listDue(incomplete)
+		due, pause := k.listDue()
 		for _, via := range due {
 			questions.Go(func() { k.refreshWithin(ctx, backgroundTime, []string{via}) })
 		}
@@ -147,7 +141,7 @@ func (k *Keeper) followSites(ctx context.Context) {
 }
 
 // listDue returns the sub-overlords to ask now, and the time until the next one is due.
-func (k *Keeper) listDue(incomplete []string) (due []string, pause time.Duration) {
+func (k *Keeper) listDue() (due []string, pause time.Duration) {
 	d := k.Directory.Last()
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -157,7 +151,7 @@ func (k *Keeper) listDue(incomplete []string) (due []string, pause time.Duration
 	for _, via := range d.ListSites() {
 		s := k.findSiteLocked(via)
 		branch, _, _ := strings.Cut(via, "/")
-		wait, isWanted := k.planQuestion(s, d.FindRecords(via), nameset.Contains(incomplete, via))
+		wait, isWanted := s.planQuestion()
 		wait -= time.Since(s.asked)
 		switch {
 		case !isWanted || s.begun > s.finished || k.Fleet.Session(branch) == nil:
@@ -171,19 +165,11 @@ func (k *Keeper) listDue(incomplete []string) (due []string, pause time.Duration
 }
 
 // planQuestion returns how long after the last question to a sub-overlord the next one is due, if any.
-func (k *Keeper) planQuestion(s *site, r *directory.Records, isIncomplete bool) (wait time.Duration, isWanted bool) {
-	isReleased := r != nil && r.Version == ""
-	switch {
-	case s.failures > 0:
+func (s *site) planQuestion() (wait time.Duration, isWanted bool) {
+	if s.failures > 0 {
 		return min(time.Second<<min(s.failures-1, 6), pollPause), true
-	case s.isOutdated:
-		return 0, true
-	case !isReleased: // It sends news.
-		return 0, false
-	case isIncomplete:
-		return time.Second, true
 	}
-	return pollPause, true
+	return 0, s.isOutdated
 }
 
 // Refresh asks the sub-overlords at some paths what has changed. It returns the sorted names of those that fail.
@@ -207,8 +193,8 @@ func (k *Keeper) AwaitNewcomers(ctx context.Context, routes []groupmembers.Route
 	defer stop()
 	for {
 		d := k.Directory.Last()
-		sendsNoNews := func(via string) bool { return d.FindRecords(via) == nil || d.FindRecords(via).Version == "" }
-		lagging := slices.DeleteFunc(d.ListIncompleteSites(deep), sendsNoNews)
+		isUnheard := func(via string) bool { return d.FindRecords(via) == nil }
+		lagging := slices.DeleteFunc(d.ListIncompleteSites(deep), isUnheard)
 		if len(lagging) == 0 || await.Sleep(ctx, newcomerTime/10) != nil || len(k.Refresh(ctx, lagging)) > 0 {
 			return
 		}

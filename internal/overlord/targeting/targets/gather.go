@@ -350,7 +350,7 @@ func (s *selector) askForGroupConditions(ctx context.Context, groups []*storage.
 
 		for i, text := range texts {
 			s.finder.GroupVerdicts[text] = answers[i].listVerdicts()
-			s.noteSilent(answers[i], conditions[text])
+			s.noteSilent(answers[i])
 		}
 	}
 }
@@ -359,7 +359,7 @@ func (s *selector) askForGroupConditions(ctx context.Context, groups []*storage.
 func (s *selector) askForCondition(ctx context.Context, cond *where.Expr, members map[string][]string) *inquiry {
 	answer := s.tr.newInquiry(s.Scope)
 	hops := s.listHops(func(r groupmembers.Route) bool {
-		return cond.TrustsMachine() || s.finder.Directory.ListWords(r.Via).HasReleased()
+		return cond.TrustsMachine() || s.finder.Directory.ListWords(r.Via).LacksRecords()
 	})
 	if len(hops) == 0 {
 		return answer
@@ -374,12 +374,10 @@ func (s *selector) askForCondition(ctx context.Context, cond *where.Expr, member
 	return answer
 }
 
-// noteSilent adds the sub-overlords that did not answer for a condition. One that is too old for labels has none.
-func (s *selector) noteSilent(answer *inquiry, cond *where.Expr) {
+// noteSilent adds the sub-overlords that did not answer for a condition.
+func (s *selector) noteSilent(answer *inquiry) {
 	for name := range answer.mute {
-		if cond.TrustsMachine() || !answer.isUnable[name] {
-			s.finder.IsSilent[name] = true
-		}
+		s.finder.IsSilent[name] = true
 	}
 }
 

@@ -107,7 +107,6 @@ type inquiry struct {
 	asked bool // asked reports whether the question has a condition.
 
 	mute     map[string]bool   // mute has the sub-overlords without a usable answer.
-	isUnable map[string]bool   // isUnable has those of them that have answered, but not for the condition.
 	versions map[string]string // versions has the version of each answer's records, by path.
 
 	below map[string][]string       // below has the members that the answers name, by group.
@@ -127,7 +126,7 @@ type namedMembers struct {
 func (tr *Resolver) newInquiry(scope Scope) *inquiry {
 	return &inquiry{
 		Scope: scope, tr: tr,
-		mute: make(map[string]bool), isUnable: make(map[string]bool), versions: make(map[string]string),
+		mute: make(map[string]bool), versions: make(map[string]string),
 		below: make(map[string][]string), named: make(map[string][]namedMembers),
 		verdicts: make(map[string]verdicts), labelsBelow: make(map[string]bool), packages: make(where.SeenPackages),
 	}
@@ -159,7 +158,6 @@ func (g *inquiry) take(asked []string, at delegation.Path, r session.GroupsResul
 	err := g.takeOwn(asked, at, r, room)
 	if err == nil {
 		err = g.takeMatch(at, r.Match, room)
-		g.isUnable[at[len(at)-1]] = err != nil
 	}
 	if err != nil {
 		g.tr.Log.Warn("a sub-overlord did not report the members of its groups", "machine", at.String(), "error", err)
@@ -240,8 +238,7 @@ func (g *inquiry) silentSuffix(err error) string {
 // verdicts are one overlord's results of a condition for its machines.
 type verdicts struct {
 	groupmembers.Verdicts
-	doubts         where.Doubts
-	ignoresRelease bool
+	doubts where.Doubts
 }
 
 // takeMatch records the verdicts of the overlord at a path of the map on its own machines.
@@ -250,11 +247,11 @@ func (g *inquiry) takeMatch(at delegation.Path, m *session.MatchResult, room *in
 	case !g.asked:
 		return nil
 	case m == nil:
-		return fmt.Errorf("%w: the sub-overlord is too old to evaluate conditions", errGroups)
+		return fmt.Errorf("%w: the result of the condition is missing", errGroups)
 	case m.Problem != "":
 		return fmt.Errorf("the sub-overlord could not evaluate the condition: %.300s", m.Problem)
 	}
-	v := verdicts{ignoresRelease: m.IgnoresRelease}
+	var v verdicts
 	for _, l := range []struct {
 		folded string
 		to     *[]string

@@ -89,15 +89,6 @@ func (tr *Resolver) isLabelRecorded(u where.LabelUse) bool {
 	return slices.ContainsFunc(d.ListSites(), func(via string) bool { return d.FindRecords(via).HasLabel(u.Key, u.Value) })
 }
 
-// decidesAlone reports whether this overlord's labels settle a condition for a machine further down. Such a machine
-// is found even if its overlord is away, or too old for labels.
-func (tr *Resolver) decidesAlone(cond *where.Expr, machine string) bool {
-	named, readsAllGroups := cond.Groups()
-	readsGroups := readsAllGroups || len(named) > 0
-	readsOnlyLabels := cond.ReadsLabels() && !cond.TrustsMachine() && !readsGroups
-	return readsOnlyLabels && cond.IsSettledBy(tr.Storage.Labels.Of(machine))
-}
-
 // membersBelow returns the members of a group for the parent. A group by labels also has machines further down.
 func (tr *Resolver) membersBelow(ctx context.Context, group string) ([]string, error) {
 	among := tr.Fleet.Names()

@@ -275,7 +275,7 @@ func (s *selector) prepareCondition(
 	c.Groups = nameset.Invert(members)
 	if differs {
 		answer := s.askForCondition(ctx, cond, members)
-		s.noteSilent(answer, cond)
+		s.noteSilent(answer)
 		c.Verdicts = answer.listVerdicts()
 	}
 	return c
