@@ -6,7 +6,6 @@ import "slices"
 const (
 	FeatureProbe     = "probe"     // The agent is of a supported release. An overlord refuses any other.
 	FeatureInventory = "inventory" // The agent keeps an inventory, and calls MethodInventory.
-	FeatureStrings   = "strings"   // Its conditions have the string functions and version().
 	FeatureSources   = "sources"   // Its inventory has the sections sources, unfinished, security and lists.
 )
 
@@ -14,8 +13,8 @@ const (
 // whatever one of them stands for, unless the agent names it.
 func ListFeatures() []string {
 	return []string{
-		FeatureProbe, FeatureStrings, "at", "backlog", "changes", "cleanup", "conditions", "early_streams", "hints",
-		"lists", "roster", "rule_stops", "rules", "schedules", "stop", "used-slots",
+		FeatureProbe, "at", "backlog", "changes", "cleanup", "conditions", "early_streams", "hints",
+		"lists", "roster", "rule_stops", "rules", "schedules", "stop", "strings", "used-slots",
 	}
 }
 

@@ -17,7 +17,7 @@ type MapDetail struct {
 
 	Labels      map[string]string `json:"labels,omitempty"`
 	Maintenance *MapMaintenance   `json:"maintenance,omitempty"`
-	// HasStrings says whether the agent has FeatureStrings. An overlord of release 0.3.0 leaves it out.
+	// HasStrings is always true. An overlord of release 0.6.0 passes it on to its commands.
 	HasStrings *bool `json:"has_strings,omitempty"`
 }
 

@@ -45,7 +45,7 @@ func ErrTooSlow(bound time.Duration) error {
 // on silence, so the result outlives that.
 func limitDuration(asked context.Context, wait time.Duration, late error) (context.Context, context.CancelFunc) {
 	bound := wait + min(extraWaits*wait, mostExtraTime)
-	if findPatientParent(asked) == nil {
+	if core.ParentOf(asked) == nil {
 		if bound = LimitWait(asked, bound); bound <= wait { // No time is left for more than the one wait.
 			return context.WithTimeoutCause(asked, wait, late)
 		}
@@ -62,14 +62,6 @@ func limitDuration(asked context.Context, wait time.Duration, late error) (conte
 		stop()
 		cancel()
 	}
-}
-
-// findPatientParent returns the session on which the question came, if that parent waits while bytes arrive.
-func findPatientParent(ctx context.Context) *session.Session {
-	if s := core.ParentOf(ctx); s != nil && s.PeerHas(session.FeaturePatience) {
-		return s
-	}
-	return nil
 }
 
 // A watch ends a context when a peer has been silent for too long. Any byte counts, because on a thin link an answer
@@ -94,7 +86,7 @@ func watchOf(ctx context.Context) *watch {
 func startWatch(
 	ctx context.Context, due time.Time, limit time.Duration, late error,
 ) (context.Context, context.CancelFunc) {
-	w := &watch{limit: limit, parent: findPatientParent(ctx), due: due}
+	w := &watch{limit: limit, parent: core.ParentOf(ctx), due: due}
 	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, watchKey{}, w))
 	var running sync.WaitGroup
 	running.Go(func() {
