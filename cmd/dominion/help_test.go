@@ -341,7 +341,7 @@ func TestRemovedFlagsNameTheirReplacement(t *testing.T) {
 		{"module push", "--limit", "--max-machines"},
 		{"confd serve", "--limit", "--rate"},
 		{"machines", "--away", "--offline"},
-		{"group set", "--dynamic", "--dynamic"},
+		{"group set", "--live", "--dynamic"},
 		{"token create", "--for", "--ttl"},
 		{"operator add", "--for", "--ttl"},
 		{"import func", "--for", "--ttl"},

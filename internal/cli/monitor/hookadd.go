@@ -329,7 +329,8 @@ func changedSettings(cmd *cobra.Command) (fields []string) {
 		"merge-offline": "merge_offline",
 	}
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed && f.Name != "dry-run" {
+		isPreviewFlag := f.Name == "dry-run" || f.Name == "diff"
+		if f.Changed && !isPreviewFlag {
 			fields = append(fields, cmp.Or(renamed[f.Name], f.Name))
 		}
 	})
