@@ -237,6 +237,9 @@ func (p *Process) Signal(s syscall.Signal) {
 	if err := p.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		p.t.Errorf("signal %v: %v", s, err)
 	}
+	if s == syscall.SIGSTOP {
+		wait.Stopped(p.t, p.cmd.Process.Pid)
+	}
 }
 
 // Kill ends the process with SIGKILL and waits for its end.

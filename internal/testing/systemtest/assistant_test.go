@@ -78,7 +78,6 @@ func TestFleetAssistantGetsErrorsWithANextStepAndItsServerKeepsRunning(t *testin
 	late := s.startServer()
 	late.fails("machines", `{"target": "*"}`, "Try again")
 	s.up()
-	s.await(1)
 	c.call("read", ping, `"answered":1`)
 	late.call("machines", `{"target": "*"}`, `"name":"web1"`)
 
@@ -306,10 +305,10 @@ func TestFleetApprovalOfAScheduleCannotBeKeptForLater(t *testing.T) {
 	}
 	holdApprovalDuring := func(meanwhile func(request string)) *command {
 		c, request := ask("0 4 1 6 *")
-		noError(t, c.cmd.Process.Signal(syscall.SIGSTOP))
+		c.signal(syscall.SIGSTOP)
 		s.bob.do("approve --yes " + request)
 		meanwhile(request)
-		noError(t, c.cmd.Process.Signal(syscall.SIGCONT))
+		c.signal(syscall.SIGCONT)
 		return c
 	}
 

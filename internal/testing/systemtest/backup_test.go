@@ -137,8 +137,6 @@ func TestFleetRestoredSubOverlordKeepsRefusalsAndNoJournal(t *testing.T) {
 	sub.restore().exits(0)
 	sub.fileHas("overlord/minion/policy.yaml", policy)
 	sub.up()
-	top.until("the sub-overlord is back",
-		func() bool { return top.machine("site1").Connected && sub.status().Parent.Connected })
 	top.root.run("call", "site1", "test.ping").exits(0)
 	top.root.run("run", "site1", "--", "true").exits(3).tells("denied")
 }

@@ -152,7 +152,6 @@ func (b *busyTree) serveMachine() {
 	top.overlord.kill()
 	ran.release()
 	top.up()
-	top.await(2)
 	top.root.do("job watch " + job).within(busyPause).prints("done")
 }
 
@@ -234,7 +233,6 @@ func (b *busyTree) restoreOverlords() {
 		s.restore().exits(0)
 		s.up()
 	}
-	low.until("the parent is there", func() bool { return low.status().Parent.Connected })
 	b.agent.signal(syscall.SIGCONT)
 	top.root.sees("recover", "operator/bob")
 	low.until("low-1 is known to refuse orders", func() bool {

@@ -200,7 +200,8 @@ func TestFleetCandidates(t *testing.T) {
 		if i > 0 {
 			q.overlord.kill()
 		}
-		q.up()
+		q.launch()
+		q.answers()
 		began := time.Now()
 		q.await(len(live))
 		master := live[(i+1)%len(live)]

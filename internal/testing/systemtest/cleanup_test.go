@@ -106,7 +106,6 @@ func TestFleetMaintenanceUndrainsDespiteRestarts(t *testing.T) {
 	// Neither the restarts nor the repeated stop make it final.
 	s.overlord.kill()
 	s.up()
-	s.await(2)
 	s.root.do("maintenance --for 2h" + all)
 	direct.kill()
 	s.minion("m01")

@@ -172,6 +172,9 @@ func (c *command) signal(sig syscall.Signal) {
 	if err := c.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		c.t.Errorf("signal %v to %s: %v", sig, c.line, err)
 	}
+	if sig == syscall.SIGSTOP {
+		wait.Stopped(c.t, c.cmd.Process.Pid)
+	}
 }
 
 // awaitTells waits until a running command has told something.

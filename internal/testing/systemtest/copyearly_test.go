@@ -69,7 +69,6 @@ func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	c.exits(0)
 	arrived(c)
 
-	s.await(2) // The sub-overlord may return after that copy has ended.
 	c = startHeldCopy(low, alice, line, "changed-meanwhile", "low-1")
 	sh.run("-c", "cp -p $0 $0.intact && echo x | dd conv=notrunc bs=1M seek=50 of=$0", c.from).exits(0)
 	c.release()

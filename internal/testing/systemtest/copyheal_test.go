@@ -58,7 +58,6 @@ func TestFleetCopyReplacesACutOrMissingCachedFile(t *testing.T) {
 	damageCached(t, s.state, "content-packed", cut)
 	s.overlord.stop()
 	s.up()
-	s.await(1)
 	copyAll()
 }
 

@@ -197,7 +197,8 @@ func TestFleetCopyOverlordKilled(t *testing.T) {
 	c := s.root.start("copy", src, "*:"+r.name+"/big", "--wait-for", "5m") // the order may come before a machine is back
 	wait.Until(t, "the overlord has some of it", has(filepath.Join(s.state, "blobs", "*.up")))
 	s.overlord.kill()
-	s.up()
+	s.launch()
+	s.answers()
 	wait.Until(t, "a machine has some of it", has(filepath.Join(s.dir, "m01/incoming/*.part")))
 	s.overlord.kill()
 	s.up()

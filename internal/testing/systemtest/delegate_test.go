@@ -164,8 +164,6 @@ func testDelegateOrders(t *testing.T, binary string) {
 		t.Fatal(err)
 	}
 	low.up()
-	low.await(1)
-	top.until("the way is open", func() bool { return low.status().Parent.Connected })
 	alice.run("job", "rerun", doc.Job).exits(0).prints("low-1: ok: true")
 }
 
@@ -174,7 +172,6 @@ func testDelegateDefault(t *testing.T, binary string) {
 	top, _, _ := mapped(t, binary)
 	top.overlord.stop()
 	top.up("--autosign", "top-*", "--name", "top", "--config", top.write("delegate.yaml", "delegate: true\n"))
-	top.await(2)
 	top.root.run("status").exits(0).prints("using the map")
 	top.root.run("call", "*-1", "test.ping", "--dry-run").exits(0).prints("on 3 machines: low-1,mid-1,top-1")
 	top.root.run("call", "--delegate=false", "*-1", "test.ping", "--dry-run").exits(0).prints("on 1 machine: top-1")

@@ -115,7 +115,6 @@ events:
 	top.minion("top-1", "--config", filepath.Join(top.dir, "top-1.yaml"))
 	mid.up()
 	top.up()
-	top.await(2)
 	want = append(want, "mid-1 low ok", "top-1 disk-full ok", "top-1 it critical")
 	told("hooks are told of what happened meanwhile", want...)
 	follow.awaitPrints("it is broken")

@@ -76,7 +76,6 @@ func testEvilParent(t *testing.T, binary string) {
 	mid.overlord.stop()
 	mid.write("empty.yaml", "max_jobs: 20\n")
 	mid.up()
-	mid.await(2)
 	alice := top.login("alice")
 	evil := top.possess("top")
 	evil.peer("mid")

@@ -21,14 +21,12 @@ func TestFleetVerifyExplainsRestoreAndReplacement(t *testing.T) {
 	var lost string
 	for range 2 { // the machine sees the new checkpoint when it connects
 		s.up()
-		s.await(1)
 		s.root.do("run m01 -- true")
 		lost = s.newest()
 		s.overlord.stop()
 	}
 	restore()
 	s.up()
-	s.await(1)
 	s.root.sees("audit recover", "--confirm")
 	s.root.do("audit recover --confirm")
 	s.root.sees("call m01 test.ping", "ok: true")

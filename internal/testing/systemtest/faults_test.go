@@ -75,7 +75,6 @@ func TestFleetOverlordTerminated(t *testing.T) {
 		t.Errorf("the overlord ended with exit code %d; want 0", code)
 	}
 	s.up()
-	s.await(5)
 	s.root.run("call", "*", "test.ping").exits(0)
 	s.accounted(a.Job, "answered", five...)
 	s.root.run("audit", "verify").exits(0)
@@ -201,7 +200,6 @@ func TestFleetFullDisk(t *testing.T) {
 	s.await(2)
 	s.overlord.kill() // what was acknowledged is on the disk, not in memory
 	s.up()
-	s.await(2)
 	order().exits(0)
 	for _, job := range acknowledged {
 		s.accounted(job, "answered", "m01", "m02")

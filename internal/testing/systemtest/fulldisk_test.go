@@ -40,7 +40,6 @@ func restartOnFullDisk(s *site, disk, config string) {
 	fillDisk(s.t, filepath.Join(disk, "fill-"+rand.Text()))
 	s.write("overlord.yaml", withoutHooks(s.t, config))
 	s.up()
-	s.await(1)
 }
 
 func awaitOrdersAgain(s *site) {
@@ -54,18 +53,23 @@ func TestFleetShorterRetentionFreesAFullDisk(t *testing.T) {
 	t.Parallel()
 	s, disk := onSmallDisk(t, withoutHooks(t, ""))
 	jobs := storeOutputs(s, 30)
-	before := s.status().StoreBytes
+	if before := s.status().StoreBytes; before < 15<<20 {
+		t.Fatalf("the store has %d bytes; want over 15 MiB", before)
+	}
 
+	// Deleting fills the write-ahead log, so the disk may be full again until the last deletion is done.
 	restartOnFullDisk(s, disk, "retention: {outputs: 2M}")
+	s.until("the store has at most 4 MiB", func() bool {
+		size := s.status().StoreBytes
+		return size > 0 && size <= 4<<20
+	})
+	s.until("the disk has most of what was deleted", func() bool {
+		free, _, _ := diskfree.Of(disk)
+		return free >= 6<<20
+	})
 	awaitOrdersAgain(s)
 	s.root.run("status").exits(0).prints("store size")
 	s.root.run("job", "results", jobs[len(jobs)-1], "-o", "json").exits(0).prints("xxxxxxxx")
-	if after := s.status().StoreBytes; before < 15<<20 || after > 4<<20 {
-		t.Errorf("the store had %d bytes, and has %d; want over 15 MiB, and then under 4", before, after)
-	}
-	if free, _, _ := diskfree.Of(disk); free < 6<<20 {
-		t.Errorf("the disk has %d bytes free; want most of what was deleted", free)
-	}
 	if strings.Contains(s.overlord.said(), nothingToDelete) {
 		t.Errorf("the log says that nothing can be deleted: %s", s.overlord.tail())
 	}
@@ -81,7 +85,6 @@ func TestFleetShorterRetentionFreesADiskThatTheStoreHasNearlyFilled(t *testing.T
 
 	s.write("overlord.yaml", withoutHooks(t, "retention: {outputs: 2M}"))
 	s.up()
-	s.await(1)
 	s.until("the disk has the space of the outputs", func() bool {
 		free, _, _ := diskfree.Of(disk)
 		return free > total/12+10<<20

@@ -30,6 +30,11 @@ func (u *user) do(line string, more ...string) *command {
 // sees repeats a command until it prints a text.
 func (u *user) sees(line, text string) (c *command) {
 	u.t.Helper()
+	defer func() {
+		if c != nil && !strings.Contains(c.out.String(), text) {
+			u.t.Logf("the last try printed:\n%s%s", c.out, c.err)
+		}
+	}()
 	wait.Until(u.t, line+" prints "+text, func() bool {
 		if c != nil {
 			time.Sleep(time.Second / 4) // each try is a process
@@ -86,7 +91,6 @@ func TestFleetWhatWasRun(t *testing.T) {
 	first.awaitPrints("only-m01")
 	s.overlord.kill()
 	s.up()
-	s.await(3)
 	for _, look := range []string{"job list M02", "job show " + job, "audit list --machine low-1", "audit show " + job, "call m02 agent.log"} {
 		for _, format := range []string{"text", "json", "csv"} {
 			s.root.do(look+" -o "+format).prints(line, comment, "alice").lacks("hidden7", "only-m01")

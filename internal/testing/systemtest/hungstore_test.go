@@ -236,7 +236,6 @@ func TestFleetRestartUndoesARevocationThatNoFileTookWithoutAHold(t *testing.T) {
 	s.shell("rmdir overlord/stops")
 	mend()
 	s.up()
-	s.await(1)
 	bob.do("run m01 -- true")
 	if _, err := os.Stat(filepath.Join(s.dir, "m01", "revoked")); err == nil {
 		t.Error("the machine has a list that was never stored")

@@ -142,7 +142,6 @@ func TestFleetBadState(t *testing.T) {
 		exits(1).tells(`name: this overlord has been named "overlord"`, `it cannot be renamed to "other"`)
 	s.unnamed = true
 	s.up()
-	s.await(1)
 	s.root.run("status", "-o", "json").exits(0).prints(`"name": "overlord"`)
 
 	alice := s.login("alice")
@@ -164,7 +163,6 @@ func TestFleetBadState(t *testing.T) {
 	second.exits(1).tells("policy.yaml", "line 1", `"target"`)
 	s.write(policy, "[]\n")
 	s.up()
-	s.await(1)
 	alice.run("call", "m01", "test.ping").exits(1).tells("denied")
 	s.root.run("call", "m01", "test.ping").exits(0)
 }

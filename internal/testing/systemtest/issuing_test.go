@@ -83,7 +83,6 @@ func TestFleetIssuingKeyStolen(t *testing.T) {
 		}
 	}
 	s.up()
-	s.await(2)
 	s.root.run("call", "m01,m02", "test.ping").exits(0)
 	for _, m := range []string{"m01", "m02"} {
 		if cert := s.certificate(machineCert(m)); cert.CheckSignatureFrom(issuing) == nil {

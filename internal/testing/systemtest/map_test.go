@@ -3,7 +3,6 @@
 package systemtest_test
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"dominion/internal/testing/fleettest/program"
-	"dominion/internal/testing/fleettest/wait"
 )
 
 // named starts a machine whose name its overlord signs only with a token.
@@ -20,26 +18,6 @@ func (s *site) named(name string) *daemon {
 	s.t.Helper()
 	_, file := s.token(name+".join", "--name", name)
 	return s.minion(name, "--token-file", file)
-}
-
-// freeze stops a process and returns when all of its threads stand still.
-func (d *daemon) freeze() {
-	d.t.Helper()
-	d.signal(syscall.SIGSTOP)
-	wait.Until(d.t, d.name+" stands still", func() bool {
-		tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", d.pid()))
-		if err != nil {
-			d.t.Fatal(err)
-		}
-		for _, name := range tasks {
-			b, err := os.ReadFile(name)
-			_, after, _ := strings.Cut(string(b), ") ")
-			if err == nil && !strings.HasPrefix(after, "T") {
-				return false
-			}
-		}
-		return true
-	})
 }
 
 // mapText returns the map's file.
@@ -190,7 +168,6 @@ func TestFleetOldMap(t *testing.T) {
 	top.wantMap("after the overlord was killed", before)
 	dc1.overlord.signal(syscall.SIGCONT)
 	top.up()
-	top.await(1)
 	top.root.run("map", "build").exits(0)
 	top.wantMap("a fresh one", fresh)
 	files, err := filepath.Glob(filepath.Join(top.state, ".*"))

@@ -212,7 +212,6 @@ func TestFleetModulePush(t *testing.T) {
 	// What is known of machines comes back after a restart of the overlord.
 	s.overlord.kill()
 	s.up()
-	s.await(4)
 	s.calls("hello.do")
 	s.root.run("call", "m[01-03]", "hello.do").exits(0)
 	s.root.run("module", "remove", "m[01-03]", "hello").exits(2).tells("--yes-count 3")

@@ -148,7 +148,6 @@ func TestFleetPostgresPromoted(t *testing.T) {
 	s.root.run("audit", "verify").exits(0)
 	s.overlord.kill()
 	s.up()
-	s.await(5)
 	alone := "no standby of the database postgres://127.0.0.1:" + primary.Port + ",127.0.0.1:" + standby.Port + "/d1 is synchronous"
 	s.overlord.awaitSaid(alone) // the next such crash would cost what was acknowledged last
 	s.root.run("status").exits(0).prints("WARNING", alone)

@@ -147,7 +147,6 @@ func TestFleetClones(t *testing.T) {
 	clone.stop()
 	s.overlord.stop()
 	s.up()
-	s.await(1)
 	s.root.run("run", "m01", "--", "true").exits(3).tells("two machines")
 	s.root.do("minion reset --state " + state)
 	s.minion("m02")

@@ -270,6 +270,7 @@ func TestFleetMetricsAnswerWhileTheStoreHangs(t *testing.T) {
 		noError(t, err)
 		_ = syscall.Kill(pid, syscall.SIGSTOP) // A session may have ended.
 		t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGCONT) })
+		wait.Stopped(t, pid)
 	}
 
 	s.until("the metrics say that the store is unreachable", func() bool {

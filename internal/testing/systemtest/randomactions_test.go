@@ -419,7 +419,8 @@ func (l *life) beginHold(s *site, name string) {
 	s.token("token", "--name", "x") // Without a change since the backup there is nothing to notice.
 	s.overlord.kill()
 	l.backups[s]()
-	s.up()
+	s.launch()
+	s.answers()
 	l.tryRevoked()
 	l.awaitSessions()
 }
@@ -474,7 +475,8 @@ func (l *life) killOverlord() bool {
 	s, name := l.pickOverlord()
 	l.tell("kill and start %s", name)
 	s.overlord.kill()
-	s.up()
+	s.launch()
+	s.answers()
 	return true
 }
 

@@ -24,7 +24,7 @@ func (s *site) shell(script string) {
 	}
 }
 
-// copyByHand makes a backup of the running overlord as the first releases' manual said.
+// copyByHand makes a backup of the running overlord without dominion backup.
 func (s *site) copyByHand() {
 	s.t.Helper()
 	s.shell(`cd overlord; tar -cf ../keys.tar ca log.key tls.* operator.* checkpoint; sqlite3 store.db '.backup ../copy.db'`)
@@ -200,7 +200,6 @@ func TestFleetLateMachineCompletesARecovery(t *testing.T) {
 		s.token("token", "--name", "x")
 	}
 	low.up() // its agent now remembers the newest checkpoint
-	s.await(1)
 	low.overlord.stop()
 	s.overlord.kill()
 	s.shell("rm -r overlord; mkdir -m 700 overlord; " + putBackByHand)
@@ -274,7 +273,6 @@ func TestFleetMovedStoreIsNoRestore(t *testing.T) {
 		s.overlord.kill()
 		move()
 		s.up()
-		s.await(1)
 		bob.run("run", "m01", "--", "true").exits(0)
 	}
 	s.overlord.kill()

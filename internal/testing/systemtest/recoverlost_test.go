@@ -131,7 +131,6 @@ func TestFleetMachineReturnsAfterTwoRestores(t *testing.T) {
 	low.root.do("backup backup.tar.gz")
 	away.stop()
 	confirm := func() {
-		low.until("the parent is there", func() bool { return low.status().Parent.Connected })
 		_, file := s.token("token", "--role", "overlord", "--name", "low")
 		low.root.do("recover --confirm --force --token-file " + file)
 	}

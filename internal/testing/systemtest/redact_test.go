@@ -87,7 +87,6 @@ func TestFleetRedactionLeavesNoCopy(t *testing.T) {
 		s.root.do("audit show " + failed).prints("removed by audit redact")
 		s.overlord.kill()
 		s.up()
-		s.await(1)
 		s.root.sees("job show "+timed, "audit redact has removed its arguments")
 		s.until("the machine drops the timed order", func() bool { return !waits() })
 		s.root.do("audit verify --fleet")

@@ -68,7 +68,6 @@ func testRefusalOfAuditLog(t *testing.T) {
 	s.overlord.stop()
 	restore := s.backUp()
 	s.up()
-	s.await(2)
 	s.root.run("call", "*", "test.ping").exits(0)
 	s.remembered(s, "m01", "m02")
 	m01.stop()
@@ -94,7 +93,6 @@ func testRefusalOfAuditLog(t *testing.T) {
 
 	s.overlord.stop() // the next one knows of the event
 	s.up()
-	s.await(2)
 	s.refuses("m02", "audit log")
 
 	m02.stop()

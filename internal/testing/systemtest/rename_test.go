@@ -101,7 +101,6 @@ func TestFleetFollowsItsOverlordToANewAddress(t *testing.T) {
 	alice.do("move "+next).prints("dc2,m01", "reached: false", old)
 	s.overlord.stop()
 	s.up()
-	s.await(2)
 	bob.do("status")
 
 	s.overlord.stop()

@@ -43,7 +43,8 @@ func TestFleetRollout(t *testing.T) {
 	s.root.run("job", "pause", job).exits(0).prints("paused by root")
 	for range 2 {
 		s.overlord.kill()
-		s.up()
+		s.launch()
+		s.answers()
 	}
 	s.await(12)
 	s.root.run("job", "show", job).exits(0).prints("paused by root")

@@ -159,7 +159,6 @@ func TestFleetMissingCleanupStopsTheWaitingRollout(t *testing.T) {
 
 			s.overlord.kill()
 			s.up()
-			s.await(1)
 			s.root.run("job", "watch", stopped).exits(3).tells("is missing on " + prefix + "1")
 			next.once(0)
 			s.root.do("job rerun " + stopped + " --steps " + nextFile)

@@ -281,7 +281,8 @@ func TestFleetKeepersMoveMachinesToANewRoot(t *testing.T) {
 
 	next.overlord.stop()
 	noError(t, os.Truncate(s.agents["db1"].log, 0))
-	s.up()
+	s.launch()
+	s.answers()
 	s.agents["db1"].awaitSaid("not the one that is pinned")
 	s.root.run("ping", "db1").exits(3)
 }

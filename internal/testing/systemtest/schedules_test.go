@@ -92,7 +92,6 @@ func (y *nightly) makeTrouble(after int) {
 		y.overlord.kill()
 	case 8:
 		y.up()
-		y.await(3)
 		y.until("the week's results have arrived", func() bool {
 			s, _ := y.conn.Schedule(y.t.Context(), "nightly")
 			return len(s.Runs) == 8 && s.Runs[0].Counts.Answered == 3

@@ -21,7 +21,6 @@ func TestFleetScheduleOfTheLastReleaseCanBePausedAndRun(t *testing.T) {
 	s.install(program.Today(t))
 	s.overlord.stop()
 	s.up()
-	s.await(1)
 
 	s.until("a run has begun", func() bool { return len(ran.lines()) == 1 })
 	s.root.sees("schedule show old", "1 awaited")

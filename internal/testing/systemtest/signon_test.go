@@ -253,7 +253,6 @@ func TestFleetRevokedNameStaysOutOfSignOn(t *testing.T) {
 	c.overlord.kill()
 	c.shell(putBackByHand)
 	c.up()
-	c.await(1)
 	c.root.do("recover --confirm --force")
 	login(claims{"preferred_username": "anna"}).exits(1).tells("operator admit sso.ann\n")
 

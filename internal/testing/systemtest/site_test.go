@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -43,13 +44,17 @@ type site struct {
 	unnamed  bool         // it is started without --name
 	conn     *client.Conn // as root, for waiting
 
+	started   *processTable
+	parent    *site  // parent is nil unless the site was made by below.
+	nameAbove string // nameAbove is the name by which the parent knows this overlord.
+
 	onThread func(start func() error) error // It starts the daemons, unless it is nil.
 }
 
 // newSite makes a site without any process.
 func newSite(t *testing.T, binary string, env ...string) *site {
 	t.Helper()
-	s := &site{t: t, binary: binary, dir: makeSiteDir(t), env: env}
+	s := &site{t: t, binary: binary, dir: makeSiteDir(t), env: env, started: newProcessTable()}
 	s.state, s.config = filepath.Join(s.dir, "overlord"), filepath.Join(s.dir, "empty.yaml")
 	s.write("empty.yaml", "")
 	s.root = s.user("root", "DOMINION_STATE="+s.state)
@@ -80,11 +85,13 @@ func (s *site) write(name, text string) string {
 }
 
 // up starts the overlord, with the same flags and address as before unless
-// there are new flags, and returns when it answers.
+// there are new flags. It returns when the site is usable: see awaitPeers.
+// A test in which a running agent cannot connect, or that needs the time before it does, calls launch and answers.
 func (s *site) up(flags ...string) {
 	s.t.Helper()
 	s.launch(flags...)
 	s.answers()
+	s.awaitPeers()
 }
 
 // launch is up without the waiting.
@@ -132,6 +139,7 @@ func (s *site) answers() {
 		s.conn = conn
 	}
 	s.pin = s.status().Pin
+	s.overlord.hasAnswered.Store(true)
 }
 
 func (s *site) status() *apipb.StatusResponse {
@@ -156,10 +164,12 @@ func (s *site) machine(name string) *apipb.Minion {
 	return resp.Minions[0]
 }
 
-// await waits until exactly n minions are connected.
+// await waits until exactly n minions are connected, none of them by the session of a process that has ended.
 func (s *site) await(n int) {
 	s.t.Helper()
-	s.until(fmt.Sprintf("%d machines are connected", n), func() bool { return s.status().Connected == uint64(n) })
+	s.until(fmt.Sprintf("%d machines are connected", n), func() bool {
+		return !s.countsDeadSession() && s.status().Connected == uint64(n)
+	})
 }
 
 // until polls for what must come true.
@@ -207,6 +217,9 @@ type daemon struct {
 	cmd   *exec.Cmd
 	log   string // file of its standard error
 	ended chan struct{}
+
+	isFrozen    atomic.Bool // isFrozen is set from SIGSTOP until SIGCONT.
+	hasAnswered atomic.Bool // hasAnswered is set for an overlord when site.answers has returned.
 }
 
 // daemon starts a process; its log goes on where one of that name left off.
@@ -235,6 +248,7 @@ func (s *site) process(name string, argv ...string) *daemon {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	s.started.addDaemon(d)
 	go func() { // ends with the process, which the test ends
 		_ = d.cmd.Wait() // how it ended is asked of ProcessState
 		close(d.ended)
@@ -251,11 +265,25 @@ func (s *site) process(name string, argv ...string) *daemon {
 
 func (d *daemon) pid() int { return d.cmd.Process.Pid }
 
+// signal sends a signal. After SIGSTOP, it returns only when the process has stopped.
 func (d *daemon) signal(sig syscall.Signal) {
 	d.t.Helper()
 	if err := d.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		d.t.Errorf("signal %v to %s: %v", sig, d.name, err)
 	}
+
+	switch sig {
+	case syscall.SIGSTOP:
+		d.isFrozen.Store(true)
+		wait.Stopped(d.t, d.pid())
+	case syscall.SIGCONT:
+		d.isFrozen.Store(false)
+	}
+}
+
+func (d *daemon) freeze() {
+	d.t.Helper()
+	d.signal(syscall.SIGSTOP)
 }
 
 // kill ends the process at once.

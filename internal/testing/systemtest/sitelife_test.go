@@ -172,7 +172,6 @@ func TestFleetRemovalOfSeveralMachinesLocksThemOutWithoutTheDatabase(t *testing.
 	db.Start()
 	s.up()
 	s.until("both are removed", func() bool { return s.machine("m01") == nil && s.machine("m02") == nil })
-	s.until("m03 is back", func() bool { return s.machine("m03").GetConnected() })
 	s.root.do("call * test.ping").prints("m03")
 	s.root.do("label list").lacks("env")
 }

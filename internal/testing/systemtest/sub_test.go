@@ -19,6 +19,9 @@ func (s *site) below(name string, flags ...string) (b *site, first []string) {
 	s.t.Helper()
 	b = newSite(s.t, s.binary, s.env...)
 	b.unnamed = true
+	b.parent = s
+	b.nameAbove = name
+	s.started.addSub(name, b)
 	return b, append([]string{"--name", name, "--parent", s.address, "--pin", s.pin, "--autosign", name + "-*"}, flags...)
 }
 
@@ -103,22 +106,18 @@ func TestFleetParentGone(t *testing.T) {
 	low.root.run("status").exits(0).prints("not connected")
 	low.overlord.kill()
 	low.up("--autosign", "low-*") // the state directory says what it is
-	low.await(1)
 	alice.run(low.orders("call", "*", "test.ping")...).exits(0).prints("low-1: ok: true")
 	other, flags := low.below("other")
 	other.launch(flags...)
 	other.overlord.awaitSaid("cannot reach the parent overlord; trying again", "is not connected to its parent "+
 		"overlord/mid")
 	mid.up()
-	mid.await(2)
-	low.until("the parent is back", func() bool { return low.status().Parent.Connected })
 	alice.run(mid.orders("call", "low", "test.ping")...).exits(0).prints("low: ok: true")
 
 	// The same words that made it do no harm to what it has become.
 	pin := mid.status().Pin
 	low.overlord.stop()
 	low.up("--parent", mid.address, "--pin", pin, "--autosign", "low-*")
-	low.await(1)
 }
 
 // What the top revokes counts everywhere within seconds; machines of a
@@ -271,14 +270,12 @@ func TestFleetSubOverlordRestored(t *testing.T) {
 	restore := low.backUp()
 	for range 2 { // the machine sees the new checkpoint when it connects
 		low.up("--autosign", "low-*")
-		low.await(1)
 		alice.run(low.orders("call", "*", "test.ping")...).exits(0).prints("low-1: ok: true")
 		low.overlord.stop()
 	}
 	restore()
 	low.up("--autosign", "low-*")
 	low.until("its machine gives the older log away", func() bool { return low.status().AuditProblem != "" })
-	low.until("the parent is there", func() bool { return low.status().Parent.Connected })
 	low.root.run("audit", "recover").exits(0).prints("would be recovered")
 	low.root.run("audit", "recover", "--confirm").exits(1).silent().tells("dominion token create --role overlord --name low")
 	_, wrong := top.token("wrong", "--role", "overlord", "--name", "mid")

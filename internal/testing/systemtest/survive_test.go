@@ -84,7 +84,6 @@ func killedOverlord(t *testing.T, s *site) {
 	short.release()
 	s.until("the quick ones have ended while nobody is there", func() bool { return len(processes(t, holding(short.path))) <= 1 }) // the client
 	s.up()
-	s.await(5)
 	long.release()
 	t.Logf("all five were back %s after the kill", time.Since(killed).Round(time.Millisecond))
 	for _, c := range []*command{quick, slow, reads} {
@@ -101,7 +100,8 @@ func killedOverlord(t *testing.T, s *site) {
 	s.until("it is ordered", func() bool { return s.status().RunningJobs == 1 })
 	for range 2 {
 		s.overlord.kill()
-		s.up()
+		s.launch()
+		s.answers()
 	}
 	again.release()
 	job := c.exits(0).account(five...).Job
@@ -150,7 +150,6 @@ func TestFleetAwaited(t *testing.T) {
 	s.until("four have run it", func() bool { return len(l.lines()) == 4 })
 	s.overlord.kill()
 	s.up()
-	s.await(4)
 	s.minion("m05")
 	s.accounted(c.exits(0).account(five...).Job, "answered", five...)
 	l.once(5)

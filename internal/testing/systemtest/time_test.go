@@ -94,7 +94,6 @@ func testOrdersAfterTenMinutes(t *testing.T) {
 	thrice()
 	s.overlord.stop()
 	s.up()
-	s.await(3)
 	thrice()
 	s.root.run("audit", "verify").exits(0)
 }
@@ -126,7 +125,6 @@ func testOrdersAfterTenMinutesRestored(t *testing.T) {
 	s.overlord.stop()
 	restore := s.backUp()
 	s.up()
-	s.await(1)
 	order()
 	s.remembered(s, "m01")
 	s.overlord.stop()

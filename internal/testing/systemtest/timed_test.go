@@ -109,7 +109,8 @@ func TestFleetLateResultsAndStatuses(t *testing.T) {
 	l.release()
 	s.root.run("job", "watch", job).exits(3).tells("2 of 2 machines unreachable")
 	low.overlord.kill() // its machine tells in a new session, and m01 in the old one
-	low.up()
+	low.launch()
+	low.answers()
 	for _, line := range lines {
 		line.pulled.Store(false)
 	}

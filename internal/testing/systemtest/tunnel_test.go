@@ -217,7 +217,6 @@ func testTunnelLimits(t *testing.T, binary string) {
 
 	s.write("overlord.yaml", "streams: {idle: 3s}")
 	s.up()
-	s.await(1)
 	s.root.hold(remote).exits(1).tells("idle for 3s")
 }
 

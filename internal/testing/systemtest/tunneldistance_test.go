@@ -205,7 +205,6 @@ func TestFleetDeadSpareCostsNoConnection(t *testing.T) {
 	nat.awaitSpare(t)
 	s.overlord.stop()
 	s.up()
-	s.await(1)
 	ask()
 
 	s.root.run("cert", "revoke", "--role", "operator", "alice").exits(0)

@@ -244,7 +244,8 @@ func TestFleetUpgrade(t *testing.T) {
 		s.powerCut(name)
 	}
 	s.logged("trying the new program", trials+3)
-	s.up()
+	s.launch()
+	s.answers()
 	s.all(s.root.run("job", "watch", order.Job, "-o", "json").exits(0), "answered", `"changed":true`)
 	s.answered(job)
 	s.runs(good)

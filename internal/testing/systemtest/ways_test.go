@@ -67,7 +67,6 @@ func TestFleetTwoOverlords(t *testing.T) {
 		t.Errorf("the session with the second overlord began at %d; want the one of %d undisturbed", got.SinceMs, since)
 	}
 	a.up()
-	a.await(1)
 	a.root.run("call", "m01", "test.ping").exits(0)
 	if got := b.machine("m01"); got.SinceMs != since {
 		t.Errorf("the session with the second overlord began at %d; want the one of %d undisturbed", got.SinceMs, since)

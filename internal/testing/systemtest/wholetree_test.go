@@ -105,7 +105,6 @@ func showTreeByDefault(top *site) {
 	config := top.write("overlord.yaml", "delegate_views: true\ndelegate: true\n") // The agents watch empty.yaml.
 	top.overlord.stop()
 	top.up(append(top.flags, "--config", config)...)
-	top.await(3)
 	top.root.do("minions").prints("rack1-2").tellsNothing()
 	top.root.do("ping *").prints("rack1-[1,2]")
 	top.root.run("status", "--strict").exits(3).prints("9 connected of 9", "MAP", "missing from the map: dc2-2")

@@ -59,6 +59,13 @@ func (s *wrongSite) by(start func()) {
 	s.env = right
 }
 
+// restart starts the overlord by its clock. It awaits no machine, because they may refuse its certificate.
+func (s *wrongSite) restart() {
+	s.t.Helper()
+	s.by(func() { s.launch() })
+	s.answers()
+}
+
 // takeOrders waits until machines answer an order, and then that they go on.
 func (s *site) takeOrders(machines ...string) {
 	s.t.Helper()
@@ -79,7 +86,7 @@ func testWrongAtStart(t *testing.T, wrong time.Duration) {
 	s.takeOrders("m01")
 	s.overlord.stop()
 	s.clock.Wrong(wrong)
-	s.by(func() { s.up() })
+	s.restart()
 	s.clock.Wrong(0)
 	s.takeOrders("m01")
 	s.minion("m02")
@@ -143,7 +150,7 @@ func testResultsStay(t *testing.T) {
 	has("by a wrong clock")
 	s.overlord.stop()
 	before := strings.Count(s.overlord.said(), kept)
-	s.by(func() { s.up() })
+	s.restart()
 	s.until("the next process knows of it", func() bool { return strings.Count(s.overlord.said(), kept) > before })
 	has("after a restart")
 	s.clock.Wrong(0)
@@ -185,8 +192,8 @@ func testWrongTree(t *testing.T) {
 	low.overlord.stop()
 	s.overlord.stop()
 	s.clock.Wrong(650 * day) // all are due, however renewals are spread
-	s.by(func() { s.up() })
-	low.by(func() { low.up() })
+	s.restart()
+	low.restart()
 	low.overlord.awaitSaid("certificates of this overlord renewed")
 	s.clock.Wrong(0)
 	s.until("orders are taken below", func() bool {
@@ -220,7 +227,7 @@ func testOrderWaitsOverRestart(t *testing.T) {
 	job := strings.TrimSpace(s.root.run("call", "m01", "test.ping", "--wait-for", "1h", "--async").exits(0).out.String())
 	s.overlord.stop()
 	s.clock.Wrong(10 * day)
-	s.by(func() { s.up() })
+	s.restart()
 	s.overlord.awaitSaid("the clock jumped")
 	s.clock.Wrong(0)
 	s.minion("m01")
@@ -266,7 +273,7 @@ func testGrantedWhileAhead(t *testing.T) {
 	s.overlord.stop()
 	own.Pass(-2 * time.Minute) // so that no pause of a minute ends while the test waits
 	s.clock.Wrong(0)
-	s.by(func() { s.up() })
+	s.restart()
 	s.takeOrders("m01")
 }
 

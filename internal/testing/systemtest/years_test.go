@@ -125,7 +125,8 @@ func (y *lasting) subBack() {
 	if y.active != 0 {
 		y.takeOver()
 	}
-	y.low.up()
+	y.low.launch()
+	y.low.answers()
 	wait.Within(y.t, 3*wait.Patience, "the sub-overlord and its machines are back", func() bool {
 		if key := y.hosts[0].waiting()["low"]; key != "" {
 			y.hosts[0].root.run("cert", "sign", "overlord/low", "--fingerprint", key).exits(0)
@@ -186,7 +187,8 @@ func (y *lasting) takeOver() {
 	if len(y.hosts) > 1 {
 		y.active = 1 - y.active
 	} else {
-		old.up()
+		old.launch()
+		old.answers()
 	}
 	y.hosts[0].until("all machines are back", func() bool {
 		return y.alice.run("ping", y.those()).cmd.ProcessState.ExitCode() == 0

@@ -54,7 +54,7 @@ var (
 	messageStart = regexp.MustCompile(`    [\w.-]+\.(?:go|s):\d+: (.*)`)
 	// isNote matches the messages that are known not to be failures.
 	isNote = matchAny(`^(promise|figure): `, `^DOMINION_SEED=`, `^the end of the log`, `^what systemd said`,
-		`^the page shows`, `^the terminal of`)
+		`^the page shows`, `^the terminal of`, `^the last try printed`)
 	// hasCrash matches what the runtime prints about a bug.
 	hasCrash = matchAny(`panic: `, `fatal error: `, `DATA RACE`)
 )
