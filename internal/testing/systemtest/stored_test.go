@@ -226,6 +226,9 @@ func (f *storedFleet) configure(s *site, keys string) {
 	if !isBefore(f.release, "0.3.0") {
 		agentKeys = "inventory: off\n"
 	}
+	if s == f.low {
+		keys += agentKeys
+	}
 	if !isBefore(f.release, "0.6.0") {
 		keys += keyOfSetup
 	}

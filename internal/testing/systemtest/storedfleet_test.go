@@ -48,7 +48,7 @@ func checkFleet(f *storedFleet) {
 	alice, bob, ran := f.user("alice"), f.user("bob"), f.ledger("waiting")
 	noError(f.t, os.Remove(ran.path))
 	if isBefore(f.release, "0.6.0") {
-		f.wantRefusal("m01", "m03", "low", "one_fleet", "dominion store upgrade --yes")
+		f.wantRefusal("m[01-02] (", "m03 (", "low (", "one fleet with this overlord: low", "store upgrade --yes")
 	}
 	f.upgradeTop()
 	f.upgradeLow()

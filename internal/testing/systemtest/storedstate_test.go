@@ -36,11 +36,12 @@ func TestFleetUpgradeKeepsState(t *testing.T) {
 }
 
 func fillState(f *storedFleet) {
+	f.shell("ssh-keygen -q -t ecdsa -N '' -C bob -f login")
 	s := newUpgradedSite(f)
 	policy := s.write("policy.yaml", "- {operators: '*', methods: '*,overlord.roster', targets: '*'}")
 	s.startTop("policy: " + policy + "\n")
 	s.write("db1.yaml", "inventory: off\n")
-	s.write("web1.yaml", "inventory_skip: [packages, ports, updates]\n")
+	s.write("web1.yaml", "inventory_skip: [packages, ports, updates, kernel, services, users, keys]\n")
 	s.startMachine("db1")
 	s.startMachine("web1")
 	s.await(2)
@@ -101,13 +102,12 @@ func (s *upgradedSite) storeLogins() {
 
 	rt.WriteKey(s.bob.home, "bob")
 	token := s.write("bob.token", s.root.do("operator add bob").word())
-	publicKey := s.write("login.pub", rt.KeyOf("login"))
-	s.bob.do("login bob --overlord", s.address, "--pin", s.pin, "--token-file", token, "--key", publicKey)
+	s.bob.do("login bob --overlord", s.address, "--pin", s.pin, "--token-file", token, "--key", "login.pub")
 }
 
 // serveSSHAgent serves the key of bob's login until the test ends.
 func (s *site) serveSSHAgent() (socket string) {
-	key, err := ssh.ParseRawPrivateKey(readFile(s.t, rt.WriteKey(s.t.TempDir(), "login")))
+	key, err := ssh.ParseRawPrivateKey(readFile(s.t, filepath.Join(s.dir, "login")))
 	noError(s.t, err)
 	keyring := sshagent.NewKeyring()
 	noError(s.t, keyring.Add(sshagent.AddedKey{PrivateKey: key}))
