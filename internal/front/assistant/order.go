@@ -111,6 +111,6 @@ func checkAllReached(listed, found client.Resolved) error {
 	if len(missed) == 0 {
 		return refuseUnknown(found)
 	}
-	return advise(call.Errorf(call.Conflict, "the map of sub-overlords has no route to %s; a person can update it: "+
-		"dominion map build", phrase.FoldedNames(missed)), "Exclude these machines from the target, or tell the user.")
+	return advise(call.Errorf(call.Conflict, "the overlord has no route to %s; see: dominion status",
+		phrase.FoldedNames(missed)), "Exclude these machines from the target, or tell the user.")
 }

@@ -11,7 +11,6 @@ import (
 
 // treeProgram stands in for the command at the top of a tree, in which the site of web3 is silent.
 const treeProgram = `#!/bin/sh
-test "$1" = status && { echo '{"one_fleet": '"$ONE_FLEET"'}'; exit; }
 echo '{"name":"web1","connected":true,"groups":[],"via":""}'
 echo '{"name":"web2","connected":true,"groups":[],"via":"west"}'
 echo '{"name":"web3","connected":false,"groups":[],"via":"east","undecided":true}'
@@ -27,6 +26,5 @@ func TestFleetAnsibleCoversOneFleetAndNamesTheRest(t *testing.T) {
 	noError(t, os.Chmod(file, 0o700))
 	s.write("fleet.dominion.yml", "plugin: dominion\nprogram: "+file+"\n")
 
-	sh.run("-c", "ONE_FLEET=true ansible-inventory --list").exits(0).prints("web1", "web2").lacks("web3").tells("web3")
-	sh.run("-c", "ONE_FLEET=false ansible-inventory --list").exits(0).prints("web1").lacks("web2").tells("web2")
+	sh.run("-c", "ansible-inventory --list").exits(0).prints("web1", "web2").lacks("web3").tells("web3")
 }

@@ -172,8 +172,7 @@ func TestFleetAssistantChangesNothingWithoutAnApproval(t *testing.T) {
 	sub.await(1)
 	c, ran := s.startServer(), s.ledger("ran")
 	shell := fmt.Sprintf(`"method": "command.shell", "args": {"script": %q}`, ran.command(0))
-	c.fails("propose", `{"target": "*", "reason": "x", `+shell+"}", "dominion map build")
-	s.root.do("map build")
+	s.root.sees("call site-1 test.ping", "site-1: ok")
 
 	callToolsAtRandom(s, c, ran)
 	c.fails("propose", `{"target": "*", "reason": "x", "method": "test.ping"}`, "would run without an approval")

@@ -57,7 +57,6 @@ func mapped(t *testing.T, binary string) (top, mid, low *site) {
 func testDelegateResolve(t *testing.T, binary string) {
 	top, mid, low := tree(t, binary)
 	call := func(words ...string) *command { return top.root.run(append([]string{"call"}, words...)...) }
-	call("--delegate", "*", "test.ping", "--dry-run").exits(1).silent().tells("has no map", "dominion map build")
 	top.root.run("map", "build").exits(0)
 	call("--delegate", "*", "test.ping", "--dry-run").exits(0).
 		prints("on 5 machines: low,low-1,mid,mid-1,top-1", "    direct: mid,top-1 (2)\n", "    by mid: low,mid-1 (2)\n", "    by mid/low: low-1\n")
@@ -65,7 +64,7 @@ func testDelegateResolve(t *testing.T, binary string) {
 	call("--delegate", "*", "--max-machines", "4", "test.ping", "--dry-run").exits(1).tells("names 5 machines")
 	call("--delegate", "rack*", "test.ping", "--dry-run").exits(4).tells("dominion map show")
 	call("--delegate", "low-1,nosuch", "test.ping", "--dry-run").exits(0).prints("on 1 machine: low-1", "unknown: nosuch")
-	call("low-1", "test.ping", "--dry-run").exits(4)
+	call("--delegate=false", "low-1", "test.ping", "--dry-run").exits(4)
 
 	// Groups are those of everybody below, each for what is below itself.
 	mid.root.run("group", "set", "web", "mid-1,top-1").exits(0)
@@ -112,7 +111,7 @@ func testDelegateOrders(t *testing.T, binary string) {
 	if c := alice.run("run", "--delegate", "--raw", "low-1", "--", "printf", "a\\tb").exits(0); c.out.String() != "a\tb" {
 		t.Errorf("raw output is %q; want a, tab, b", c.out)
 	}
-	call("*", "test.ping").exits(0).prints("mid,top-1 (2): ok: true")
+	call("--delegate=false", "*", "test.ping").exits(0).prints("mid,top-1 (2): ok: true")
 	two := call("--delegate", "low-1,mid-1", "test.ping", "-o", "jsonl").exits(0)
 	if lines := strings.Count(two.out.String(), "\n"); lines != 2 {
 		t.Errorf("%d lines; want 2: %s", lines, two.out)
@@ -122,7 +121,8 @@ func testDelegateOrders(t *testing.T, binary string) {
 	// What the map does not know, or another map does.
 	top.minion("top-2") // has enrolled since
 	top.await(3)
-	call("--delegate", "top-1,top-2,nosuch", "test.ping").exits(3).prints("top-1: ok: true").tells("2 of 3 machines unreachable", "not in the map")
+	call("--delegate", "top-1,top-2,nosuch", "test.ping").exits(3).prints("top-[1,2] (2): ok: true").
+		tells("1 of 3 machines unreachable", "not in the map")
 	call("--delegate", "nosuch", "test.ping", "-o", "json").exits(3).prints(`"unreachable": 1`, "not in the map")
 	call("--delegate", "rack*", "test.ping").exits(4)
 	file := filepath.Join(t.TempDir(), "part")
@@ -167,11 +167,9 @@ func testDelegateOrders(t *testing.T, binary string) {
 	alice.run("job", "rerun", doc.Job).exits(0).prints("low-1: ok: true")
 }
 
-// By the configuration orders go by the map, unless the command says otherwise.
+// Orders reach every level, unless the command says otherwise.
 func testDelegateDefault(t *testing.T, binary string) {
 	top, _, _ := mapped(t, binary)
-	top.overlord.stop()
-	top.up("--autosign", "top-*", "--name", "top", "--config", top.write("delegate.yaml", "delegate: true\n"))
 	top.root.run("status").exits(0).prints("using the map")
 	top.root.run("call", "*-1", "test.ping", "--dry-run").exits(0).prints("on 3 machines: low-1,mid-1,top-1")
 	top.root.run("call", "--delegate=false", "*-1", "test.ping", "--dry-run").exits(0).prints("on 1 machine: top-1")

@@ -80,7 +80,8 @@ func testElevenYears(t *testing.T) {
 		s.until("m01 has a certificate for the next weeks", valid(s, "m01"))
 		s.until("low is connected", valid(s, "low"))
 		low.until("low-1 has a certificate for the next weeks", valid(low, "low-1"))
-		alice.run(s.orders("call", "*", "test.ping", "--wait-for", "4m", "-o", "json")...).exits(0).account("low", "m01")
+		alice.run(s.orders("call", "*", "test.ping", "--wait-for", "4m", "-o", "json")...).exits(0).
+			account("low", "low-1", "m01")
 		alice.run(low.orders("call", "*", "test.ping", "--wait-for", "4m", "-o", "json")...).exits(0).account("low-1")
 	}
 	for _, file := range []string{

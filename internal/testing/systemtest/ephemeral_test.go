@@ -93,10 +93,10 @@ func (s *site) wantNoAlarm() {
 	}
 }
 
-// startEphemeralTree returns an overlord that orders by its map, with the permanent machine m01 and a sub-overlord.
+// startEphemeralTree returns an overlord with the permanent machine m01 and a sub-overlord.
 func startEphemeralTree(t *testing.T, c *clock.Clock) (top, low *site) {
 	top = newSite(t, program.Clock(t), c.Env())
-	top.up("--autosign", "m*", "--config", top.write("overlord.yaml", "delegate: true\n"))
+	top.up("--autosign", "m*")
 	low = top.sub(top, "low")
 	top.minion("m01")
 	top.await(2)

@@ -109,7 +109,7 @@ func TestFleetWhatWasRun(t *testing.T) {
 	s.root.run("job", "list", "@nosuch").exits(1).tells("nosuch")
 	s.root.run("audit", "list", "--machine", "").exits(2).tells("empty")
 	s.root.do("audit list --machine m01").prints("enrolled", "results")
-	s.root.run("call", "low-1", "test.ping").exits(3).tells("it is below low: add --delegate")
+	s.root.run("call", "--delegate=false", "low-1", "test.ping").exits(3).tells("it is below low: add --delegate")
 
 	first.awaitPrints("agent.log")
 	first.signal(syscall.SIGTERM)

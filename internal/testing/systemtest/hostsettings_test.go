@@ -7,9 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/api/apipb"
+	"dominion/client"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest/program"
 	"dominion/internal/testing/fleettest/wait"
+	"dominion/internal/wire/mapchoice"
 )
 
 // configWith writes the site's usual configuration with more lines, and returns its path.
@@ -42,15 +45,20 @@ func TestFleetStandbyInheritsOrderKeys(t *testing.T) {
 	t.Parallel()
 	url := pgtest.New(t).Database()
 	first, second := newSite(t, program.Today(t)), newSite(t, program.Today(t))
-	first.up("--store", url, "--config", first.configWith("one_fleet: true\nstrict_orders: true\n"))
+	first.up("--store", url, "--config", first.configWith("delegate: true\n"))
 	joinAsStandby(second, first, url)
 	first.root.run("status").exits(0).lacks("different values")
 
 	wantInherited := func() {
 		t.Helper()
 		second.awaitStatus("started")
-		second.root.run("status").lacks("set strict_orders")
-		second.root.run("status", "-o", "json").prints(`"one_fleet": true`)
+		conn, err := client.Dial(t.Context(), client.Endpoint{State: second.state})
+		noError(t, err)
+		defer conn.Close()
+		status, err := conn.Fleet.Status(mapchoice.With(t.Context(), mapchoice.File), new(apipb.StatusRequest))
+		if err != nil || !status.Delegate {
+			t.Errorf("the status for Func's programs is %v, %v; want the inherited delegate", status, err)
+		}
 	}
 	first.overlord.kill()
 	wantInherited()
@@ -74,7 +82,7 @@ func TestFleetReleasedHostJoinsAndIsJoined(t *testing.T) {
 	for _, binaries := range [][2]string{{today, released}, {released, today}} {
 		url := pgtest.New(t).Database()
 		first, second := newSite(t, binaries[0]), newSite(t, binaries[1])
-		first.up("--store", url, "--config", first.configWith("strict_orders: true\n"))
+		first.up("--store", url, "--config", first.configWith("one_fleet: true\nstrict_orders: true\n"))
 		joinAsStandby(second, first, url)
 		first.root.run("status").exits(0).lacks("different values")
 	}

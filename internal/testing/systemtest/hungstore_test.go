@@ -61,7 +61,7 @@ func startWorkingTree(t *testing.T, store hangingStore, hangsBelow bool) *workin
 	b := &workingTree{top: newSite(t, program.Today(t))}
 	policy := b.top.write("policy.yaml", bobMay("*")+
 		"- {operators: alice, targets: '*', methods: [job.cancel, cert.revoke, overlord.maintenance, overlord.schedules]}")
-	config := b.top.write("overlord.yaml", "delegate: true\npolicy: "+policy)
+	config := b.top.write("overlord.yaml", "policy: "+policy)
 	var topFlags, lowFlags []string
 	if !hangsBelow {
 		topFlags, b.hang = store(b.top)

@@ -74,12 +74,12 @@ func TestFleetMap(t *testing.T) {
 	t.Parallel()
 	top, dc1, dc2, rack1 := branches(t, program.Today(t))
 	alice := top.login("alice")
-	top.root.run("map", "show").exits(1).silent().tells("create one with: dominion map build")
+	top.root.run("map", "show", "--built").exits(1).silent().tells("create one with: dominion map build")
 	alice.run(top.orders("map", "build", "-v")...).exits(0).prints("asking dc1/rack1", "dc1/rack1 answered: 2 "+
 		"machines", "merged dc1: 4 entries below it",
 		"wrote "+filepath.Join(top.state, "map")+": 8 machines, 3 of them overlords", "8 machines, 3 overlords among them, 3 levels")
 	top.wantMap("all alive", wholeMap)
-	top.root.run("map", "show").exits(0).prints("top: 8 machines, 3 overlords among them, 3 levels; built ", "│   ├── rack1: 2 machines\n", "│   │   └── rack1-[1,2] (2)\n", "│   └── dc1-1\n", "└── top-1\n")
+	top.root.run("map", "show", "--built").exits(0).prints("top: 8 machines, 3 overlords among them, 3 levels; built ", "│   ├── rack1: 2 machines\n", "│   │   └── rack1-[1,2] (2)\n", "│   └── dc1-1\n", "└── top-1\n")
 	top.root.run("map", "route", "*").exits(0).prints("dc[1,2],top-1 (3): direct", "dc1-1,rack1 (2): by dc1", "dc2-1: by dc2", "rack1-[1,2] (2): by dc1/rack1")
 	top.root.run("audit", "list", "--action", "map.build").exits(0).prints("operator/alice")
 	alice.run(dc1.orders("map", "build")...).exits(0)
@@ -100,7 +100,7 @@ func TestFleetMap(t *testing.T) {
 	dc1.await(1)
 	top.root.run("map", "build", "-a").exits(0).tells("dc1/rack1: connection lost").prints("1 silent")
 	top.wantMap("appended", wholeMap)
-	top.root.run("map", "show").exits(0).prints("rack1: silent, connection lost", "; 2 machines, from the "+
+	top.root.run("map", "show", "--built").exits(0).prints("rack1: silent, connection lost", "; 2 machines, from the "+
 		"previous map", "rack1-[1,2] (2): not asked, from the previous map")
 	top.root.run("map", "build").exits(0)
 	top.wantMap("a fresh one", strings.Replace(wholeMap, "rack1:\n        rack1-1: {}\n        rack1-2: {}\n", "rack1: {}\n", 1))
@@ -139,13 +139,13 @@ func TestFleetOldMap(t *testing.T) {
 	}
 	const fresh = "---\ndc1:\n    dc1-1: {}\n"
 	put("{ this is no map")
-	top.root.run("map", "show").exits(1).tells("line 1", "dominion map build")
+	top.root.run("map", "show", "--built").exits(1).tells("line 1", "dominion map build")
 	top.root.run("map", "build", "-a").exits(0).tells("the old map could not be read, and the fresh one replaces it")
 	top.wantMap("instead of one that cannot be read", fresh)
 
 	put("dc1:\n    dc1-1: {}\n    old1:\n        dc1:\n            old2: {}\n")
-	top.root.run("map", "show").exits(0).prints("cut a loop at dc1/old1/dc1: it is the same machine as dc1 above it")
-	top.root.run("map", "route", "old*").exits(0).prints("old1: by dc1\n")
+	top.root.run("map", "show", "--built").exits(0).prints("cut a loop at dc1/old1/dc1: it is the same machine as dc1 above it")
+	top.root.run("map", "route", "old*", "--map", filepath.Join(top.state, "map")).exits(0).prints("old1: by dc1\n")
 	top.root.run("map", "build", "-a").exits(0)
 	top.wantMap("without the circle", "---\ndc1:\n    dc1-1: {}\n    old1: {}\n")
 
@@ -191,7 +191,7 @@ func TestFleetMapConflict(t *testing.T) {
 	top.root.run("map", "build").exits(0).tells("web1 is not routed, because machines with different keys share the " +
 		"name: dc1/web1 sha256:")
 	top.wantMap("a conflict", "---\ndc1: {}\ndc2:\n    web2: {}\n")
-	top.root.run("map", "show").exits(0).prints("Not routed, because machines with different keys share the name:\n  web1: dc1/web1 sha256:")
+	top.root.run("map", "show", "--built").exits(0).prints("Not routed, because machines with different keys share the name:\n  web1: dc1/web1 sha256:")
 	top.root.run("map", "route", "web1").exits(0).prints("web1: not routed, because machines with different keys " +
 		"share the name: by dc1, by dc2")
 

@@ -129,18 +129,17 @@ func TestFleetTreeAnswersEveryClientAsAFlatFleet(t *testing.T) {
 	}
 }
 
-// askEveryClient starts a fleet with one_fleet, and returns the machines in the answer to each question.
+// askEveryClient starts a fleet, and returns the machines in the answer to each question.
 func askEveryClient(t *testing.T, isTree bool) map[string]string {
-	const keys = "one_fleet: true"
 	s := &assistantSite{site: newSite(t, program.Today(t))}
 	noError(t, json.Unmarshal(s.user("assistant").do("mcp setup -o json").out.Bytes(), &s.setup))
 	policy := s.write("policy.yaml", peoplesPolicy+s.setup.ReadPolicy)
-	s.up("--config", s.writeOverlordConfig(keys+"\npolicy: "+policy))
+	s.up("--config", s.writeOverlordConfig("policy: "+policy))
 	s.bot, s.bob = s.login("assistant"), s.loginPerson("bob")
 
 	f := &labelledFleet{site: s.site, east: s.site, deep: s.site}
 	if isTree {
-		f.addSites(s.binary, keys)
+		f.addSites(s.binary, "")
 	}
 	f.addMachines()
 	s.root.do("call web*,db* agent.inventory")

@@ -81,7 +81,7 @@ func TestFleetRenameReachesEveryLevel(t *testing.T) {
 	top.root.ends(3, "minions rename --delegate low-1 top-1").tells("has the name top-1")
 	top.root.ends(3, "minions rename mid centre").tells("a sub-overlord cannot be renamed")
 	top.root.do("minions rename --delegate low-1 low-9")
-	top.root.run("call", "--delegate", "low-*", "test.ping").tells("they are missing from the map: low-9", "map build")
+	top.root.run("call", "--delegate", "low-*", "test.ping").exits(0).prints("low-9: ok")
 	top.root.ends(3, "minions rename top-1 low-9").tells("has the name low-9")
 	top.root.do("map build")
 	top.root.do(`call --delegate * test.ping --where labels.env=="prod"&&labels.row=="7"`).prints("low-9: ok")

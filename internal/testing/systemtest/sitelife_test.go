@@ -110,11 +110,10 @@ func (f *siteLife) wantSchedule(after, machines string) {
 
 func TestFleetScheduleFollowsTheWholeLifeOfASite(t *testing.T) {
 	t.Parallel()
-	const keys = "one_fleet: true"
 	top := newSite(t, program.Today(t))
-	top.up("--config", top.writeOverlordConfig(keys))
+	top.up("--config", top.writeOverlordConfig(""))
 	f := &siteLife{site: top, runs: top.ledger("runs")}
-	west := top.subWith(top, "west", top.binary, keys)
+	west := top.subWith(top, "west", top.binary, "")
 	f.addMachine(west, "web1")
 	f.startWeb9()
 	top.root.sees("machines web*", "web1")
@@ -122,8 +121,8 @@ func TestFleetScheduleFollowsTheWholeLifeOfASite(t *testing.T) {
 	top.root.do("label set web9 role=shop")
 	top.root.do("schedule set tick web* --every 10s --shell --", "echo $DOMINION_MACHINE >>"+f.runs.path)
 
-	east := top.subWith(top, "east", top.binary, keys)
-	deep := east.subWith(top, "deep", top.binary, keys)
+	east := top.subWith(top, "east", top.binary, "")
+	deep := east.subWith(top, "deep", top.binary, "")
 	f.addMachine(east, "web2")
 	f.addMachine(deep, "web3")
 	f.wantSchedule("east was added", "web1 web2 web3 web9")

@@ -81,7 +81,7 @@ func testOrdersAfterTenMinutes(t *testing.T) {
 	thrice := func() {
 		t.Helper()
 		for range 3 { // an order makes records, of which machines are told before the next one
-			alice.run(s.orders("call", "*", "test.ping", "-o", "json")...).exits(0).account("low", "m01", "m02")
+			alice.run(s.orders("call", "*", "test.ping", "-o", "json")...).exits(0).account("low", "low-1", "m01", "m02")
 			alice.run(low.orders("call", "*", "test.ping", "-o", "json")...).exits(0).account("low-1")
 			s.remembered(s, "m01", "m02")
 			low.remembered(low, "low-1")

@@ -67,7 +67,7 @@ func TestFleetUnstoredStopsSurviveARestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newSite(t, program.Today(t))
-			s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "delegate: true\ngrace: 1s\n"))
+			s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "grace: 1s\n"))
 			sub := s.sub(s, "sub")
 			sub.minion("sub-1")
 			s.minion("m01")

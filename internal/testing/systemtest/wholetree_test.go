@@ -65,8 +65,7 @@ func showTreeWithoutMap(top *site) {
 	top.root.run("ping", "--delegate", "nobody").exits(3).tells("no machine of that name is enrolled")
 	top.root.run("ping", "--delegate", "no*").exits(4)
 	top.root.do("status --delegate --strict").
-		prints("8 connected of 8", "dc1/rack1: 2 connected of 2", " on 8: ", "no map has been built", "dominion map "+
-			"build")
+		prints("8 connected of 8", "dc1/rack1: 2 connected of 2", " on 8: ").lacks("map build")
 }
 
 func filterTree(top, dc1 *site) {
@@ -86,29 +85,26 @@ func filterTree(top, dc1 *site) {
 func countFurtherDown(top, dc2 *site) {
 	top.root.do("map build")
 	for _, words := range []string{"minions", "ping *", "status"} {
+		words += " --delegate=false"
 		top.root.do(words).tells("5 more machines below 3 sub-overlords; to see all, add --delegate\n").
 			lacks("rack1", "VIA", "via", "missing")
 		top.root.do(words+" -o json").tells("5 more machines below").lacks("rack1", "via")
 	}
-	top.root.do("minions -o csv").lacks("via")
-	top.root.do("ping * -q").silent().tellsNothing()
+	top.root.do("minions --delegate=false -o csv").lacks("via")
+	top.root.do("ping * --delegate=false -q").silent().tellsNothing()
 	top.root.sees("__complete ping rack1-", "rack1-1\nrack1-2\n") // it does not wait for a slow overlord
 	top.root.do("__complete ping --delegate=false rack1-").lacks("rack1-1")
 
 	dc2.minion("dc2-2")
 	dc2.await(2)
 	top.wantTree("dc2-2 connected dc2", "dc2-2")
-	top.root.sees("status --strict", "1 machine is missing from the map: dc2-2;").exits(0)
+	top.root.sees("call dc2-2 test.ping", "dc2-2: ok")
 }
 
 func showTreeByDefault(top *site) {
-	config := top.write("overlord.yaml", "delegate_views: true\ndelegate: true\n") // The agents watch empty.yaml.
-	top.overlord.stop()
-	top.up(append(top.flags, "--config", config)...)
 	top.root.do("minions").prints("rack1-2").tellsNothing()
 	top.root.do("ping *").prints("rack1-[1,2]")
-	top.root.run("status", "--strict").exits(3).prints("9 connected of 9", "MAP", "missing from the map: dc2-2")
-	top.root.sees("events", "1 machine is missing from the map")
+	top.root.do("status --strict").prints("9 connected of 9").lacks("missing")
 	top.root.do("minions --delegate=false").lacks("rack1")
 	top.root.run("ping", "--delegate=false", "rack1-1").exits(3).tells("it is below dc1: add --delegate")
 	top.root.do("status --delegate=false").prints("3 connected of 3")
@@ -120,8 +116,6 @@ func showTreeByDefault(top *site) {
 	for _, words := range [][]string{{"status"}, {"minions"}, {"ping", "*"}} {
 		ci.run(append(words, "--delegate")...).exits(1).silent().tells("restricted to one method")
 	}
-	top.root.do("map build")
-	top.root.do("status --strict").lacks("missing")
 }
 
 func showHungBranch(top, rack1 *site) {
@@ -155,7 +149,7 @@ func showStoppedBranch(top, dc1 *site) {
 	top.write("overlord/map", old)
 	top.root.do("cert revoke --role overlord dc1")
 	top.wantTree("dc2 connected, dc2-1 connected dc2, dc2-2 connected dc2, top-1 connected")
-	top.root.do("status").prints("5 machines in the map have left the fleet")
+	top.root.do("status").prints("4 connected of 4")
 }
 
 func TestFleetTreeHasTwinsAndTwoWays(t *testing.T) {
