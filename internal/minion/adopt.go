@@ -17,7 +17,7 @@ func (d *daemon) adopt(ctx context.Context, env *module.Env, in roster.AdoptIn) 
 	return d.agent.Adopt(ctx, env.Job, in, d.pinRoster)
 }
 
-// pinRoster writes the key roster into the configuration, which no released agent can read then.
+// pinRoster writes the key roster into the configuration. An agent that does not know rosters cannot start then.
 func (d *daemon) pinRoster() error {
 	if d.started.File == "" {
 		return errors.New("this agent was started without a minion.yaml")

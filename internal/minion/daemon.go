@@ -191,7 +191,7 @@ func (d *daemon) openAgent() error {
 		Credit: session.NewPool(0), Heartbeat: d.clock, Status: d.started.Status, Changed: d.changed,
 		Version: d.cfg.version, Now: d.cfg.Now, Log: d.log,
 	}
-	if !isOnTrial { // After a rollback, a released program could not restore records from the journal.
+	if !isOnTrial { // After a rollback, the former program must find every record in the log itself.
 		opt.CarriedLog = thriftyLog{FileLog: d.own, state: d.cfg.State}
 	}
 	d.identity.Identify(&opt)

@@ -28,7 +28,7 @@ var maintenanceColumns = column.List[Maintenance](func(m *Maintenance) []column.
 })
 
 // metaMaintenance holds further periods, by machine. The table maintenance has only the longest begun period of each
-// machine, which is all that an older overlord knows of.
+// machine, which is all that older stores have.
 var metaMaintenance = meta.NewFamily[morePeriods]("maintenance/", meta.JSON, meta.Fail)
 
 // morePeriods has the shorter and the planned periods of one machine.

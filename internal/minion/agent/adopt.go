@@ -28,7 +28,7 @@ func (a *Agent) Adopt(ctx context.Context, job call.JobID, in roster.AdoptIn, pi
 		return out, call.Errorf(call.Invalid, "the roster does not match the digest in the signed order")
 	case w.verdict.claim == roster.Claim{}:
 		return out, call.Errorf(call.Denied, "the order arrived without a personal signature, so the roster would "+
-			"lock this machine out; a sub-overlord on the route may be too old")
+			"lock this machine out")
 	}
 	if out.Changed, err = a.adoptRoster(v, w, in.DryRun); err != nil || in.DryRun {
 		return out, err

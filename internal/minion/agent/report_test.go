@@ -24,7 +24,6 @@ func TestChangedOfferIsRepeatedOnlyToABusyOverlord(t *testing.T) {
 		{"taken", []any{"{}"}, 1, 0},
 		{"busy once", []any{busy, "{}"}, 2, 0},
 		{"refused", []any{ErrFault}, 1, 1},
-		{"an older overlord", []any{call.Errorf(call.NotFound, "no")}, 1, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

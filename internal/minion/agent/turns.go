@@ -137,7 +137,7 @@ func (a *Agent) awaitTurn(ctx context.Context, w *Work) error {
 	w.waitsSince = cmp.Or(w.waitsSince, time.Now())
 	_, err := turn.Lock(waiting, s.ListTurns()...)
 	switch {
-	case s.resumed: // Its cleanup must run, even beside another list that a released agent began.
+	case s.resumed: // Its cleanup must run, even beside another list that an earlier process began.
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -179,7 +179,7 @@ func (w *Work) setAllowance() {
 
 	switch {
 	case w.timeout == 0, w.isResumed():
-	case !w.extendsDeadline: // A released overlord gives up after the timeout, whatever the call has waited.
+	case !w.extendsDeadline: // Work from older stores keeps its deadline, whatever the call has waited.
 		w.timeout = max(w.timeout-waited, 1)
 	case w.place.IsInSequence:
 		w.allowance = max(w.timeout, time.Until(w.place.Until))

@@ -54,7 +54,6 @@ func TestRecordsAreForwardedFromTheOverlordsPosition(t *testing.T) {
 	}{
 		{"all", "fooooof", []any{Position(0), Position(2), Position(7)}, "[[] [0] [6]]", ""},
 		{"the rest", "ffoo", []any{Position(1), Position(3)}, "[[] [1]]", ""},
-		{"an older overlord", "f", []any{call.Errorf(call.NotFound, "no")}, "[[]]", ""},
 		{"no position", "f", []any{ErrFault, Position(0), Position(1)}, "[[] [] [0]]", ErrFault.Error()},
 		{"an unreadable position", "f", []any{Position(-1), Position(0), Position(1)}, "[[] [] [0]]", "cannot be read"},
 		{"a refusal", "f", []any{Position(0), ErrFault, Position(1)}, "[[] [0] [0]]", ErrFault.Error()},

@@ -13,8 +13,7 @@ import (
 // outsideOpen is how long the event about a change outside Dominion stays open.
 const outsideOpen = time.Hour
 
-// outsidePrefix begins Shared.When of a rule about such changes. To a released program the rest is a comment: an agent
-// keeps the document's other rules, and a command signs this one again unchanged.
+// outsidePrefix begins Shared.When of a rule about such changes. Signed rules have this text, so it cannot change.
 const outsidePrefix = "false // outside Dominion: "
 
 // SetOutside makes r a rule about changes in some sections that no order explains.

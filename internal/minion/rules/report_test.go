@@ -34,7 +34,7 @@ func TestUpgradeDoesNotReportARewordedProblemAgain(t *testing.T) {
 		return nil
 	}
 	for _, step := range []struct {
-		version string // A released agent stores none.
+		version string // Older files have none.
 		level   event.Level
 		text    string
 		want    int64

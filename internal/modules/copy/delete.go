@@ -125,7 +125,7 @@ func isBelow(name, dir string) bool {
 	return err == nil && strings.HasPrefix(parent+"/", dir+"/")
 }
 
-// isSpared reports whether an entry must not be written. Only a step that 0.4.0 has signed has such entries.
+// isSpared reports whether an entry must not be written. Only older signed steps have such entries.
 func (p *putter) isSpared(e *blob.Entry) bool { return p.deletion != nil && p.deletion.tree.Spares(e) }
 
 // isBlocked reports whether an entry must wait for the deletion of the file that has its name.

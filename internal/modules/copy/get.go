@@ -28,8 +28,6 @@ type GetIn struct {
 	Resume  map[string]string `json:"resume,omitempty" doc:"resumes an interrupted transfer. Each key is a machine name, and its value is OFFSET SIZE MTIME PATH of the partly fetched file; the machine skips the files before that one. A key have/NAME has checksums of the files that the receiver already has from machine NAME, which need not be sent" max:"10000"`
 	Escaped bool              `json:"escaped,omitempty" doc:"set this for a path that is not valid UTF-8, and write each invalid byte and each percent sign in path as %XX"`
 
-	// Releases up to 0.3.0 refuse the following fields, and so send nothing.
-
 	Match   string   `json:"match,omitempty" doc:"send only the paths below the directory that match these wildcards, such as *.log. If a file has literally this name, that file is sent instead" max:"4095"`
 	Exclude []string `json:"exclude,omitempty" doc:"patterns of paths to exclude, as for rsync --exclude" max:"1000"`
 }

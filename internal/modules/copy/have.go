@@ -30,8 +30,7 @@ const (
 	sumPrefix = 5
 )
 
-// HaveKey returns the key of GetIn.Resume for a machine's Have. Released agents read only the key with their name, and
-// so send everything. They would refuse a new field.
+// HaveKey returns the key of GetIn.Resume for a machine's Have.
 func HaveKey(machine string) string { return "have/" + machine }
 
 // String returns the text that ParseHave reads.

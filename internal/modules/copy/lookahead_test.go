@@ -118,13 +118,6 @@ func TestFileThatChangesAfterTheForecastIsWritten(t *testing.T) {
 	}
 }
 
-func TestReleasedOverlordGetsOnlyOneListOfFiles(t *testing.T) {
-	t.Parallel()
-	if requests, named := newMixedTree(t).copyTogether(nil, 0); requests != 13 || named != 12 {
-		t.Errorf("%d requests name %d further files; want 13 and 12", requests, named)
-	}
-}
-
 func TestCutStreamOfManyFilesResumes(t *testing.T) {
 	t.Parallel()
 	s := newMixedTree(t)

@@ -95,7 +95,7 @@ func choosePacks(m *blob.Manifest, needed []File) map[blob.Digest]*blob.Pack {
 }
 
 // readPack keeps those files of a pack that arrive and match their digests. It asks once and ignores errors, because
-// a released overlord has no packs, and single files have their own retries.
+// single files have their own retries.
 func (s *Source) readPack(ctx context.Context, pack *blob.Pack) {
 	delete(s.isAwaited, pack)
 	got := bytes.NewBuffer(make([]byte, 0, pack.Size))

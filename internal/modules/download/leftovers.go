@@ -17,7 +17,7 @@ import (
 const draftLife = time.Hour
 
 var (
-	// releasedPart matches the name under which agents up to 0.3.0 kept unverified bytes beside the destination.
+	// releasedPart matches the name of older files with unverified bytes, which lie beside the destination.
 	releasedPart = lazyregexp.New(`^\.dominion-copy-[0-9a-f]{16}\.part$`)
 	// randomDraft matches the name of a draft with verified bytes, which a killed agent may leave.
 	randomDraft = lazyregexp.New(`^\.dominion-[a-z2-7]{26}$`)
@@ -57,7 +57,7 @@ func isAbandoned(dir *os.Root, name string, now time.Time) bool {
 	}
 	defer f.Close()
 
-	if isPart { // A released agent locks a part while it writes.
+	if isPart { // The writer of a part has locked it.
 		return !errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
 	}
 	var st unix.Stat_t // A draft gets the source's mtime before its rename, so only ctime tells its age.

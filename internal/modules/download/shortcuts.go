@@ -3,7 +3,6 @@ package download
 import (
 	"bufio"
 	"context"
-	"errors"
 	"io"
 	"slices"
 
@@ -15,8 +14,7 @@ import (
 type Shortcuts struct {
 	// Hint has the files that came with the call. It may be empty.
 	Hint []byte
-	// OpenMany is module.Env.Blob for a file and those that follow it in the same stream. A released overlord sends
-	// only the first.
+	// OpenMany is module.Env.Blob for a file and those that follow it in the same stream.
 	OpenMany func(ctx context.Context, digest string, offset int64, more []string) (io.ReadCloser, error)
 }
 
@@ -133,9 +131,6 @@ func (s *Source) skipFiles(count int) bool {
 	_, err := s.stream.Discard(int(bytes))
 	if err == nil {
 		_, err = s.stream.Peek(1)
-	}
-	if errors.Is(err, io.EOF) { // The overlord is a released one.
-		s.abandoned = maxAbandoned
 	}
 	if err != nil {
 		s.Close()

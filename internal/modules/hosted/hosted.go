@@ -26,8 +26,7 @@ const (
 	NilKey    = "__nil__"
 )
 
-// Is reports whether a schema is that of a method of a site's Func module. It does not look at FuncName, which
-// older overlords drop.
+// Is reports whether a schema is that of a method of a site's Func module.
 func Is(s module.Schema) bool { return len(s.Output) == 1 && s.Output[0].Name == ResultKey }
 
 // Flatten spells a Python name as orders do.

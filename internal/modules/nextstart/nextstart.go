@@ -110,7 +110,7 @@ type Notice struct {
 	Warning string `json:"warning,omitempty" doc:"a side effect that you should know of, such as a change to minion.yaml with which the agent would fail at its next start"`
 }
 
-// HasWarning reports whether a method's answer has the warning of a Notice. Agents of 0.4.0 report it as a success.
+// HasWarning reports whether a method's answer has the warning of a Notice.
 func HasWarning(output []byte) bool {
 	var n Notice
 	return json.Unmarshal(output, &n) == nil && strings.HasPrefix(n.Warning, errtext.WouldNotRestart)

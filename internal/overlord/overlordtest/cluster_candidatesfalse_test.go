@@ -167,9 +167,9 @@ func TestLyingCandidate(t *testing.T) {
 		{"a header of noise", says(session.ClusterResult{Header: []byte("noise")}), "refuses", "cannot verify the " +
 			"header of its cluster data", 0},
 		{"a long text", says(session.ClusterResult{Error: strings.Repeat("long ", 500_000)}), "refuses", "long long", 0},
-		{"that its agent is old", func(session.ClusterArgs) *fleetpb.Result {
+		{"that it lacks the method", func(session.ClusterArgs) *fleetpb.Result {
 			return &fleetpb.Result{Code: uint32(call.NotFound), Detail: "no method"}
-		}, "refuses", "too old to store cluster data", 0},
+		}, "refuses", "no method", 0},
 		{"a header that it signed itself", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, 1000, by(own))
 		}, "refuses", "cannot verify the header of its cluster data", 0},

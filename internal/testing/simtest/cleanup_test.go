@@ -30,7 +30,7 @@ func TestFreezeUndrainsAndRevocationAlerts(t *testing.T) {
 		bob, awaitAlert := s.login("bob"), s.addWebhook()
 
 		frozen := s.writePatchFile("frozen")
-		bob.do("schedule set frozen web* --every 10s --steps " + frozen.path).neverTells("too old")
+		bob.do("schedule set frozen web* --every 10s --steps " + frozen.path)
 		frozen.awaitPatching(6)
 		begins := time.Now().Add(6 * time.Second).Format(time.RFC3339)
 		s.setPolicy(allowed + `, when: 'now < timestamp("` + begins + `")'}`)

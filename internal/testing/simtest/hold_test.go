@@ -143,7 +143,7 @@ func TestRestoredScheduleNamesOfflineMachines(t *testing.T) {
 		s.restore("--replace").exits(0)
 		s.Up()
 		s.root.do("recover --confirm --force")
-		s.root.sees("schedule show x", "restored").prints("m01: offline or too old")
+		s.root.sees("schedule show x", "restored").prints("m01: has not reported")
 	})
 }
 

@@ -15,7 +15,7 @@ type EphemeralMark struct {
 	Since time.Time     // Since is when the machine enrolled, in whole milliseconds.
 }
 
-// markFormat is the subject's only organizational unit. Older programs ignore it.
+// markFormat is the subject's only organizational unit.
 const markFormat = "ephemeral %s %s %d %d"
 
 // listUnits returns the organizational units of a certificate with the mark.

@@ -192,7 +192,7 @@ func (p *Policy) findNaming(who Subject, name string) []*line {
 			covers = l.coversMethod(name) || l.looks && looks()
 			covered[l.methodsText] = covers
 		}
-		// A line that a released program can read must not gain the twin.
+		// A line without teams or conditions may be from older files, and must not gain the twin.
 		return !covers && (twin == "" || l.when == nil && l.teams == nil || !l.coversMethod(twin))
 	})
 }

@@ -269,8 +269,8 @@ func (l *line) setMethods(text string) (err error) {
 // admin stands for all methods and all administrative actions, including those of later releases.
 const admin = "@admin"
 
-// RefuseAdmin returns an ErrPolicy if a line has @admin. Rosters and machines' policies have no administrative actions,
-// and a released agent could not read the word. p may be nil.
+// RefuseAdmin returns an ErrPolicy if a line has @admin. Rosters and machines' policies have no administrative actions.
+// p may be nil.
 func (p *Policy) RefuseAdmin() error {
 	if p == nil {
 		return nil
@@ -284,7 +284,7 @@ func (p *Policy) RefuseAdmin() error {
 	return nil
 }
 
-// Both words stand for the methods that only read. Agents up to version 0.3.0 know only the second.
+// Both words stand for the methods that only read. A roster may have only the second.
 const (
 	ReadOnly         = "@read-only"
 	ReadOnlyInRoster = "@look"

@@ -52,16 +52,6 @@ func Forecast(r *Roster, e *Evidence, w Work, states []Holders) (rulings []Rulin
 
 	rulings = append(rulings, takeForeign(r, &w, states)...)
 	byMachines := len(rulings)
-	guarded := nameset.Subtract(r.ListGuarded(e.Kind, e.Author, w), r.decideWith(e, w, r.People).Denied)
-	for _, s := range states {
-		if !s.IsTooOld {
-			continue
-		}
-		old := slices.DeleteFunc(selectHeld(guarded, s), r.IsExempt)
-		rulings = appendRuling(rulings, AnswerDenied, old, "the order needs an approval, but the agent or "+
-			"sub-overlord is too old to check that; upgrade it, or list the machine under exempt in the roster")
-		w.Machines = nameset.Subtract(w.Machines, old)
-	}
 	rulings = append(rulings, forecastMember(r, e, w)...)
 	for i := byMachines; i < len(rulings); i++ {
 		rulings[i].StopsOrder = rulings[i].Answer == AnswerDenied
@@ -91,7 +81,7 @@ func forecastOutsider(operator string, w Work, states []Holders) []Ruling {
 		switch {
 		case s.Serial > 0:
 			protected = append(protected, takeMachines(&w, s)...)
-		case !s.IsUnknown || s.IsTooOld:
+		case !s.IsUnknown:
 			open = append(open, takeMachines(&w, s)...)
 		}
 	}

@@ -14,7 +14,7 @@ func isForeign(r *Roster, s State) bool {
 	case r == nil:
 		return true
 	}
-	return s.IsForeign || s.Serial >= r.Serial // A released overlord does not set IsForeign.
+	return s.IsForeign || s.Serial >= r.Serial
 }
 
 // isOfOtherFleet reports whether some machines are known to have a roster with another first version.

@@ -13,7 +13,7 @@ import (
 
 var readOnly = lazyregexp.New(`(?i)` + policy.ReadOnly)
 
-// Respell returns a draft in the words that every released agent knows: its methods have @look for @read-only. All
+// Respell returns a draft in the words that a roster may have: its methods have @look for @read-only. All
 // else stays as it is, such as a group of that name. A text that is no valid YAML is returned unchanged.
 func Respell(text []byte) []byte {
 	root, err := config.Document(text)

@@ -46,7 +46,7 @@ type AdoptIn struct {
 type State struct {
 	Serial uint64 `json:"serial,omitempty"` // It is 0 while the machine waits for the version of Digest.
 	Digest string `json:"digest,omitempty"`
-	// Fleet is the beginning of the roster's id. Agents up to version 0.3.0 leave it empty.
+	// Fleet is the beginning of the roster's id. It may be empty.
 	Fleet string `json:"fleet,omitempty"`
 	// Problem says why the machine refuses all orders, or could not keep a version.
 	Problem string `json:"problem,omitempty"`
@@ -56,7 +56,7 @@ type State struct {
 	Kept uint64 `json:"kept,omitempty"`
 
 	// Only overlords set the rest.
-	IsTooOld  bool `json:"too_old,omitempty"` // Its agent, or a sub-overlord on the way, knows no rosters.
+	IsTooOld  bool `json:"too_old,omitempty"` // A sub-overlord of 0.6.0 reports an agent without rosters so.
 	IsAway    bool `json:"away,omitempty"`
 	IsUnknown bool `json:"unknown,omitempty"`
 	IsForeign bool `json:"foreign,omitempty"` // The overlord lacks the version.

@@ -20,7 +20,7 @@ type EphemeralMachine struct {
 	Key         string    // Key is the fingerprint in its newest certificate.
 	IsSuccessor bool      // IsSuccessor reports whether another machine may have had the name before.
 	Retired     time.Time // Retired is zero while the machine belongs to the fleet.
-	// HoldsName reports whether a retired machine still has its labels and groups. Release 0.4.0 has stripped them.
+	// HoldsName reports whether a retired machine still has its labels and groups. In older stores it has none.
 	HoldsName bool
 }
 

@@ -11,7 +11,7 @@ import (
 	"dominion/internal/trust/pki"
 )
 
-// The revocation list has a fixed size, which released agents enforce. Each kind of request may fill it only up to its
+// The revocation list has a fixed size, which agents enforce. Each kind of request may fill it only up to its
 // own limit, in bytes, so that none blocks a more urgent one. An operator's revocation may fill all of it.
 const (
 	percent = pki.MaxRevocations / 100

@@ -3,8 +3,7 @@ package frommemory
 
 import "context"
 
-// Header asks Jobs and Minions for only what a stop needs, which the overlord has in memory. An overlord up to 0.4.0
-// ignores it.
+// Header asks Jobs and Minions for only what a stop needs, which the overlord has in memory.
 const Header = "Dominion-From-Memory"
 
 type key struct{}

@@ -13,7 +13,7 @@ type BlobArgs struct {
 	Offset int64  `json:"offset,omitempty"` // bytes
 	// Job is the order that names the digest; empty for a file from MethodProvisionFile.
 	Job string `json:"job,omitempty"` // call.JobID.String
-	// More has the digests of further files, whose bytes follow in the same stream. A released overlord ignores it.
+	// More has the digests of further files, whose bytes follow in the same stream.
 	More []string `json:"more,omitempty"`
 }
 

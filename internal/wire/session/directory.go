@@ -1,11 +1,11 @@
 package session
 
 // MethodDirectory asks a sub-overlord for the labels, groups and maintenances that it gives the machines below it.
-// The arguments are DirectoryArgs, and the answer is a DirectoryResult. Releases up to 0.5.0 do not know it.
+// The arguments are DirectoryArgs, and the answer is a DirectoryResult.
 const MethodDirectory = "session.directory"
 
 // MethodReview asks the parent to fetch an overlord's records, and to judge its open jobs by them. The arguments are
-// ReviewArgs, and the answer is empty. Releases up to 0.5.0 do not know it.
+// ReviewArgs, and the answer is empty.
 const MethodReview = "session.review"
 
 // ReviewArgs names the overlord whose labels or groups have changed.
@@ -64,7 +64,7 @@ type GroupDefinition struct {
 }
 
 // MethodMoves asks the top overlord which of a sub-overlord's machines are enrolled at another overlord too. The
-// arguments are MovesArgs, and the answer is a MovesResult. Releases up to 0.5.0 do not know it.
+// arguments are MovesArgs, and the answer is a MovesResult.
 const MethodMoves = "session.moves"
 
 // MaxMoves limits the machines of one MovesArgs.

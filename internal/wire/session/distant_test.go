@@ -116,9 +116,6 @@ func overLink(t *testing.T, rtt time.Duration, megabits float64, opt Options, te
 	})
 }
 
-// forgetPaced is an Options.Ready that makes the peer look like a released one.
-func forgetPaced(s *Session) { s.hello.Paced = false }
-
 func pacedHello() []byte { return frame(TypeHello, 0, encode(&fleetpb.Hello{Paced: true})) }
 
 func packZeros(n int) []byte {

@@ -131,7 +131,9 @@ func TestProtocolErrors(t *testing.T) {
 
 // The overlord's own streams: credit beyond the window is refused.
 func TestTooMuchCredit(t *testing.T) {
-	for name, grants := range map[string][]uint32{"at once": {MaxWindow + 1}, "in steps": {MaxWindow, 1}, "zero": {0}, "4 GiB": {1<<32 - 1}} {
+	for name, grants := range map[string][]uint32{
+		"at once": {MaxLongWindow + 1}, "in steps": {MaxLongWindow, 1}, "zero": {0}, "4 GiB": {1<<32 - 1},
+	} {
 		t.Run(name, func(t *testing.T) {
 			ready := make(chan *Session, 1)
 			_, conn, errs := alien(t, &Options{Ready: func(s *Session) { ready <- s }, Limits: Limits{Linger: 50 * time.Millisecond}})
@@ -154,7 +156,7 @@ func TestSkippedAndLateFramesAreNoBreach(t *testing.T) {
 	stats := new(Stats)
 	_, conn, _ := alien(t, &Options{Stats: stats})
 	_, _ = conn.Write(bytes.Join([][]byte{
-		frame(TypeHello, 0, nil), frame(FirstSkipped, 0, make([]byte, MaxSkipped)), frame(255, 9, nil),
+		frame(TypeHello, 0, nil), frame(254, 0, make([]byte, MaxSkipped)), frame(255, 9, nil),
 		frame(TypeResult, 77, []byte{0xff}), frame(TypeCancel, 3, nil),
 		frame(TypeOpen, 1, encode(&fleetpb.Open{Name: "x"})), frame(TypeData, 1, []byte("late: it is closed at once")),
 		frame(TypeClose, 1, nil), frame(TypePing, 5, []byte("are you there?")),
@@ -359,6 +361,10 @@ func TestStreamsDoNotFillTheQueue(t *testing.T) {
 		wg.Go(func() { _, _ = st.Write(make([]byte, 1<<20)) })
 	}
 	wait.Until(t, "the socket is full", func() bool {
+		if p := s.pacer.Load(); p != nil { // The peer confirms bytes that it has not read, so the pacer limits nothing.
+			sent, _ := p.Send(0)
+			p.Confirm(sent, 0)
+		}
 		s.wire.mu.Lock()
 		defer s.wire.mu.Unlock()
 		return s.wire.owed

@@ -14,7 +14,7 @@ type PolicyState string
 
 // The states.
 const (
-	PolicyUnknown PolicyState = ""       // It or an overlord on the way is a release up to 0.5.0.
+	PolicyUnknown PolicyState = ""       // It has not said.
 	PolicyOwn     PolicyState = "own"    // Its own policy decides.
 	PolicyOpen    PolicyState = "open"   // It has no policy, and allows everything.
 	PolicyClosed  PolicyState = "closed" // It refuses them because of PolicyLimits.

@@ -61,7 +61,7 @@ type JobArgs struct {
 	Refuse *Refusal `json:"refuse,omitempty"`
 	// Cleanup lets the steps with always follow Cancel or Refuse, for ten minutes in all.
 	Cleanup bool `json:"cleanup,omitempty"`
-	// Bar makes the peer refuse the order if it comes later, also as a delegation. Releases up to 0.5.0 ignore it.
+	// Bar makes the peer refuse the order if it comes later, also as a delegation.
 	Bar bool `json:"bar,omitempty"`
 }
 
@@ -210,12 +210,12 @@ type MapArgs struct {
 	Groups  bool `json:"groups,omitempty"`
 
 	// Census asks for MapResult.Census in place of pages. Known is the digest of the names that the caller has from an
-	// earlier census. Names limits the pages to these machines, folded. Release 0.3.0 ignores and drops all three.
+	// earlier census. Names limits the pages to these machines, folded.
 	Census bool   `json:"census,omitempty"`
 	Known  []byte `json:"known,omitempty"`
 	Names  string `json:"names,omitempty"`
 
-	// Pending asks for MapResult.Pending. Releases up to 0.5.0 ignore and drop it.
+	// Pending asks for MapResult.Pending.
 	Pending bool `json:"pending,omitempty"`
 }
 
@@ -282,7 +282,7 @@ type GroupsResult struct {
 	Below  map[string]GroupsResult `json:"below,omitempty"`  // answers of its sub-overlords, by name
 	Silent string                  `json:"silent,omitempty"` // folded; sub-overlords that did not answer
 	Match  *MatchResult            `json:"match,omitempty"`  // when there was a condition
-	// Version is that of the overlord's records; see DirectoryResult. Releases up to 0.5.0 send none.
+	// Version is that of the overlord's records; see DirectoryResult.
 	Version string `json:"version,omitempty"`
 }
 

@@ -81,20 +81,6 @@ func TestWindowGrowsWithTheLinkAndServesTheNextStream(t *testing.T) {
 	})
 }
 
-func TestReleasedPeerGetsNothingNew(t *testing.T) {
-	stats := new(Stats)
-	overLink(t, longRTT, wideLink, Options{Ready: forgetPaced, Stats: stats}, func(t *testing.T, d *distantFleet) {
-		must(0, d.overlord.Start(1, streamWaiter{newWaiter()}, nil))(t)
-		if held := heldBytes(d.overlord); held != 0 {
-			t.Errorf("a call has an advance of %d bytes", held)
-		}
-		d.transfer(t, d.minion, "stdout", make([]byte, 2<<20))
-		if held := heldBytes(d.overlord); held != MaxWindow || stats.Skipped.Load() != 0 {
-			t.Errorf("the window is %d bytes, and %d frames were unknown", held, stats.Skipped.Load())
-		}
-	})
-}
-
 func TestCallsDoNotQueueBehindStreams(t *testing.T) {
 	const rtt = 100 * time.Millisecond
 	for _, c := range []struct {

@@ -342,10 +342,9 @@ func TestCloseWhileWaitingForThePool(t *testing.T) {
 	in[2].CloseWithReason("done")
 }
 
-// Between released peers, that is. Others may grow further.
 func TestWindowGrowsWithUse(t *testing.T) {
 	h, streams := accepting(1)
-	f := pair(t, &Options{Handler: h, Ready: forgetPaced}, &Options{Ready: forgetPaced}, false)
+	f := pair(t, &Options{Handler: h}, &Options{}, false)
 	out := must(f.minion.Open(t.Context(), 1, "stdout"))(t)
 	in := receive(t, streams, "stream")
 	go func() {
@@ -362,8 +361,8 @@ func TestWindowGrowsWithUse(t *testing.T) {
 			break
 		}
 	}
-	if largest <= MinWindow || largest > MaxWindow {
-		t.Errorf("the window grew to %d; want more than %d and at most %d", largest, MinWindow, MaxWindow)
+	if largest <= MinWindow || largest > MaxLongWindow {
+		t.Errorf("the window grew to %d; want more than %d and at most %d", largest, MinWindow, MaxLongWindow)
 	}
 }
 

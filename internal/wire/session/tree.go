@@ -60,13 +60,13 @@ type PingsArgs struct {
 	Path      []string `json:"path,omitempty"` // It is as in MapArgs.
 	Names     []string `json:"names"`
 	TimeoutMs uint64   `json:"timeout_ms"`
-	Probe     bool     `json:"probe,omitempty"` // It asks for Pong.Probe. Releases up to 0.5.0 drop it.
+	Probe     bool     `json:"probe,omitempty"` // It asks for Pong.Probe.
 }
 
 // PingsResult has one Pong for each name, in their order.
 type PingsResult struct {
 	Pongs []Pong `json:"pongs"`
-	// UptimeMs is how long the overlord of the machines has been running. Releases up to 0.5.0 leave it out.
+	// UptimeMs is how long the overlord of the machines has been running.
 	UptimeMs uint64 `json:"uptime_ms,omitempty"`
 }
 

@@ -17,7 +17,7 @@ type PutIn struct {
 	Checksum     bool   `json:"checksum" doc:"has no effect: agents always compare digests"`
 	DryRun       bool   `json:"dry_run" doc:"only show what would change"`
 
-	// The first release refuses the following fields, so they are omitted when empty.
+	// Older signed steps lack the following fields, so they are omitted when empty.
 
 	Diff    bool   `json:"diff,omitempty" doc:"show what changes, as dry_run does"`
 	Mode    string `json:"mode,omitempty" doc:"an octal mode for all files, or the word source for the modes in the manifest. By default an existing file keeps its mode, unless the manifest specifies owners" pattern:"(0?[0-7]{3,4}|source)?"`
@@ -25,13 +25,10 @@ type PutIn struct {
 	Group   string `json:"group,omitempty" doc:"their group, by name or number" max:"256"`
 	Escaped bool   `json:"escaped,omitempty" doc:"set this for a path that is not valid UTF-8, and write each invalid byte and each percent sign in path as %XX"`
 
-	// Releases up to 0.3.0 refuse the following fields, and so change nothing.
-
 	Delete bool     `json:"delete,omitempty" doc:"once everything is copied, delete the files at the destination that are not in the manifest; the caller also needs the right to call file.remove"`
 	Spare  []string `json:"spare,omitempty" doc:"patterns of paths to protect from deletion, as for rsync --exclude" max:"1000"`
 
-	// Releases up to 0.4.0 refuse the following field. It is a string, because the limit 0 differs from no limit.
-
+	// MaxDelete is a string, because the limit 0 differs from no limit.
 	MaxDelete string `json:"max_delete,omitempty" doc:"with delete: fail before anything is written if more than this number of files, directories and links would be deleted" pattern:"[0-9]{1,9}"`
 }
 

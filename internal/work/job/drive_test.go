@@ -56,12 +56,6 @@ func TestQueriesFollowWhatTheMachineDoes(t *testing.T) {
 			time.AfterFunc(2*second, func() { s.run.Finishing("m") })
 			s.answer(8*second, "m")
 		}, "0s send m, 2s ask m, 7s ask m, 8s end"},
-		{"an agent that knows no queries gets only one", func(s *script) {
-			tooOld := job.Answer{Number: 1, Err: call.Errorf(call.NotFound, "no such method")}
-			time.AfterFunc(11*second, func() { s.run.DeliverAnswer("m", tooOld) })
-			time.AfterFunc(12*second, func() { s.run.Finishing("m") })
-			s.answer(time.Minute, "m")
-		}, "0s send m, 10s ask m, 1m0s end"},
 		{"a machine without a session is not asked again", func(s *script) {
 			s.asks["m"] = []error{errAway}
 			time.AfterFunc(second, func() { s.run.Lost("m") })

@@ -50,7 +50,7 @@ type Traits struct {
 	Restarts bool
 	// Steps is nil unless the order has a list of steps.
 	Steps *steps.Plan
-	// MaskError removes secrets from the detail of a result, which a released agent does not. It may be nil.
+	// MaskError removes secrets from the detail of a result. It may be nil.
 	MaskError func(string) string
 }
 

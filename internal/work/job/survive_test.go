@@ -158,12 +158,6 @@ func TestSurvive(t *testing.T) {
 			want:   want{after: 40 * time.Second, sent: 1, runs: 1},
 		},
 		{
-			name: "an agent that cannot be asked loses its session", timeout: 2 * time.Minute,
-			before: func(m *machine) { m.runs, m.askErr = 40*time.Second, call.Errorf(call.NotFound, "no such method") },
-			script: func(o *ordered) { sleep(20 * time.Second); o.cut("m"); sleep(time.Second); o.back("m") },
-			want:   want{code: call.SessionLost, after: 21 * time.Second, sent: 1, runs: 1},
-		},
-		{
 			name: "the session ends while it is asked", timeout: time.Minute, before: func(m *machine) { m.drop = 1 },
 			script: func(o *ordered) {
 				sleep(2 * time.Second)

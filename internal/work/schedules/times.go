@@ -73,7 +73,7 @@ func (t Times) Compile() (c *Calendar, err error) {
 	return c, nil
 }
 
-// parseCron defines what signed times mean, so it must stay as released agents have it. NormalizeCron takes more.
+// parseCron defines what signed times mean, so it must stay as it is. NormalizeCron takes more.
 func parseCron(text string) (*cron.SpecSchedule, error) {
 	const notation = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom |
 		cron.DowNth | cron.DowLast | cron.DomL

@@ -31,8 +31,7 @@ func (l *List) isCleanupMissing(before []Outcome, o Outcome) bool {
 }
 
 // ReadOutcomes returns what a machine's result says about each step, or nil if no step has run. It takes only the
-// statuses from the machine, so it also finds the missing cleanup of older agents. isCut reports that the output was
-// dropped on its way.
+// statuses from the machine. isCut reports that the output was dropped on its way.
 func (p *Plan) ReadOutcomes(salt []byte, code call.Code, output []byte, isCut bool) (outcomes []Outcome) {
 	told := ParseResult(output).Steps
 	mayHaveRun := code == call.OK || code == call.Unknown || code.Unheard() || isCut

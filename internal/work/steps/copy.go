@@ -45,7 +45,7 @@ func beginCopy(from, to string) (words, error) {
 			return nil, fmt.Errorf("%q has no directory name to create in %s; use to: %[2]sNAME, or to: %s to put "+
 				"the files directly there", from, to, direct)
 		}
-		if filepath.IsAbs(from) && filepath.Base(from) == "." { // Released files mean the content of the directory.
+		if filepath.IsAbs(from) && filepath.Base(from) == "." { // Older files mean the content of the directory.
 			to = direct
 		}
 	}

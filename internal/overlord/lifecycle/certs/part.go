@@ -39,7 +39,7 @@ func (cm *Manager) watchCertificates(ctx context.Context) {
 	relist := time.Tick(relistEvery)
 	look := time.Tick(keyring.ClockEvery)
 
-	cm.ScheduleRelist() // The clock may have been wrong under an older release.
+	cm.ScheduleRelist() // The clock may have been wrong under an earlier process.
 	cm.CheckClock(ctx)
 	cm.Relist(ctx)
 	cm.ReadEnds(ctx, time.Now())

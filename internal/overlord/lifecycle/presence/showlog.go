@@ -76,7 +76,7 @@ func (w *Watcher) checkMachineOnce(s *session.Session) (heard bool) {
 
 // showCheckpoint asks a machine for its checkpoints and proves that the log extends them. It must ask each
 // time, because other sessions and our own HELLO also offer checkpoints. If one arrives between the
-// question and the proof, an older agent refuses the proof and is asked again. said is the machine's
+// question and the proof, the agent may refuse the proof, and is asked again. said is the machine's
 // answer, even if it refuses the proof.
 func (w *Watcher) showCheckpoint(s *session.Session) (said session.CheckpointResult, err error) {
 	ctx, cancel := context.WithTimeout(w.Life, sessiontable.CallTimeout)

@@ -41,7 +41,7 @@ type Copy struct {
 
 	senders  sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
 	sent     sync.Map    // It has a *sync.Once for each sentFile.
-	unpacked atomic.Bool // A released client or parent has the files only one by one.
+	unpacked atomic.Bool // It is set once a pack is unavailable, and the files then come one by one.
 
 	hinting sync.Mutex         // hinting guards hint, and is held while one is made.
 	hint    weak.Pointer[Hint] // hint is weak, because a job may wait for days.

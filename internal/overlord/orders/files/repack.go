@@ -175,8 +175,8 @@ func (sv *Service) costOfLacking(pack *blob.Pack) (cost int64) {
 	return cost
 }
 
-// writePack asks once for the files that are not here. A parent up to 0.3.0 sends only the first, and the download
-// then resumes with the rest of the pack.
+// writePack asks once for the files that are not here. If the parent sends only some, the download
+// resumes with the rest of the pack.
 func (sv *Service) writePack(ctx context.Context, w io.Writer, pack *blob.Pack, job string) (err error) {
 	contents := make([][]byte, len(pack.Files))
 	var lacking []blob.Digest

@@ -76,7 +76,6 @@ func TestAnswerOfASubOverlordIsJudged(t *testing.T) {
 				2, false,
 			},
 			{"a refusal", answers(call.Denied, ""), call.Denied, "", 0, false},
-			{"an old program", answers(call.NotFound, ""), call.NotFound, "too old to forward orders", 0, false},
 			{"a code that only the link can have", answers(call.NoSession, ""), call.NoAnswer, "it answered", 0, false},
 			{"a cancellation of its own", answers(call.Cancelled, ""), call.NoAnswer, "it answered", 0, false},
 			{"a cancellation that was ordered", func(d *delegation) {

@@ -33,9 +33,8 @@ func TestRecentOutputSaysWhyAMachineShowsNone(t *testing.T) {
 			"recent m1 one", "recent m2 two")
 		long := printed(strings.Repeat("x", recentFirst+1))
 		both(long, session.OutputsResult{"m2": long}, "recent m[1,2] the response is too long")
-		both(call.Errorf(call.NotFound, "no method"), nil,
-			"recent m2 overlord/rack1 is not responding", "recent m1 the agent is too old to show the output of "+
-				"running jobs; upgrade it")
+		both(call.Errorf(call.Failed, "no output"), nil,
+			"recent m2 overlord/rack1 is not responding", "recent m1 the agent is not responding")
 		m1.leave()
 		both(nil, session.OutputsResult{}, "recent m1 the agent is offline")
 		g.redact(id)

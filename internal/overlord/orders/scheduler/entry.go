@@ -144,7 +144,7 @@ func (e *entry) describeSetting(actor string) *auditpb.Record {
 	}
 }
 
-// signedAt returns when the overlord got the schedule. Version 0.3.0 did not store that.
+// signedAt returns when the overlord got the schedule. Older stores lack that.
 func (e *entry) signedAt() time.Time {
 	if e.SetAt.IsZero() {
 		return e.From

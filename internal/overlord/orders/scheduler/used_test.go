@@ -30,7 +30,7 @@ func TestSecondRunIsToldFromAResentResult(t *testing.T) {
 		"the first never finished": {[]attempt{start, {Began: 2}, again}, []int64{0, 0, 1}},
 		"resumed from a snapshot":  {[]attempt{result, {Began: 1, TookUs: 9}}, []int64{0, 1}},
 		"skipped the second time":  {[]attempt{result, {}}, []int64{0, 0}},
-		"version 0.3.0":            {[]attempt{{TookUs: 5}, {TookUs: 5}, {TookUs: 6}}, []int64{0, 0, 1}},
+		"stored without a start":   {[]attempt{{TookUs: 5}, {TookUs: 5}, {TookUs: 6}}, []int64{0, 0, 1}},
 		"from a sub-overlord":      {[]attempt{{TookUs: 5}, marked, marked}, []int64{0, 1, 0}},
 	} {
 		h := history{Attempts: make(map[string][]attempt)}

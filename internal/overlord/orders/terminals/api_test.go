@@ -59,9 +59,9 @@ func wantRefusal(t *testing.T, what string, h http.Handler, r *http.Request, wan
 func TestStreamNeedsAnOpenJobOfItsOperator(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.connect("minion/old", refuseStreams(call.NotFound))
+	s.connect("minion/strict", refuseStreams(call.Unavailable))
 	s.Fleet.Enrolled("away")
-	id, old := s.start(stream.MethodTunnel, on("web1")), s.start(stream.MethodTunnel, on("old"))
+	id, refused := s.start(stream.MethodTunnel, on("web1")), s.start(stream.MethodTunnel, on("strict"))
 	for _, tt := range []struct {
 		name, operator, job string
 		want                call.Code
@@ -71,10 +71,10 @@ func TestStreamNeedsAnOpenJobOfItsOperator(t *testing.T) {
 		{"the job of another operator", "bob", id, call.Denied},
 		{"a job of the parent", "alice", s.startPart("web1"), call.Denied},
 		{"a method without a stream", "alice", s.start("test.ping", on("web1")), call.Denied},
-		{"two machines", "alice", s.start(stream.MethodTunnel, on("old", "web1")), call.Denied},
+		{"two machines", "alice", s.start(stream.MethodTunnel, on("strict", "web1")), call.Denied},
 		{"a machine that is away", "alice", s.start(stream.MethodTunnel, on("away")), call.NoSession},
-		{"an older agent", "alice", old, call.Unavailable},
-		{"an older agent, whose refusal has freed the place", "alice", old, call.Unavailable},
+		{"an agent that refuses", "alice", refused, call.Unavailable},
+		{"an agent whose refusal has freed the place", "alice", refused, call.Unavailable},
 	} {
 		wantRefusal(t, tt.name, s.as(tt.operator), upgrade(t, "", tt.job), tt.want)
 	}

@@ -73,7 +73,7 @@ func (c *setup) askUserInfo(ctx context.Context, t openid.Token, accessToken str
 	switch {
 	case accessToken == "":
 		return nil, call.Errorf(call.Denied, "the ID token is missing claims, and UserInfo requires an access "+
-			"token; log in without --token-file or DOMINION_TOKEN, and with a version of dominion newer than 0.3.0")
+			"token; log in without --token-file or DOMINION_TOKEN")
 	case t.AccessTokenHash == "" && !c.UserInfoAnyClient:
 		return nil, call.Errorf(call.Denied, "the ID token has no at_hash, so the access token for UserInfo may be "+
 			"another application's; see userinfo_any_client in overlord.yaml")

@@ -250,9 +250,8 @@ func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, b
 	case http.StatusForbidden:
 		return nil, call.Errorf(call.Denied, "%s", strings.TrimSpace(truncate.Bytes(string(b), 1000)))
 	case http.StatusServiceUnavailable:
-		return nil, fmt.Errorf("the other host responded with %q; if it runs an older version, install this version "+
-			"there, or "+
-			"stop this host so that the other takes over", strings.TrimSpace(truncate.Bytes(string(b), 200)))
+		return nil, fmt.Errorf("the other host responded with %q",
+			strings.TrimSpace(truncate.Bytes(string(b), 200)))
 	}
 	return nil, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(truncate.Bytes(string(b), 200)))
 }

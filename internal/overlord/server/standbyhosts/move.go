@@ -108,7 +108,7 @@ func (hs *Host) ListHosts() []string {
 // MoveNotices warns of a move that would lose machines, or else reminds of its last step.
 func (hs *Host) MoveNotices() []*apipb.Notice {
 	announced, r := hs.announced.Load(), hs.move.record.Load()
-	if announced != nil && r != nil && slices.Equal(r.Addresses, *announced) { // An older release changes only one.
+	if announced != nil && r != nil && slices.Equal(r.Addresses, *announced) { // In older stores they may differ.
 		if text := cmp.Or(hs.describeLostFailover(r), hs.describeMissed(r)); text != "" {
 			return []*apipb.Notice{{Subject: "move", Level: apipb.NoticeWarning, Text: text}}
 		}

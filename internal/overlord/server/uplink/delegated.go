@@ -321,7 +321,7 @@ func (u *resultSender) relayAck(ctx context.Context, heard <-chan struct{}, stat
 func (u *resultSender) Send(ev *apipb.CallEvent) error {
 	if p := ev.GetProgress(); p != nil && !proto.Equal(p.Notes, u.notes) {
 		u.notes = p.Notes
-		// A released parent would count an event against the order's machines, but it ignores an unknown ACK.
+		// The parent would count an event against the order's machines, so the notes travel as an ACK.
 		ack := &fleetpb.Ack{State: fleetpb.Ack_WAITS, Waits: p.Notes.GetWaits(), Offline: p.Notes.GetOffline()}
 		_ = u.ack(ack) // The results must not depend on a note.
 	}

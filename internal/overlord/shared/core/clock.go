@@ -23,7 +23,7 @@ func (co *Core) OpenClock(ctx context.Context) error {
 		return fmt.Errorf("read the saved state of the clock: %w", err)
 	}
 	if !found {
-		mark.Seen = co.Storage.Recorded // the fallback for older releases, which stored no mark
+		mark.Seen = co.Storage.Recorded // the fallback for older stores, which have no mark
 	}
 	co.Clock = wallclock.New(wallclock.Of(time.Now), mark)
 	return nil

@@ -77,7 +77,7 @@ func (f *Fleet) AllowRequest(name string, kind session.Allowance, now time.Time)
 	return m.asks[kind].AllowN(now, 1)
 }
 
-// NotBackYet is the reason for a machine that may be reconnecting after a restart. Released sub-overlords send it too.
+// NotBackYet is the reason for a machine that may be reconnecting after a restart. Sub-overlords send it too.
 const NotBackYet = errtext.NotBackYet
 
 // Load replaces the known minions with names. dial holds their dial addresses.

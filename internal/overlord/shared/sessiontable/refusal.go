@@ -78,7 +78,7 @@ func (f *Fleet) SetRefusal(s *session.Session, audit string, said session.Checkp
 	}
 	before = m.Refusal
 	m.Refusal.audit, m.Refusal.own = audit, truncate.Line(said.Refuses, MaxRefusal)
-	if said.TimeMs != 0 { // released agents do not report it
+	if said.TimeMs != 0 {
 		m.Refusal.ahead, m.Refusal.TellsClock = aheadOf(said.TimeMs, now), true
 	}
 	m.Refusal.updateSince(now)
