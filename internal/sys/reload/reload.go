@@ -118,7 +118,7 @@ func serveConn(ctx context.Context, conn net.Conn, daemon chan<- os.Signal) {
 	}
 }
 
-// ErrNoSocket means that a process takes no requests. It may be an older release, which only knows SIGHUP.
+// ErrNoSocket means that a process takes no requests. It may still be starting.
 var ErrNoSocket = errors.New("the process does not accept reload requests")
 
 // Ask makes the daemon with a process id reload, and waits for the outcome.

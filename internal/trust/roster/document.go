@@ -45,7 +45,7 @@ type Roster struct {
 	Keepers  []string // They are sorted.
 	Roots    []string // These are pins. A machine with another root enrols under the first.
 	Address  []string // It enrols there, unless Stay names it.
-	// Stay and Exempt may be nil. Machines of Exempt get approved orders although their agents cannot check them.
+	// Stay and Exempt may be nil. Machines of Exempt may lack the roster without a warning.
 	Stay, Exempt *target.Expr
 	policy.Members
 	Policy *policy.Policy

@@ -82,8 +82,7 @@ func (r *Roster) FindWaysAround(schemas []module.Schema, machines []string) (way
 		}
 	}
 	if r.Exempt != nil {
-		ways = append(ways, fmt.Sprintf("for old agents among %.200s, approvals are checked only by the overlord",
-			r.Exempt))
+		ways = append(ways, fmt.Sprintf("status does not warn if the roster does not protect %.200s", r.Exempt))
 	}
 	return slices.Concat(ways, r.Policy.FindWaysAround(schemas, machines),
 		policy.DescribeWeakApprovers(r.Policy, r.Keepers))

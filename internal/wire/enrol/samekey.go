@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"dominion/internal/text/errkind"
-	"dominion/internal/text/errtext"
 	"dominion/internal/trust/pki"
 )
 
@@ -43,7 +42,7 @@ func (r *Registrar) rejectRevoked(tx Tx, a *asking, c Cert) (Decision, error) {
 			return Decision{}, err
 		}
 		if unfit == nil && t.Replace && !a.revokedSince(t, r.cfg.Now()) {
-			cure, kind = errtext.NewKeyFits, errkind.NewKeyFits
+			cure, kind = "; ask with a new one, which the token admits", errkind.NewKeyFits
 		}
 	}
 	return Decision{State: StateRejected, Detail: whyRevoked(a.Identity, c) + cure, kind: kind}, nil

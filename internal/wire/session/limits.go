@@ -14,8 +14,7 @@ type PolicyState string
 
 // The states.
 const (
-	PolicyUnknown PolicyState = ""       // It has not said.
-	PolicyOwn     PolicyState = "own"    // Its own policy decides.
-	PolicyOpen    PolicyState = "open"   // It has no policy, and allows everything.
-	PolicyClosed  PolicyState = "closed" // It refuses them because of PolicyLimits.
+	PolicyOwn    PolicyState = "own"    // Its own policy decides.
+	PolicyOpen   PolicyState = "open"   // It has no policy, and allows everything.
+	PolicyClosed PolicyState = "closed" // It refuses them because of PolicyLimits.
 )

@@ -43,7 +43,7 @@ type Outcome struct {
 
 	CleanupMissing bool `json:"cleanup_missing,omitempty" doc:"true for a cleanup step (one marked always) that did not succeed, although an earlier step had run"`
 
-	Code string `json:"code,omitempty" doc:"for a failed or unknown step: the kind of error, such as failed or cancelled; agents up to 0.5.0 omit it"`
+	Code string `json:"code,omitempty" doc:"for a failed or unknown step: the kind of error, such as failed or cancelled"`
 }
 
 // ParseResult reads a machine's output. What is no Result has no steps.

@@ -48,7 +48,5 @@ func (ac *Control) ListSiteNotices(ctx context.Context, states map[string]sessio
 	add(session.PolicyClosed, apipb.NoticeAdvice,
 		"no policy as strict as this overlord's, so nobody can send orders there while the link is down; copy the "+
 			"policy there")
-	add(session.PolicyUnknown, apipb.NoticeAdvice,
-		"cannot tell whether it has a policy, because it runs an older version; see there: dominion policy show")
 	return out
 }

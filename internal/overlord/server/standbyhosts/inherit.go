@@ -38,8 +38,7 @@ type hostSettings struct {
 }
 
 // settingsBook keeps a failover from changing what an order means. A host inherits the order keys of the host that it
-// joined. A host that joined with a release up to 0.5.0 does not, because an upgrade must widen no order. A nil book is
-// empty.
+// joined. A host without statedir.Inherited does not, because an upgrade must widen no order. A nil book is empty.
 type settingsBook struct {
 	own settings.Config // own has nothing inherited.
 	dir *pki.Dir

@@ -17,7 +17,6 @@ import (
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store/metatest"
 	"dominion/internal/testing/fleettest/wait"
-	"dominion/internal/text/errtext"
 	"dominion/internal/trust/pki"
 )
 
@@ -167,7 +166,7 @@ func TestStandbyAnswersWithItsKindAndReleasedWords(t *testing.T) {
 	req.Header.Set("Content-Type", "application/json")
 
 	answer := answerOf(rootHost(t).standing().answer, req)
-	wantAnswer(t, answer, 503, errtext.StandsBy)
+	wantAnswer(t, answer, 503, "stands by")
 	if kind := answer.Header().Get("Dominion-Kind"); kind != "standby" {
 		t.Errorf("the answer has the kind %q; want standby", kind)
 	}
