@@ -488,10 +488,9 @@ func (x *RulesResponse) GetDocuments() []*SignedRules {
 
 type SetRulesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// connected members of the group whose agents are too old for shared rules (folded, as in web[1-3])
+	// connected members of the group that keep no inventory, which a rule needs (folded, as in web[1-3])
 	TooOld string `protobuf:"bytes,1,opt,name=too_old,json=tooOld,proto3" json:"too_old,omitempty"`
-	// connected members and sub-overlords that are too old to stop a deleted rule during the hold after a restore; they
-	// keep it until the restore is confirmed (folded, as in web[1-3])
+	// always empty
 	NotStopped    string `protobuf:"bytes,2,opt,name=not_stopped,json=notStopped,proto3" json:"not_stopped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

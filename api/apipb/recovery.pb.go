@@ -126,15 +126,14 @@ type RecoverResponse struct {
 	Heard string `protobuf:"bytes,9,opt,name=heard,proto3" json:"heard,omitempty"`
 	// the machines whose revocation lists the overlord has not seen (folded, as in web[1-3])
 	Unheard string `protobuf:"bytes,10,opt,name=unheard,proto3" json:"unheard,omitempty"`
-	// machines that have a newer revocation list than the overlord, but whose agents are too old to send it (folded, as
-	// in web[1-3])
+	// always empty
 	Ahead string `protobuf:"bytes,11,opt,name=ahead,proto3" json:"ahead,omitempty"`
 	// the machines and operators that remember more lost audit records than the last recovery declared as lost
 	Late    []string         `protobuf:"bytes,12,rep,name=late,proto3" json:"late,omitempty"`
 	Done    bool             `protobuf:"varint,13,opt,name=done,proto3" json:"done,omitempty"`
 	Effects []*RestoreEffect `protobuf:"bytes,14,rep,name=effects,proto3" json:"effects,omitempty"`
 	Lost    []*LostChange    `protobuf:"bytes,15,rep,name=lost,proto3" json:"lost,omitempty"` // oldest first
-	// machines whose agents are too old to report lost changes and running steps (folded, as in web[1-3])
+	// always empty
 	TooOld        string `protobuf:"bytes,16,opt,name=too_old,json=tooOld,proto3" json:"too_old,omitempty"`
 	StoreLost     bool   `protobuf:"varint,17,opt,name=store_lost,json=storeLost,proto3" json:"store_lost,omitempty"` // true if the overlord has started with an empty database
 	unknownFields protoimpl.UnknownFields

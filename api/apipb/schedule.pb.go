@@ -260,7 +260,7 @@ type Schedule struct {
 	// machines on which a run is due, and whose result has not arrived yet (folded, as in web[1-3])
 	Running  string `protobuf:"bytes,22,opt,name=running,proto3" json:"running,omitempty"`
 	Redacted bool   `protobuf:"varint,23,opt,name=redacted,proto3" json:"redacted,omitempty"` // true if the arguments and outputs of its runs are not stored
-	// always empty
+	// after a restore, the machines that may have a newer version of the schedule (folded, as in web[1-3]), by the reason
 	Unprotected map[string]string `protobuf:"bytes,24,rep,name=unprotected,proto3" json:"unprotected,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// the positions in lines, counted from 1, of the cleanup steps (those marked always)
 	Always        []uint32 `protobuf:"varint,25,rep,packed,name=always,proto3" json:"always,omitempty"`

@@ -255,8 +255,7 @@ type FleetServiceClient interface {
 	Ping(context.Context, *apipb.PingRequest) (*connect.ServerStreamForClient[apipb.PingEvent], error)
 	// Call runs a signed order, and streams its progress and results. If the caller disconnects, the job continues.
 	Call(context.Context, *apipb.CallRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error)
-	// RollOut is like Call, but runs the order on its machines in stages. It is a separate call so that an old overlord,
-	// which does not know stages, refuses the order instead of running it on all machines at once.
+	// RollOut is like Call, but runs the order on its machines in stages.
 	RollOut(context.Context, *apipb.RollOutRequest) (*connect.ServerStreamForClient[apipb.CallEvent], error)
 	// Steer pauses a rollout between two stages, or lets it continue.
 	Steer(context.Context, *apipb.SteerRequest) (*apipb.SteerResponse, error)
@@ -540,8 +539,7 @@ type FleetServiceHandler interface {
 	Ping(context.Context, *apipb.PingRequest, *connect.ServerStream[apipb.PingEvent]) error
 	// Call runs a signed order, and streams its progress and results. If the caller disconnects, the job continues.
 	Call(context.Context, *apipb.CallRequest, *connect.ServerStream[apipb.CallEvent]) error
-	// RollOut is like Call, but runs the order on its machines in stages. It is a separate call so that an old overlord,
-	// which does not know stages, refuses the order instead of running it on all machines at once.
+	// RollOut is like Call, but runs the order on its machines in stages.
 	RollOut(context.Context, *apipb.RollOutRequest, *connect.ServerStream[apipb.CallEvent]) error
 	// Steer pauses a rollout between two stages, or lets it continue.
 	Steer(context.Context, *apipb.SteerRequest) (*apipb.SteerResponse, error)
