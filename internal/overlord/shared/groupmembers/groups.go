@@ -77,11 +77,12 @@ func (f *Finder) findAtSite(ctx context.Context, name string, r Route, w directo
 		return partial.Group{Unknown: r.Machines}
 	}
 
-	if !w.Records.HasGroup(name) {
-		return partial.Group{}
-	}
-	dynamic := w.Records.FindDynamicGroup(name)
+	hasGroup, dynamic := w.Records.HasGroup(name), w.Records.FindDynamicGroup(name)
 	switch {
+	case !hasGroup && isStale: // The site may have made the group since its last report.
+		return partial.Group{Unconfirmed: r.Machines}
+	case !hasGroup:
+		return partial.Group{}
 	case dynamic == nil:
 		return findInStaticGroup(name, r, w, isStale)
 	case isStale:
