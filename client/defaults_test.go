@@ -90,7 +90,9 @@ func TestLikelyMistakeIsRefusedUnlessForced(t *testing.T) {
 		return finish(c.Call(ctx, "command.run", map[string]any{"argv": []string{"true"}}))
 	}
 	read := func(c *client.Client) error { return finish(c.Call(ctx, "test.ping", nil)) }
-	pipe := func(c *client.Client) error { return finish(c.RunSteps(ctx, parse(`- run: [echo, "|", sort]`))) }
+	compare := func(c *client.Client) error {
+		return finish(c.RunSteps(ctx, parse(`[{id: a, run: [echo, on]}, {run: [id], if: steps.a.stdout != "on"}]`)))
+	}
 
 	for _, tt := range []struct {
 		name, exclude string
@@ -101,7 +103,7 @@ func TestLikelyMistakeIsRefusedUnlessForced(t *testing.T) {
 		{name: "a read", exclude: "m10", order: read},
 		{name: "a change", exclude: "m10", order: change, refusal: "did you mean m01?"},
 		{name: "a schedule", exclude: "m10", order: schedule, refusal: "did you mean m01?"},
-		{name: "a step", order: pipe, refusal: "without a shell"},
+		{name: "a step", order: compare, refusal: "trim()"},
 	} {
 		for _, isForced := range []bool{false, true} {
 			c, err := conn.Target("m*", client.Options{Exclude: tt.exclude, Force: isForced})

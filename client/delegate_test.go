@@ -213,7 +213,7 @@ func TestDelegates(t *testing.T) {
 		if got, err := conn.Delegates(t.Context()); err != nil || got != want {
 			t.Errorf("Delegates = %v, %v; want %v", got, err, want)
 		}
-		if _, err := conn.Target("*", client.Options{MapFile: "x"}); call.CodeOf(err) != call.Invalid {
+		if _, err := conn.Target("*", client.Options{MapFile: "x", Direct: true}); call.CodeOf(err) != call.Invalid {
 			t.Errorf("a map without delegation: %v; want invalid", err)
 		}
 	}

@@ -256,6 +256,11 @@ func cmdSub(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	sub.Await(len(args) - 1)
 	f.Until(args[0]+" is connected", func() bool { return f.minion(args[0]).GetConnected() })
+	f.Until("the top knows its machines", func() bool {
+		all := &apipb.ResolveRequest{Target: strings.Join(args, ","), Delegate: true}
+		found, err := f.Conn.Fleet.Resolve(f.T.Context(), all)
+		return err == nil && found.UnknownCount == 0
+	})
 }
 
 // cmdDies runs "dies [NAME]": the sub-overlord ends, or the fleet's overlord.

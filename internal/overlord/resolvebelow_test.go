@@ -11,12 +11,13 @@ import (
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest/wait"
+	"dominion/internal/wire/mapchoice"
 	"dominion/internal/wire/session"
 )
 
 func resolved(ctx context.Context, o *Overlord, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	r.Delegate = true
-	resp, err := o.fleetAPI.Resolve(ctx, r)
+	resp, err := o.routes.ResolveByMap(mapchoice.With(ctx, mapchoice.File), r)
 	if err != nil {
 		return nil, err
 	}

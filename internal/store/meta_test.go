@@ -34,8 +34,8 @@ func TestMetaBelow(t *testing.T) {
 
 func TestMetaValuesAreStoredAsReleased(t *testing.T) {
 	metatest.CheckReleased(t, metaRestore,
-		`{"since":"2026-01-02T03:04:05Z","why":"w","ended":"2026-01-02T03:04:05Z","list":3,`+
-			`"revoked":["minion/a"],"banned":{"minion/b":"r"},"ahead":{"c":4}}`)
+		`{"since":"2026-01-02T03:04:05Z","why":"w","ended":"2026-01-02T03:04:05Z",`+
+			`"revoked":["minion/a"],"banned":{"minion/b":"r"}}`)
 	metatest.CheckReleased(t, metaMaintenance.At("a"),
 		`{"machine":"a","periods":[{"since":"2026-01-02T03:04:05Z","until":"2026-01-02T03:04:05Z","by":"b",`+
 			`"reason":"r","planned":true}]}`)

@@ -24,7 +24,6 @@ func (o *removingOverlord) connect() *client.Conn {
 	return &client.Conn{Nodes: o, Cleanup: o, Removal: o}
 }
 
-
 func (*removingOverlord) Nodes(context.Context, *apipb.NodesRequest) (*apipb.NodesResponse, error) {
 	return nil, errors.ErrUnsupported
 }
@@ -64,7 +63,6 @@ func TestInterruptedRemovalFinishesItsBatchAndNamesTheRest(t *testing.T) {
 		t.Errorf("the skipped cleanups are %v; want that of m001", done.Steps)
 	}
 }
-
 
 func TestRemovalPlanRefusesALyingOverlord(t *testing.T) {
 	o := &removingOverlord{remove: func(context.Context, string) (string, error) { return "db1,web1", nil }}

@@ -25,7 +25,7 @@ func TestUpdatesSayHowOldTheirListsAre(t *testing.T) {
 			"lists from 2027-03-09"},
 		"old lists":               {some, item("date", "2026-01-05", "web2"), "web2 are over a week old, the oldest from 2026-01-05"},
 		"frozen":                  {some, item("frozen", "yes", "web2"), "Amazon Linux locks web2 to one release"},
-		"no report":          {some, unknown, "the age of the package lists of web2 is unknown"},
+		"no report":               {some, unknown, "the age of the package lists of web2 is unknown"},
 		"machine that is unknown": {unknown, unknown, ""},
 		"date that is none":       {none, item("date", "soon", "web1"), unknownAge},
 	} {

@@ -189,7 +189,6 @@ func TestOwnFactThatIsOneTextIsNamed(t *testing.T) {
 	}
 }
 
-
 func FuzzAdviceQuotesNoForeignText(f *testing.F) {
 	const condition = `pkg("a") < "1" || facts.site.b == 1`
 	f.Add(condition, doubtEpoch, "a", "1`id`")

@@ -62,6 +62,9 @@ func (p *tap) note(r *httputil.ProxyRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r.Out.URL.Scheme, r.Out.URL.Host = "http", "overlord"
+	if strings.HasSuffix(r.In.URL.Path, "/Status") { // A connection asks once for the overlord's level.
+		return
+	}
 	route := strings.Split(r.In.URL.Path, "/")[3]
 	p.requests = append(p.requests, r.In.Method+" "+route)
 	if r.Out.Body == nil {

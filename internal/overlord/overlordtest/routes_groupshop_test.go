@@ -39,7 +39,7 @@ func TestGroupsOfABadHop(t *testing.T) {
 	h := &hop{}
 	says := func(r *fleetpb.Result) func(*session.Session, uint64, *fleetpb.Call) {
 		return func(s *session.Session, id uint64, c *fleetpb.Call) {
-			if c.Method == session.MethodDirectory { // Its answers about groups are those of 0.5.0.
+			if c.Method == session.MethodDirectory { // Without records, only its answers about groups count.
 				_ = s.Reply(id, &fleetpb.Result{Code: 3, Detail: "no such method"})
 				return
 			}
@@ -85,7 +85,7 @@ func TestGroupsOfABadHop(t *testing.T) {
 				limit = time.Second
 			}
 			resolve := func() (*apipb.ResolveResponse, error) {
-				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				ctx, cancel := context.WithTimeout(byFile(t), limit)
 				defer cancel()
 				return f.Conn.Fleet.Resolve(ctx, &apipb.ResolveRequest{Target: "@web", Delegate: true})
 			}

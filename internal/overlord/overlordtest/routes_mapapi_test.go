@@ -21,6 +21,7 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"
+	"dominion/internal/wire/mapchoice"
 	"dominion/internal/wire/session"
 )
 
@@ -36,6 +37,9 @@ func branch(t *testing.T, top, f *fleettest.Fleet, name string) *fleettest.Fleet
 		Autosign: []settings.AutosignRule{{Names: "m*"}},
 	})
 }
+
+// byFile returns a context whose requests follow the map's file, as those of Func's programs do.
+func byFile(t *testing.T) context.Context { return mapchoice.With(t.Context(), mapchoice.File) }
 
 // places returns what a map says of each place.
 func places(m client.FleetMap) []string {
@@ -100,7 +104,7 @@ func build(t *testing.T, f *fleettest.Fleet, opt client.MapOptions) (client.Flee
 func TestMapOfNobody(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 0)
-	if _, err := f.Conn.Map(t.Context()); call.CodeOf(err) != call.NotFound {
+	if _, err := f.Conn.Map(byFile(t)); call.CodeOf(err) != call.NotFound {
 		t.Errorf("before the first building: %v", err)
 	}
 	m, _ := build(t, f, client.MapOptions{Append: true})
@@ -108,7 +112,7 @@ func TestMapOfNobody(t *testing.T) {
 	if text := mapFile(t, f); text != "--- {}\n" {
 		t.Errorf("the file is %q", text)
 	}
-	if m, err := f.Conn.Map(t.Context()); err != nil || m.Self.Name != "overlord" || m.Built.IsZero() {
+	if m, err := f.Conn.Map(byFile(t)); err != nil || m.Self.Name != "overlord" || m.Built.IsZero() {
 		t.Errorf("the map is %+v, %v", m, err)
 	}
 }
@@ -156,7 +160,7 @@ func TestBuildMap(t *testing.T) {
 	if !strings.Contains(mapFile(t, f), "m03") {
 		t.Error("a dry building wrote the map")
 	}
-	if now, err := f.Conn.Map(t.Context()); err != nil || len(places(now)) != 5 {
+	if now, err := f.Conn.Map(byFile(t)); err != nil || len(places(now)) != 5 {
 		t.Errorf("a dry building changed the map: %q, %v", places(now), err)
 	}
 	m, _ = build(t, f, client.MapOptions{})
@@ -187,7 +191,7 @@ func TestMapOfAnotherHand(t *testing.T) {
 		}
 	}
 	write("dc1: {web1: {}, dc1: {}, overlord: {x: {}}}\nm01:\n")
-	m, err := f.Conn.Map(t.Context())
+	m, err := f.Conn.Map(byFile(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,14 +204,14 @@ func TestMapOfAnotherHand(t *testing.T) {
 	m, _ = build(t, f, client.MapOptions{Append: true})
 	wantPlaces(t, "merged", m, "dc1 unasked", "dc1/web1 unasked", "m01")
 	write("# as the overlord wrote it\n{m01: {}, dc1: {web1}}\n")
-	if m, err := f.Conn.Map(t.Context()); err != nil || m.Built.IsZero() {
+	if m, err := f.Conn.Map(byFile(t)); err != nil || m.Built.IsZero() {
 		t.Errorf("the same map in other words: %+v, %v", m, err)
 	}
 
 	if err := os.WriteFile(filepath.Join(f.State, "map.found"), []byte("\x00"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Conn.Map(t.Context()); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "map.found") {
+	if _, err := f.Conn.Map(byFile(t)); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "map.found") {
 		t.Errorf("with damaged findings: %v", err)
 	}
 	m, said := build(t, f, client.MapOptions{Append: true})
@@ -217,7 +221,7 @@ func TestMapOfAnotherHand(t *testing.T) {
 	}
 
 	write("m01: [dc1]\n")
-	if _, err := f.Conn.Map(t.Context()); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "line 1") {
+	if _, err := f.Conn.Map(byFile(t)); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "line 1") {
 		t.Errorf("a file that is no map: %v", err)
 	}
 	m, said = build(t, f, client.MapOptions{Append: true})
@@ -258,7 +262,7 @@ func TestMapFileOfTheCaller(t *testing.T) {
 	if _, said = build(t, f, client.MapOptions{File: file, Append: true}); len(said.warnings) != 1 {
 		t.Errorf("it warns %q", said.warnings)
 	}
-	if _, err := f.Conn.Map(t.Context()); call.CodeOf(err) != call.NotFound {
+	if _, err := f.Conn.Map(byFile(t)); call.CodeOf(err) != call.NotFound {
 		t.Errorf("the overlord has a map: %v", err)
 	}
 	if _, err := f.Conn.BuildMap(t.Context(), client.MapOptions{File: filepath.Join(file, "x")}); err == nil {
@@ -343,7 +347,7 @@ func TestHostileMap(t *testing.T) {
 		{"the truth", machines("a", "b"), "m01 mid mid/a mid/b", ""},
 		{"circles", machines("low!", "m01", "mid!", "overlord!"), "m01 mid mid/low mid/low/x mid/m01 cut: 4", ""},
 		{"a foreign name", machines("m01=other"), "m01 mid mid/m01 conflict: m01", ""},
-		{"silence keeps the conflict", "[", "m01 mid conflict: m01", "malformed"},
+		{"after silence the own machine has its name", "[", "m01 mid", "malformed"},
 		{"the name is given up", machines(), "m01 mid", ""},
 		{"no names", machines("a", "b/c"), "m01 mid", `its response is malformed: "b/c" is not a valid machine name: it contains "/"`},
 		{"no JSON", "[", "m01 mid", "the response from mid is malformed: "},
@@ -398,7 +402,7 @@ func TestMapConflict(t *testing.T) {
 	if r := m.Index().Routes([]string{"m01", "m02"}, nil); !slices.Equal(r.Conflicts, []string{"m01"}) || len(r.Paths) != 1 {
 		t.Errorf("routes %+v", r)
 	}
-	now, err := f.Conn.Map(t.Context())
+	now, err := f.Conn.Map(byFile(t))
 	if err != nil || now.Built.IsZero() || !slices.Equal(now.Barred(), []string{"m01"}) {
 		t.Errorf("the map is %+v, %v", now, err)
 	}
@@ -414,7 +418,7 @@ func TestMapInterrupted(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 1)
 	build(t, f, client.MapOptions{})
-	before, err := f.Conn.Map(t.Context())
+	before, err := f.Conn.Map(byFile(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -434,7 +438,7 @@ func TestMapInterrupted(t *testing.T) {
 	if err := <-over; err == nil {
 		t.Error("an interrupted building has an outcome")
 	}
-	now, err := f.Conn.Map(t.Context())
+	now, err := f.Conn.Map(byFile(t))
 	if err != nil || now.Built.IsZero() || !now.Built.Equal(before.Built) {
 		t.Errorf("the map is %+v, %v", now, err)
 	}
@@ -468,7 +472,7 @@ func TestMapInterrupted(t *testing.T) {
 		t.Error("a building that was stopped has an outcome")
 	}
 	f.Up()
-	if now, err := f.Conn.Map(t.Context()); err != nil || len(places(now)) != 2 {
+	if now, err := f.Conn.Map(byFile(t)); err != nil || len(places(now)) != 2 {
 		t.Errorf("after it: %q, %v", places(now), err)
 	}
 }

@@ -90,7 +90,7 @@ func hasUnsupportedNotice(t *testing.T, f *fleettest.Fleet, name string) bool {
 	return false
 }
 
-func TestOlderStoreWithAnUnsupportedAgentStaysUnchangedUntilAccepted(t *testing.T) {
+func TestOlderStoreWithAnOldAgentStaysUnchanged(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	enrolAndStop(t, f, "m01")

@@ -186,9 +186,10 @@ func TestLostEventsDoNotStayOpen(t *testing.T) {
 
 func TestRestartSendsNoFalseAllClear(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
-		s.config.Delegate = true
-		s.start(0)
-		s.root.do("status") // It finds that there is no map.
+		east, west := startLiveTree(s)
+		east.enrol("twin")
+		west.enrol("twin")
+		s.root.try("status") // It finds that two machines share a name.
 		s.root.sees("events --open", "overlord-map")
 
 		s.Kill()
@@ -196,7 +197,8 @@ func TestRestartSendsNoFalseAllClear(t *testing.T) {
 		s.Until("the events were reviewed", func() bool { return s.noticesOf("events")+s.noticesOf("map") != "" })
 		s.root.do("events").lacks("is OK again")
 
-		s.root.do("map build")
+		s.root.do("machines confirm twin --site east")
+		west.root.do("machines remove twin")
 		s.bubble.Within(10*time.Minute, "the event is closed", func() bool { return s.noticesOf("events") == "" })
 		s.root.sees("events", "map is OK again")
 	})

@@ -129,8 +129,9 @@ func TestFuncAndAGivenMapReachOnlyTheirMap(t *testing.T) {
 
 		top.root.do("call far* test.ping -o json").neverTells("left out").account("far1", "far2")
 		top.root.do("call far* test.ping -o json --map given").account("far1")
-		top.root.do("func far* call test ping").prints("far1").lacks("far2").tells("they are missing from the " +
-			"map: far2")
+		top.root.ends(4, "func far* call test ping").tells("add --delegate")
+		top.root.do("func --delegate far* call test ping").prints("far1").lacks("far2").tells("they are missing from " +
+			"the map: far2")
 		top.root.do("map show --built").prints("far1").lacks("far[1,2]")
 	})
 }

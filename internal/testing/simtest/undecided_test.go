@@ -146,9 +146,10 @@ func TestViewsOfOwnMachinesSayWhatTheyLeaveOut(t *testing.T) {
 		top.root.do("group set team web1,web7")
 
 		for _, line := range []string{"machines @team", "ping @team", "machines -o json", "status -o json"} {
-			top.root.do(line).tells("add --delegate").neverTells("no machine is named")
+			top.root.do(line + " --delegate=false").tells("add --delegate").neverTells("no machine is named")
+			top.root.do(line).neverTells("add --delegate")
 		}
-		top.root.try("inventory * -o json").tells("add --delegate")
-		top.root.do("machines web1 -o json").neverTells("add --delegate")
+		top.root.try("inventory * -o json --delegate=false").tells("add --delegate")
+		top.root.do("machines web1 -o json --delegate=false").neverTells("add --delegate")
 	})
 }

@@ -98,7 +98,7 @@ func TestRevokingOneNameOfAKeyLeavesTheOther(t *testing.T) {
 		}
 	}
 	d = w.must(enrol.StateRejected)(w.admit("minion/db2", key, true))
-	if !enrol.NeedsNewKey(fmt.Errorf("%w: %s", enrol.ErrRejected, d.Detail)) {
+	if !strings.HasSuffix(d.Detail, "ask with a new one, which the token admits") {
 		t.Errorf("with a token that replaces, db2 is told %q", d.Detail)
 	}
 }

@@ -1,8 +1,8 @@
 package jobs
 
 import (
-	"errors"
 	"math"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,11 +124,9 @@ func TestDenialNamesItsMachinesByKindAndInWords(t *testing.T) {
 		ping := policy.Request{Calls: []policy.Call{{Method: "test.ping"}}}
 		denial := g.access.AdmitOn(g.as("alice"), ping, []string{"m1", "m2"}, "")
 
-		// A released client sees only the error without its kind.
-		for _, err := range []error{denial, errors.Unwrap(denial)} {
-			if machines, _ := errkind.Find(err, errkind.DeniedOn); machines != "m2" {
-				t.Errorf("%#v names the machines %q; want m2", err, machines)
-			}
+		machines, _ := errkind.Find(denial, errkind.DeniedOn)
+		if machines != "m2" || !strings.HasSuffix(denial.Error(), "on m2") {
+			t.Errorf("%q names the machines %q; want m2", denial, machines)
 		}
 	})
 }

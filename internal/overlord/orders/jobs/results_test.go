@@ -234,7 +234,7 @@ func TestUnreadableAnswerIsTheResultButAFailedQuestionIsNot(t *testing.T) {
 		{name: "too long", err: errTooLong, state: job.Finished, code: call.Internal},
 		{name: "too much output", doc: tooMuch, state: job.Finished, code: call.Internal},
 	} {
-		got := (&question{r: new(Running)}).answer([]byte(tt.doc), tt.err)
+		got := (&question{r: &Running{Run: new(job.Run)}}).answer([]byte(tt.doc), tt.err)
 		if got.State != tt.state || got.Result.Code != tt.code || (got.Err != nil) != errors.Is(tt.err, lost) {
 			t.Errorf("%s: state %v, code %v, error %v", tt.name, got.State, got.Result.Code, got.Err)
 		}

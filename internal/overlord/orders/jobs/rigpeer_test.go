@@ -64,7 +64,10 @@ func (g *rig) connectAs(name string, cert *tls.Certificate) *peer {
 	go func() { shaken <- server.Handshake() }()
 	g.must(errors.Join(client.Handshake(), <-shaken))
 
-	p := &peer{g: g, answers: map[string]any{session.MethodJob: session.JobResult{State: session.JobRunning}}}
+	p := &peer{g: g, answers: map[string]any{
+		session.MethodJob:     session.JobResult{State: session.JobRunning},
+		session.MethodChanges: session.ChangesResult{},
+	}}
 	var err error
 	p.near, err = session.New(server, &session.Options{
 		Answer: true, Handler: overlordEnd{g.Manager}, Heartbeat: g.heartbeat,
@@ -132,6 +135,8 @@ func (p *peer) noteLocked(id uint64, c *fleetpb.Call) {
 		p.id, text = id, "call"
 	case c.Method == session.MethodStop:
 		text = "stop " + in.Refused[0].Machines
+	case c.Method == session.MethodChanges:
+		return
 	case c.Method != session.MethodJob:
 	case in.Refuse != nil:
 		text = "refuse: " + in.Refuse.Detail

@@ -128,7 +128,7 @@ func TestScheduleOfABackupIsNeverOffered(t *testing.T) {
 		a := s.connect("m1")
 		s.Storage.ChangeRestore(func(r *store.Restore) { r.Since = time.Now() })
 		s.pass(time.Second)
-		s.wantOffers(a)
+		s.wantOffers(a, "0/0", "0/0") // an inquiry, and an offer without the schedule
 		s.Storage.ChangeRestore(func(r *store.Restore) { r.Since, r.Ended = time.Time{}, time.Now() })
 		s.wantOffers(a)
 		s.pass(time.Second)

@@ -149,8 +149,8 @@ func TestHoldEndsOnlyOnceMostMachinesWereHeard(t *testing.T) {
 		if out := o.mustRecover(&request{Confirm: true}); !out.Done || out.Unheard != "web3" || o.Storage.Held() {
 			t.Errorf("Recover = %v; want it done without web3", out)
 		}
-		if a.calls[session.MethodCheckpoint] == 0 || a.calls[session.MethodRevocations] != 1 {
-			t.Errorf("calls %v; want the machine shown the new epoch and the list", a.calls)
+		if a.calls[session.MethodCheckpoint] == 0 || a.calls[session.MethodLists] == 0 {
+			t.Errorf("calls %v; want the machine shown the new epoch, and asked for its lists", a.calls)
 		}
 	})
 }
