@@ -45,7 +45,7 @@ func (s listScope) addSiteCell(row []string, cell string) []string {
 }
 
 // tellCoverage names the sub-overlords whose entries a list lacks.
-func (a *app) tellCoverage(cmd *cobra.Command, s listScope, c *apipb.Coverage) {
+func (a *app) tellCoverage(cmd *cobra.Command, c *apipb.Coverage) {
 	name := cmd.CommandPath()
 	if sites := c.GetLeftOut(); sites != "" {
 		a.Note("%s: left out the entries that were set at %s; to see all, add --delegate", name, target.Readable(sites))

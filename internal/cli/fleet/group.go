@@ -132,7 +132,7 @@ func (a *app) showGroups(ctx context.Context, cmd *cobra.Command, conn *client.C
 		return err
 	}
 
-	a.tellCoverage(cmd, scope, resp.GetCoverage())
+	a.tellCoverage(cmd, resp.GetCoverage())
 	var incomplete error
 	for _, g := range docs {
 		if g.Undecided != "" {

@@ -165,7 +165,7 @@ and value. To get one row for each machine instead, run
 			return err
 		}
 
-		defer a.tellCoverage(cmd, scope, coverage)
+		defer a.tellCoverage(cmd, coverage)
 		return which.Judge(a.showLabels(docs, scope))
 	})
 	which.Register(cmd)

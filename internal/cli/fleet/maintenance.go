@@ -220,7 +220,7 @@ func (m *maintaining) listAtOverlord(ctx context.Context, cmd *cobra.Command, co
 		return err
 	}
 
-	defer m.a.tellCoverage(cmd, scope, coverage)
+	defer m.a.tellCoverage(cmd, coverage)
 	return m.which.Judge(m.showList(periods, scope))
 }
 

@@ -22,9 +22,7 @@ import (
 )
 
 func (l *funcLine) copyfileCmd() *cobra.Command {
-	var (
-		file, remote string
-	)
+	var file, remote string
 	cmd := &cobra.Command{
 		Use: "copyfile -f FILE --remotepath PATH", Short: "Copy a file to machines",
 		Long: `Copyfile writes FILE to PATH on all machines, with its permissions and owner. It

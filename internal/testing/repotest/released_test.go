@@ -41,9 +41,14 @@ func TestFleetReleasedPackages(t *testing.T) {
 
 // These lists have the intended breaks since the last release. Empty them when there is a new one.
 var (
-	intendedGoBreaks     = []string{}
+	intendedGoBreaks = []string{
+		`^\./api/\w+/\w+connect\..*: changed from func\(.*connect\.Request\[`,
+		`^\./call\.TooYoung: removed`,
+		`^\./client\.(\(\*Conn\)\.(Needs|Can\w+)|\(\*Pings\)\.Unmeasured|TreeLevel): removed`,
+	}
+	intendedAliasBreaks  = []string{`policy\.Policy\.HasTeamsOrConditions$`}
 	intendedPythonBreaks = []string{}
-	intendedKeyBreaks    = []string{}
+	intendedKeyBreaks    = []string{`^the json key outdated is gone`}
 )
 
 // wantOnlyIntendedBreaks wants each break to match one of the patterns, and each pattern to match a break.

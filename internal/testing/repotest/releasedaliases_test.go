@@ -35,8 +35,10 @@ func TestFleetReleasedAliases(t *testing.T) {
 			t.Errorf("the program does not use %s", name)
 		}
 	}
-	checkProgram(t, source, released, "the last release")
-	checkProgram(t, source, newImporter(t, top), "this tree")
+	for _, problem := range listCompileErrors(t, source, released) {
+		t.Errorf("with the last release: %s", problem)
+	}
+	wantOnlyIntendedBreaks(t, listCompileErrors(t, source, newImporter(t, top)), intendedAliasBreaks)
 }
 
 // newImporter reads the types of a checkout's client, and of all that it imports, from Go's build cache.
@@ -52,7 +54,7 @@ func newImporter(t *testing.T, dir string) types.Importer {
 	return importer.ForCompiler(token.NewFileSet(), "gc", open)
 }
 
-func checkProgram(t *testing.T, source string, packages types.Importer, with string) {
+func listCompileErrors(t *testing.T, source string, packages types.Importer) (problems []string) {
 	t.Helper()
 	positions, lines := token.NewFileSet(), strings.Split(source, "\n")
 	file, err := parser.ParseFile(positions, "", source, 0)
@@ -62,9 +64,10 @@ func checkProgram(t *testing.T, source string, packages types.Importer, with str
 
 	config := types.Config{Importer: packages, Error: func(err error) {
 		e, _ := errors.AsType[types.Error](err)
-		t.Errorf("with %s: %s\n\t%s", with, e.Msg, lines[positions.Position(e.Pos).Line-1])
+		problems = append(problems, e.Msg+"\n\t"+lines[positions.Position(e.Pos).Line-1])
 	}}
 	config.Check("user", positions, []*ast.File{file}, nil)
+	return problems
 }
 
 // aliasProgram is the source of a user's program. Such a program cannot name an internal type, so it takes values

@@ -132,7 +132,7 @@ func TestFleetLiveGroups(t *testing.T) {
 	s.minion("m01")
 	s.await(1)
 	s.root.do("group set fixed m*").tells("1 machine in a static group", "--dynamic")
-	s.root.do("group set live m*!m03 --dynamic")
+	s.root.do("group set live m*!m03 --dynamic --force")
 	s.root.do("group set facts m* --dynamic --where facts.cpu.count>0")
 	s.root.do("group add other nosuch").tells("not enrolled: nosuch")
 	s.root.run("group", "add", "live", "m03").exits(2).tells("is dynamic")

@@ -43,7 +43,7 @@ func startUnconfiguredTree(t *testing.T) *site {
 // wantSafeDefaults checks the tree of addUnconfiguredTree. dominion runs the command.
 func (s *site) wantSafeDefaults(dominion func(words ...string) *command) {
 	s.t.Helper()
-	dominion("run", "web*", "--", "true").exits(0).prints("web1", "web2")
+	dominion("run", "web*", "--", "true").exits(0).prints("web[1,2] (2): done")
 
 	made := filepath.Join(s.dir, "made")
 	dominion("run", "web*", "-x", "wbe2", "--", "touch", made).exits(2).tells("did you mean web2?", "--force")

@@ -83,18 +83,18 @@ func testDelegateResolve(t *testing.T, binary string) {
 	call("--delegate", "@deep", "test.ping", "--dry-run").exits(4) // it is a group, of nobody that low may speak for
 	call("--delegate", "@nobody", "test.ping", "--dry-run").exits(2).tells(`group "nobody" not found`)
 
-	// Who is away is named; and who hangs costs no more than its time.
+	// Who is away is named, and its last report counts; and who hangs costs no more than its time.
 	low.overlord.signal(syscall.SIGSTOP)
 	began := time.Now()
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(3).prints("mid-1,top-1").tells("low did not say")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("low-1,mid-1,top-1").tells("low did not report")
 	wait.Promise(t, "groups are resolved while a sub-overlord hangs", time.Since(began), 8*time.Second)
 	low.overlord.signal(syscall.SIGCONT)
 	low.overlord.kill()
 	mid.await(1)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(3).prints("mid-1,top-1").tells("low did not say")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("low-1,mid-1,top-1").tells("low did not report")
 	mid.overlord.kill()
 	top.await(1)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(3).prints("on 1 machine: top-1").tells("mid")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("low-1,mid-1,top-1").tells("mid did not report")
 	call("--delegate", "@nobody", "test.ping", "--dry-run").exits(2).tells("did not report whether it exists there")
 }
 

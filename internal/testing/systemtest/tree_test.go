@@ -118,8 +118,7 @@ func TestFleetTree(t *testing.T) {
 	}
 }
 
-// Each overlord sees what is directly below it, and an order given to it reaches
-// just that.
+// With --delegate=false, each overlord lists and reaches just what is directly below it.
 func treeLevels(f *forest) {
 	alice := f.at(f.Top).login("alice")
 	for _, n := range f.Overlords() {
@@ -127,9 +126,9 @@ func treeLevels(f *forest) {
 		if got := n.Connected(); !slices.Equal(got, below) {
 			f.t.Errorf("%s holds %q; want %q", n.Name, got, below)
 		}
-		alice.run("call", "*", "test.ping", "--context", "alice", "--overlord", n.Address).exits(0).
+		alice.do("call * test.ping --delegate=false --context alice --overlord", n.Address).
 			prints(fmt.Sprintf("%s (%d): ok: true", target.Fold(below), len(below)))
-		alice.run("minions", "--context", "alice", "--overlord", n.Address).exits(0).prints(below...)
+		alice.do("minions --delegate=false --context alice --overlord", n.Address).prints(below...)
 	}
 	for _, n := range f.Machines() {
 		if k := len(n.OwnLog()); k != 1 {
