@@ -18,6 +18,7 @@ import (
 
 	"dominion/blob"
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/linux"
 	"dominion/module"
 )
 
@@ -70,6 +71,13 @@ func withoutStdinToken(args []string) []string {
 }
 
 func (p Process) proc(name string) string { return filepath.Join("/proc", strconv.Itoa(p.PID), name) }
+
+// ReadInstallTime returns when the file of the running program was last put in place, by whatever means.
+func (p Process) ReadInstallTime() (time.Time, error) {
+	var st syscall.Stat_t
+	err := syscall.Stat(p.proc("exe"), &st)
+	return linux.ChangeTime(&st), os.NewSyscallError("stat", err)
+}
 
 func (p Process) getenv(name string) string {
 	for _, v := range p.Env {

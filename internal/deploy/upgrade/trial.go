@@ -163,6 +163,9 @@ func (t *Trial) checkNew(ctx context.Context) (err error) {
 	return nil
 }
 
+// Version returns the version of the new program.
+func (t *Trial) Version() string { return t.plan.To }
+
 // askVersion has a program print its version.
 func askVersion(ctx context.Context, path string) (string, error) {
 	out, err := output(ctx, &exec.Cmd{Path: path, Args: []string{"dominion", StepCommand, "version"}})

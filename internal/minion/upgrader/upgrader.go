@@ -19,9 +19,11 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/deploy/upgrade"
+	"dominion/internal/machine/inventory"
 	"dominion/internal/minion/agent"
 	"dominion/internal/modules/download"
 	"dominion/internal/sys/statefile"
+	"dominion/internal/text/release"
 	"dominion/module"
 )
 
@@ -123,11 +125,20 @@ func (u *upgrader) upgrade(ctx context.Context, env *module.Env, in upgrade.Inpu
 	if err := upgrade.LastOutcome(u.state).CheckOrder(env.Job); err != nil {
 		return none, err
 	}
+	installed, err := self.ReadInstallTime() // Prepare may change it.
+	if err != nil {
+		return none, err
+	}
 	trial, err := upgrade.Prepare(ctx, self, want, func(w io.Writer) error {
 		return fetchProgram(ctx, env, in.Manifest, in.ManifestSize, want, w)
 	})
 	if err != nil {
 		return none, call.Errorf(call.Failed, "%v; nothing was changed", err)
+	}
+	if env.Job.Time().Before(installed) && isOlderVersion(trial.Version(), env.Version) {
+		trial.Discard()
+		return none, call.Errorf(call.Failed, "version %s was installed after this order for version %s was given; "+
+			"nothing was changed; to go back to that version, give the order again", env.Version, trial.Version())
 	}
 	patience := upgrade.Patience{Wait: in.WaitIdle, EndStreams: in.EndStreams}
 	if err := u.begin(ctx, env, trial, running, patience); err != nil {
@@ -138,6 +149,10 @@ func (u *upgrader) upgrade(ctx context.Context, env *module.Env, in upgrade.Inpu
 	u.agent.CutStreams(why)
 	u.Stop(ErrUpgrade)
 	return none, module.ErrLater
+}
+
+func isOlderVersion(version, other string) bool {
+	return release.IsKnown(version) && release.IsKnown(other) && inventory.Deb.Compare(version, other) < 0
 }
 
 // begin waits until the upgrade is the only job, and then makes the trial pending.
