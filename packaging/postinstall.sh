@@ -59,7 +59,9 @@ for unit in dominion-overlord.service dominion-minion.service dominion-provision
 done
 if [ -n "$bypassing" ]; then # that program may be the newer one, so the administrator decides
 	echo "This package is not in use:$bypassing runs /usr/local/bin/dominion. To switch to the package:"
-	echo "  sudo ln -sf /usr/bin/dominion /usr/local/bin/dominion && sudo systemctl try-restart$bypassing"
+	checks=""
+	case $bypassing in *overlord*) checks="sudo /usr/bin/dominion config check && " ;; esac
+	echo "  ${checks}sudo ln -sf /usr/bin/dominion /usr/local/bin/dominion && sudo systemctl try-restart$bypassing"
 fi
 
 removed=/var/lib/dominion/removed-units

@@ -28,6 +28,10 @@ sudo install old /usr/bin/dominion; sudo systemctl restart dominion-minion`)
 
 	server.run("sudo dominion token create --install --to again")
 	line = strings.TrimSpace(server.run("sudo cat again"))
+	web1.run("sudo systemctl enable dominion-overlord")
+	web1.exits(1, line, "an overlord on this machine uses /usr/bin/dominion")
+	web1.run("cmp old /usr/bin/dominion; sudo systemctl disable dominion-overlord")
+
 	web1.run(line, "downloading /usr/bin/dominion")
 	server.await("sudo dominion run web1 -- true")
 	if now := web1.run(readKey); now != key {

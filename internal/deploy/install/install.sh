@@ -51,6 +51,9 @@
 
 	# It stays, unless the overlord would refuse it. A build may not tell its release, but each supported one has this flag.
 	if ! "$program" help run 2>/dev/null | grep -q -e --healthy-for; then
+		if systemctl is-enabled --quiet dominion-overlord 2>/dev/null; then
+			fail "an overlord on this machine uses $program, which is too old; upgrade the overlord by hand, first to 0.6.0"
+		fi
 		command -v curl >/dev/null || fail "curl is not installed; install it, or the dominion package"
 		echo "downloading $program" >&2
 		mkdir -p "${program%/*}"
@@ -65,8 +68,9 @@
 		"$draft" version >/dev/null || fail "the overlord's program does not run here; build it with make, which links it statically"
 		sync "$draft" || sync
 		mv "$draft" "$program"
-		if systemctl is-active --quiet dominion-minion 2>/dev/null; then
-			systemctl restart dominion-minion
+		if systemctl is-active --quiet dominion-minion 2>/dev/null; then # Setup starts it again, unless it fails.
+			trap 'systemctl start dominion-minion' EXIT
+			systemctl stop dominion-minion
 		fi
 	fi
 

@@ -52,12 +52,23 @@ func (w *Watcher) storeUnsupported(ctx context.Context, tx *store.Tx, name strin
 }
 
 // listUnsupportedNotices warns of the machines that last ran a release which the overlord refuses.
-func (w *Watcher) listUnsupportedNotices() []*apipb.Notice {
-	names := w.Fleet.ListUnsupported()
-	if len(names) == 0 {
-		return nil
+func (w *Watcher) listUnsupportedNotices() (notices []*apipb.Notice) {
+	var agents, sites []string
+	for _, name := range w.Fleet.ListUnsupported() {
+		if w.Fleet.IsSub(name) {
+			sites = append(sites, name)
+		} else {
+			agents = append(agents, name)
+		}
 	}
-	text := fmt.Sprintf("refused for a release before %s: %s; replace an agent with: dominion install NAME",
-		release.Oldest, phrase.FoldedNames(names))
-	return []*apipb.Notice{{Subject: "agents", Level: apipb.NoticeWarning, Text: text}}
+
+	warn := func(names []string, cure string) {
+		if len(names) > 0 {
+			text := fmt.Sprintf("refused for a release before %s: %s; %s", release.Oldest, phrase.FoldedNames(names), cure)
+			notices = append(notices, &apipb.Notice{Subject: "agents", Level: apipb.NoticeWarning, Text: text})
+		}
+	}
+	warn(agents, "to replace an agent, run: dominion install NAME")
+	warn(sites, "upgrade each of these sub-overlords on its own host, first to "+release.Oldest)
+	return notices
 }
