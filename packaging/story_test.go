@@ -458,7 +458,10 @@ func largerFleets() []page {
 	}, {
 		path:  "docs/reference/names.md",
 		after: "site1$ systemctl stop dominion-overlord\ndominion cert revoke overlord/site1; rm token",
-		notes: map[string]note{"map show  ": {says: "site1"}},
+		notes: map[string]note{
+			"map show  ":       {says: "site1"},
+			"machines confirm": {by: "TestLabelledNameChangesItsBranchOnlyByAConfirmation"},
+		},
 	}, {
 		path:   "docs/security/access.md",
 		before: "web2$ PIN=$(cat pin)",

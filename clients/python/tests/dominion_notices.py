@@ -6,8 +6,8 @@ import dominion
 
 fleet = dominion.Client()
 for ask in (
-    fleet.machines,
-    fleet.inventory,
+    dominion.Client(delegate=False).machines,
+    dominion.Client(delegate=False).inventory,
     lambda: fleet.machines("top-1"),
     lambda: list(dominion.Client(delegate=True).call("low-1,gone", "test.ping")),
 ):

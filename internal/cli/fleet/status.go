@@ -135,7 +135,7 @@ func statusTable(d document.Status, w phrase.Wording) ui.Table {
 		t = append(t, []string{"nodes", d.Nodes.String()})
 	}
 	if d.Delegate {
-		t = append(t, []string{"orders", "also sent to machines below sub-overlords, using the map; " +
+		t = append(t, []string{"orders", "also sent to machines below sub-overlords; " +
 			"--delegate=false turns that off"})
 	}
 	if p := d.Parent; p != nil {

@@ -43,6 +43,7 @@ func TestFleetReleasedPackages(t *testing.T) {
 var (
 	intendedGoBreaks = []string{
 		`^\./api/\w+/\w+connect\..*: changed from func\(.*connect\.Request\[`,
+		`^\./api/apipb/apipbconnect\.MapService(Client|Handler)\.ConfirmName: added`,
 		`^\./call\.TooYoung: removed`,
 		`^\./client\.(\(\*Conn\)\.(Needs|Can\w+)|\(\*Pings\)\.Unmeasured|TreeLevel): removed`,
 	}

@@ -170,7 +170,7 @@ func testDelegateOrders(t *testing.T, binary string) {
 // Orders reach every level, unless the command says otherwise.
 func testDelegateDefault(t *testing.T, binary string) {
 	top, _, _ := mapped(t, binary)
-	top.root.run("status").exits(0).prints("using the map")
+	top.root.run("status").exits(0).prints("also sent to machines below")
 	top.root.run("call", "*-1", "test.ping", "--dry-run").exits(0).prints("on 3 machines: low-1,mid-1,top-1")
 	top.root.run("call", "--delegate=false", "*-1", "test.ping", "--dry-run").exits(0).prints("on 1 machine: top-1")
 	top.root.run("call", "*-1", "test.ping").exits(0).prints("low-1,mid-1,top-1 (3): ok: true")

@@ -67,6 +67,7 @@ func testElevenYears(t *testing.T) {
 	low := s.sub(s, "low")
 	low.minion("low-1")
 	low.await(1)
+	s.awaitKnown("low-1")
 	alice := s.login("alice")
 	first := s.rootIn(filepath.Join(s.state, "ca/root.crt"))
 	valid := func(x *site, machine string) func() bool {

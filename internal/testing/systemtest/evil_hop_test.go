@@ -354,6 +354,10 @@ func (h *evilHop) orders() int {
 type upward struct{ h *evilHop }
 
 func (u upward) Call(s *session.Session, id uint64, c *fleetpb.Call) {
+	if c.Method == session.MethodMap { // The parent keeps the machines that the honest hop has reported.
+		_ = s.Reply(id, &fleetpb.Result{Code: uint32(call.Unavailable)})
+		return
+	}
 	d := new(fleetpb.Delegate)
 	if c.Method != session.MethodDelegate || proto.Unmarshal(c.Args, d) != nil {
 		_ = s.Reply(id, &fleetpb.Result{Output: []byte("{}")})

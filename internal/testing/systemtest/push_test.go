@@ -72,7 +72,7 @@ func pushFields(s *site) {
 	s.write("motd", "hello\n")
 	s.root.run("call", "m01", "file.write", s.dir+"/x", "content=@motd").exits(0)
 	s.fileHas("x", "hello\n")
-	s.root.run("call", "m01", "file.write", "--args", fmt.Sprintf(`{"path":%q,"content":"@motd"}`, s.dir+"/x")).exits(0)
+	s.root.do("call m01 file.write --force --args", fmt.Sprintf(`{"path":%q,"content":"@motd"}`, s.dir+"/x"))
 	s.fileHas("x", "@motd")
 	s.root.run("call", "m01", "file.write", s.dir+"/x", "content=@-", "--hosts-from", "-").exits(2).tells("cannot both read standard input")
 }

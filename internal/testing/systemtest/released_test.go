@@ -95,6 +95,7 @@ func (s *site) restartToday() {
 
 func (s *site) awaitMixedFleet() {
 	s.t.Helper()
+	s.awaitKnown("low,low-1,m01,m02")
 	s.until("all machines answer", func() bool {
 		return len(listAnswered(s.root.try("call low,low-1,m01,m02 test.ping -o jsonl"))) == 4
 	})

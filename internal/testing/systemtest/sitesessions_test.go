@@ -105,6 +105,15 @@ func (s *site) awaitMachinesBelow() {
 	}
 }
 
+// awaitKnown waits until this overlord has heard of some machines, which their sites report with a delay.
+func (s *site) awaitKnown(names string) {
+	s.t.Helper()
+	s.until("the overlord knows "+names, func() bool {
+		found, err := s.conn.Fleet.Resolve(s.t.Context(), &apipb.ResolveRequest{Target: names, Delegate: true})
+		return err == nil && found.UnknownCount == 0
+	})
+}
+
 // canAnswer reports whether the site's overlord is running, and has answered since its start.
 func (s *site) canAnswer() bool { return s.overlord.isRunning() && s.overlord.hasAnswered.Load() }
 

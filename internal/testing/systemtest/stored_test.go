@@ -183,7 +183,7 @@ func newStoredFleet(t *testing.T, release, store string, env ...string) *storedF
 
 func newStoredSite(t *testing.T, name, address string, env []string) *site {
 	dir := filepath.Join(storedRoot, name)
-	s := &site{t: t, binary: storedProgram, dir: dir, address: address, env: env}
+	s := &site{t: t, binary: storedProgram, dir: dir, address: address, env: env, started: newProcessTable()}
 	s.state = filepath.Join(dir, "overlord")
 	s.config = filepath.Join(dir, "agent.yaml")
 	s.flags = []string{"--config", filepath.Join(dir, "overlord.yaml")}

@@ -127,7 +127,8 @@ func TestFleetTeamSeesNothingOfTheOther(t *testing.T) {
 // checkOwnPart keeps an overlord that answers nothing from passing.
 func (f *twoTeams) checkOwnPart() {
 	f.ann.do("minions --delegate").prints("web1", "web2", "low-web")
-	f.ann.do("status").prints("1 connected of 2")
+	f.ann.do("status").prints("2 connected of 3")
+	f.ann.do("status --delegate=false").prints("1 connected of 2")
 	f.ann.do("group list").prints("both", "web1")
 	f.ann.do("events").prints("web2")
 	f.ann.do("call --delegate @both,low-web test.ping -o json").account("low-web", "web1")

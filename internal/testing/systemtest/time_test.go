@@ -77,6 +77,7 @@ func testOrdersAfterTenMinutes(t *testing.T) {
 	low := s.sub(s, "low")
 	low.minion("low-1")
 	low.await(1)
+	s.awaitKnown("low-1")
 	alice := s.login("alice")
 	thrice := func() {
 		t.Helper()

@@ -16,7 +16,7 @@ func TestFleetStreamsBelow(t *testing.T) {
 	top, mid, low := tree(t, program.Today(t))
 	top.root.run("map", "build").exits(0)
 	alice, echo := top.login("alice"), ":"+echoServer(t)
-	alice.run("connect", "low-1"+echo).exits(1).tells("--delegate")
+	alice.run("connect", "--delegate=false", "low-1"+echo).exits(1).tells("--delegate")
 	alice.shell().run("-c", "head -c 3000000 /dev/zero | dominion connect --delegate low-1"+echo+" | wc -c").
 		exits(0).prints("3000006").tells("in the audit log of overlord/low")
 	alice.run("connect", "--delegate", "low"+echo).exits(0).prints("hello").tells("in the audit log of overlord/mid")

@@ -64,13 +64,6 @@ func TestFleetStreamsOpenInFewRoundTrips(t *testing.T) {
 	t.Parallel()
 	d := startDistantSite(t, program.Today(t))
 	d.alice.hang = 5 * hang // Each forward outlasts the other commands.
-	subLink, far := delay.New(t), *d.site
-	far.address = subLink.To(d.address)
-	low := far.sub(d.site, "low")
-	belowLink := delay.New(t)
-	low.agent("low-1", "--overlord", belowLink.To(low.address))
-	low.await(1)
-	d.root.do("map build")
 
 	port := answeringServer(t)
 	terminal := func(words string) func() func() {
@@ -102,6 +95,16 @@ func TestFleetStreamsOpenInFewRoundTrips(t *testing.T) {
 	wantRoundTrips(t, "a request, agent's link", d.agentLink, 3, direct)
 	wantRoundTrips(t, "a terminal, operator's link", d.operatorLink, 6, terminal("m01"))
 	wantRoundTrips(t, "a terminal, agent's link", d.agentLink, 3, terminal("m01"))
+
+	subLink, far := delay.New(t), *d.site
+	far.address = subLink.To(d.address)
+	low := far.sub(d.site, "low")
+	belowLink := delay.New(t)
+	low.agent("low-1", "--overlord", belowLink.To(low.address))
+	low.await(1)
+	d.root.do("map build")
+
+	wantRoundTrips(t, "a terminal, operator's link to a tree", d.operatorLink, 7, terminal("m01"))
 	below := request("low-1", "--delegate")
 	wantRoundTrips(t, "a request, sub-overlord's link", subLink, 3, below)
 	wantRoundTrips(t, "a request, link below a sub-overlord", belowLink, 3, below)

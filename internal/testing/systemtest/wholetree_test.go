@@ -138,7 +138,7 @@ func showStoppedBranch(top, dc1 *site) {
 		prints("sub-overlord dc1 does not answer")
 	top.root.run("ping", "*").exits(3).
 		tells("1 offline and 4 unreachable of 9 machines", "sub-overlord dc1 does not answer")
-	top.root.run("minions", "@web").exits(3).tells("dc1 did not say whether the target includes")
+	top.root.do("minions @web").prints("rack1-1").tells("dc1 did not report the members of its groups")
 	top.root.do("status -o jsonl").prints(`"minions":9,"connected":4,`, `"away":1,`, `"unreachable":4`)
 
 	old := top.mapText()
