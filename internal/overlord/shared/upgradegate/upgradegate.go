@@ -109,7 +109,8 @@ const (
   %s`
 	unsupportedSteps = `
   * Install release ` + release.Oldest + ` on this overlord and on each site.
-  * With its command, upgrade the agents: dominion map build && dominion upgrade '*' --delegate
+  * With its command, find all machines: dominion map build
+  * Then upgrade the agents: dominion upgrade '*' --delegate
   * Rebuild the capsules, images and user data that contain the program.
   * Remove the machines that are gone: dominion machines remove NAME`
 
