@@ -229,7 +229,7 @@ func escapeForYAML(text string) string {
 
 // fileRequest signs an order, and leaves it for the approvers.
 func (c *session) fileRequest(ctx context.Context, o *preparedOrder) (client.Request, error) {
-	c.conn.OnNotice(nil) // The answer says what the notices would: who approves, and how.
+	c.conn.OnNotice(func(string) {}) // The answer says what the notices would: who approves, and how.
 	o.request.Options.Narrow, o.request.Options.Among = true, o.names
 	out, err := c.newSender().Send(consent.DemandApproval(ctx), o.request)
 	if waiting, ok := errors.AsType[*client.WaitingError](err); ok {

@@ -68,8 +68,8 @@ func checkFleet(f *storedFleet) {
 	done := f.recall("done")
 	alice.do("job results -o json "+done).prints("before").account("m01", "m02")
 	arguments := "echo before"
-	if f.release == "0.1.0" {
-		arguments = "digest " // That release kept no readable line.
+	if isBefore(f.release, "0.2.0") {
+		arguments = "digest " // These stores have no readable line.
 	}
 	f.root.do("job list m02").prints(done, arguments)
 	f.root.do("audit list --machine m02").prints(done, arguments)
