@@ -96,6 +96,11 @@ func newJobCommand(ctx context.Context, j job, program string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=25m",
 		fmt.Sprint("-test.parallel=", max(2, runtime.GOMAXPROCS(0))), "-test.run=^("+strings.Join(names, "|")+")$")
 	cmd.Dir, cmd.WaitDelay = j.dir, outputDelay
+	if j.race {
+		// In Go 1.26, the timers of a synctest bubble share one context of the race detector, which crashes if two
+		// threads run them at once. The detector finds races on one thread too.
+		cmd.Args = append(cmd.Args, "-test.cpu=1")
+	}
 
 	// An interruption stops the test's children too.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

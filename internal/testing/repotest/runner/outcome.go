@@ -56,7 +56,7 @@ var (
 	isNote = matchAny(`^(promise|figure): `, `^DOMINION_SEED=`, `^the end of the log`, `^what systemd said`,
 		`^the page shows`, `^the terminal of`, `^the last try printed`)
 	// hasCrash matches what the runtime prints about a bug.
-	hasCrash = matchAny(`panic: `, `fatal error: `, `DATA RACE`)
+	hasCrash = matchAny(`panic: `, `fatal error: `, `DATA RACE`, `SIGSEGV: `, `ThreadSanitizer: `)
 )
 
 // messages returns the first line of each message of the test.

@@ -26,7 +26,7 @@ var isExemptFromRace = matchAny(
 	` TestFleet`, `/systemtest/`, `^internal/provision/boot/.* TestBoot`, `^packaging/`,
 	// These packages start no goroutine, and their large inputs would take a quarter of an hour.
 	`^internal/(text/mask|provision/nodefile)/`, `^internal/testing/repotest/\w+\.go`, `^target/`,
-	// With Go 1.26.8, the detector itself can crash in these bubbles: "ThreadSanitizer: CHECK failed".
+	// These tests hold whole fleets in one process, and the detector gets only one thread.
 	`/simtest/`,
 	// The detector would change what these tests count.
 	`/cost_test\.go `,
