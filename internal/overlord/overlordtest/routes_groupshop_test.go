@@ -2,6 +2,7 @@ package overlordtest_test
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"testing"
@@ -39,8 +40,9 @@ func TestGroupsOfABadHop(t *testing.T) {
 	h := &hop{}
 	says := func(r *fleetpb.Result) func(*session.Session, uint64, *fleetpb.Call) {
 		return func(s *session.Session, id uint64, c *fleetpb.Call) {
-			if c.Method == session.MethodDirectory { // Without records, only its answers about groups count.
-				_ = s.Reply(id, &fleetpb.Result{Code: 3, Detail: "no such method"})
+			if c.Method == session.MethodDirectory { // The real one may have reported its records before it stopped.
+				records, _ := json.Marshal(session.DirectoryResult{Version: "empty"})
+				_ = s.Reply(id, &fleetpb.Result{Output: records})
 				return
 			}
 			if c.Method != session.MethodGroups {
