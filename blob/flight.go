@@ -60,7 +60,7 @@ func (s *Store) startDownload(ctx context.Context, f *file, size int64, from Fro
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	fl := &download{s: s, f: f, size: size, from: from, cancel: cancel, file: h, have: f.have, sum: sha256.New()}
 	f.size, f.flight, f.err = size, fl, nil
-	s.files[f.digest] = f
+	s.files[f.key] = f
 	s.flights.Go(func() {
 		defer cancel(nil)
 		fl.end(ctx, fl.run(ctx))
@@ -93,7 +93,7 @@ func (fl *download) run(ctx context.Context) error {
 	}
 	fl.s.mu.Lock()
 	defer fl.s.mu.Unlock()
-	if err := fl.s.root.Rename(fl.f.name(), fl.f.digest.hex()); err != nil {
+	if err := fl.s.root.Rename(fl.f.name(), fl.f.key.hex()); err != nil {
 		return err
 	}
 	fl.f.kept = true

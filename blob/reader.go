@@ -176,7 +176,7 @@ func (s *Store) readerClosed(f *file) {
 	if fl := f.flight; fl != nil {
 		time.AfterFunc(linger, func() { s.abandon(f, fl) })
 	}
-	if f.kept && f.at.Sub(f.noted) > touchEvery && s.files[f.digest] == f {
+	if f.kept && f.at.Sub(f.noted) > touchEvery && s.files[f.key] == f {
 		f.noted = f.at
 		_ = s.root.Chtimes(f.name(), f.at, f.at) // the time only affects the order of eviction
 	}

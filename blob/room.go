@@ -140,7 +140,7 @@ func (s *Store) DropUnused(before time.Time) (files int) {
 
 // isNeeded reports whether a file must stay. The caller holds mu.
 func (s *Store) isNeeded(f *file) bool {
-	return f.readers > 0 || f.flight != nil || s.pins[f.digest] > 0
+	return f.readers > 0 || f.flight != nil || s.pins[f.key] > 0
 }
 
 // mayBegin reports whether an owner may begin another upload. The caller holds mu.

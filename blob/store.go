@@ -44,17 +44,25 @@ type From func(ctx context.Context, offset int64) (io.ReadCloser, error)
 
 // Store is a directory of files, which nothing else may write to. It is safe for concurrent use.
 type Store struct {
+	*state
+	section string // See For. It is empty in the result of Open.
+}
+
+// state is what all sections share.
+type state struct {
 	opt     Options
 	root    *os.Root
 	flights sync.WaitGroup
 
-	mu      sync.Mutex // guards the fields below and every file
-	files   map[Digest]*file
+	mu      sync.Mutex       // guards the fields below and every file
+	files   map[Digest]*file // by key, as are pins
 	uploads map[UploadID]*upload
 	pins    map[Digest]int
 	used    int64            // bytes of all files, including those reserved for downloads
 	owned   map[string]int64 // bytes of files and uploads sent to this process, by owner
 	closed  bool
+
+	forgotten map[*file]bool // forgotten has the files that go as soon as nothing needs them.
 
 	capacity int64 // capacity is the last result of findCapacity.
 	measured time.Time
@@ -62,7 +70,9 @@ type Store struct {
 
 // file is the state of one blob. Store.mu guards it.
 type file struct {
-	digest Digest
+	key    Digest // see keyOf
+	digest Digest // of a file of an earlier process: the key, until Fetch knows better
+	claims int    // see Claim
 	owner  string // the uploader; empty: it counts against no share
 	size   int64  // -1: an earlier process began to fetch it
 	have   int64  // bytes on the disk
@@ -79,11 +89,19 @@ type file struct {
 
 const partSuffix = ".part"
 
+func newWholeFile(key, d Digest, size int64, owner string) *file {
+	now := time.Now()
+	return &file{
+		key: key, digest: d, owner: owner, size: size, have: size, whole: true, kept: true, at: now, noted: now,
+		change: make(chan struct{}),
+	}
+}
+
 func (f *file) name() string {
 	if f.kept {
-		return f.digest.hex()
+		return f.key.hex()
 	}
-	return f.digest.hex() + partSuffix
+	return f.key.hex() + partSuffix
 }
 
 // wakeReaders wakes the waiting readers. The caller holds mu.
@@ -110,7 +128,10 @@ func Open(dir string, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the file cache directory: %w", err)
 	}
-	s := &Store{opt: opt, root: root, files: make(map[Digest]*file), uploads: make(map[UploadID]*upload), pins: make(map[Digest]int), owned: make(map[string]int64)}
+	s := &Store{state: &state{
+		opt: opt, root: root, files: make(map[Digest]*file), uploads: make(map[UploadID]*upload),
+		pins: make(map[Digest]int), owned: make(map[string]int64), forgotten: make(map[*file]bool),
+	}}
 	if err := s.load(); err != nil {
 		root.Close()
 		return nil, fmt.Errorf("read the file cache directory: %w", err)
@@ -141,7 +162,7 @@ func (s *Store) load() error {
 		if err != nil {
 			return err
 		}
-		f := &file{digest: d, size: st.Size(), have: st.Size(), whole: !part, kept: !part, at: st.ModTime(), noted: st.ModTime(), change: make(chan struct{})}
+		f := &file{key: d, digest: d, size: st.Size(), have: st.Size(), whole: !part, kept: !part, at: st.ModTime(), noted: st.ModTime(), change: make(chan struct{})}
 		if part {
 			f.size = -1
 			if s.files[d] != nil { // the whole file exists too, and its name sorts first
@@ -193,7 +214,7 @@ var errClosed = call.Errorf(call.Unavailable, "the file cache is closed")
 func (s *Store) Open(d Digest) (*Reader, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f := s.files[d]
+	f := s.files[s.keyOf(d)]
 	switch {
 	case s.closed:
 		return nil, errClosed
@@ -213,16 +234,17 @@ func (s *Store) Fetch(ctx context.Context, d Digest, size int64, from From) (*Re
 	if s.closed {
 		return nil, errClosed
 	}
-	f := s.files[d]
+	f := s.files[s.keyOf(d)]
 	switch {
 	case size < 0:
 		return nil, call.Errorf(call.Invalid, "the file size %d is negative", size)
 	case f == nil:
-		f = &file{digest: d, size: -1, at: time.Now(), change: make(chan struct{})}
+		f = &file{key: s.keyOf(d), size: -1, at: time.Now(), change: make(chan struct{})}
 	case f.size >= 0 && f.size != size:
 		return nil, call.Errorf(call.Conflict, "cached file %s has %d bytes, expected %d", d, f.size, size)
 	}
 	if !f.whole && f.flight == nil {
+		f.digest = d
 		if err := s.startDownload(ctx, f, size, from); err != nil {
 			return nil, err
 		}
@@ -236,9 +258,10 @@ func (s *Store) Fetch(ctx context.Context, d Digest, size int64, from From) (*Re
 
 // drop removes a file from the index and the disk. The caller holds mu.
 func (s *Store) drop(f *file) {
-	if s.files[f.digest] == f {
-		delete(s.files, f.digest)
+	if s.files[f.key] == f {
+		delete(s.files, f.key)
 	}
+	delete(s.forgotten, f)
 	s.count(f.owner, -f.have)
 	s.remove(f)
 }

@@ -162,7 +162,8 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 		return fmt.Errorf("save the uploaded file: %w", err)
 	}
 	s.mu.Lock()
-	old := s.files[d]
+	key := s.keyOf(d)
+	old := s.files[key]
 	if old != nil && (old.whole && old.size == size || old.flight != nil) { // the file arrived by another route
 		old.at = time.Now()
 		s.mu.Unlock()
@@ -173,13 +174,12 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	if old != nil {
 		s.drop(old)
 	}
-	if err := s.root.Rename(id.name(), d.hex()); err != nil {
+	if err := s.root.Rename(id.name(), key.hex()); err != nil {
 		return fmt.Errorf("save the uploaded file: %w", err)
 	}
 	delete(s.uploads, id)
 	u.wakeFollowers()
-	now := time.Now()
-	s.files[d] = &file{digest: d, owner: u.owner, size: size, have: size, whole: true, kept: true, at: now, noted: now, change: make(chan struct{})}
+	s.files[key] = newWholeFile(key, d, size, u.owner)
 	return nil
 }
 
@@ -246,7 +246,7 @@ func (s *Store) oldUploads(life time.Duration) (any bool) {
 func (s *Store) Has(d Digest) (size int64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f := s.files[d]
+	f := s.files[s.keyOf(d)]
 	if f == nil || !f.whole {
 		return 0, false
 	}
@@ -273,8 +273,9 @@ func (s *Store) Pin(list []Digest) (release func()) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, d := range list {
-			if s.pins[d] += n; s.pins[d] == 0 {
-				delete(s.pins, d)
+			key := s.keyOf(d)
+			if s.pins[key] += n; s.pins[key] == 0 {
+				delete(s.pins, key)
 			}
 		}
 	}

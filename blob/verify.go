@@ -42,7 +42,7 @@ func (s *Store) DropIfDamaged(ctx context.Context, d Digest) error {
 func (s *Store) DropIfResized(d Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f := s.files[d]
+	f := s.files[s.keyOf(d)]
 	if s.closed || f == nil || !f.whole || f.flight != nil {
 		return
 	}
@@ -56,7 +56,7 @@ func (s *Store) DropIfResized(d Digest) {
 func (s *Store) dropDamaged(f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.closed && s.files[f.digest] == f && f.flight == nil {
+	if !s.closed && s.files[f.key] == f && f.flight == nil {
 		s.opt.Log.Warn("removed a damaged file from the cache", "blob", f.digest.String())
 		s.drop(f)
 	}

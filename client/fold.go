@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"dominion/call"
@@ -54,6 +55,9 @@ func (g *Group) key() [sha256.Size]byte {
 	put(uint64(g.Status))
 	put(uint64(g.Code))
 	put(g.Cut)
+	if g.Withheld {
+		put(math.MaxUint64) // No detail has this length.
+	}
 	put(uint64(len(g.Detail)))
 	h.Write([]byte(g.Detail))
 	h.Write(g.Output)

@@ -37,6 +37,9 @@ type Group struct {
 	Output []byte          // JSON; nil when there is none
 	Cut    uint64          // bytes of output that were not kept
 	Took   []time.Duration // of each machine, in the order of Names; empty when not known
+
+	// Withheld reports whether Output is left out, because only the job's signer and root may see it.
+	Withheld bool
 }
 
 // Progress reports how far a job has come.
@@ -406,7 +409,7 @@ func groupOf(p *apipb.ResultGroup) (*Group, error) {
 	}
 	g := &Group{
 		Names: names, Status: statusOf(p.GetStatus(), p.GetCode()), Code: call.Code(p.GetCode()), Detail: p.GetDetail(),
-		Output: p.GetOutput(), Cut: p.GetCut(),
+		Output: p.GetOutput(), Cut: p.GetCut(), Withheld: p.GetWithheld(),
 	}
 	if took := p.GetTookUs(); len(took) == len(names) {
 		g.Took = make([]time.Duration, len(took))

@@ -39,6 +39,9 @@ func (c *Conn) WithScheduleSteps(
 	if err != nil {
 		return err
 	}
+	if s.isWithheld {
+		return s.explainWithheld()
+	}
 	if s.signed.Args == nil || s.State != "active" && s.State != schedules.Paused {
 		return call.Errorf(call.Conflict, "%s is in the state %s, so it cannot run; see: dominion schedule show %[1]s",
 			name, s.State)

@@ -64,9 +64,10 @@ type Schedule struct {
 
 	Unchanged bool // Unchanged reports that SetSchedule found this version in force, and has signed nothing.
 
-	doc    *schedules.Opened
-	serial uint64
-	signed schedules.Signed
+	doc        *schedules.Opened
+	serial     uint64
+	signed     schedules.Signed
+	isWithheld bool // isWithheld reports whether the overlord has kept the steps back.
 }
 
 // ScheduleRun sums up one run of a schedule.
@@ -75,6 +76,11 @@ type ScheduleRun struct {
 	Job     call.JobID  // It is zero while results are awaited.
 	Counts  call.Counts // Unreachable machines have missed it.
 	Changed int
+}
+
+func (s Schedule) explainWithheld() error {
+	return call.Errorf(call.Denied, "%s is private, or has a closed file or a command's input, so only %s and root on the overlord's "+
+		"host can use its steps; to replace it with your own, see: dominion schedule set", s.Name, s.Signer)
 }
 
 // scheduleOf verifies the document, so that an overlord cannot slip in steps for SignSchedule.
@@ -100,8 +106,8 @@ func (c *Conn) scheduleOf(ctx context.Context, m *apipb.Schedule) (Schedule, err
 		PausedBy: m.GetPausedBy(), PauseReason: m.GetPauseReason(), PausedOn: m.GetPausedOn(),
 		PausedAt: timeOf(m.GetPausedMs()), TypedTarget: doc.Typed.String(), Gains: m.GetGains(), Loses: m.GetLoses(),
 		Undecided: m.GetUndecided(), TargetProblem: m.GetTargetProblem(), RenamedOut: m.GetRenamedOut(),
-		Unprotected: m.GetUnprotected(), Running: m.GetRunning(), Private: m.GetRedacted() || call.Private(signed.Salt),
-		doc: doc, serial: doc.Serial, signed: signed,
+		Unprotected: m.GetUnprotected(), Running: m.GetRunning(), Private: m.GetRedacted() || m.GetWithheld() || call.Private(signed.Salt),
+		doc: doc, serial: doc.Serial, signed: signed, isWithheld: m.GetWithheld(),
 	}
 	s.Approvals, s.Approvers = c.findApprovers(ctx, doc.Claim)
 	for _, number := range m.GetAlways() {
@@ -169,6 +175,8 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 	old, err := c.findSchedule(ctx, &apipb.ListSchedulesRequest{Name: name, Steps: true, Compare: true})
 	if err != nil {
 		return old, err
+	} else if old.isWithheld {
+		return old, old.explainWithheld()
 	} else if old.signed.Args == nil {
 		return old, call.Errorf(call.NotFound, "%s was stopped, and its steps are no longer stored; see: dominion "+
 			"schedule set", name)

@@ -53,7 +53,7 @@ func TestFirstWeek(t *testing.T) {
 
 	server.task("USED_PERCENT", "call '*' disk.usage over=1")
 	server.task("changed: true", "call 'web*' service.restart systemd-journald --batch 50% --max-failures 1")
-	server.task("+Hello", "copy motd 'web*:/etc/motd' --dry-run", "copy motd 'web*:/etc/motd'")
+	server.task("+Hello", "copy motd 'web*:/etc/motd' --dry-run --diff", "copy motd 'web*:/etc/motd'")
 	server.task("keys: 1", "call 'web*' user.add alice", "call 'web*' user.key_add alice '"+key+"'")
 	server.task("tool is ready", "script repo.sh web1 -- tool")
 	server.task("tool", "call web1 package.upgrade tool dry_run=true", "call web1 package.upgrade tool")

@@ -3996,15 +3996,18 @@ func (x *Output) GetDropped() uint64 {
 }
 
 type ResultGroup struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"`    // the machines that have this result (folded, as in web[1-3])
-	Status        uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"` // 1 answered, 2 failed, 3 unreachable, 4 skipped
-	Code          uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`     // a call.Code, which says why the call did not succeed; 0 if it did
-	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`  // why the call did not succeed or, if it did, a warning; may be empty
-	Output        []byte                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`  // JSON
-	Cut           uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`       // bytes of the output that were not kept
-	Count         uint64                 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`
-	TookUs        []uint64               `protobuf:"varint,8,rep,packed,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"` // the duration of the call on each machine, in microseconds, in the order of names
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Names  string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"`    // the machines that have this result (folded, as in web[1-3])
+	Status uint32                 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"` // 1 answered, 2 failed, 3 unreachable, 4 skipped
+	Code   uint32                 `protobuf:"varint,3,opt,name=code,proto3" json:"code,omitempty"`     // a call.Code, which says why the call did not succeed; 0 if it did
+	Detail string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`  // why the call did not succeed or, if it did, a warning; may be empty
+	Output []byte                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`  // JSON
+	Cut    uint64                 `protobuf:"varint,6,opt,name=cut,proto3" json:"cut,omitempty"`       // bytes of the output that were not kept
+	Count  uint64                 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`
+	TookUs []uint64               `protobuf:"varint,8,rep,packed,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"` // the duration of the call on each machine, in microseconds, in the order of names
+	// true if output is left out, because the order is private or the result shows a closed file; only the signer and root
+	// on the overlord's host get it
+	Withheld      bool `protobuf:"varint,9,opt,name=withheld,proto3" json:"withheld,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4093,6 +4096,13 @@ func (x *ResultGroup) GetTookUs() []uint64 {
 		return x.TookUs
 	}
 	return nil
+}
+
+func (x *ResultGroup) GetWithheld() bool {
+	if x != nil {
+		return x.Withheld
+	}
+	return false
 }
 
 type Progress struct {
@@ -7978,6 +7988,7 @@ type Token struct {
 	EphemeralMs   uint64                 `protobuf:"varint,11,opt,name=ephemeral_ms,json=ephemeralMs,proto3" json:"ephemeral_ms,omitempty"` // how long its machines may be offline before they are retired; 0 means for ever
 	Pool          string                 `protobuf:"bytes,12,opt,name=pool,proto3" json:"pool,omitempty"`                                   // with ephemeral_ms: the id of the first of the tokens that succeed each other
 	CreatedMs     int64                  `protobuf:"varint,13,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	LostRight     string                 `protobuf:"bytes,14,opt,name=lost_right,json=lostRight,proto3" json:"lost_right,omitempty"` // why it is refused, if the policy no longer gives its maker the right to make it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8101,6 +8112,13 @@ func (x *Token) GetCreatedMs() int64 {
 		return x.CreatedMs
 	}
 	return 0
+}
+
+func (x *Token) GetLostRight() string {
+	if x != nil {
+		return x.LostRight
+	}
+	return ""
 }
 
 type TokensRequest struct {
@@ -9859,7 +9877,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x18\n" +
-	"\adropped\x18\x04 \x01(\x04R\adropped\"\xc0\x01\n" +
+	"\adropped\x18\x04 \x01(\x04R\adropped\"\xdc\x01\n" +
 	"\vResultGroup\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\rR\x06status\x12\x12\n" +
@@ -9868,7 +9886,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06output\x18\x05 \x01(\fR\x06output\x12\x10\n" +
 	"\x03cut\x18\x06 \x01(\x04R\x03cut\x12\x14\n" +
 	"\x05count\x18\a \x01(\x04R\x05count\x12\x17\n" +
-	"\atook_us\x18\b \x03(\x04R\x06tookUs\"\xc8\x01\n" +
+	"\atook_us\x18\b \x03(\x04R\x06tookUs\x12\x1a\n" +
+	"\bwithheld\x18\t \x01(\bR\bwithheld\"\xc8\x01\n" +
 	"\bProgress\x12+\n" +
 	"\x06counts\x18\x01 \x01(\v2\x13.dominion.v1.CountsR\x06counts\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\tR\awaiting\x12\x18\n" +
@@ -10189,7 +10208,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
 	"\x13CreateTokenResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12&\n" +
-	"\x04info\x18\x02 \x01(\v2\x12.dominion.v1.TokenR\x04info\"\xa4\x03\n" +
+	"\x04info\x18\x02 \x01(\v2\x12.dominion.v1.TokenR\x04info\"\xc3\x03\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -10207,7 +10226,9 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\fephemeral_ms\x18\v \x01(\x04R\vephemeralMs\x12\x12\n" +
 	"\x04pool\x18\f \x01(\tR\x04pool\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\r \x01(\x03R\tcreatedMs\x1a9\n" +
+	"created_ms\x18\r \x01(\x03R\tcreatedMs\x12\x1d\n" +
+	"\n" +
+	"lost_right\x18\x0e \x01(\tR\tlostRight\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x0f\n" +

@@ -263,7 +263,9 @@ type Schedule struct {
 	// after a restore, the machines that may have a newer version of the schedule (folded, as in web[1-3]), by the reason
 	Unprotected map[string]string `protobuf:"bytes,24,rep,name=unprotected,proto3" json:"unprotected,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// the positions in lines, counted from 1, of the cleanup steps (those marked always)
-	Always        []uint32 `protobuf:"varint,25,rep,packed,name=always,proto3" json:"always,omitempty"`
+	Always []uint32 `protobuf:"varint,25,rep,packed,name=always,proto3" json:"always,omitempty"`
+	// true if document lacks the steps that were asked for, because they are private or contain a secret
+	Withheld      bool `protobuf:"varint,26,opt,name=withheld,proto3" json:"withheld,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -473,6 +475,13 @@ func (x *Schedule) GetAlways() []uint32 {
 	return nil
 }
 
+func (x *Schedule) GetWithheld() bool {
+	if x != nil {
+		return x.Withheld
+	}
+	return false
+}
+
 type ScheduleRun struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	SlotMs int64                  `protobuf:"varint,1,opt,name=slot_ms,json=slotMs,proto3" json:"slot_ms,omitempty"`
@@ -558,7 +567,7 @@ const file_apipb_schedule_proto_rawDesc = "" +
 	"\bdocument\x18\x01 \x01(\fR\bdocument\x12\x18\n" +
 	"\acomment\x18\x02 \x01(\tR\acomment\")\n" +
 	"\x13StopScheduleRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x8e\a\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xaa\a\n" +
 	"\bSchedule\x12\x1a\n" +
 	"\bdocument\x18\x01 \x01(\fR\bdocument\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
@@ -586,7 +595,8 @@ const file_apipb_schedule_proto_rawDesc = "" +
 	"\arunning\x18\x16 \x01(\tR\arunning\x12\x1a\n" +
 	"\bredacted\x18\x17 \x01(\bR\bredacted\x12H\n" +
 	"\vunprotected\x18\x18 \x03(\v2&.dominion.v1.Schedule.UnprotectedEntryR\vunprotected\x12\x16\n" +
-	"\x06always\x18\x19 \x03(\rR\x06always\x1a9\n" +
+	"\x06always\x18\x19 \x03(\rR\x06always\x12\x1a\n" +
+	"\bwithheld\x18\x1a \x01(\bR\bwithheld\x1a9\n" +
 	"\vUnableEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +

@@ -2,13 +2,16 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 
 	"dominion/call"
 	"dominion/internal/front/order"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/text/input"
 	"dominion/module"
 )
@@ -18,6 +21,7 @@ import (
 func ParseWords(stdin io.Reader, versions []module.Schema, words []string) ([]byte, error) {
 	words = slices.Clone(words)
 	stdinRead := false
+	var source fs.FileInfo
 	for i, word := range words {
 		name, value, _ := strings.Cut(word, "=")
 		field, ok := fileField(versions, name)
@@ -37,8 +41,42 @@ func ParseWords(stdin io.Reader, versions []module.Schema, words []string) ([]by
 			return nil, err
 		}
 		words[i] = strings.TrimSuffix(word, value) + content
+		if name == "content" {
+			source = statSource(stdin, file)
+		}
+	}
+
+	words, err := passModeOn(source, versions, words)
+	if err != nil {
+		return nil, err
 	}
 	return module.ParseArgsOf(versions, words)
+}
+
+// statSource returns the file behind @file, or nil.
+func statSource(stdin io.Reader, file string) (info fs.FileInfo) {
+	if in, isFile := stdin.(*os.File); isFile && file == "-" {
+		info, _ = in.Stat()
+	} else if file != "-" && !strings.HasPrefix(file, "@") {
+		info, _ = os.Stat(file)
+	}
+	return info
+}
+
+// passModeOn keeps a new file as closed as the source of its content, unless the words name a mode.
+func passModeOn(source fs.FileInfo, versions []module.Schema, words []string) ([]string, error) {
+	isClosed := source != nil && source.Mode().IsRegular() && closedfile.HasClosedMode(source.Mode())
+	namesMode := func(word string) bool {
+		return strings.HasPrefix(word, "mode=") || strings.HasPrefix(word, "new_mode=")
+	}
+	if !isClosed || !strings.HasPrefix(versions[0].Name, "file.") || slices.ContainsFunc(words, namesMode) {
+		return words, nil
+	}
+	if _, isKnown := versions[0].Field("new_mode"); !isKnown {
+		return nil, Usagef("not every user can read %s, but they could read a new copy; add mode=, or upgrade the "+
+			"overlord", source.Name())
+	}
+	return append(words, fmt.Sprintf("new_mode=%04o", source.Mode()&0o644)), nil
 }
 
 // fileField finds a field that takes @FILE. All versions that declare it must agree, so that

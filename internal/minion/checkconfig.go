@@ -12,8 +12,9 @@ import (
 
 // Checks limits the Nagios plugins of a machine.
 type Checks struct {
-	// User that all Nagios plugins run as, including the plugins of event rules.
-	// Default: the agent's user, usually root. Example: `nagios`.
+	// User that all Nagios plugins run as, including the plugins of event rules. With `root`, whoever may call
+	// `check.run` with any arguments is root.
+	// Default: `nobody` for orders, and the agent's user for rules. Example: `nagios`.
 	User string `yaml:"user"`
 	// Plugins that orders may run with any arguments. If this key or `commands` is set, orders may run only what the
 	// two keys list.

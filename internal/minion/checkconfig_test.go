@@ -31,7 +31,7 @@ func TestMachineLimitsItsChecks(t *testing.T) {
 	for _, tt := range []struct{ checks, order, want string }{
 		{`{}`, `"negate"`, "ran as"},
 		{`{user: nobody}`, `"negate"`, asNobody},
-		{`{user: no-such-user}`, `"check_a"`, "as the user that checks.user specifies"},
+		{`{user: no-such-user}`, `"check_a"`, "; set checks.user"},
 		{`{plugins: []}`, `"check_a"`, "does not allow"},
 		{"\n  plugins:\n  # - check_a", `"check_a"`, "does not allow"},
 		{`{commands: ~}`, `"check_a"`, "does not allow"},

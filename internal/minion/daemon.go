@@ -158,7 +158,7 @@ func (d *daemon) openIdentity() (err error) {
 
 // openAgent opens the agent's own log and journal, and makes the agent with its modules and parts.
 func (d *daemon) openAgent() error {
-	pol, err := d.cfg.readPolicy()
+	pol, err := d.openPolicy()
 	if err != nil {
 		return err
 	}

@@ -60,7 +60,7 @@ var filePolicy = statefile.Declare[policy.Policy]("policy.yaml", statefile.DoNot
 // listFiles returns the declarations of everything in the state directory.
 func listFiles() []statefile.Entry {
 	files := []statefile.Entry{
-		filePolicy.Entry, fileLock.Entry, track.FileState.Entry, terminal.DirRecordings, prune.FileHistory.Entry,
+		filePolicy.Entry, FileKeptPolicy.Entry, fileLock.Entry, track.FileState.Entry, terminal.DirRecordings, prune.FileHistory.Entry,
 		process.FileRunning.Entry,
 	}
 	for _, part := range new(daemon).listParts() {

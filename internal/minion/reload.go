@@ -25,8 +25,11 @@ const (
 
 // reloads reads the policy, the configuration, the access lists and the site's modules again on each signal.
 func (d *daemon) reloads(ctx context.Context, signals <-chan os.Signal) {
-	// The agent has just started with both files.
-	d.reportFile(EventPolicy, event.Critical, nil)
+	var problems []string
+	if d.hasLostPolicyFile() {
+		problems = []string{d.describeLostPolicyFile()}
+	}
+	d.reportFile(EventPolicy, event.Critical, problems)
 	d.reportFile(EventConfig, event.Warning, nil)
 	for {
 		select {
@@ -42,13 +45,16 @@ func (d *daemon) reloads(ctx context.Context, signals <-chan os.Signal) {
 }
 
 func (d *daemon) reload(s os.Signal) reload.Outcome {
-	if reload.IsWithoutPolicy(s) {
-		return reload.Outcome{Refused: []string{"--without-policy is for an overlord; on a machine, remove the file and restart the agent"}}
+	switch mode := reload.ModeOf(s); {
+	case mode == reload.WithoutPolicy && !d.lacksPolicyFile():
+		return reload.Outcome{Refused: []string{"to run without a policy, remove " + d.cfg.policy + " first"}}
+	case mode != reload.Plain && mode != reload.WithoutPolicy:
+		return reload.Outcome{Refused: []string{"this option is for an overlord"}}
 	}
 	if events.FindSpool(d.agent).IsOpen(EventStart) {
 		await.Notify(d.changed)
 	}
-	out := d.reloadPolicy()
+	out := d.reloadPolicy(reload.ModeOf(s))
 	d.reportFile(EventPolicy, event.Critical, out.Refused)
 	conf := d.reloadConfig()
 	d.reportFile(EventConfig, event.Warning, append(conf.Refused, conf.Warnings...))
@@ -70,14 +76,13 @@ func (d *daemon) reportFile(name string, level event.Level, problems []string) {
 
 // reloadPolicy keeps the old policy if the file is invalid, even if there was none. To deny everything instead would
 // also deny the order that mends the file.
-func (d *daemon) reloadPolicy() reload.Outcome {
+func (d *daemon) reloadPolicy(mode reload.Mode) reload.Outcome {
 	d.agent.Reload()
 	await.Notify(d.again)
 	p, err := d.cfg.readPolicy()
 	old := d.agent.Policy()
-	if err == nil && p == nil && old != nil {
-		err = fmt.Errorf("%s is gone; to run without a policy, which allows everything, restart the agent",
-			d.cfg.policy)
+	if err == nil && p == nil && old != nil && mode != reload.WithoutPolicy {
+		return reload.Outcome{Refused: []string{d.describeLostPolicyFile()}}
 	}
 	if err != nil {
 		then := "the policy was refused, and the old one stays in use"
@@ -89,6 +94,9 @@ func (d *daemon) reloadPolicy() reload.Outcome {
 		return reload.Outcome{Refused: []string{why}}
 	}
 	d.agent.SetPolicy(p)
+	if err := d.keepPolicy(p); err != nil {
+		return reload.Outcome{Refused: []string{"the policy is in force, but its copy is not stored yet: " + err.Error()}}
+	}
 	d.log.Info("policy reloaded", "path", d.cfg.policy, "present", p != nil)
 	unknown := p.Unknown(d.agent.Table().Schemas(), site.Names(d.cfg.modulesDir))
 	return reload.Outcome{Warnings: append(unknown, p.LinesWithLabels()...)}
@@ -115,7 +123,10 @@ func (d *daemon) reloadConfig() reload.Outcome {
 }
 
 // Reload reads the agent's policy and the site's modules again.
-func (m *Embedded) Reload() reload.Outcome { return m.d.reloadPolicy() }
+func (m *Embedded) Reload(mode reload.Mode) reload.Outcome { return m.d.reloadPolicy(mode) }
+
+// HasLostPolicyFile reports whether the agent has a policy whose file is gone.
+func (m *Embedded) HasLostPolicyFile() bool { return m.d.hasLostPolicyFile() }
 
 // PolicyWarningsOf reads a configuration's policy, and describes the methods in it that this machine lacks.
 func PolicyWarningsOf(c Config) ([]string, error) {

@@ -33,20 +33,20 @@ func TestReloadReportsWhatIsNotInForce(t *testing.T) {
 	policy := func(text string) func() { return func() { PutFile(t, s.path("policy.yaml"), text) } }
 	for _, step := range []struct {
 		change         func()
-		without        bool
+		mode           reload.Mode
 		says           string
 		policy, config event.Level
 	}{
-		{func() {}, true, "--without-policy is for an overlord", event.OK, event.OK},
-		{policy("["), false, "has none and allows everything", event.Critical, event.OK},
-		{policy("[]"), false, "{Refused:[] Warnings:[]", event.OK, event.OK},
-		{policy("["), false, "the old one stays in use", event.Critical, event.OK},
-		{func() { policy("[]")(); failure = ErrFault }, false, ErrFault.Error(), event.OK, event.Warning},
-		{func() { failure, reread.LogLevel = nil, "debug" }, false, "{Refused:[] Warnings:[]", event.OK, event.OK},
-		{func() { reread.MaxRunning = 3 }, false, "max_running are not in force", event.OK, event.Warning},
+		{func() {}, reload.ReplacePolicy, "this option is for an overlord", event.OK, event.OK},
+		{policy("["), reload.Plain, "has none and allows everything", event.Critical, event.OK},
+		{policy("[]"), reload.Plain, "{Refused:[] Warnings:[]", event.OK, event.OK},
+		{policy("["), reload.Plain, "the old one stays in use", event.Critical, event.OK},
+		{func() { policy("[]")(); failure = ErrFault }, reload.Plain, ErrFault.Error(), event.OK, event.Warning},
+		{func() { failure, reread.LogLevel = nil, "debug" }, reload.Plain, "{Refused:[] Warnings:[]", event.OK, event.OK},
+		{func() { reread.MaxRunning = 3 }, reload.Plain, "max_running are not in force", event.OK, event.Warning},
 	} {
 		step.change()
-		got := fmt.Sprintf("%+v", Must[reload.Outcome](t)(reload.Send(t.Context(), signals, step.without)))
+		got := fmt.Sprintf("%+v", Must[reload.Outcome](t)(reload.Send(t.Context(), signals, step.mode)))
 		policy, config := s.level(EventPolicy), s.level(EventConfig)
 		if !strings.Contains(got, step.says) || policy != step.policy || config != step.config {
 			t.Errorf("reload = %s with the events %v and %v; want %+v", got, policy, config, step)

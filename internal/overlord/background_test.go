@@ -25,6 +25,7 @@ func TestHousekeepingCatchesUpAndRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := openIdle(t, freshConfig(t))
 		coretest.WriteFile(t, o.Core, statedir.Policy, annMayPing)
+		must(t, o.access.OpenPolicy(t.Context()))
 		o.reloads.seen = true // A reload came while this host stood by.
 		o.Fleet.Enrolled(o.Config.Name)
 		must(t, o.Dir.Remove(statedir.OperatorCert))
@@ -33,7 +34,7 @@ func TestHousekeepingCatchesUpAndRepeats(t *testing.T) {
 		o.AllParts = core.PartList{o.rosters.Part(), o.certs.Part(), o.hosts.Part()}
 		o.startParts(t.Context(), &parts)
 		o.Background.Go(func() { o.serveReloads(t.Context()) })
-		if synctest.Wait(); o.access.Policy() == nil {
+		if synctest.Wait(); o.log.count("configuration reloaded") != 1 {
 			t.Error("the reload is lost")
 		}
 		time.Sleep(keyring.ClockEvery + time.Second)

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 	"dominion/target"
@@ -57,10 +58,15 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	}
 	o.rosters.PinFiles(ctx)
 	o.recovery.Prepare()
+	load := o.jobs.LoadOpen
 	if o.Storage.Held() || o.Storage.AuditProblem() != "" {
-		return o.jobs.HoldOpen(ctx) // root has to decide about them, or nothing can be written
+		load = o.jobs.HoldOpen // root has to decide about them, or nothing can be written
 	}
-	return o.jobs.LoadOpen(ctx)
+	if err := load(ctx); err != nil {
+		return err
+	}
+	o.files.FinishMigration()
+	return nil
 }
 
 func (o *Overlord) prepareRegistrar() error {
@@ -76,6 +82,11 @@ func (o *Overlord) prepareRegistrar() error {
 		ListAway: o.hosts.ListSigner(), OnUnlisted: o.certs.OnUnlisted, OnReplaced: o.jobs.StopReplaced,
 		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
 		Vacate: o.ephemeral.Vacate, IsTakenBelow: o.Directory.IsTakenBelow,
+		CheckAdmission: o.hosts.CheckAdmission,
+		JudgeToken: func(tx enrol.Tx, t enrol.Token) (string, error) {
+			own := tx.(storage.EnrolTx)
+			return o.access.JudgeToken(own.Ctx, &own.Tx.Reader, t)
+		},
 		Hooks: o.hooks.Runner, Look: o.TrustedTime, Log: o.Log,
 	})
 	if err != nil {

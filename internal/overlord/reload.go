@@ -11,10 +11,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"dominion/api/apipb"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/monitoring/eventstore"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/reload"
@@ -81,7 +83,7 @@ func (r *reloads) checkUntilActive(ctx context.Context, log *slog.Logger) (stop 
 }
 
 func (r *reloads) checkFiles(s os.Signal) (out reload.Outcome) {
-	if reload.IsWithoutPolicy(s) {
+	if reload.ModeOf(s) != reload.Plain {
 		return reload.Outcome{Refused: []string{"this host is not active; run this on the active one"}}
 	}
 	path := cmp.Or(r.started.Policy, filepath.Join(r.started.State, statedir.Policy))
@@ -114,20 +116,20 @@ func (o *Overlord) serveReloads(ctx context.Context) {
 }
 
 // reload rereads the policies, the autosign and node approval rules, and the log level. It answers the sender of s.
+// Without s, it leaves the policies as the start has found them.
 func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 	var out reload.Outcome
 	var notices []*apipb.Notice
 	warn := func(subject, text string) {
 		notices = append(notices, &apipb.Notice{Subject: subject, Level: apipb.NoticeWarning, Text: text})
 	}
-	if err := o.reloadPolicy(ctx, reload.IsWithoutPolicy(s)); err != nil {
-		out.Refused = append(out.Refused, err.Error())
-	} else {
-		out.Warnings = o.access.ListWarnings(o.access.Policy())
+	mode := reload.ModeOf(s)
+	if s != nil {
+		out = o.reloadPolicy(ctx, mode)
 	}
 	o.hooks.WarnOfStrays()
 	if o.Parent != nil {
-		agent := o.Parent.Agent.Reload()
+		agent := o.Parent.Agent.Reload(mode)
 		for _, why := range agent.Refused {
 			why = "the overlord's own agent: " + why
 			out.Refused = append(out.Refused, why)
@@ -140,6 +142,9 @@ func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 		out.Refused = append(out.Refused, err.Error())
 		warn(eventstore.SubjectConfig, err.Error()+"; after you fix the file, run: dominion reload")
 	}
+	if err := o.awaitStored(ctx, func() error { return o.hosts.SaveAdmission(ctx, mode == reload.ConfirmAdmission) }); err != nil {
+		out.Refused = append(out.Refused, "the rules of admission are in force, but not stored yet: "+err.Error())
+	}
 	for _, text := range restart {
 		warn(eventstore.SubjectConfig, text)
 	}
@@ -151,20 +156,45 @@ func (o *Overlord) reload(ctx context.Context, s os.Signal) {
 	reload.Answer(s, out)
 }
 
-func (o *Overlord) reloadPolicy(ctx context.Context, drop bool) error {
+func (o *Overlord) reloadPolicy(ctx context.Context, mode reload.Mode) reload.Outcome {
 	load := o.access.LoadPolicy
-	if drop {
+	isForAgent := o.Parent != nil && o.Parent.Agent.HasLostPolicyFile()
+	switch {
+	case mode == reload.WithoutPolicy && !isForAgent:
 		load = o.access.DropPolicy
+	case mode == reload.ReplacePolicy:
+		load = o.access.ReplacePolicy
 	}
-	if err := load(); err != nil {
-		return err
-	}
-	o.jobs.Review()
-	o.hosts.WarnOfPolicy()
-	o.recovery.RunWitnessed(ctx, func() {
-		_ = o.access.SavePolicy(ctx) // The polling loop repeats it, and logs a failure.
+
+	var refused, unstored error
+	o.recovery.RunWitnessed(ctx, func() { // The task that repeats the write may be the first to make it.
+		refused = load()
+		o.jobs.Review()
+		unstored = o.awaitStored(ctx, func() error { return o.access.SavePolicy(ctx) })
 	})
-	return nil
+	switch {
+	case refused != nil:
+		return reload.Outcome{Refused: []string{refused.Error()}}
+	case unstored != nil:
+		return reload.Outcome{Refused: []string{"the policy is in force on this host, but not stored yet, so a " +
+			"failover would undo it; the overlord keeps trying: " + unstored.Error()}}
+	}
+	o.hosts.WarnOfPolicy()
+	return reload.Outcome{Warnings: o.access.ListWarnings(o.access.Policy())}
+}
+
+// awaitStored waits a little for a write, which goes on after that.
+func (o *Overlord) awaitStored(ctx context.Context, write func() error) error {
+	done := make(chan error, 1)
+	o.Background.Go(func() { done <- write() })
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(access.SaveTime):
+		return errors.New("the store does not answer")
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 func (o *Overlord) reloadConfig() (restart []string, err error) {
@@ -176,6 +206,7 @@ func (o *Overlord) reloadConfig() (restart []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("the configuration was refused, and the old one stays in use: %w", err)
 	}
+	o.hosts.NoteAdmission(c)
 	return restart, nil
 }
 

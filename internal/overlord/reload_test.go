@@ -20,13 +20,13 @@ import (
 const annMayPing = `[{operators: ann, methods: test.ping, targets: "*"}]`
 
 // reloadNow makes an idle overlord reload, and returns what the sender is told.
-func (o *idle) reloadNow(t *testing.T, withoutPolicy bool) reload.Outcome {
+func (o *idle) reloadNow(t *testing.T, mode reload.Mode) reload.Outcome {
 	t.Helper()
 	signals := make(chan os.Signal)
 	var daemon sync.WaitGroup
 	defer daemon.Wait()
 	daemon.Go(func() { o.reload(t.Context(), <-signals) })
-	out, err := reload.Send(t.Context(), signals, withoutPolicy)
+	out, err := reload.Send(t.Context(), signals, mode)
 	must(t, err)
 	return out
 }
@@ -46,13 +46,13 @@ func TestReloadDropsThePolicyOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	o := openIdle(t, freshConfig(t))
 	coretest.WriteFile(t, o.Core, statedir.Policy, annMayPing)
-	wantOutcome(t, o.reloadNow(t, false), "", "")
+	wantOutcome(t, o.reloadNow(t, reload.Plain), "", "")
 	must(t, o.Dir.Remove(statedir.Policy))
-	wantOutcome(t, o.reloadNow(t, false), "policy", "")
+	wantOutcome(t, o.reloadNow(t, reload.Plain), "policy", "")
 	if o.access.Policy() == nil || o.log.count("configuration reloaded") != 1 {
 		t.Error("the refused reload has dropped the policy, or is logged as done")
 	}
-	if wantOutcome(t, o.reloadNow(t, true), "", ""); o.access.Policy() != nil {
+	if wantOutcome(t, o.reloadNow(t, reload.WithoutPolicy), "", ""); o.access.Policy() != nil {
 		t.Error("the policy is still in force")
 	}
 }
@@ -73,14 +73,14 @@ func TestReloadAppliesRulesAndNamesWhatNeedsARestart(t *testing.T) {
 		return len(d.Chain) > 0
 	}
 	file.Autosign = []settings.AutosignRule{{Names: "web*"}}
-	wantOutcome(t, o.reloadNow(t, false), "the old one stays in use: line 3 is wrong", "")
+	wantOutcome(t, o.reloadNow(t, reload.Plain), "the old one stays in use: line 3 is wrong", "")
 	unreadable, file.Guard = nil, -1
-	wantOutcome(t, o.reloadNow(t, false), "guard: -1", "")
+	wantOutcome(t, o.reloadNow(t, reload.Plain), "guard: -1", "")
 	if signs("web1") || len(o.reloads.Notices()) != 1 {
 		t.Errorf("the rule of a refused file is in force, or status has the notices %v", o.reloads.Notices())
 	}
 	file.Guard = 5
-	if wantOutcome(t, o.reloadNow(t, false), "", "changes to guard are not in force"); !signs("web2") {
+	if wantOutcome(t, o.reloadNow(t, reload.Plain), "", "changes to guard are not in force"); !signs("web2") {
 		t.Error("the new rule is not in force")
 	}
 }
@@ -89,19 +89,19 @@ func TestWaitingHostOnlyChecksItsFiles(t *testing.T) {
 	t.Parallel()
 	cfg, signals := freshConfig(t), make(chan os.Signal)
 	cfg.Reload, cfg.Policy = signals, filepath.Join(t.TempDir(), "policy.yaml")
-	check := func(withoutPolicy bool) reload.Outcome {
+	check := func(mode reload.Mode) reload.Outcome {
 		defer (&reloads{started: cfg}).checkUntilActive(t.Context(), slog.New(slog.DiscardHandler))()
-		out, err := reload.Send(t.Context(), signals, withoutPolicy)
+		out, err := reload.Send(t.Context(), signals, mode)
 		must(t, err)
 		return out
 	}
 	const checked = "has only checked its files"
-	wantOutcome(t, check(true), "run this on the active one", "")
-	wantOutcome(t, check(false), "cannot find the policy file", checked)
+	wantOutcome(t, check(reload.WithoutPolicy), "run this on the active one", "")
+	wantOutcome(t, check(reload.Plain), "cannot find the policy file", checked)
 	must(t, os.WriteFile(cfg.Policy, []byte("[{"), 0o600))
-	wantOutcome(t, check(false), "could not become active: read policy", checked)
+	wantOutcome(t, check(reload.Plain), "could not become active: read policy", checked)
 	must(t, os.WriteFile(cfg.Policy, []byte(annMayPing), 0o600))
-	wantOutcome(t, check(false), "", checked)
+	wantOutcome(t, check(reload.Plain), "", checked)
 	cfg.Reread = func() (settings.Config, error) { return settings.Config{}, errors.New("line 3 is wrong") }
-	wantOutcome(t, check(false), "line 3 is wrong", checked)
+	wantOutcome(t, check(reload.Plain), "line 3 is wrong", checked)
 }

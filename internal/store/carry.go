@@ -16,7 +16,7 @@ import (
 )
 
 // CarryRevocations copies the store's refusals into the snapshot that is about to replace it: revoked certificates and
-// names, the list if that is newer, and cancellations. It returns how many revocations the snapshot lacked.
+// names, the list and the policy if they are newer, and cancellations. It returns how many revocations it lacked.
 func (r *Reader) CarryRevocations(ctx context.Context, tx *sql.Tx) (carried int, err error) {
 	revoked, err := r.RevokedCerts(ctx, time.UnixMilli(1))
 	if err != nil {
@@ -48,7 +48,7 @@ func (r *Reader) CarryRevocations(ctx context.Context, tx *sql.Tx) (carried int,
 		}
 	}
 	bans, err := carryBans(ctx, r, tx)
-	if err = errors.Join(err, carryCancellations(ctx, r, tx)); err != nil {
+	if err = errors.Join(err, carryCancellations(ctx, r, tx), carryPolicy(ctx, r, tx)); err != nil {
 		return 0, err
 	}
 	return carried + bans, nil

@@ -33,6 +33,7 @@ func TestMetaBelow(t *testing.T) {
 }
 
 func TestMetaValuesAreStoredAsReleased(t *testing.T) {
+	metatest.CheckReleased(t, metaPolicy, `{"digest":"d","since":"2026-01-02T03:04:05Z"}`)
 	metatest.CheckReleased(t, metaRestore,
 		`{"since":"2026-01-02T03:04:05Z","why":"w","ended":"2026-01-02T03:04:05Z",`+
 			`"revoked":["minion/a"],"banned":{"minion/b":"r"}}`)

@@ -3,12 +3,14 @@ package store
 import (
 	"context"
 	"database/sql"
+	"time"
 
 	"dominion/internal/store/column"
 	"dominion/internal/store/engine"
 	"dominion/internal/store/meta"
 	"dominion/internal/store/scan"
 	"dominion/internal/store/schema"
+	"dominion/internal/wire/enrol"
 )
 
 // format is the format version that this program writes. CONTRIBUTING.md lists them.
@@ -67,6 +69,15 @@ func (o *Older) ListEnrolled(ctx context.Context) ([]Enrolled, error) {
 		err := s.Scan(&e.Role, &e.Name, &e.AgentVersion, column.Time(&e.LastSeen), &e.Away, &e.Boot)
 		return e, err
 	}, query)
+}
+
+// ListOperators returns the operators' certificates that are valid at a time. They have only a name and DER.
+func (o *Older) ListOperators(ctx context.Context, at time.Time) ([]enrol.Cert, error) {
+	return scan.All(ctx, o.q, func(s scan.Row) (enrol.Cert, error) {
+		var c enrol.Cert
+		err := s.Scan(&c.Identity.Name, &c.DER)
+		return c, err
+	}, "SELECT name, der FROM certs WHERE role = 'operator' AND revoked_ms = 0 AND not_after_ms > $1", column.Millis(at))
 }
 
 // migrate brings the store to this program's format, unless Options.CheckOlder objects.

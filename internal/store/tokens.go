@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dominion/internal/store/column"
+	"dominion/internal/store/meta"
 	"dominion/internal/store/scan"
 	"dominion/internal/wire/enrol"
 )
@@ -25,13 +26,29 @@ var tokenColumns = column.List[enrol.Token](func(t *enrol.Token) []column.Column
 	}
 })
 
+// metaTokenTeams holds the teams of the login that made a token, if it had any.
+var metaTokenTeams = meta.NewFamily[[]string]("token_teams/", meta.JSON, meta.Fail)
+
+// TokenTeams returns the teams of the login that made a token.
+func (r *Reader) TokenTeams(ctx context.Context, id string) (teams []string, found bool, err error) {
+	return metaTokenTeams.At(id).Get(ctx, r)
+}
+
 // PutToken stores a token, replacing any with the same id.
 func (tx *Tx) PutToken(ctx context.Context, t enrol.Token) error {
+	if len(t.Teams) > 0 {
+		if err := metaTokenTeams.At(t.ID).Set(ctx, tx, t.Teams); err != nil {
+			return err
+		}
+	}
 	return tx.upsert(ctx, "tokens", "id", tokenColumns(&t))
 }
 
 // DeleteToken removes a token. A missing one is no error.
 func (tx *Tx) DeleteToken(ctx context.Context, id string) error {
+	if err := metaTokenTeams.At(id).Delete(ctx, tx); err != nil {
+		return err
+	}
 	return tx.exec(ctx, "DELETE FROM tokens WHERE id = $1", id)
 }
 

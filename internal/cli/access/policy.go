@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
@@ -42,8 +44,8 @@ Write the lines to /var/lib/dominion/overlord/policy.yaml:
              and @admin for all methods and administrative actions
   targets    on which machines (dominion help targets)
   when       a condition in CEL over args, count, labels and now
-  read       what they may read: facts, jobs, outputs. If no line has this key,
-             every operator may read everything
+  read       what they may read: facts, jobs, outputs, or "*" for everything.
+             @admin on "*" includes that, unless the line has read or when
   roster     "required": the line applies only to people in the roster.
              "approvals": the same, but only for methods for which the roster
              requires an approval
@@ -101,20 +103,28 @@ func addStanding(ctx context.Context, conn *client.Conn, d *document.Rights) err
 }
 
 func (a *app) policyShowCmd() *cobra.Command {
-	return &cobra.Command{
+	var wantsText bool
+	cmd := &cobra.Command{
 		Use: "show [OPERATOR]", Aliases: []string{"list"},
 		Short: "Show the policy in force, or one operator's lines",
 		Long: `Show prints the lines of the policy that the overlord has loaded, which may
 differ from the file. Without the right overlord.policy, you see only the lines
-that apply to you.`,
+that apply to you.
+
+--text prints the stored policy as it was in its file, with the comments.`,
 		Example: `  # Show the lines for bob and his teams
-  dominion policy show bob`,
+  dominion policy show bob
+  # Save a copy of the policy in force
+  dominion policy show --text >policy.copy`,
 		Args: cli.Args(0, 1, "an operator"), ValidArgsFunction: a.CompleteOperator,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			req := &apipb.ShowPolicyRequest{Operator: strings.Join(words, ""), All: len(words) == 0}
 			resp, err := conn.Access.ShowPolicy(ctx, req)
 			if err != nil {
 				return err
+			}
+			if wantsText {
+				return a.printPolicyText(resp, words)
 			}
 			d := document.RightsOf(resp)
 			if !d.All {
@@ -137,6 +147,23 @@ that apply to you.`,
 			return a.Write([]byte(a.FormatPairs(listPolicyRows(d))))
 		}),
 	}
+	cmd.Flags().BoolVar(&wantsText, "text", false, "print the text of the policy; needs the right overlord.policy")
+	return cmd
+}
+
+func (a *app) printPolicyText(resp *apipb.ShowPolicyResponse, words []string) error {
+	switch {
+	case len(words) > 0 || a.Output != cli.OutText:
+		return cli.Usagef("--text prints the whole file; omit the operator and --output")
+	case !resp.All:
+		return call.Errorf(call.Denied, "--text needs the right overlord.policy")
+	case len(resp.Text) == 0:
+		return errors.New("the overlord has no text of a policy; see: dominion status")
+	}
+	if _, err := policy.Parse(resp.Text); err != nil { // A valid policy has no control characters.
+		return fmt.Errorf("the overlord's answer: %v", err)
+	}
+	return a.Write(resp.Text)
 }
 
 func (a *app) policyCheckCmd() *cobra.Command {

@@ -68,6 +68,9 @@ func tokenRow(t document.Token) []string {
 		expires = phrase.Stamp(t.Expires.UnixMilli())
 	}
 	var notes []string
+	if t.LostRight != "" {
+		notes = append(notes, "refused: "+t.LostRight)
+	}
 	if t.Replace {
 		notes = append(notes, "replaces")
 	}

@@ -45,8 +45,8 @@ such a token on the overlord that holds the root key.
 
 --install prints a shell command instead, the install line. Paste it on a
 machine to install and enrol the agent. --cloud-init prints user data that does
-the same. With either flag, the token by default accepts any name, enrols up to
-100 machines, and expires after 24 hours.
+the same. With either flag, the token by default enrols up to 100 machines, and
+expires after 24 hours. Only --install without --ephemeral needs no --name.
 
 --ephemeral is for machines that come and go, as in an autoscaling group. Such
 a machine raises no alert when it goes offline, and is retired after DURATION.
@@ -60,7 +60,7 @@ you specify. Its machines may reuse the names of the old token's machines.`,
   # Write user data for cloud-init
   dominion token create --cloud-init --name 'web*' --to user-data
   # The same for an autoscaling group
-  dominion token create --cloud-init --ephemeral 15m --to user-data
+  dominion token create --cloud-init --name 'web*' --ephemeral 15m --to user-data
   # Add machines that must go through a proxy
   dominion token create --install --proxy proxy:3128 --proxy-login-file login
   # Let ten web servers enrol within an hour
@@ -115,7 +115,7 @@ you specify. Its machines may reuse the names of the old token's machines.`,
 func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 	c.line = c.line || c.cloudInit
 	if c.line && !c.req.Replace { // a token that can replace certificates gets no broad defaults
-		if !given("name") {
+		if !given("name") && !c.cloudInit && c.req.EphemeralMs == 0 { // Every program on an instance reads user data.
 			c.req.Name = cmp.Or(c.req.Name, "*")
 		}
 		if !given("uses") && c.req.EphemeralMs == 0 {

@@ -39,7 +39,7 @@ host. The overlord may be running or stopped, on SQLite or on PostgreSQL.
 
 The archive contains the fleet's root key. Protect it as well as the overlord's
 host, or encrypt it with --to-key. The keys of backup.to_keys in overlord.yaml
-apply only to --daily.
+apply to every archive. A FILE that ends in .age needs a key.
 
 If FILE is -, the archive goes to standard output, and the report to standard
 error. Restore and verify read - from standard input.

@@ -258,7 +258,7 @@ func RecoveryTable(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 			add("check", "the overlord started with an empty store: groups, labels, maintenance, rules, alert "+
 				"destinations and nodes are lost")
 		} else {
-			add("check", "the policy, groups, labels, maintenance, rules, hooks and nodes are as they were at the "+
+			add("check", "groups, labels, maintenance, rules, hooks and nodes are as they were at the "+
 				"time of the backup")
 		}
 		add("revocations", "recovered from machines: %s",

@@ -92,7 +92,7 @@ func adviseOnLost(c *apipb.LostChange) string {
 	}
 
 	switch kind, _, _ := strings.Cut(c.Action, "."); kind {
-	case "job", "token", "request", "schedule", "revoked", "renamed", "roster", "parent", "cleanup":
+	case "job", "token", "request", "schedule", "revoked", "renamed", "roster", "parent", "cleanup", "policy":
 		return ""
 	}
 	return "; repeat it"
@@ -114,6 +114,12 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 	case "cleanup":
 		return "cleanup steps (always) did not run on " + truncate.Line(e.Machines, maxNames) + "; an event" + tense +
 			"opened for each"
+	case "policy":
+		if e.State == "kept" {
+			return "it was changed after the backup, and this host still has that change"
+		}
+		return "it was changed after the backup, so only root has access until you write the current policy to its " +
+			"file and run: dominion reload --replace-policy"
 	case "rename":
 		return e.Machines + " to " + e.Name + tense + e.State
 	case "changes":

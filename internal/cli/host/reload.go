@@ -40,7 +40,7 @@ type reloadDoc struct {
 }
 
 func (a *app) reloadCmd() *cobra.Command {
-	var withoutPolicy bool
+	var withoutPolicy, replacePolicy, confirmAdmission bool
 	cmd := &cobra.Command{
 		Use: "reload [PID]", Short: "Make the daemons on this host read their files again",
 		Long: `Reload makes a daemon read its files again, as SIGHUP does, and waits for the
@@ -51,9 +51,14 @@ The exit status is 1 if a daemon refuses its policy or its configuration. A
 changed key that needs a restart, or an unknown method in a policy, causes only
 a warning.
 
-If an overlord has had a policy and the policy file is now missing, the overlord
-denies all operators except root. To run without a policy on purpose, use
---without-policy. Every operator may then do everything again.`,
+An overlord stores its policy, and an agent keeps a copy of its own, so a
+missing file changes nothing. To run without a policy, remove the file and use
+--without-policy. Every operator may then do everything. On a host that has
+both daemons, the flag is for the overlord; specify the agent's PID instead.
+
+After a failover or a restore, the policy file may be older than the stored
+policy. Reload then shows the difference, and fails. --replace-policy stores the
+file all the same.`,
 		Example: `  # Apply a changed policy
   sudo dominion reload
   # Continue without a policy, after removing its file
@@ -67,13 +72,26 @@ denies all operators except root. To run without a policy on purpose, use
 		ctx, stop := context.WithTimeoutCause(ctx, reloadTime,
 			errors.New("no response within a minute; see the daemon's log"))
 		defer stop()
-		pids, err := a.findDaemons(ctx, words, withoutPolicy)
+		mode := reload.Plain
+		switch {
+		case withoutPolicy:
+			mode = reload.WithoutPolicy
+		case replacePolicy:
+			mode = reload.ReplacePolicy
+		case confirmAdmission:
+			mode = reload.ConfirmAdmission
+		}
+		pids, err := a.findDaemons(ctx, words)
 		if err != nil {
 			return err
 		}
+		if mode != reload.Plain {
+			pids = pids[:1]
+		}
+
 		var docs []reloadDoc
 		for _, pid := range pids {
-			doc, err := reloadDaemon(ctx, pid, withoutPolicy)
+			doc, err := reloadDaemon(ctx, pid, mode)
 			if err != nil {
 				return err
 			}
@@ -82,12 +100,18 @@ denies all operators except root. To run without a policy on purpose, use
 		return a.showReloads(docs)
 	})
 	cmd.Flags().BoolVar(&withoutPolicy, "without-policy", false,
-		"let the overlord run without a policy; remove the policy file first")
+		"run without a policy; remove the policy file first")
+	cmd.Flags().BoolVar(&replacePolicy, "replace-policy", false,
+		"replace the stored policy with this host's file, even if the file may be older")
+	cmd.Flags().BoolVar(&confirmAdmission, "confirm-admission", false,
+		"after a failover, enrol by this host's autosign, sso and hooks, although the other host's differed")
+	cmd.MarkFlagsMutuallyExclusive("without-policy", "replace-policy", "confirm-admission")
 	return cmd
 }
 
-// findDaemons returns the process that words name, or else those of the state directory or of the services.
-func (a *app) findDaemons(ctx context.Context, words []string, onlyOverlord bool) (pids []int, err error) {
+// findDaemons returns the process that words name, or else those of the state directory or of the services. The
+// overlord comes first.
+func (a *app) findDaemons(ctx context.Context, words []string) (pids []int, err error) {
 	if len(words) == 1 {
 		pid, err := strconv.Atoi(words[0])
 		if err != nil || pid < 1 {
@@ -110,7 +134,7 @@ func (a *app) findDaemons(ctx context.Context, words []string, onlyOverlord bool
 			pids = append(pids, pid)
 		}
 	}
-	if pid := mainPID("dominion-minion.service"); pid > 0 && !onlyOverlord {
+	if pid := mainPID("dominion-minion.service"); pid > 0 {
 		pids = append(pids, pid)
 	}
 	if len(pids) == 0 {
@@ -121,17 +145,17 @@ func (a *app) findDaemons(ctx context.Context, words []string, onlyOverlord bool
 }
 
 // reloadDaemon falls back on SIGHUP for a daemon that takes no requests.
-func reloadDaemon(ctx context.Context, pid int, withoutPolicy bool) (reloadDoc, error) {
+func reloadDaemon(ctx context.Context, pid int, mode reload.Mode) (reloadDoc, error) {
 	doc := reloadDoc{PID: pid, Daemon: daemonOf(pid), Refused: []string{}, Warnings: []string{}}
 	if doc.Daemon == "" {
 		return doc, fmt.Errorf("process %d is neither an overlord nor an agent", pid)
 	}
-	out, err := reload.Ask(ctx, pid, withoutPolicy)
+	out, err := reload.Ask(ctx, pid, mode)
 	for try := 1; errors.Is(err, reload.ErrNoSocket) && try < reloadTries &&
 		await.Sleep(ctx, 50*time.Millisecond) == nil; try++ {
-		out, err = reload.Ask(ctx, pid, withoutPolicy)
+		out, err = reload.Ask(ctx, pid, mode)
 	}
-	if errors.Is(err, reload.ErrNoSocket) && !withoutPolicy {
+	if errors.Is(err, reload.ErrNoSocket) && mode == reload.Plain {
 		if err := syscall.Kill(pid, syscall.SIGHUP); err != nil {
 			return doc, fmt.Errorf("send SIGHUP to process %d: %w", pid, err)
 		}

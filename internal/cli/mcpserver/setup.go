@@ -91,7 +91,6 @@ type setupDocument struct {
 	Operator      string          `json:"operator"`
 	Key           string          `json:"key"`
 	PeoplePolicy  string          `json:"people_policy"`
-	ReadersPolicy string          `json:"readers_policy"`
 	ReadPolicy    string          `json:"read_policy"`
 	RosterPerson  string          `json:"roster_person"`
 	RosterPolicy  string          `json:"roster_policy"`
@@ -129,7 +128,7 @@ func buildSetupDocument(s assistant.Setup, key string) (doc setupDocument, err e
 	return setupDocument{
 		Operator: s.Operator, Key: key, PeoplePolicy: assistant.PeoplePolicy, ReadPolicy: s.FormatReadPolicy(),
 		RosterPerson: indent(s.FormatRosterPerson()), RosterPolicy: indent(s.FormatRosterPolicy()),
-		ProposePolicy: s.FormatProposePolicy(), ReadersPolicy: assistant.ReadersPolicy, Client: client,
+		ProposePolicy: s.FormatProposePolicy(), Client: client,
 	}, err
 }
 
@@ -141,15 +140,10 @@ account than the approvers, or keep their keys on FIDO2 tokens.
    log.journal, process.list, process.tree and cron.list can show secrets; you may take them out.
 
 %[2]s
-   With a team in the policy, a sub-overlord that has no policy refuses direct connections.
    A policy denies everything that it does not allow. If this is your first one, add this line
    too, and replace PEOPLE with the names of all other operators:
 
 %[8]s
-   If you have a policy in which no line has the key read, add this line instead, or the others
-   can no longer read facts and each other's jobs. For a team, use teams instead of operators.
-
-%[9]s
 2. Create a token on the overlord's host, copy it here, and log in. That makes it this account's
    current login.
 
@@ -183,7 +177,7 @@ func (d setupDocument) formatSteps() string {
 	}
 	client, _ := json.MarshalIndent(d.Client, "", "  ") // It is valid JSON.
 	return fmt.Sprintf(setupSteps, d.Operator, d.ReadPolicy, d.RosterPerson, d.RosterPolicy,
-		d.ProposePolicy, client, check, d.PeoplePolicy, d.ReadersPolicy)
+		d.ProposePolicy, client, check, d.PeoplePolicy)
 }
 
 // indent moves lines below a key of the roster.

@@ -42,9 +42,8 @@ this command in place of check_nrpe.
 All words after PLUGIN are passed to the plugin. A usage error of this command
 also gives exit status 3.
 
-By default, anyone who may run checks has in effect root access to the machine.
-Plugins run as the agent's user, and some plugins, such as negate, can run any
-program. To prevent that, set checks.user in each minion.yaml, together with
+Plugins run as the user nobody, unless checks.user in minion.yaml names another.
+Some plugins, such as negate, can run any program. To prevent that, set
 checks.plugins or checks.commands; see docs/operate/monitoring.md. Then give the
 monitoring server a key that may only run checks:
   dominion operator add nagios --only check.run

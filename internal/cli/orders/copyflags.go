@@ -22,7 +22,7 @@ type copyFlags struct {
 
 func (f *copyFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.diff, "diff", false, "copy, and show the changes in the same form as --dry-run")
+	fl.BoolVar(&f.diff, "diff", false, "show the changes as --dry-run does, also for files that some user cannot read")
 	fl.StringVar(&f.mode, "mode", "",
 		"set this `MODE` on all files, such as 0644; the word source copies the modes of the source files")
 	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
@@ -45,7 +45,7 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	}
 
 	// A dry run shows the diff without the field.
-	c.in.Diff, c.in.Mode = f.diff && !c.Request.DryRun, f.mode
+	c.in.Diff, c.in.Mode = f.diff, f.mode
 	if cmd.Flags().Changed("mode") && f.mode != copy.ModeOfSource {
 		mode, err := strconv.ParseUint(f.mode, 8, 12)
 		if err != nil || len(f.mode) < 3 {

@@ -157,11 +157,6 @@ func (a *Access) checkPolicy(rights document.Rights) ([]policy.Coverage, error) 
 	}
 
 	// A sub-overlord without a policy refuses direct connections only below a policy with teams or conditions.
-	closesSubs := func(l policy.Written) bool { return l.Keys["teams"] != "" || l.Keys["when"] != "" }
-	if a.hasSubs && rights.ReadsAll && !slices.ContainsFunc(rights.Lines, closesSubs) {
-		return nil, refuseLogin("%s could connect to a sub-overlord that has no policy, and would have every right "+
-			"there; give it its rights through a team, which such sub-overlords refuse; %s", a.Operator, setup)
-	}
 	return lines, nil
 }
 

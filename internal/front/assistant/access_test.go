@@ -108,13 +108,6 @@ func TestWideReadingIsAcceptedButNoToolSendsDataOut(t *testing.T) {
 	}
 }
 
-func TestLoginMustBeRefusedBySubOverlordsWithoutAPolicy(t *testing.T) {
-	err := evaluateLines(&Access{Operator: "bot", hasSubs: true}, "- {operators: bot, methods: test.ping, targets: '*'}", "")
-	if err == nil || !strings.Contains(err.Error(), "through a team") {
-		t.Errorf("got %v; want the advice to use a team", err)
-	}
-}
-
 func TestLinesOfSetupGiveTheKeepersNoWarning(t *testing.T) {
 	first := rt.First(roster.DigestOf(nil), "{teams: ops, methods: '*', targets: '*'}", "bot")
 	r := rt.Must(roster.Parse(roster.SetKey(first.Text, "policy", "\n"+usual.FormatRosterPolicy())))
@@ -135,7 +128,7 @@ func TestPeopleKeepEveryRightInTheFirstPolicy(t *testing.T) {
 }
 
 func TestRightToReadOthersJobsGetsAWarning(t *testing.T) {
-	for _, keys := range []string{"methods: test.ping", "read: 'facts,jobs'", "read: '*'"} {
+	for _, keys := range []string{"read: 'facts,jobs'", "read: '*'"} {
 		a := &Access{Operator: "bot"}
 		err := evaluateLines(a, "- {operators: bot, targets: 'web*', "+keys+"}", "")
 		if err != nil || len(a.Warnings) != 1 || !strings.Contains(a.Warnings[0], "other people's jobs") {
@@ -145,10 +138,8 @@ func TestRightToReadOthersJobsGetsAWarning(t *testing.T) {
 }
 
 func TestPeopleKeepReadingBesideTheAssistant(t *testing.T) {
-	for _, line := range []string{PeoplePolicy, ReadersPolicy} {
-		p := rt.Must(policy.Parse([]byte(strings.Replace(line, "PEOPLE", "alice", 1) + usual.FormatReadPolicy())))
-		if !p.ViewOf(policy.Subject{Name: "alice"}).HasAll(policy.Everything) {
-			t.Errorf("alice cannot read everything with %s", line)
-		}
+	p := rt.Must(policy.Parse([]byte(strings.Replace(PeoplePolicy, "PEOPLE", "alice", 1) + usual.FormatReadPolicy())))
+	if !p.ViewOf(policy.Subject{Name: "alice"}).HasAll(policy.Everything) {
+		t.Errorf("alice cannot read everything with %s", PeoplePolicy)
 	}
 }

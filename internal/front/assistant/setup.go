@@ -27,8 +27,6 @@ const proposedMethods = `command.run,command.shell,file.append,file.block,file.c
 const (
 	// PeoplePolicy lets people keep all their rights in a fleet's first policy.
 	PeoplePolicy = `- {operators: "PEOPLE", methods: "@admin", read: "*", targets: "*"}` + "\n"
-	// ReadersPolicy lets people keep reading everything when the assistant's line is the first with the key read.
-	ReadersPolicy = `- {operators: "PEOPLE", read: "*", targets: "*"}` + "\n"
 )
 
 // Setup describes a new assistant.

@@ -74,6 +74,7 @@ func startTrial(t *testing.T, s situation) *trial {
 	tr := &trial{Fleet: fleettest.Start(t, cfg), t: t, home: t.TempDir()}
 	tr.env = []string{"DOMINION_STATE=" + tr.State, "XDG_CONFIG_HOME=" + tr.home, "HOME=" + tr.home}
 	tr.values = map[string]string{"dir": t.TempDir()}
+	os.Chmod(filepath.Dir(tr.values["dir"]), 0o755) // A closed file gets no diff.
 	tr.addMachine("m01")
 	tr.writeFile("hold", holdScript)
 	t.Cleanup(func() { tr.writeFile("over", "") }) // An agent waits for its commands before it stops.

@@ -239,7 +239,7 @@ func (tr *trial) addMachine(name string) {
 }
 
 func (tr *trial) writeFile(name, text string) {
-	rt.Must(0, os.WriteFile(filepath.Join(tr.values["dir"], name), []byte(tr.expand(text)), 0o600))
+	rt.Must(0, os.WriteFile(filepath.Join(tr.values["dir"], name), []byte(tr.expand(text)), 0o644))
 }
 
 func (tr *trial) awaitFile(name string) {

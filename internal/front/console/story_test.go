@@ -119,6 +119,7 @@ func playKeys(s story) {
 
 func playDryRun(s story) {
 	file := filepath.Join(s.t.TempDir(), "motd")
+	os.Chmod(filepath.Dir(filepath.Dir(file)), 0o755) // A closed file gets no diff.
 	os.WriteFile(file, []byte("same\nold\n"), 0o644)
 	s.open("/order?target=m1&method=file.write")
 	s.fill(`[name="arg.path"]`, file)

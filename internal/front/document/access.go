@@ -54,6 +54,7 @@ type Token struct {
 	Replace   bool       `json:"replace"`
 	Networks  []string   `json:"networks,omitempty"`
 	CreatedBy string     `json:"created_by,omitempty"`
+	LostRight string     `json:"lost_right,omitempty"` // LostRight says why the token is refused.
 	Install   string     `json:"install,omitempty"`
 	CloudInit string     `json:"cloud_init,omitempty"`
 
@@ -72,7 +73,7 @@ func TokenOf(secret string, t *apipb.Token) Token {
 	return Token{
 		Token: secret, ID: t.GetId(), Name: t.GetName(), Role: t.GetRole(), Uses: t.GetUses(), Used: t.GetUsed(),
 		Expires: TimeOfMs(t.GetExpiresMs()), Replace: t.GetReplace(), Networks: t.GetNetworks(), CreatedBy: t.GetCreatedBy(),
-		Labels: t.GetLabels(), Ephemeral: ephemeral, Pool: t.GetPool(),
+		Labels: t.GetLabels(), Ephemeral: ephemeral, Pool: t.GetPool(), LostRight: t.GetLostRight(),
 	}
 }
 

@@ -69,6 +69,9 @@ func (s *Sender) findProgress(
 		mayHaveRun := g.Code.Unheard() || g.Code == call.Unknown || g.Code == call.Timeout || g.Cut > 0 || isForgotten
 		hasRun := strings.HasPrefix(g.Detail, errtext.RanBut)
 		switch {
+		case g.Withheld:
+			return nil, call.Errorf(call.Denied, "only %s can see which step %s reached; omit --from-failed",
+				info.Operator, phrase.ReadableNames(g.Names))
 		case len(g.Output) == 0 && (mayHaveRun || hasRun):
 			return nil, call.Errorf(call.Invalid,
 				"the job does not record which step %s reached; omit --from-failed",

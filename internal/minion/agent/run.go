@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/logs"
 	"dominion/internal/modules/textdiff"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/tail"
 	"dominion/internal/sys/turn"
 	"dominion/internal/text/private"
@@ -133,7 +134,9 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	}
 	w.keepRecent(env)
 	begun := time.Now()
-	output, err := w.verdict.method.Run(a.withDownloads(ctx, w), env, w.args)
+	output, err := closedfile.RunMarked(a.withDownloads(ctx, w), func(ctx context.Context) ([]byte, error) {
+		return w.verdict.method.Run(ctx, env, w.args)
+	})
 	took := time.Since(begun)
 	if w.stream {
 		out.close()

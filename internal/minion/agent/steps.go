@@ -13,6 +13,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
 	"dominion/internal/work/steps"
@@ -185,7 +186,9 @@ func (a *Agent) attachSteps(w *Work, marks []steps.Mark) {
 			if !ok {
 				return nil, call.Errorf(call.NotFound, "method %s is no longer available on this machine", method)
 			}
-			return m.Run(ctx, newEnv(keep), args)
+			return closedfile.RunMarked(ctx, func(ctx context.Context) ([]byte, error) {
+				return m.Run(ctx, newEnv(keep), args)
+			})
 		},
 		AnnounceRestart: func(ctx context.Context, args steps.Restart) (bool, error) {
 			if args.Steps != nil {

@@ -35,7 +35,7 @@ const (
 type Plugins struct {
 	Dir      string   // absolute
 	Fallback string   // This directory is used while Dir is missing or empty.
-	User     string   // Plugins run as this user. Empty means the agent's user.
+	User     string   // Plugins run as this user. Empty means the agent's user, but for an order never root.
 	Allowed  *Allowed // It limits orders, but not Run. Nil allows everything.
 }
 
@@ -74,7 +74,7 @@ func (p Plugins) Module() module.Module {
 		Methods: []module.Method{
 			// A plugin may write files that its arguments name.
 			module.Func("run",
-				"Runs a plugin without a shell, by default as the agent's user. The call succeeds even if the "+
+				"Runs a plugin without a shell, by default as the user nobody. The call succeeds even if the "+
 					"plugin reports a problem.",
 				module.Change, p.run, module.MethodOptions{}),
 			module.Func("list", "Lists the plugins.", module.Read, p.list, module.MethodOptions{}),
@@ -162,6 +162,9 @@ func (p Plugins) run(ctx context.Context, env *module.Env, in runIn) (Answer, er
 		return Answer{}, call.Errorf(call.Denied,
 			"this machine does not allow %s with these arguments; see the checks setting in its minion.yaml", in.Plugin)
 	}
+	if p.User == "" && os.Geteuid() == 0 { // Some plugins run any program that their arguments name.
+		p.User = "nobody"
+	}
 	return p.Run(ctx, env, in.Plugin, in.Args)
 }
 
@@ -182,8 +185,8 @@ func (p Plugins) Run(ctx context.Context, env *module.Env, name string, args []s
 	c.Args[0] = file
 	if p.User != "" {
 		if err := command.RunAs(ctx, &c, p.User); err != nil {
-			return Answer{}, call.Errorf(call.Failed, "cannot run plugin %s as the user that checks.user "+
-				"specifies: %s", name, call.DetailOf(err))
+			return Answer{}, call.Errorf(call.Failed, "cannot run plugin %s as the user %s: %s; set checks.user "+
+				"in minion.yaml", name, p.User, call.DetailOf(err))
 		}
 	}
 	c.KeepStdout, c.KeepStderr, c.Whole = keepOutput, keepOutput, true

@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +27,7 @@ func must(t *testing.T, err error) {
 // plugins returns a directory of scripts.
 func plugins(t *testing.T, scripts map[string]string) Plugins {
 	t.Helper()
-	p := Plugins{Dir: t.TempDir()}
+	p := Plugins{Dir: t.TempDir(), User: strconv.Itoa(os.Geteuid())}
 	must(t, os.Chmod(p.Dir, 0o755))
 	for name, text := range scripts {
 		must(t, os.WriteFile(p.Dir+"/"+name, []byte("#!/bin/sh\n"+text+"\n"), 0o755))
@@ -143,4 +146,23 @@ func FuzzAnswer(f *testing.F) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestOrderRunsItsPluginWithoutPrivileges(t *testing.T) {
+	p := plugins(t, map[string]string{"check_id": `id -u`})
+	must(t, os.Chmod(filepath.Dir(p.Dir), 0o755))
+	own := strconv.Itoa(os.Geteuid())
+	withoutPrivileges := own
+	if own == "0" {
+		nobody, err := user.Lookup("nobody")
+		must(t, err)
+		withoutPrivileges = nobody.Uid
+	}
+
+	for configured, want := range map[string]string{"": withoutPrivileges, own: own} {
+		p.User = configured
+		if out, err := ask(t, p, "check.run", `{"plugin":"check_id"}`); err != nil || !strings.Contains(out, `"`+want+`"`) {
+			t.Errorf("with checks.user %q, the plugin answers %s, %v; want the uid %s", configured, out, err, want)
+		}
+	}
 }

@@ -144,6 +144,9 @@ func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
 	}
 	if e.Type == blob.Dir && old == nil { // Whoever may read the files must be able to reach them.
 		readers := p.ordered.mode & 0o444
+		if e.Mode&othersEnter == 0 { // The mode is for files, and opens no directory that is closed in the source.
+			readers &^= 0o004
+		}
 		a.mode |= readers | readers>>2
 	}
 	return a

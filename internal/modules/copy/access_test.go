@@ -1,6 +1,7 @@
 package copy
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"os/exec"
@@ -66,7 +67,7 @@ func TestPutModeAndOwner(t *testing.T) {
 			in := o.order(t, path, e)
 			in.Mode, in.Owner, in.Group = tt.mode, tt.owner, tt.group
 			for i, want := range []access{tt.from, tt.to} {
-				in.DryRun, in.Diff = i == 0, i == 1
+				in.DryRun, in.Diff = i == 0, true
 				out, err := o.put(t, in)
 				says := strings.TrimPrefix(strings.Join(out.Changes, "\n"), path+": ")
 				if got := accessAt(t, path); err != nil || got != want || says != tt.says || out.Changed != (says != "") {
@@ -128,14 +129,14 @@ func TestAgentWithoutRootFillsANewReadOnlyDirectory(t *testing.T) {
 	}
 }
 
-func TestModeWarnsOnlyIfItOpensAPrivateDirectory(t *testing.T) {
+func TestModeForFilesOpensNoPrivateDirectory(t *testing.T) {
 	for name, tt := range map[string]struct {
 		source, old uint32 // old is 0 for a new directory.
 		mode        string
 		warns       bool
 	}{
-		"a private source":          {source: 0o700, mode: "0644", warns: true},
-		"a source for one group":    {source: 0o750, mode: "0755", warns: true},
+		"a private source":          {source: 0o700, mode: "0644"},
+		"a source for one group":    {source: 0o750, mode: "0755"},
 		"a mode for one group":      {source: 0o700, mode: "0640"},
 		"a public source":           {source: 0o755, mode: "0644"},
 		"a private one stays":       {source: 0o700, old: 0o700, mode: "0644"},
@@ -162,6 +163,10 @@ func TestModeWarnsOnlyIfItOpensAPrivateDirectory(t *testing.T) {
 				if tt.warns != (out.Warning != "") || tt.warns && !strings.Contains(out.Warning, top+"/d ") {
 					t.Errorf("dry run %t: the warning is %q; want one: %t", in.DryRun, out.Warning, tt.warns)
 				}
+			}
+			wasOpen := cmp.Or(tt.old, tt.source)&0o001 != 0
+			if got := accessAt(t, top+"/d").mode; (got&0o007 != 0) != (wasOpen || tt.warns) {
+				t.Errorf("the directory has the mode %04o", got)
 			}
 		})
 	}

@@ -24,6 +24,7 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	defer func() { p.have = done; p.reportProgress(false) }()
 	old, err := at.Lstat()
 	p.noteFile(e, old)
+	p.noteClosedPlace(e, old)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p.replace(at, change{entry: e, content: true})
 	}

@@ -62,7 +62,7 @@ func TestOneRequestFetchesAWholeTree(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"plain", "diff", "dry run"} {
 		s := newMixedTree(t)
-		s.in.Diff, s.in.DryRun = way == "diff", way == "dry run"
+		s.in.Diff, s.in.DryRun = way != "plain", way == "dry run"
 		if requests, _ := s.copyTogether(nil, bundle.MaxMoreBytes); requests != 1 {
 			t.Errorf("%s: %d requests; want 1", way, requests)
 		}

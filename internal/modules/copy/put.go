@@ -51,6 +51,12 @@ type putter struct {
 	lackOfRoom string   // lackOfRoom says why the copy fits only if it is compressed, or is empty.
 	opened     []string // opened has the private directories that the order's mode opens to all users.
 
+	hasClosedFile bool
+	judged        struct { // judged is the last directory of isInClosedDirectory.
+		path     string
+		isClosed bool
+	}
+
 	have   int64 // bytes of the finished files and of the current one
 	walked int   // It counts the regular files that the walk has passed.
 	told   time.Time

@@ -6,10 +6,12 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"dominion/blob"
 	"dominion/internal/modules/textdiff"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 )
 
@@ -79,7 +81,7 @@ func (p *putter) record(c change) {
 		return
 	}
 	p.out.Changed = true
-	if p.in.Mode != "" && c.opensPrivateDirectory() {
+	if p.in.Mode == ModeOfSource && c.opensPrivateDirectory() {
 		p.opened = append(p.opened, p.pathOf(c.entry))
 	}
 	if !p.reports() {
@@ -124,6 +126,35 @@ func (p *putter) describe(c change) (words []string) {
 	return words
 }
 
+// noteClosedPlace marks the result if a file lies where some user cannot read it, so that the overlord forgets it.
+func (p *putter) noteClosedPlace(e *blob.Entry, old fs.FileInfo) {
+	if !p.hasClosedFile && p.isClosed(change{entry: e, old: old, to: p.wanted(e, old, true)}) {
+		p.hasClosedFile = true
+		closedfile.Note(p.ctx, closedfile.Written)
+	}
+}
+
+// isClosed reports whether some user cannot read a file: in its source, before the change or after it.
+func (p *putter) isClosed(c change) bool {
+	wasClosed := c.old != nil && closedfile.HasClosedMode(c.old.Mode())
+	hasClosedMode := closedfile.HasClosedMode(fs.FileMode(c.entry.Mode & c.to.mode))
+	return wasClosed || hasClosedMode || p.isInClosedDirectory(c.entry)
+}
+
+func (p *putter) isInClosedDirectory(e *blob.Entry) bool {
+	isClosedInSource := func(l *level) bool { return closedfile.HasClosedMode(fs.FileMode(l.entry.Mode) | fs.ModeDir) }
+	if slices.ContainsFunc(p.stack, isClosedInSource) {
+		return true
+	}
+
+	dir := path.Dir(path.Join(p.top, e.Path))
+	if dir != p.judged.path { // The files of a directory come one after the other.
+		p.judged.path = dir
+		p.judged.isClosed = closedfile.IsClosed(dir)
+	}
+	return p.judged.isClosed
+}
+
 // compare adds the diff to the change of a file, if the order asks for it. It uses at only
 // if the file exists.
 func (p *putter) compare(at *place.Place, c *change) (err error) {
@@ -134,6 +165,14 @@ func (p *putter) compare(at *place.Place, c *change) (err error) {
 	if textdiff.IsPrivate(p.ctx) {
 		c.noDiff = "a private order"
 		return nil
+	}
+	isClosed := p.isClosed(*c)
+	if isClosed && !p.in.Diff {
+		c.noDiff = "not every user can read it; add --diff, or in a step diff: true"
+		return nil
+	}
+	if isClosed {
+		closedfile.Note(p.ctx, closedfile.Shown)
 	}
 	if len(p.out.Diff) >= textdiff.Max || p.compared >= maxCompared {
 		c.noDiff = "too many changes"

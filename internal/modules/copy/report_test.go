@@ -16,7 +16,7 @@ func TestPutReportIsBounded(t *testing.T) {
 		entries = append(entries, o.file(fmt.Sprintf("%04d", i), strings.Repeat("line\n", 1000), 0o644))
 	}
 	in := o.order(t, t.TempDir()+"/new", entries...)
-	in.DryRun = true
+	in.DryRun, in.Diff = true, true
 	out, err := o.put(t, in)
 	must(t, err)
 	b, err := json.Marshal(out)

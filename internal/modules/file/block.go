@@ -19,6 +19,7 @@ type blockIn struct {
 	Absent     bool   `json:"absent" doc:"remove the block and its markers"`
 	Access
 	Show
+	Creation
 }
 
 // block maintains the lines between two markers, by default "# BEGIN name" and "# END name".
@@ -64,6 +65,9 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 	content, err := splice(old, begins, ends, lines)
 	if err != nil {
 		return Result{}, call.Errorf(call.Failed, "%s: %v", e.place.Path(), err)
+	}
+	if d, err = in.chooseMode(ctx, e, d); err != nil {
+		return Result{}, err
 	}
 	return e.replace(ctx, slices.Concat(mark, content), d, false, in.Show)
 }

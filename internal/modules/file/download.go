@@ -60,6 +60,7 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 	if err != nil {
 		return Downloaded{}, err
 	}
+	e.noteClosed(ctx, d)
 	old, err := e.digest(ctx)
 	if err != nil {
 		return Downloaded{}, err

@@ -16,7 +16,9 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/textdiff"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -28,13 +30,34 @@ type Result struct {
 	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; missing for append with in_place"`
 	Diff    string `json:"diff,omitempty" doc:"unified diff of a text file up to 4 MiB; with dry_run or diff only, and not in a private order"`
 	DiffCut uint64 `json:"diff_cut,omitempty" doc:"number of bytes omitted from the diff"`
+	NoDiff  string `json:"no_diff,omitempty" doc:"why a dry run has no diff: some user of the machine cannot read the file"`
 	nextstart.Notice
 }
 
 // Show is the input of methods that can show what they change.
 type Show struct {
-	Diff bool `json:"diff" doc:"show what changes, as dry_run does"`
+	Diff bool `json:"diff" doc:"show what changes, as dry_run does; also for a file that some user cannot read"`
 	Plan
+}
+
+// Creation is the input of methods that may create the file that they write.
+type Creation struct {
+	NewMode string `json:"new_mode" doc:"mode in octal if the file does not exist yet. The default is 0644, and 0600 in a private order; content=@FILE passes on that FILE is closed" pattern:"(0?[0-7]{3,4})?"`
+}
+
+// chooseMode gives a new file its mode, unless the order names one for every file. It notes a closed source in e.
+func (c Creation) chooseMode(ctx context.Context, e *edit, d resolvedAccess) (resolvedAccess, error) {
+	e.hasClosedSource = callargs.IsClosedMode(c.NewMode)
+	switch {
+	case e.old != nil || d.mode != nil:
+	case c.NewMode != "":
+		mode, err := parseMode(c.NewMode)
+		d.mode = &mode
+		return d, err
+	case textdiff.IsPrivate(ctx):
+		d.mode = new(fs.FileMode(0o600))
+	}
+	return d, nil
 }
 
 // edit is a file about to be replaced.
@@ -43,6 +66,8 @@ type edit struct {
 	old    *os.File    // nil: the file does not exist
 	info   fs.FileInfo // of old
 	unlock func()
+
+	hasClosedSource bool
 }
 
 // begin locks a file, and opens it for replacement. The caller closes the edit.
@@ -116,7 +141,11 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	other := large || !bytes.Equal(old, content)
 	out.Changed = out.Created || other || d.differs(e.info)
 	out.Warning = e.warnOfLinks(out.Changed)
-	if (show.Diff || show.DryRun) && other && !large && !textdiff.IsPrivate(ctx) {
+	isClosed := e.noteClosed(ctx, d)
+	switch wantsDiff := (show.Diff || show.DryRun) && other && !large && !textdiff.IsPrivate(ctx); {
+	case wantsDiff && isClosed && !show.Diff:
+		out.NoDiff = "not every user can read the file; to see the diff, add diff=true"
+	case wantsDiff:
 		out.Diff, out.DiffCut = textdiff.Unified(e.place.Path(), old, content)
 	}
 	if !out.Changed || show.DryRun {
@@ -130,6 +159,16 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 		return Result{}, err
 	}
 	return out, nil
+}
+
+// noteClosed marks the result, which has the file's digest, if the file or its source is closed, or becomes so. It
+// reports whether it did.
+func (e *edit) noteClosed(ctx context.Context, d resolvedAccess) bool {
+	if e.hasClosedSource || d.mode != nil && closedfile.HasClosedMode(*d.mode) {
+		closedfile.Note(ctx, closedfile.Shown)
+		return true
+	}
+	return closedfile.NoteShown(ctx, e.place.Path())
 }
 
 // warnOfLinks returns a warning if a change separates the file from its other hard links, or else "".
@@ -168,6 +207,7 @@ type writeIn struct {
 	New    bool   `json:"new" doc:"only write a file that does not exist yet"`
 	SHA256 string `json:"sha256" doc:"replace the file only if its current content has this digest, in hexadecimal" pattern:"([0-9a-f]{64})?"`
 	Show
+	Creation
 }
 
 func write(ctx context.Context, env *module.Env, in writeIn) (Result, error) {
@@ -178,6 +218,9 @@ func write(ctx context.Context, env *module.Env, in writeIn) (Result, error) {
 	defer e.close()
 	d, err := in.Access.resolve(ctx, env)
 	if err != nil {
+		return Result{}, err
+	}
+	if d, err = in.chooseMode(ctx, e, d); err != nil {
 		return Result{}, err
 	}
 	if in.New && e.old != nil {
@@ -201,6 +244,9 @@ func (e *edit) expect(ctx context.Context, digest string) error {
 	got, err := e.digest(ctx)
 	if err != nil {
 		return err
+	}
+	if got != digest && closedfile.IsClosed(e.place.Path()) { // The audit log keeps errors.
+		return call.Errorf(call.Conflict, "%s does not have the expected digest; see: file.checksum", e.place.Path())
 	}
 	if got != digest {
 		return call.Errorf(call.Conflict, "%s has the digest %s; expected %s", e.place.Path(), got, digest)
@@ -228,6 +274,7 @@ type appendIn struct {
 	Once    bool         `json:"once" doc:"makes the call idempotent: append content as complete lines, unless the file already has these lines in this order. The lines get the file's line endings (LF or CRLF)"`
 	InPlace bool         `json:"in_place" doc:"write into the existing file instead of replacing it, for a file that a program holds open. This is not atomic: readers may see a partial write, and a power cut may leave one"`
 	Show
+	Creation
 }
 
 func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
@@ -256,7 +303,11 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	if in.Once {
 		content = withLines(old, in.Content)
 	}
-	return e.replace(ctx, content, resolvedAccess{}, false, in.Show)
+	d, err := in.chooseMode(ctx, e, resolvedAccess{})
+	if err != nil {
+		return Result{}, err
+	}
+	return e.replace(ctx, content, d, false, in.Show)
 }
 
 // copyAndAdd appends to a file that is too large to edit in memory.
@@ -265,6 +316,7 @@ func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; appending to a file larger than %d bytes "+
 			"requires in_place=true", e.place.Path(), e.info.Size(), maxCopy)
 	}
+	e.noteClosed(ctx, resolvedAccess{})
 	out := Result{Changed: len(in.Content) > 0}
 	out.Warning = e.warnOfLinks(out.Changed)
 	h := sha256.New()

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/blob"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -42,6 +43,7 @@ func checksum(ctx context.Context, _ *module.Env, in checksumIn) (Checksum, erro
 		return Checksum{}, err
 	}
 	defer f.Close()
+	closedfile.NoteShown(ctx, p.Path())
 	h := algorithms[in.Algorithm]()
 	r := place.Reading(ctx, f)
 	defer r.Stop()
@@ -78,6 +80,7 @@ func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
 		return Content{}, err
 	}
 	defer f.Close()
+	closedfile.NoteShown(ctx, p.Path())
 	out := Content{Offset: in.Offset, Size: info.Size()}
 	reading := place.Reading(ctx, f)
 	defer reading.Stop()

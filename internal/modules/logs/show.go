@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/blob"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -62,6 +63,7 @@ func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 		return Text{}, err
 	}
 	defer func() { f.Close() }()
+	closedfile.NoteShown(ctx, in.Path)
 	o := newOutput(env)
 	at, err := copyLast(o, f, info, in.Lines)
 	if err != nil || in.Follow == 0 {

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/modules/lineend"
 	"dominion/internal/modules/mountinfo"
 	"dominion/internal/modules/textdiff"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -237,6 +238,7 @@ func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edit
 		return out, nil
 	}
 	if !textdiff.IsPrivate(ctx) {
+		closedfile.NoteShown(ctx, s.fstab)
 		diff, _ := textdiff.Unified(s.fstab, old, content)
 		out.Diff = masked(diff)
 	}

@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/lineend"
 	"dominion/internal/modules/textdiff"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -144,6 +145,7 @@ func (k kernel) keep(ctx context.Context, name string, value *string, dry bool) 
 		return false, "", nil
 	}
 	if !textdiff.IsPrivate(ctx) {
+		closedfile.NoteShown(ctx, k.kept)
 		diff, _ = textdiff.Unified(k.kept, old, content)
 	}
 	if dry {

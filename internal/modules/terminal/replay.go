@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"dominion/call"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/wire/stream"
 	"dominion/module"
 )
@@ -24,6 +25,7 @@ func (m terminals) replay(ctx context.Context, env *module.Env, in ReplayIn) (Re
 	if err != nil {
 		return ReplayOut{}, call.Errorf(call.Invalid, "job: %v", err)
 	}
+	closedfile.Note(ctx, closedfile.Shown)
 	f, err := m.recordings.open(job)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ReplayOut{}, call.Errorf(call.Failed, "this machine has no recording of job %s; terminal.keep and terminal.keep_size in minion.yaml limit the recordings", job)

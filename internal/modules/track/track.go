@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,7 +17,9 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/textdiff"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/text/truncate"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -214,6 +217,9 @@ func (t *Tracker) list(ctx context.Context, _ *module.Env, in ListIn) (List, err
 			out.Cut++
 			continue
 		}
+		if in.Digests {
+			noteClosed(ctx, name, now[name])
+		}
 		out.Files = append(out.Files, Entry{text(name), now[name].File})
 	}
 	return out, nil
@@ -270,6 +276,7 @@ func (t *Tracker) check(ctx context.Context, _ *module.Env, _ none) (Checked, er
 			out.Cut++
 			continue
 		}
+		noteClosed(ctx, name, s.Accepted[name], now[name])
 		out.Changes = append(out.Changes, c)
 	}
 	if out.Warning = s.blindSpots(); len(s.Watches) == 0 {
@@ -277,6 +284,15 @@ func (t *Tracker) check(ctx context.Context, _ *module.Env, _ none) (Checked, er
 	}
 	out.Clean = len(out.Changes)+out.Cut == 0 && out.Warning == ""
 	return out, nil
+}
+
+// noteClosed marks the result if some user cannot read a file in one of its states, which may be nil.
+func noteClosed(ctx context.Context, name string, states ...*known) {
+	if slices.ContainsFunc(states, func(k *known) bool { return k != nil && callargs.IsClosedMode(k.Mode) }) {
+		closedfile.Note(ctx, closedfile.Shown)
+	} else {
+		closedfile.NoteShown(ctx, filepath.Dir(name))
+	}
 }
 
 // compare returns the change between two states, and whether there is one. One state may be nil.

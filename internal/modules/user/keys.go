@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/lineend"
 	"dominion/internal/modules/textdiff"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -297,6 +298,7 @@ func (m machine) changeKeys(
 				continue
 			}
 		case !textdiff.IsPrivate(ctx):
+			closedfile.NoteShown(ctx, path)
 			diff, _ := textdiff.Unified(path, before[path], after)
 			out.Diff += diff
 		}

@@ -211,7 +211,7 @@ func TestEveryActionHasARow(t *testing.T) {
 // rightsScene has a machine that is away and is a node, two requests, a schedule, and a job that waits.
 func rightsScene(t *testing.T, lines string) (s *overlordtest.Site, job string) {
 	t.Helper()
-	s = policed(t, lines+allow("alice", "test.ping"))
+	s = policed(t, lines+allow("alice", "test.ping")+"- {operators: '*', read: '*', targets: '*'}\n")
 	for _, name := range []string{"m01", "web1", "web2"} {
 		enrols(s, pki.Minion, name, "")
 	}

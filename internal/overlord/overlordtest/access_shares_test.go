@@ -61,7 +61,7 @@ func stall(ctx context.Context, hc *http.Client, address string, body []byte) in
 
 func TestRequestBytesHaveShares(t *testing.T) {
 	t.Parallel()
-	s := policed(t, "[]")
+	s := policed(t, `[{operators: eve, read: "*", targets: "*"}]`)
 	eve, body := overlordtest.Operator(t, s.Fleet, "eve"), make([]byte, 13<<20)
 	ctx, stop := context.WithTimeout(t.Context(), wait.Patience)
 	defer stop()

@@ -150,7 +150,7 @@ func TestFilesAreForThoseWhoCopy(t *testing.T) {
 		"a machine":        {overlordtest.HTTPClient(f, &machine), at + "?offset=0", "", 403},
 		"no offset":        {alice, at, "the offset is not a number", 409},
 		"another number":   {alice, "uploads/xyz?offset=0", "hexadecimal", 409},
-		"a path elsewhere": {alice, "uploads/../../x", "", 404},
+		"a path elsewhere": {alice, "uploads/../../x", "does not have the right", 403},
 	} {
 		if status, b := put(x.c, x.path, "data"); status != x.status || !strings.Contains(b, x.want) {
 			t.Errorf("%s: %d %s; want %d %s", name, status, b, x.status, x.want)

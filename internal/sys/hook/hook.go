@@ -28,8 +28,10 @@ package hook
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -129,6 +131,18 @@ func (r *Runner) prepare(ctx context.Context, point string, env []string) (conte
 		point, timeout)}
 	ctx, stop := context.WithTimeoutCause(ctx, timeout, late)
 	return ctx, stop, process.Environment(slices.Concat([]string{"DOMINION_POINT=" + point}, r.Env, env)...)
+}
+
+// WritePrograms writes the names and contents of the programs at some points, or why they cannot be read, to a digest.
+func (r *Runner) WritePrograms(digest io.Writer, points ...string) {
+	for _, point := range points {
+		files, err := r.programs(point)
+		fmt.Fprintln(digest, point, err != nil)
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			fmt.Fprintf(digest, "%q %t %x\n", filepath.Base(file), err != nil, sha256.Sum256(text))
+		}
+	}
 }
 
 // programs returns the files of a point that may run, sorted by name.

@@ -14,6 +14,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -22,10 +23,15 @@ import (
 	"dominion/internal/sys/linux"
 )
 
-// The two requests.
+// Mode is the byte of a request. It has what root has decided beyond the reload.
+type Mode byte
+
+// The modes.
 const (
-	askReload        = 'r'
-	askWithoutPolicy = 'n'
+	Plain            Mode = 'r'
+	WithoutPolicy    Mode = 'n' // The daemon drops a policy whose file is gone.
+	ReplacePolicy    Mode = 'p' // The overlord stores its policy file, even if that may be stale.
+	ConfirmAdmission Mode = 'a' // The overlord enrols by its own settings and hooks, even if another host's differed.
 )
 
 const (
@@ -41,8 +47,7 @@ type Outcome struct {
 
 // Request is a SIGHUP whose sender waits for the outcome. It is an os.Signal, so that one channel carries both.
 type Request struct {
-	WithoutPolicy bool // Root wants the overlord to run without a policy.
-
+	mode Mode
 	done chan Outcome // It has room for the one answer.
 }
 
@@ -59,15 +64,17 @@ func Answer(s os.Signal, o Outcome) {
 	}
 }
 
-// IsWithoutPolicy reports whether s asks to run without a policy.
-func IsWithoutPolicy(s os.Signal) bool {
-	r, ok := s.(*Request)
-	return ok && r.WithoutPolicy
+// ModeOf returns the mode of a Request, and Plain for a signal.
+func ModeOf(s os.Signal) Mode {
+	if r, ok := s.(*Request); ok {
+		return r.mode
+	}
+	return Plain
 }
 
 // Send passes a request to a daemon's channel, and waits for the outcome.
-func Send(ctx context.Context, daemon chan<- os.Signal, withoutPolicy bool) (Outcome, error) {
-	r := &Request{WithoutPolicy: withoutPolicy, done: make(chan Outcome, 1)}
+func Send(ctx context.Context, daemon chan<- os.Signal, mode Mode) (Outcome, error) {
+	r := &Request{mode: mode, done: make(chan Outcome, 1)}
 	select {
 	case daemon <- r:
 	case <-ctx.Done():
@@ -109,10 +116,12 @@ func serveConn(ctx context.Context, conn net.Conn, daemon chan<- os.Signal) {
 	}
 	var ask [1]byte
 	_ = conn.SetReadDeadline(time.Now().Add(peerTime))
-	if _, err := io.ReadFull(conn, ask[:]); err != nil || ask[0] != askReload && ask[0] != askWithoutPolicy {
+	_, err := io.ReadFull(conn, ask[:])
+	mode := Mode(ask[0])
+	if err != nil || !slices.Contains([]Mode{Plain, WithoutPolicy, ReplacePolicy, ConfirmAdmission}, mode) {
 		return
 	}
-	if o, err := Send(ctx, daemon, ask[0] == askWithoutPolicy); err == nil {
+	if o, err := Send(ctx, daemon, mode); err == nil {
 		_ = conn.SetWriteDeadline(time.Now().Add(peerTime))
 		_ = json.NewEncoder(conn).Encode(o) // The client reports a missing answer.
 	}
@@ -122,7 +131,7 @@ func serveConn(ctx context.Context, conn net.Conn, daemon chan<- os.Signal) {
 var ErrNoSocket = errors.New("the process does not accept reload requests")
 
 // Ask makes the daemon with a process id reload, and waits for the outcome.
-func Ask(ctx context.Context, pid int, withoutPolicy bool) (o Outcome, err error) {
+func Ask(ctx context.Context, pid int, mode Mode) (o Outcome, err error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", socketOf(pid))
 	if err != nil {
 		return o, ErrNoSocket
@@ -132,11 +141,7 @@ func Ask(ctx context.Context, pid int, withoutPolicy bool) (o Outcome, err error
 	if peer, err := PeerPID(conn); err != nil || peer != pid { // Anybody can take an abstract name.
 		return o, ErrNoSocket
 	}
-	ask := byte(askReload)
-	if withoutPolicy {
-		ask = askWithoutPolicy
-	}
-	if _, err = conn.Write([]byte{ask}); err == nil {
+	if _, err = conn.Write([]byte{byte(mode)}); err == nil {
 		err = json.NewDecoder(io.LimitReader(conn, maxOutcome)).Decode(&o)
 	}
 	switch {

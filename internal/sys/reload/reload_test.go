@@ -31,14 +31,14 @@ func serve(t *testing.T) <-chan os.Signal {
 
 func TestAskBringsBackTheDaemonsOutcome(t *testing.T) {
 	daemon := serve(t)
-	for _, withoutPolicy := range []bool{false, true} {
+	for _, mode := range []Mode{Plain, WithoutPolicy, ReplacePolicy, ConfirmAdmission} {
 		go func() {
 			s := <-daemon
-			Answer(s, Outcome{Refused: []string{"policy.yaml"}, Warnings: []string{fmt.Sprint(IsWithoutPolicy(s))}})
+			Answer(s, Outcome{Refused: []string{"policy.yaml"}, Warnings: []string{fmt.Sprint(ModeOf(s))}})
 		}()
 
-		want := Outcome{Refused: []string{"policy.yaml"}, Warnings: []string{fmt.Sprint(withoutPolicy)}}
-		if got, err := Ask(t.Context(), os.Getpid(), withoutPolicy); err != nil || !reflect.DeepEqual(got, want) {
+		want := Outcome{Refused: []string{"policy.yaml"}, Warnings: []string{fmt.Sprint(mode)}}
+		if got, err := Ask(t.Context(), os.Getpid(), mode); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("Ask = %v, %v; want %v", got, err, want)
 		}
 	}
@@ -52,7 +52,7 @@ func TestAskStopsWaitingWithItsContext(t *testing.T) {
 		cancel(cause)
 	}()
 
-	if _, err := Ask(ctx, os.Getpid(), false); !errors.Is(err, cause) {
+	if _, err := Ask(ctx, os.Getpid(), Plain); !errors.Is(err, cause) {
 		t.Errorf("Ask = %v; want the cause", err)
 	}
 }
@@ -70,14 +70,14 @@ func TestAskTrustsNoSocketOfAnotherProcess(t *testing.T) {
 		}
 	}()
 
-	if _, err := Ask(t.Context(), other, false); !errors.Is(err, ErrNoSocket) {
+	if _, err := Ask(t.Context(), other, Plain); !errors.Is(err, ErrNoSocket) {
 		t.Errorf("Ask = %v; want ErrNoSocket", err)
 	}
 }
 
 func TestPlainSignalKeepsThePolicy(t *testing.T) {
 	Answer(syscall.SIGHUP, Outcome{}) // Nobody waits for this, so it must not block.
-	if IsWithoutPolicy(syscall.SIGHUP) {
+	if ModeOf(syscall.SIGHUP) != Plain {
 		t.Error("SIGHUP drops the policy")
 	}
 }

@@ -16,7 +16,7 @@ func agentTable() table {
 		rows: []row{
 			{
 				name:    "a plugin",
-				given:   `install -D /bin/touch /usr/lib/nagios/plugins/check_touch`,
+				given:   `install -D /bin/touch /usr/lib/nagios/plugins/check_touch; chmod 777 /opt/row`,
 				call:    `check.run check_touch /opt/row/f`,
 				want:    action,
 				witness: `test -e f`,

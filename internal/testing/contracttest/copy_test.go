@@ -217,33 +217,25 @@ func privateDirectoryRows() []row {
 	const (
 		tree     = `mkdir -p app/sub; echo new >app/sub/f; `
 		isOpen   = `prints new runuser -u nobody cat d/sub/f`
+		isClosed = `prints new cat d/sub/f; not runuser -u nobody cat d/sub/f; has_no_warning`
 		warning  = "makes the private directory /opt/row/d/sub accessible to all users"
 		copyTree = `dominion copy "$@" app m1:/opt/row/d `
 	)
 	return []row{
 		{
-			name:    "a mode that opens a private directory",
+			name:    "a mode for files opens no private directory",
 			given:   tree + `chmod 700 app/sub`,
 			method:  "copy.put",
 			line:    copyTree + `--mode 0644`,
-			says:    `"warning":"mode 0644 ` + warning,
-			witness: isOpen,
+			witness: isClosed,
 			guard:   true,
 		},
 		{
-			name:    "a dry run in text warns of a private directory",
-			given:   tree + `chmod 700 app/sub; dominion copy --dry-run app m1:/opt/row/d --mode 0644 >told`,
-			method:  "copy.put",
-			line:    copyTree + `--mode 0644`,
-			witness: isOpen + `; grep 'warning: mode 0644 ` + warning + `' told`,
-		},
-		{
-			name:    "a step that opens a private directory",
+			name:    "a step opens no private directory",
 			given:   tree + `chmod 700 app/sub; echo '- {copy: app, to: /opt/row/d, with: {mode: "0644"}}' >app.yaml`,
 			method:  "copy.put",
 			line:    `dominion steps "$@" app.yaml m1`,
-			says:    warning,
-			witness: isOpen,
+			witness: isClosed,
 		},
 		{
 			name:    "the source's mode opens a private directory",

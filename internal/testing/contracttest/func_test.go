@@ -65,7 +65,7 @@ func listFuncRows() []row {
 		{given: `mkdir /mnt/a`, call: `func.mount_mount small /mnt/a tmpfs`, witness: `mountpoint /mnt/a`},
 		{given: `mount -m -t tmpfs small /mnt/b`, call: `func.mount_umount /mnt/b`, witness: `not mountpoint /mnt/b`},
 		{
-			given:   `install -Dt /usr/lib/nagios/plugins /bin/touch`,
+			given:   `install -Dt /usr/lib/nagios/plugins /bin/touch; chmod 777 /opt/row`,
 			call:    `func.nagios_check_run "touch /opt/row/f"`,
 			witness: `test -e f`,
 		},

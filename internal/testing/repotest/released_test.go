@@ -47,9 +47,9 @@ var (
 		`^\./call\.TooYoung: removed`,
 		`^\./client\.(\(\*Conn\)\.(Needs|Can\w+)|\(\*Pings\)\.Unmeasured|TreeLevel): removed`,
 	}
-	intendedAliasBreaks  = []string{`policy\.Policy\.HasTeamsOrConditions$`}
+	intendedAliasBreaks  = []string{`policy\.Policy\.(HasTeamsOrConditions|LimitsReading)$`}
 	intendedPythonBreaks = []string{}
-	intendedKeyBreaks    = []string{`^the json key outdated is gone`}
+	intendedKeyBreaks    = []string{`^the json key (outdated|limits_reading|readers_policy) is gone`}
 )
 
 // wantOnlyIntendedBreaks wants each break to match one of the patterns, and each pattern to match a break.

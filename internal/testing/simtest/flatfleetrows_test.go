@@ -117,6 +117,7 @@ const comparedPolicy = `
 - {operators: bob, methods: "*", targets: "*", when: '!has(labels.rack)'}
 - {operators: carol, methods: "*", targets: "*!@pool"}
 - {operators: dave, methods: "@admin", targets: "*"}
+- {operators: "*", read: "*", targets: "*"}
 `
 
 // differences are intended. docs/reference/names.md shows this table.

@@ -28,15 +28,12 @@ func TestPolicyAtTheTopClosesSitesWithoutOne(t *testing.T) {
 		mid, low := startTreeWithPolicy(top)
 		dev := top.login("dev")
 		dev.do("call app1 test.ping")
-		dev.try("call mid-1 test.ping --context dev --overlord", mid.Address).tells("no policy as strict as its " +
-			"parent's")
-		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy as strict as its " +
-			"parent's")
+		dev.try("call mid-1 test.ping --context dev --overlord", mid.Address).tells("has no policy, unlike its parent")
+		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("has no policy, unlike its parent")
 
 		top.Down()
 		low.restart()
-		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("no policy as strict as its " +
-			"parent's")
+		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("has no policy, unlike its parent")
 	})
 }
 

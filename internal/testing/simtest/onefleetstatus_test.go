@@ -10,7 +10,7 @@ import (
 
 func TestStatusNamesSitesWithoutAPolicy(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
-		const text = "no policy as strict as this overlord's"
+		const text = "no policy, so nobody can send orders"
 		mid, low := startTreeWithPolicy(top)
 		top.root.do("status").prints("mid, mid/low: " + text)
 

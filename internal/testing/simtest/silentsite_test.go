@@ -165,6 +165,7 @@ func TestWhatTheTopSettlesIsNeverUnknown(t *testing.T) {
 const excludingPolicy = `
 - {operators: alice, methods: "*", targets: "*!@prod"}
 - {operators: bob, methods: "*", targets: "*", when: '!has(labels.env)'}
+- {operators: "*", read: "*", targets: "*"}
 `
 
 func TestLabelOfASiteTakesARightAway(t *testing.T) {
@@ -193,6 +194,7 @@ func TestLabelsAndGroupsOfASiteGiveNoRight(t *testing.T) {
 - {operators: alice, methods: "*", targets: "@prod"}
 - {operators: alice, methods: "*", targets: "@eastern"}
 - {operators: alice, methods: "*", targets: "*", when: 'has(labels.env)'}
+- {operators: alice, read: "*", targets: "*"}
 `)
 		startTwoSites(top)
 		top.root.do("group set eastern web1")

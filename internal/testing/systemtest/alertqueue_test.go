@@ -67,7 +67,7 @@ func TestFleetOperatorSetsDestinations(t *testing.T) {
 	t.Parallel()
 	web, s := inbox.NewWeb(t, nil), newSite(t, program.Today(t))
 	rights := s.write("policy.yaml", "- {operators: alice, methods: overlord.alerts, targets: '*'}\n"+
-		"- {operators: bob, methods: '*,overlord.*', targets: '*'}\n")
+		"- {operators: bob, methods: '*,overlord.*', targets: '*'}"+allRead)
 	hooks := "hooks: {dir: " + t.TempDir() + ", allow_networks: [127.0.0.1/32]}\n"
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", hooks+"policy: "+rights+"\n"))
 	s.root.do("status --strict").prints("no destination is configured")

@@ -104,7 +104,7 @@ func TestFleetRulesAtTheOverlord(t *testing.T) {
 func TestFleetCheckWithALimitedKey(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
-	os.Chmod(s.write("check_it", "#!/bin/sh\necho \"STATE $2|load=9;4;8\"; echo more; exit $2\n"), 0o700)
+	os.Chmod(s.write("check_it", "#!/bin/sh\necho \"STATE $2|load=9;4;8\"; echo more; exit $2\n"), 0o755)
 	s.minion("m01", "--config", s.write("m.yaml", "checks_dir: "+s.dir+"\n"))
 	s.await(1)
 	token, u := s.root.do("operator add nagios --only check.run").tells("nagios.only.check.run").word(), s.user("nagios")
@@ -127,7 +127,7 @@ func TestFleetCheckWithALimitedKey(t *testing.T) {
 func TestFleetLiveGroups(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, program.Today(t))
-	rights := s.write("policy.yaml", "- {operators: bob, methods: test.ping, targets: '@live'}\n- {operators: bob, methods: test.echo, targets: '@facts'}\n")
+	rights := s.write("policy.yaml", "- {operators: bob, methods: test.ping, targets: '@live'}\n- {operators: bob, methods: test.echo, targets: '@facts'}"+allRead)
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "policy: "+rights+"\n"))
 	s.minion("m01")
 	s.await(1)

@@ -41,8 +41,7 @@ func (b *busyTree) deliverState() {
 	top.write("overlord/policy.yaml", `- {operators: '*', methods: '*', targets: '*', when: 'count <= 2'}`)
 	top.up()
 	low.until("low serves no operators", func() bool {
-		return strings.Contains(alice.run(low.orders("ping", "low-1")...).err.String(), "no policy as strict as its "+
-			"parent's")
+		return strings.Contains(alice.run(low.orders("ping", "low-1")...).err.String(), "has no policy, unlike")
 	})
 }
 

@@ -29,9 +29,9 @@ func TestFleetSmallFilesTravelInPacks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range files {
-		top.write(fmt.Sprint([]string{"src/", "src/sub/"}[i%2], i), strings.Repeat(fmt.Sprintf("%04d", i), size/4))
+		top.writeOpen(fmt.Sprint([]string{"src/", "src/sub/"}[i%2], i), strings.Repeat(fmt.Sprintf("%04d", i), size/4))
 	}
-	top.write("src/empty", "")
+	top.writeOpen("src/empty", "")
 	for _, m := range []string{"low-1", "low-2"} {
 		top.root.run("copy", "--delegate", src, m+":"+filepath.Join(top.dir, m)).exits(0)
 		if got, want := listing(t, filepath.Join(top.dir, m)), listing(t, src); got != want {
@@ -86,7 +86,7 @@ func TestFleetOnlyChangedFilesOfATreeTravel(t *testing.T) {
 	noError(t, os.Mkdir(from, 0o755))
 	changeAndCopy := func(every int) (down, last float64) {
 		for i := 0; i < files; i += every {
-			top.write(fmt.Sprintf("src/%03d", i), randomText(size))
+			top.writeOpen(fmt.Sprintf("src/%03d", i), randomText(size))
 		}
 		alice.run("copy", "--delegate", from, "dc1-1:"+to).exits(0)
 		top.shell("diff -r " + from + " " + to)

@@ -135,7 +135,7 @@ func TestFleetFullDiskDropsOnlyCachedFilesThatNoJobNeeds(t *testing.T) {
 	rand.Read(unused)
 	rand.Read(needed)
 	arrives := filepath.Join(s.dir, "arrives")
-	s.root.run("copy", s.write("unused", string(unused)), "m01:"+filepath.Join(s.dir, "copied")).exits(0)
+	s.root.run("copy", s.writeOpen("unused", string(unused)), "m01:"+filepath.Join(s.dir, "copied")).exits(0)
 	s.root.run("copy", s.write("needed", string(needed)), "m02:"+arrives, "--async", "--wait-for", "1h").exits(0)
 
 	restartOnFullDisk(s, disk, "blobs: {keep_free: 1M}")

@@ -22,7 +22,7 @@ func TestFleetFuncErrorsAreValues(t *testing.T) {
 	s.root.do("map build")
 	away.stop()
 	s.await(2)
-	s.write("overlord/policy.yaml", "- {operators: alice, methods: 'func.test_*,file.*', targets: 'm01,m03'}\n")
+	s.write("overlord/policy.yaml", "- {operators: alice, methods: 'func.test_*,file.*', targets: 'm01,m03'}"+allRead)
 	s.root.do("reload")
 	s.python(modules) // It skips the test on a machine without Python.
 	alice := s.login("alice")

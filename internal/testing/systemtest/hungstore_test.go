@@ -60,7 +60,8 @@ func startWorkingTree(t *testing.T, store hangingStore, hangsBelow bool) *workin
 	t.Helper()
 	b := &workingTree{top: newSite(t, program.Today(t))}
 	policy := b.top.write("policy.yaml", bobMay("*")+
-		"- {operators: alice, targets: '*', methods: [job.cancel, cert.revoke, overlord.maintenance, overlord.schedules]}")
+		"- {operators: alice, targets: '*', methods: [job.cancel, cert.revoke, overlord.maintenance, overlord.schedules]}"+
+		allRead)
 	config := b.top.write("overlord.yaml", "policy: "+policy)
 	var topFlags, lowFlags []string
 	if !hangsBelow {

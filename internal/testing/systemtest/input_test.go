@@ -161,7 +161,7 @@ func TestFleetBadState(t *testing.T) {
 	s.overlord.stop()
 	second := s.root.run("overlord", "--state", s.state, "--listen", s.address, "--config", s.config)
 	second.exits(1).tells("policy.yaml", "line 1", `"target"`)
-	s.write(policy, "[]\n")
+	s.write(policy, allRead)
 	s.up()
 	alice.run("call", "m01", "test.ping").exits(1).tells("denied")
 	s.root.run("call", "m01", "test.ping").exits(0)

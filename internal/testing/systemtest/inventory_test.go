@@ -104,7 +104,7 @@ func TestFleetInventoryReachesEveryLevel(t *testing.T) {
 func TestFleetPackagesCarryNoRights(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, program.Today(t))
-	policy := s.write("policy.yaml", "- {operators: bob, methods: test.ping, targets: '@claimed'}")
+	policy := s.write("policy.yaml", "- {operators: bob, methods: test.ping, targets: '@claimed'}"+allRead)
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "policy: "+policy))
 	s.observedMinion("m01")
 	s.root.do("label set m01 a=b")

@@ -43,6 +43,7 @@ func TestFleetOnlyLabelsCarryRights(t *testing.T) {
 	policy := s.write("policy.yaml", `
 - {operators: bob, methods: 'test.ping,overlord.maintenance', targets: '@test'}
 - {operators: bob, methods: test.ping, targets: '@claimed'}
+- {operators: bob, read: '*', targets: '*'}
 `)
 	s.up("--config", s.write("overlord.yaml", "policy: "+policy))
 	s.root.do(`group set test * --dynamic --where labels.env=="test"`)

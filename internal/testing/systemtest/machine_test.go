@@ -43,7 +43,8 @@ func TestFleetMachineModules(t *testing.T) {
 
 func fileModule(t *testing.T, s *site, dir string) {
 	f := dir + "/motd"
-	s.root.run("call", "m01", "file.write", f, "hello\n", "mode=0640", "dry_run=true").exits(0).prints("changed: true", "+hello")
+	s.root.run("call", "m01", "file.write", f, "hello\n", "mode=0640", "dry_run=true", "diff=true").exits(0).
+		prints("changed: true", "+hello")
 	s.root.run("call", "*", "file.stat", f).exits(0).prints("m[01-02] (2): exists: false")
 	s.root.run("call", "m01", "file.write", f, "hello\n", "mode=0640").exits(0).prints("changed: true", "created: true")
 	s.root.run("call", "*", "file.write", f, "hello\n").exits(0).prints("m[01-02] (2)", "changed: false")

@@ -62,8 +62,8 @@ func (f *labelledFleet) findOverlord(machine string) *site {
 }
 
 func (f *labelledFleet) addMachines() {
-	checks := f.t.TempDir()
-	noError(f.t, os.WriteFile(filepath.Join(checks, "check_ok"), []byte("#!/bin/sh\necho OK\n"), 0o700))
+	checks := makeSiteDir(f.t)
+	noError(f.t, os.WriteFile(filepath.Join(checks, "check_ok"), []byte("#!/bin/sh\necho OK\n"), 0o755))
 
 	for _, name := range labelledMachines {
 		at, flags := f.findOverlord(name), []string{"--name", name}

@@ -66,6 +66,7 @@ func drawCases(random *rand.Rand) *drawnCases {
 	}
 	for i, line := range lines {
 		cases.policy += fmt.Sprintf("- {operators: user%d, methods: test.ping, %s}\n", i, line)
+		cases.policy += fmt.Sprintf("- {operators: user%d, read: '*', targets: '*'}\n", i)
 	}
 	return cases
 }

@@ -45,7 +45,7 @@ func TestFleetPerceus(t *testing.T) {
 	s.root.run("ping", "@web").exits(0).prints("m01")
 
 	// Who may not is told so, and is on the audit log.
-	s.write(filepath.Join("overlord", "policy.yaml"), "- {operators: alice, methods: node.set, targets: '*'}\n")
+	s.write(filepath.Join("overlord", "policy.yaml"), "- {operators: alice, methods: node.set, targets: '*'}"+allRead)
 	s.hangup("policy")
 	root.run("node", "add", "52:54:00:00:00:02", "n1").exits(0)
 	as(alice).run("-y", "node", "delete", "n1").exits(1).prints("Are you sure you wish to delete 1 nodes from Perceus?").tells("ERROR: ", "node.delete")

@@ -11,11 +11,13 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/internal/store/pgtest"
 	"dominion/internal/testing/fleettest/program"
 )
 
 const (
 	onlyTests  = "- {operators: alice, methods: 'test.*', targets: '*'}\n"
+	allRead    = "\n- {operators: '*', read: '*', targets: '*'}\n"
 	typingSlip = "- {operators: alice, methods: '*', target: '*'}\n"
 )
 
@@ -70,11 +72,13 @@ func TestFleetPolicyIsInForceOrStatusSaysSo(t *testing.T) {
 	s.root.do("reload").tells("changes to guard, presence.after are not in force")
 	s.root.ends(3, "status --strict").prints("restart the overlord")
 
-	// The released way to run without a policy.
 	s.removeFile(file)
-	s.root.ends(1, "reload")
+	s.root.ends(1, "reload").tells("the stored policy stays in force")
 	s.overlord.stop()
 	s.up()
+	alice.ends(1, "token create --name x")
+	s.root.do("policy show --text").prints(onlyTests)
+	s.root.do("reload --without-policy")
 	s.root.do("status").prints("removed on")
 	s.root.do("audit list").prints("policy.removed")
 	alice.do("token create --name x")
@@ -96,8 +100,8 @@ func TestFleetRestoreDoesNotDropThePolicy(t *testing.T) {
 	s.up()
 	s.overlord.stop()
 	s.up() // A second start must not take the missing file for a removal.
-	alice.ends(1, "token create --name x").tells("only root on the overlord's host")
-	s.root.ends(3, "status").prints("had a policy before", "dominion reload --without-policy")
+	alice.ends(1, "token create --name x").tells("may not call token.create")
+	s.root.ends(3, "status --strict").prints("the stored policy stays in force", "dominion reload --without-policy")
 	s.root.ends(1, "reload")
 	s.root.do("reload --without-policy")
 	alice.do("token create --name x")
@@ -106,7 +110,7 @@ func TestFleetRestoreDoesNotDropThePolicy(t *testing.T) {
 	s.root.do("status").prints("removed on")
 }
 
-func TestFleetStandbyHostWithoutThePolicyDenies(t *testing.T) {
+func TestFleetStandbyHostWithoutTheFileUsesTheStoredPolicy(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, program.Today(t), 0)
 	a, b := p.hosts[0], p.hosts[1]
@@ -117,11 +121,79 @@ func TestFleetStandbyHostWithoutThePolicyDenies(t *testing.T) {
 	b.removeFile("overlord/policy.yaml")
 	a.overlord.stop()
 	b.overlord.awaitSaid("overlord ready")
-	p.alice.ends(1, "token create --name x").tells("only root on the overlord's host")
-	b.root.ends(3, "status").prints("had a policy before")
+	p.alice.ends(1, "token create --name x").tells("may not call token.create")
+	p.alice.do("whoami").prints("test.*")
+	b.root.ends(3, "status --strict").prints("the stored policy stays in force")
 	b.write("overlord/policy.yaml", onlyTests)
 	b.reload(b.overlord).exits(0)
 	b.root.do("status").prints("in force since")
+}
+
+func TestFleetHostThatDiffersIsNamedAndEnrolsNobody(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, program.Today(t), 0)
+	a, b := p.hosts[0], p.hosts[1]
+	a.write(policyFile, onlyTests)
+	b.write(policyFile, "- {operators: alice, methods: '@admin', targets: '*'}\n")
+	a.overlord.stop()
+	b.overlord.stop()
+	a.up("--store", p.restart[0][1]) // It has lost its rule of autosign.
+	b.launch(p.restart[1]...)
+	b.awaitStandby()
+	a.root.sees("status", b.address+" has a policy file that differs").prints("would enrol nobody after a failover")
+	_, token := a.token("web.token", "--name", "web1")
+
+	a.overlord.stop()
+	b.awaitStatus("this host enrols nobody")
+	p.alice.ends(1, "token list")
+	b.root.ends(1, "reload").tells("+- {operators: alice, methods: '@admin'", "--replace-policy")
+	for _, agent := range []*daemon{b.minion("m01"), b.minion("web1", "--token-file", token)} {
+		agent.awaitSaid("enrols nobody until root has confirmed")
+	}
+
+	b.write(policyFile, b.root.do("policy show --text").out.String())
+	b.root.do("reload --confirm-admission")
+	b.awaitStatus("2 connected")
+	p.alice.do("call m01 test.ping")
+}
+
+func TestFleetReloadWithoutTheDatabaseTakesEffectAndFails(t *testing.T) {
+	t.Parallel()
+	server := pgtest.New(t)
+	s := newSite(t, program.Today(t))
+	s.up("--store", server.Database())
+	alice := s.login("alice")
+
+	server.Stop("fast")
+	s.write(policyFile, onlyTests)
+	s.root.ends(1, "reload").tells("in force on this host, but not stored yet")
+	alice.do("whoami").prints("test.*")
+	server.Start()
+	s.root.sees("audit list", "policy.changed")
+
+	s.removeFile(policyFile)
+	s.overlord.stop()
+	s.up()
+	alice.ends(1, "token create --name x")
+}
+
+func TestFleetMachineKeepsThePolicyWhoseFileIsLost(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	agent := s.minion("m01")
+	s.await(1)
+	s.write("m01/policy.yaml", "- {operators: root, methods: test.ping, targets: '*'}\n")
+	s.reload(agent).exits(0)
+
+	s.removeFile("m01/policy.yaml")
+	agent.stop()
+	agent = s.minion("m01")
+	s.root.sees("events --open", "the last policy stays in force")
+	s.root.do("call m01 test.ping")
+	s.root.ends(3, "run m01 -- id").tells("denied")
+
+	s.root.do("reload --without-policy", strconv.Itoa(agent.pid()))
+	s.root.do("run m01 -- id")
 }
 
 func TestFleetStatusNamesMachinesThatRefusedTheirFiles(t *testing.T) {

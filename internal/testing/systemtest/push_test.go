@@ -42,7 +42,7 @@ func (s *site) fileHas(name, want string) fs.FileMode {
 }
 
 func pushConfiguration(s *site) {
-	s.write("motd", "hello\n")
+	s.writeOpen("motd", "hello\n")
 	there := s.write("there", "old\n")
 	s.root.run("call", "m01", "file.chmod", there, "0644").exits(0)
 	push := func(flags ...string) *command {
@@ -54,14 +54,14 @@ func pushConfiguration(s *site) {
 		return result.Diff
 	}
 	want := diffOf(s.root.run("call", "m01", "file.write", there, "content=@motd", "--dry-run", "-o", "jsonl"))
-	push("--dry-run").exits(0).prints("content, mode stays 0644", "\n      -old\n      +hello\n")
+	push("--dry-run").exits(0).prints("there: content\n", "\n      -old\n      +hello\n")
 	s.fileHas("there", "old\n")
 	if got := diffOf(push("--diff", "-o", "jsonl")); got != want || s.fileHas("there", "hello\n") != 0o644 {
 		s.t.Errorf("diff %q; want %q, and the old mode", got, want)
 	}
 	push("--owner=false").exits(0).prints("changed: false")
 	push("--diff", "--mode", "640", fmt.Sprintf("--owner=%d:%d", os.Geteuid(), os.Getegid())).exits(0).prints("mode 0644 -> 0640")
-	push("--diff", "--owner").exits(0).prints("mode 0640 -> 0600")
+	push("--diff", "--owner").exits(0).prints("mode 0640 -> 0644")
 	push("--owner=nosuchuser").exits(3).tells("nosuchuser")
 	push("--owner", "root:root").exits(2).tells("--owner=USER:GROUP")
 	push("--owner=").exits(2).tells("USER:GROUP")
@@ -69,7 +69,7 @@ func pushConfiguration(s *site) {
 }
 
 func pushFields(s *site) {
-	s.write("motd", "hello\n")
+	s.writeOpen("motd", "hello\n")
 	s.root.run("call", "m01", "file.write", s.dir+"/x", "content=@motd").exits(0)
 	s.fileHas("x", "hello\n")
 	s.root.do("call m01 file.write --force --args", fmt.Sprintf(`{"path":%q,"content":"@motd"}`, s.dir+"/x"))

@@ -343,7 +343,7 @@ func (l *life) checkLedger() {
 }
 
 func (l *life) policy() string {
-	text := "- {operators: alice, methods: '*,agent.rename', targets: '*'}\n"
+	text := "- {operators: alice, methods: '*,agent.rename', targets: '*'}" + allRead
 	for _, o := range l.operators {
 		if o.targets != "" {
 			text += fmt.Sprintf("- {operators: %s, methods: '*', targets: '%s'}\n", o.name, o.targets)

@@ -118,10 +118,10 @@ func TestFleetRedactionReachesLogsOfMachinesAndFiles(t *testing.T) {
 	s.root.do("call m01 agent.log").prints(secret) // The machine keeps its own log.
 
 	tree := func(name, text string) string {
-		if err := os.Mkdir(filepath.Join(s.dir, name), 0o700); err != nil {
+		if err := os.Mkdir(filepath.Join(s.dir, name), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		return filepath.Dir(s.write(name+"/file", strings.Repeat("# "+text+"\n", 20_000)))
+		return filepath.Dir(s.writeOpen(name+"/file", strings.Repeat("# "+text+"\n", 20_000)))
 	}
 	s.root.do("copy --async --at +1h " + tree("waits", "still needed") + " m01:" + s.dir + "/waited")
 	s.root.do("copy " + tree("copied", secret) + " m01:" + s.dir + "/arrived")

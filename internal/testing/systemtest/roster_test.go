@@ -40,7 +40,7 @@ func newRosterSite(t *testing.T, lines string, others ...string) *rosterSite {
 
 func startWithRoster(empty *site, lines string, others ...string) *rosterSite {
 	s := &rosterSite{site: empty, agents: map[string]*daemon{}}
-	rights := s.write("policy.yaml", "- {operators: '*', methods: '*,overlord.schedules', targets: '*'}")
+	rights := s.write("policy.yaml", "- {operators: '*', methods: '*,overlord.schedules', targets: '*'}"+allRead)
 	s.up("--autosign", "*", "--config", s.write("overlord.yaml", "policy: "+rights))
 	for _, name := range []string{"db1", "web1"} {
 		s.agents[name] = s.startConfigured(name)

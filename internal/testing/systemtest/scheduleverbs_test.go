@@ -64,7 +64,7 @@ func TestFleetRightToPauseStartsNoSteps(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, program.Today(t))
 	rights := s.write("policy.yaml", "- {operators: bob, methods: 'test.ping,overlord.schedules', targets: '*'}\n"+
-		"- {operators: eve, methods: command.run, targets: '*'}")
+		"- {operators: eve, methods: command.run, targets: '*'}"+allRead)
 	s.up("--autosign", "*", "--config", s.write("overlord.yaml", "policy: "+rights))
 	s.minion("m01")
 	s.await(1)

@@ -348,11 +348,21 @@ func (d *daemon) awaitSaid(texts ...string) {
 func makeSiteDir(t *testing.T) string {
 	t.Helper()
 	if dir := t.TempDir(); len(dir) <= 80 {
+		noError(t, os.Chmod(filepath.Dir(dir), 0o755)) // Otherwise every file of the site would be closed.
 		return dir
 	}
 
 	dir, err := os.MkdirTemp("", "site") //nolint:usetesting // TempDir has the name of the test.
 	noError(t, err)
 	t.Cleanup(func() { noError(t, os.RemoveAll(dir)) })
+	noError(t, os.Chmod(dir, 0o755))
 	return dir
+}
+
+// writeOpen is write for a file that every user can read.
+func (s *site) writeOpen(name, text string) string {
+	s.t.Helper()
+	path := s.write(name, text)
+	noError(s.t, os.Chmod(path, 0o644))
+	return path
 }

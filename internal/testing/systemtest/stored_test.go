@@ -323,6 +323,18 @@ func runTar(t *testing.T, args ...string) {
 func (f *storedFleet) upgradeTop() {
 	f.acceptUpgrade(f.site)
 	f.up()
+	if policy := f.findPolicyWithoutRead(); policy != "" {
+		f.write("policy.yaml", policy+allRead)
+		f.reload(f.overlord).exits(0)
+	}
+}
+
+func (f *storedFleet) findPolicyWithoutRead() string {
+	text, _ := os.ReadFile(filepath.Join(f.dir, "policy.yaml")) // Most fleets have none.
+	if strings.Contains(string(text), "read:") {
+		return ""
+	}
+	return string(text)
 }
 
 // upgradeLow starts today's program on the data of low. The top must be running.
@@ -333,9 +345,11 @@ func (f *storedFleet) upgradeLow() {
 	f.awaitLow()
 }
 
-// acceptUpgrade passes the check for agents that are too old. Data of 0.6.0 or later must start without that.
+// acceptUpgrade passes the check for agents that are too old, and for lost rights to read. Other data must start without
+// that.
 func (f *storedFleet) acceptUpgrade(s *site) {
-	if !isBefore(f.release, "0.6.0") {
+	losesRights := s == f.site && f.findPolicyWithoutRead() != ""
+	if !isBefore(f.release, "0.6.0") && !losesRights {
 		return
 	}
 

@@ -61,6 +61,7 @@ func fillState(f *storedFleet) {
 func checkState(f *storedFleet) {
 	s := newUpgradedSite(f)
 	chat := s.serveWeb(nil)
+	f.wantRefusal("no line of the policy has the key read: alice, bob", `read: "*"`)
 	s.upgradeTop()
 	s.startMachine("web1")
 

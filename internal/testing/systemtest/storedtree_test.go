@@ -155,6 +155,7 @@ func TestFleetUpgradeKeepsAllowedWork(t *testing.T) {
 const policyThatExcludes = `
 - {operators: alice, methods: "*", targets: "*!@prod"}
 - {operators: bob, methods: "*", targets: "*", when: '!has(labels.env)'}
+- {operators: "*", read: "*", targets: "*"}
 `
 
 func fillAllowedWork(f *storedFleet) {

@@ -159,7 +159,7 @@ func TestFleetInstallLineHasAHiddenRoster(t *testing.T) {
 	prov := s.login("prov")
 	prov.try("roster status").exits(1).tells("only the people listed in it")
 	prov.do("token create --install").prints("--roster " + s.version.Digest)
-	prov.do("token create --cloud-init").prints("--roster " + s.version.Digest)
+	prov.do("token create --name web* --cloud-init").prints("--roster " + s.version.Digest)
 
 	released := s.editAnswers(prov, func(_ string, resp *http.Response) { resp.Header.Del("Dominion-Install-Roster") })
 	prov.try("token create --install" + released).exits(1).silent().tells("would be unprotected")

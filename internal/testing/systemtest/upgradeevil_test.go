@@ -24,8 +24,8 @@ import (
 func (s *site) swapBlob(signed, other []byte) {
 	s.t.Helper()
 	swapped := 0
-	err := filepath.WalkDir(s.state, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !strings.Contains(d.Name(), fmt.Sprintf("%x", sha256.Sum256(signed))[2:]) {
+	err := filepath.WalkDir(s.state, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Base(filepath.Dir(path)) != "blobs" || !bytes.Equal(readFile(s.t, path), signed) {
 			return err
 		}
 		swapped++

@@ -20,7 +20,7 @@ func TestAbsentPolicyHasNothingToReport(t *testing.T) {
 
 func TestUnreadablePolicyDeniesAllAndSaysWhy(t *testing.T) {
 	t.Parallel()
-	p := DenyAll("the file is damaged", false)
+	p := DenyAll("the file is damaged")
 	if got := p.Explain(named("ann"), "test.ping"); p.Allow(named("ann"), "test.ping", "web1") || got != "; the file is damaged" {
 		t.Errorf("it allows a call, or explains %q", got)
 	}

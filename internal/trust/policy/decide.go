@@ -114,6 +114,14 @@ func (p *Policy) Check(r Request, machines []string) Decision {
 
 // Decide answers for one call. The machines are valid names in lower case, or Anywhere alone.
 func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
+	d := p.decideByLines(r, c, machines)
+	if p == nil || p.also == nil {
+		return d
+	}
+	return d.narrow(p.also.Decide(r, c, machines), machines)
+}
+
+func (p *Policy) decideByLines(r Request, c Call, machines []string) Decision {
 	d := Decision{Method: c.Method, Denied: machines}
 	if !withinLimit(r.Who.Name, c.Method) {
 		return d

@@ -160,8 +160,8 @@ func TestViewHasOnlyWhatLinesGive(t *testing.T) {
 - {operators: ann, methods: test.ping, targets: a}
 - {operators: ann, methods: token.create, targets: "*"}
 - {operators: ann, methods: "*", targets: "*", when: 'labels.team == "web"'}`
-	if withSchemas(t, orders).ViewOf(named("ann")) != nil {
-		t.Error("reading is limited without a line for it")
+	if withSchemas(t, orders).ViewOf(named("ann")).HasAny(BareFacts) {
+		t.Error("ann reads facts without a line for it")
 	}
 	p := withSchemas(t, orders+`
 - {operators: ann, read: facts, targets: b}
@@ -173,7 +173,7 @@ func TestViewHasOnlyWhatLinesGive(t *testing.T) {
 			t.Errorf("Select(%d) = %q; want %s", reading, got, want)
 		}
 	}
-	if p.ViewOf(named("bob")) != nil || p.ViewOf(named("eve")).HasAny(Names) || DenyAll("", true).ViewOf(named("bob")) == nil {
+	if p.ViewOf(named("bob")) != nil || p.ViewOf(named("eve")).HasAny(Names) || DenyAll("").ViewOf(named("bob")) == nil {
 		t.Error("want everything for bob, and nothing for eve or without the file")
 	}
 }

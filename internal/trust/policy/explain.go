@@ -14,8 +14,22 @@ import (
 const maxUnknown = 20
 
 // DenyAll returns a policy without lines, which stands in for one that cannot be read. Explain gives the reason.
-func DenyAll(why string, limitsReading bool) *Policy {
-	return &Policy{why: why, limitsReading: limitsReading}
+func DenyAll(why string) *Policy { return &Policy{why: why} }
+
+// WhyAllIsDenied returns the reason of DenyAll, and "" for any other policy.
+func (p *Policy) WhyAllIsDenied() string {
+	if p == nil || p.digest != "" {
+		return ""
+	}
+	return p.why
+}
+
+// Text returns the content of the policy's file. It is nil if the policy is nil or has no file. Do not change it.
+func (p *Policy) Text() []byte {
+	if p == nil {
+		return nil
+	}
+	return p.text
 }
 
 // Lines returns the number of lines.

@@ -33,8 +33,8 @@ const (
 // ErrPolicy is wrapped by every error about the content of a policy file.
 var ErrPolicy = errors.New("bad policy")
 
-// Load reads a policy file. If there is no file it returns nil, which allows everything: see Policy. A
-// dangling symlink is an error, and so is a file that anyone but root and this user may change.
+// Load reads a policy file. If there is no file it returns nil. A dangling symlink is an error, and so is a file that
+// anyone but root and this user may change.
 func Load(path string) (*Policy, error) {
 	b, err := readFile(path)
 	if b == nil {
@@ -105,7 +105,7 @@ func Parse(text []byte) (*Policy, error) {
 	if len(text) > MaxFile {
 		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrPolicy, len(text), MaxFile)
 	}
-	p := &Policy{digest: digestOf(text)}
+	p := &Policy{text: text, digest: digestOf(text)}
 	root, err := config.Document(text)
 	if e, ok := errors.AsType[*config.Error](err); ok {
 		return nil, wrong(&yaml.Node{Line: max(e.Line, 1)}, e.Err.Error())
@@ -135,9 +135,9 @@ func (p *Policy) add(l line) {
 		p.teams = append(p.teams, l)
 		return
 	}
-	p.limitsReading = p.limitsReading || l.read != 0
 	p.readsTime = p.readsTime || l.when != nil && l.when.ReadsTime
 	p.readsSites = p.readsSites || l.namesGroups() || l.readsLabels()
+	l.implied = l.findImpliedReading()
 	if l.showsNames() {
 		l.read |= Names
 	}

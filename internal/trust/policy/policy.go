@@ -48,24 +48,25 @@ var spelledOut = []string{
 	AlertsSet.Name, Maintenance.Name, Schedules.Name, ShowPolicy.Name, BeginRoster.Name, CloseEvents.Name,
 }
 
-// Policy is a checked policy file. A nil *Policy stands for a missing file and allows everything. A Policy
+// Policy is a checked policy file. A nil *Policy stands for the lack of a policy and allows everything. A Policy
 // is immutable and safe for concurrent use.
 type Policy struct {
 	lines  []line
+	text   []byte                                        // of the file
 	digest string                                        // of the text
-	why    string                                        // see DenyAll
+	why    string                                        // see DenyAll and And
+	also   *Policy                                       // see And
 	group  func(name string) (members []string, ok bool) // nil: groups are not known
 	live   LiveGroups                                    // nil: no group is live
 
-	teams         []line // These lines give teams their members.
-	limitsReading bool
-	readsTime     bool
-	readsSites    bool
-	findSites     func(machines []string) Sites // It is nil on a machine.
-	schemas       func(method string) []module.Schema
-	labels        func(machine string) label.Set // It is nil on a machine.
-	members       *Members                       // It is nil outside a roster.
-	findRoster    func() *Policy                 // It is nil on a machine.
+	teams      []line // These lines give teams their members.
+	readsTime  bool
+	readsSites bool
+	findSites  func(machines []string) Sites // It is nil on a machine.
+	schemas    func(method string) []module.Schema
+	labels     func(machine string) label.Set // It is nil on a machine.
+	members    *Members                       // It is nil outside a roster.
+	findRoster func() *Policy                 // It is nil on a machine.
 }
 
 // line is one entry of the file.
@@ -81,6 +82,7 @@ type line struct {
 	all       bool         // targets is "*"
 	when      *where.CallCondition
 	read      Reading
+	implied   Reading // implied is what its methods would show anyway.
 	login     time.Duration
 	roster    string
 
@@ -123,6 +125,9 @@ func (p *Policy) WithSchemas(versions func(method string) []module.Schema) *Poli
 func (p *Policy) WithLabels(of func(machine string) label.Set) *Policy {
 	out := *p
 	out.labels = of
+	if p.also != nil {
+		out.also = p.also.WithLabels(of)
+	}
 	return &out
 }
 
@@ -138,7 +143,10 @@ func (p *Policy) AllowAll(who Subject, method string, machines []string) (denied
 
 // Somewhere reports whether an operator may call a method on some machine, under some condition.
 func (p *Policy) Somewhere(who Subject, method string) bool {
-	return withinLimit(who.Name, method) && (p == nil || len(p.findCovering(who, method)) > 0)
+	if p == nil {
+		return withinLimit(who.Name, method)
+	}
+	return len(p.findCovering(who, method)) > 0 && p.also.Somewhere(who, method)
 }
 
 // among returns the machines that e names. It returns none if e names any unknown group.

@@ -16,19 +16,26 @@ type Reading uint8
 
 // The things to read.
 const (
-	Names   Reading = 1 << iota // They come with every other right on the machine.
-	Facts                       // They include labels, inventory and events.
-	Jobs                        // They are those of other operators.
-	Outputs                     // They include Jobs.
+	Names     Reading = 1 << iota // They come with every other right on the machine.
+	BareFacts                     // They are the answer of facts.all.
+	Facts                         // They include BareFacts, labels, inventory and events.
+	Jobs                          // They are those of other operators.
+	Outputs                       // They include Jobs.
 
-	Everything = Names | Facts | Jobs | Outputs
+	Everything = Names | BareFacts | Facts | Jobs | Outputs
 )
 
-var readingWords = map[string]Reading{"facts": Facts, "jobs": Jobs, "outputs": Jobs | Outputs, "*": Everything}
+const methodFacts = "facts.all"
+
+var readingWords = map[string]Reading{
+	"facts": BareFacts | Facts, "jobs": Jobs, "outputs": Jobs | Outputs, "*": Everything,
+}
 
 // String returns the word of a policy line that gives r.
 func (r Reading) String() string {
-	return map[Reading]string{Names: "facts", Facts: "facts", Jobs: "jobs", Outputs: "outputs", Everything: `"*"`}[r]
+	return map[Reading]string{
+		Names: "facts", BareFacts: "facts", Facts: "facts", Jobs: "jobs", Outputs: "outputs", Everything: `"*"`,
+	}[r]
 }
 
 func parseReading(text string) (r Reading, _ error) {
@@ -51,17 +58,45 @@ func (l *line) showsNames() bool {
 	return l.looks || slices.ContainsFunc(l.methods, isForMachines)
 }
 
-// LimitsReading reports whether the policy has a line with the key read.
-func (p *Policy) LimitsReading() bool { return p != nil && p.limitsReading }
+// findImpliedReading returns what the line's operators could get anyway, by its methods.
+func (l *line) findImpliedReading() Reading {
+	switch {
+	case l.when != nil || l.roster != "":
+		return 0
+	case l.isAdmin && l.all && !l.has("read"):
+		return Everything
+	case l.looks || l.coversMethod(methodFacts):
+		return Names | BareFacts
+	}
+	return 0
+}
+
+// listReading returns what a line lets an operator read. A limited login gets nothing from methods that it cannot call.
+func (l *line) listReading(operator string) Reading {
+	switch only, isLimited := Limit(operator); {
+	case !isLimited:
+		return l.read | l.implied
+	case only == methodFacts:
+		return l.read | l.implied&BareFacts
+	}
+	return l.read
+}
 
 // View is the part of the fleet that one operator may read. A nil View has everything.
 type View struct {
 	policy     *Policy
-	lines      []*line
+	also       *View // also is the view by the second policy of And.
+	lines      []readLine
 	byLabels   []*line // Their conditions may be all that keeps two teams apart.
 	everywhere Reading
 
 	allowsUnknown bool
+}
+
+// readLine is a line with what it shows to one operator.
+type readLine struct {
+	*line
+	shows Reading
 }
 
 // AllowUnknown returns a view that also has the machines for which only a sub-overlord's word is missing.
@@ -71,6 +106,7 @@ func (v *View) AllowUnknown() *View {
 	}
 	out := *v
 	out.allowsUnknown = true
+	out.also = v.also.AllowUnknown()
 	return &out
 }
 
@@ -85,45 +121,73 @@ func (v *View) confirmWithSites(l *line, machines []string, holds labelTest) []s
 
 // ViewOf returns nil if an operator may read everything.
 func (p *Policy) ViewOf(who Subject) *View {
-	if !p.LimitsReading() {
-		return nil
+	if p == nil {
+		return viewWithoutPolicy(who)
 	}
 	v := &View{policy: p}
+	if p.also != nil {
+		v.also = p.also.ViewOf(who)
+	}
+
 	seen := make(map[string]Reading) // Many lines repeat their targets.
 	for _, l := range p.findLines(who) {
-		if l.read != 0 && l.when != nil && len(l.when.Labels) > 0 {
+		switch shows := l.listReading(who.Name); {
+		case shows != 0 && l.when != nil && len(l.when.Labels) > 0:
 			v.byLabels = append(v.byLabels, l)
-		} else if l.all {
-			v.everywhere |= l.read
-		} else if targets := l.targetsText; l.read&^seen[targets] != 0 {
-			v.lines, seen[targets] = append(v.lines, l), seen[targets]|l.read
+		case l.all:
+			v.everywhere |= shows
+		case shows&^seen[l.targetsText] != 0:
+			v.lines = append(v.lines, readLine{line: l, shows: shows})
+			seen[l.targetsText] |= shows
 		}
 	}
 	if v.everywhere == Everything {
-		return nil
+		return v.also
 	}
 	return v
 }
 
+// viewWithoutPolicy treats an operator as an administrator, unless her login is limited to one method.
+func viewWithoutPolicy(who Subject) *View {
+	switch only, isLimited := Limit(who.Name); {
+	case !isLimited:
+		return nil
+	case only == methodFacts:
+		return &View{everywhere: Names | BareFacts}
+	}
+	return &View{everywhere: Names}
+}
+
 // HasAll reports whether r may be read of every machine, also of future ones.
-func (v *View) HasAll(r Reading) bool { return v == nil || v.everywhere&r == r }
+func (v *View) HasAll(r Reading) bool { return v == nil || v.everywhere&r == r && v.also.HasAll(r) }
 
 // HasAny reports whether some line gives r.
 func (v *View) HasAny(r Reading) bool {
-	return v.HasAll(r) || slices.ContainsFunc(v.lines, func(l *line) bool { return l.read&r == r })
+	if v == nil {
+		return true
+	}
+	gives := v.everywhere&r == r || slices.ContainsFunc(v.lines, func(l readLine) bool { return l.shows&r == r })
+	return gives && v.also.HasAny(r)
 }
 
 // Has reports whether r may be read of a machine.
 func (v *View) Has(r Reading, machine string) bool { return len(v.Select(r, []string{machine})) > 0 }
 
 // Select returns the machines of which r may be read. It returns its argument, or a new sorted list.
-func (v *View) Select(r Reading, machines []string) (seen []string) {
-	if v.HasAll(r) {
+func (v *View) Select(r Reading, machines []string) []string {
+	if v == nil {
+		return machines
+	}
+	return v.also.Select(r, v.selectByLines(r, machines))
+}
+
+func (v *View) selectByLines(r Reading, machines []string) (seen []string) {
+	if v.everywhere&r == r {
 		return machines
 	}
 	for _, l := range v.lines {
-		if l.read&r == r {
-			seen = append(seen, v.confirmWithSites(l, v.policy.selectTargets(l, machines), nil)...)
+		if l.shows&r == r {
+			seen = append(seen, v.confirmWithSites(l.line, v.policy.selectTargets(l.line, machines), nil)...)
 		}
 	}
 	slices.Sort(seen)

@@ -77,7 +77,10 @@ func (p *Policy) FindApprovalsLine(who Subject) int {
 			return l.number
 		}
 	}
-	return 0
+	if p == nil {
+		return 0
+	}
+	return p.also.FindApprovalsLine(who)
 }
 
 // DescribeIdleLines says which lines count for nobody because of their key roster, or returns "".

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"crypto/x509"
 	"fmt"
 	"slices"
@@ -107,10 +108,11 @@ func (p *Policy) LongestLogin(who Subject, usual time.Duration) (longest time.Du
 	for _, l := range p.findLines(who) {
 		longest = max(longest, l.login)
 	}
-	if longest == 0 {
-		return usual
+	longest = cmp.Or(longest, usual)
+	if p == nil || p.also == nil {
+		return longest
 	}
-	return longest
+	return min(longest, p.also.LongestLogin(who, usual))
 }
 
 // EmptyTeams describes the first team that has a line, no members in the policy, and no place in known.

@@ -420,6 +420,7 @@ func declareFields() map[string]fields {
 			"networks":   address,
 			"created_by": actor,
 			"pool":       word,
+			"lost_right": text,
 			"labels":     mapOf(labelKey, text),
 		},
 		"Install": {

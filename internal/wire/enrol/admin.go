@@ -203,6 +203,9 @@ func (r *Registrar) askingOfPending(tx Tx, p Pending) (*asking, error) {
 }
 
 func (r *Registrar) signOne(tx Tx, a *asking, actor string, replace bool) (c Cert, rev *revoking, err error) {
+	if err := r.checkAdmission(); err != nil {
+		return Cert{}, nil, err
+	}
 	if replace {
 		if rev, err = r.replace(tx, a, actor); err != nil {
 			return Cert{}, nil, err

@@ -38,6 +38,17 @@ func HookPoints() (points []string) {
 	return points
 }
 
+// AdmissionPoints returns the points whose hooks can keep a machine out.
+func AdmissionPoints() []string { return []string{hookRequest + "/pre", hookSign + "/pre"} }
+
+// checkAdmission returns an error while this host must give nobody a first certificate.
+func (r *Registrar) checkAdmission() error {
+	if r.cfg.CheckAdmission == nil {
+		return nil
+	}
+	return r.cfg.CheckAdmission()
+}
+
 // Limits of the hooks that requests start.
 const (
 	maxInvited    = 8   // concurrent requests with a valid token
@@ -212,6 +223,9 @@ func (r *Registrar) mayAsk(tx Tx, a *asking) (refusal, err error) {
 // admit grants a request that a token or rule allows, unless a hook vetoes it. A vetoed request is held,
 // and the hooks are asked again once a minute. use runs before the grant, in the same transaction.
 func (r *Registrar) admit(tx Tx, a *asking, p Pending, known bool, by string, use func() (*revoking, error)) (d Decision, revoked *revoking, refusal, err error) {
+	if err := r.checkAdmission(); err != nil {
+		return Decision{}, nil, nil, err
+	}
 	if known && strings.HasPrefix(p.Conflict, errtext.Vetoed) && r.cfg.Now().Sub(p.Last) < lastEvery {
 		d, err = r.waiting(tx, a, p, known)
 		return d, nil, nil, err

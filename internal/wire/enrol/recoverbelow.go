@@ -128,7 +128,10 @@ func (r *Registrar) takeToken(tx Tx, id pki.Identity, text string, source netip.
 		return t, errToken, deny("an unknown token")
 	}
 	a := &asking{Request: pki.Request{Identity: id}, source: source.Unmap().WithZone("")}
-	if why := r.unfit(t, a); why != "" {
+	switch why, err := r.unfit(tx, t, a); {
+	case err != nil:
+		return t, nil, err
+	case why != "":
 		return t, call.Errorf(call.Denied, "token %s: %s", t.ID, why), deny("token " + t.ID + ": " + why)
 	}
 	t.Used++

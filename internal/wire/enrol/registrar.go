@@ -76,6 +76,11 @@ type Config struct {
 	// Banned returns why a name was revoked although the store has no certificate of it, or "". May be nil.
 	Banned func(id pki.Identity) (reason string)
 
+	// JudgeToken returns which right a token's maker has lost, or "". May be nil.
+	JudgeToken func(tx Tx, t Token) (lost string, err error)
+	// CheckAdmission returns an error while nobody may enrol or sign on. May be nil.
+	CheckAdmission func() error
+
 	// Glob compiles a pattern of names; required.
 	Glob func(pattern string) (match func(name string) bool, err error)
 	// OnRevoked is called after a revocation is durable, with the signed list, the parsed list, and the

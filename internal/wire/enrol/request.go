@@ -389,7 +389,10 @@ func (r *Registrar) fitting(tx Tx, a *asking) (t Token, why *call.Error, err err
 	if !ok || subtle.ConstantTimeCompare(t.Hash[:], hash[:]) != 1 {
 		return Token{}, errToken, nil
 	}
-	if unfit := r.unfit(t, a); unfit != "" {
+	switch unfit, err := r.unfit(tx, t, a); {
+	case err != nil:
+		return Token{}, nil, err
+	case unfit != "":
 		return Token{}, call.Errorf(call.Denied, "token %s: %s", t.ID, unfit), nil
 	}
 	return t, nil, nil
@@ -439,19 +442,19 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 }
 
 // unfit returns why a known token does not cover a request, or "".
-func (r *Registrar) unfit(t Token, a *asking) string {
+func (r *Registrar) unfit(tx Tx, t Token, a *asking) (string, error) {
 	match, err := r.cfg.Glob(t.Name)
 	switch why := r.spent(t); {
 	case why != "":
-		return why
+		return why, nil
 	case t.Role != a.Identity.Role:
-		return fmt.Sprintf("it enrols the role %s, not %s", t.Role, a.Identity.Role)
+		return fmt.Sprintf("it enrols the role %s, not %s", t.Role, a.Identity.Role), nil
 	case err != nil || !match(a.Identity.Name):
-		return fmt.Sprintf("it enrols %q, not %q", brief(t.Name), a.Identity.Name)
+		return fmt.Sprintf("it enrols %q, not %q", brief(t.Name), a.Identity.Name), nil
 	case !within(t.Networks, a.source):
-		return fmt.Sprintf("it may not be used from %s", from(a.source))
+		return fmt.Sprintf("it may not be used from %s", from(a.source)), nil
 	}
-	return ""
+	return r.judgeMaker(tx, t)
 }
 
 // deny records a refusal, at most once a day for each key and name, and only if the meter allows.

@@ -59,6 +59,9 @@ var errNoRenewal = call.Errorf(call.Denied, "a single sign-on login cannot be re
 
 // SignOn grants a certificate for a login, and returns its chain. Codes: Invalid, Denied, Busy, Unavailable.
 func (r *Registrar) SignOn(ctx context.Context, l Login) (chain [][]byte, _ error) {
+	if err := r.checkAdmission(); err != nil {
+		return nil, err
+	}
 	req, err := pki.ParseRequest(l.CSR)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)

@@ -101,7 +101,8 @@ type Token struct {
 	Uses      uint64 // at least 1
 	Used      uint64
 	Created   time.Time
-	CreatedBy string // "operator/alice"
+	CreatedBy string   // "operator/alice"
+	Teams     []string // Teams are those of its maker's login. Only a new token has them.
 	Expires   time.Time
 	Replace   bool           // revokes the certificates that the name has under other keys
 	Networks  []netip.Prefix // of the asking address; empty: any

@@ -36,6 +36,8 @@ type TokenSpec struct {
 
 	Ephemeral time.Duration // Ephemeral is as in Token.
 	Succeeds  string        // Succeeds is the id of an ephemeral token whose pool the new one joins. It may be empty.
+
+	Teams []string // Teams are those of the maker's login.
 }
 
 // CreateToken makes a join token for minions, or for one named overlord. Its text is returned once and
@@ -69,14 +71,14 @@ func (r *Registrar) CreateToken(ctx context.Context, actor string, spec TokenSpe
 
 // AddOperator makes a token that enrols one operator once. An operator who already has a certificate gets
 // an additional one, for another computer. Codes: Invalid, Busy, Unavailable.
-func (r *Registrar) AddOperator(ctx context.Context, actor, name string, life time.Duration) (text string, t Token, err error) {
+func (r *Registrar) AddOperator(ctx context.Context, actor, name string, life time.Duration, teams ...string) (text string, t Token, err error) {
 	if name, err = input.Name(name); err != nil {
 		return "", Token{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	if _, err := r.authority(pki.Operator); err != nil {
 		return "", Token{}, err
 	}
-	return r.addToken(ctx, actor, "operator.add", TokenSpec{Name: name, Role: pki.Operator, Life: life})
+	return r.addToken(ctx, actor, "operator.add", TokenSpec{Name: name, Role: pki.Operator, Life: life, Teams: teams})
 }
 
 // overlordToken checks that a token for an overlord is for one name and one use.
@@ -109,7 +111,7 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 	t := Token{
 		ID: tokenID(hash), Hash: hash, Name: spec.Name, Role: spec.Role, Uses: spec.Uses,
 		Created: now, CreatedBy: actor, Expires: now.Add(spec.Life), Replace: spec.Replace, Networks: slices.Clone(spec.Networks),
-		Labels: spec.Labels, Ephemeral: spec.Ephemeral,
+		Labels: spec.Labels, Ephemeral: spec.Ephemeral, Teams: spec.Teams,
 	}
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
 		if err := r.tokenRoom(tx); err != nil {
@@ -229,6 +231,18 @@ func (r *Registrar) Join(ctx context.Context, id pki.Identity, text string, sour
 	return cmp.Or(err, refusal)
 }
 
+// judgeMaker returns why the right behind a token is gone, or "".
+func (r *Registrar) judgeMaker(tx Tx, t Token) (why string, _ error) {
+	if r.cfg.JudgeToken == nil {
+		return "", nil
+	}
+	lost, err := r.cfg.JudgeToken(tx, t)
+	if lost == "" {
+		return "", err
+	}
+	return "its maker " + lost + "; get a new token from an administrator", err
+}
+
 // spent returns why a token can no longer be used, or "".
 func (r *Registrar) spent(t Token) string {
 	switch now := r.cfg.Now(); {
@@ -248,7 +262,9 @@ func (r *Registrar) CheckToken(ctx context.Context, text string, source netip.Ad
 	var t Token
 	hash := sha256.Sum256([]byte(text))
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
-		t, _, err = tx.Token(tokenID(hash))
+		if t, _, err = tx.Token(tokenID(hash)); err == nil {
+			why, err = r.judgeMaker(tx, t)
+		}
 		return err
 	})
 	switch {
@@ -259,5 +275,5 @@ func (r *Registrar) CheckToken(ctx context.Context, text string, source netip.Ad
 	case !within(t.Networks, source.WithZone("")):
 		return "it may not be used from " + from(source), nil
 	}
-	return r.spent(t), nil
+	return cmp.Or(r.spent(t), why), nil
 }

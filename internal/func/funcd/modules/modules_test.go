@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"testing"
 
 	"dominion/internal/func/funcd"
@@ -38,7 +39,7 @@ func newMachine(t testing.TB) *machine {
 	}
 	t.Cleanup(func() { dir.Close() })
 	m.plugins = t.TempDir()
-	if m.table, err = module.NewTable(slices.Concat(minion.Builtin, []module.Module{old, track.New(dir).Module(), check.Plugins{Dir: m.plugins}.Module()})); err != nil {
+	if m.table, err = module.NewTable(slices.Concat(minion.Builtin, []module.Module{old, track.New(dir).Module(), check.Plugins{Dir: m.plugins, User: strconv.Itoa(os.Geteuid())}.Module()})); err != nil {
 		t.Fatal(err)
 	}
 	return m

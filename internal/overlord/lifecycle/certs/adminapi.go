@@ -13,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/lifecycle/removal"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
@@ -119,13 +120,7 @@ func (cm *Manager) RejectCert(ctx context.Context, r *apipb.RejectCertRequest) (
 
 // CreateToken implements AdminServiceHandler.
 func (cm *Manager) CreateToken(ctx context.Context, r *apipb.CreateTokenRequest) (*apipb.CreateTokenResponse, error) {
-	action := policy.TokenCreate
-	if pki.Role(r.Role) == pki.Overlord {
-		action = policy.TokenCreateOverlord
-	} else if len(r.Labels) > 0 {
-		action = policy.TokenCreateLabels
-	}
-	c, err := cm.Access.Admit(ctx, action, r.Name)
+	c, err := cm.Access.Admit(ctx, access.ChooseTokenAction(pki.Role(r.Role), len(r.Labels) > 0), r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +129,7 @@ func (cm *Manager) CreateToken(ctx context.Context, r *apipb.CreateTokenRequest)
 	}
 	spec := enrol.TokenSpec{
 		Name: r.Name, Role: pki.Role(r.Role), Uses: r.Uses, Life: time.Duration(r.LifeMs) * time.Millisecond, Replace: r.Replace,
-		Labels: r.Labels, Succeeds: r.Succeeds,
+		Labels: r.Labels, Succeeds: r.Succeeds, Teams: c.Subject().Teams,
 		Ephemeral: time.Duration(min(r.EphemeralMs, 1<<40)) * time.Millisecond,
 	}
 	for _, n := range r.Networks {
@@ -185,7 +180,11 @@ func (cm *Manager) Tokens(ctx context.Context, _ *apipb.TokensRequest) (*apipb.T
 	}
 	out := &apipb.TokensResponse{Install: cm.Hosts.InstallPB()}
 	for _, t := range tokens {
-		out.Tokens = append(out.Tokens, removal.DescribeToken(t))
+		info := removal.DescribeToken(t)
+		if info.LostRight, err = cm.Access.JudgeToken(ctx, &cm.Storage.DB.Reader, t); err != nil {
+			return nil, err
+		}
+		out.Tokens = append(out.Tokens, info)
 	}
 
 	ephemeral, err := cm.Storage.ListEphemeralTokens(ctx)
@@ -222,7 +221,8 @@ func (cm *Manager) AddOperator(ctx context.Context, r *apipb.AddOperatorRequest)
 	if strings.EqualFold(r.Name, caller.Root) {
 		return nil, errLocalOperator
 	}
-	text, t, err := cm.Registrar.AddOperator(ctx, c.Actor(), r.Name, time.Duration(r.LifeMs)*time.Millisecond)
+	life := time.Duration(r.LifeMs) * time.Millisecond
+	text, t, err := cm.Registrar.AddOperator(ctx, c.Actor(), r.Name, life, c.Subject().Teams...)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,8 @@ const (
 type poolToken struct {
 	storage.EphemeralToken
 	used   uint64
-	isGone bool // isGone reports whether the store no longer has it.
+	isGone bool   // isGone reports whether the store no longer has it.
+	lost   string // lost says which right its maker has lost, if any.
 }
 
 // describeEnd completes a sentence about a token that can enrol no more machines, or soon cannot. It returns "" for a
@@ -40,6 +41,8 @@ func (t poolToken) describeEnd(now time.Time) (text string, isOver bool) {
 		return "expired at " + phrase.StampOf(&t.Expires), true
 	case t.isGone:
 		return "was revoked, either together with the operator who created it or by a restore", true
+	case t.lost != "":
+		return "is refused, because its maker " + t.lost, true
 	case t.used >= t.Uses:
 		return "is used up", true
 	case t.Expires.Sub(now) < min(warnTime, t.Expires.Sub(t.Created)/10):
@@ -126,7 +129,11 @@ func (k *Keeper) readPools(ctx context.Context) (map[string][]poolToken, error) 
 	pools := make(map[string][]poolToken)
 	for _, t := range all {
 		now, isPresent := present[t.ID]
-		pools[t.Pool] = append(pools[t.Pool], poolToken{EphemeralToken: t, used: now.Used, isGone: !isPresent})
+		lost, err := k.Certs.Access.JudgeToken(ctx, &k.Storage.DB.Reader, now)
+		if err != nil {
+			return nil, err
+		}
+		pools[t.Pool] = append(pools[t.Pool], poolToken{EphemeralToken: t, used: now.Used, isGone: !isPresent, lost: lost})
 	}
 	return pools, nil
 }

@@ -26,17 +26,18 @@ func TestPoolIsWarnedBeforeItsTokenStopsWorking(t *testing.T) {
 		isIdle bool
 		want   string
 	}{
-		"sound":               {tokens: []poolToken{token(80*day, nil)}},
-		"expires soon":        {tokens: []poolToken{token(82*day, nil)}, isIdle: true, want: "expires at"},
-		"has expired":         {tokens: []poolToken{token(91*day, nil)}, want: "expired at"},
-		"has no machines":     {tokens: []poolToken{token(91*day, nil)}, isIdle: true},
-		"has a successor":     {tokens: []poolToken{token(91*day, nil), token(day, nil)}},
-		"runs out":            {tokens: []poolToken{token(day, func(p *poolToken) { p.used = 900 })}, want: "100 of its 1000"},
-		"is used up":          {tokens: []poolToken{token(day, func(p *poolToken) { p.used = 1000 })}, want: "used up"},
-		"went with its maker": {tokens: []poolToken{token(day, func(p *poolToken) { p.isGone = true })}, want: "operator"},
-		"lost in a restore":   {tokens: []poolToken{token(day, func(p *poolToken) { p.isGone, p.Name = true, "" })}, want: "lost"},
-		"revoked on purpose":  {tokens: []poolToken{token(day, func(p *poolToken) { p.isGone, p.IsDismissed = true, true })}},
-		"for one machine":     {tokens: []poolToken{token(day, func(p *poolToken) { p.Uses, p.used = 1, 1 })}},
+		"sound":                    {tokens: []poolToken{token(80*day, nil)}},
+		"expires soon":             {tokens: []poolToken{token(82*day, nil)}, isIdle: true, want: "expires at"},
+		"has expired":              {tokens: []poolToken{token(91*day, nil)}, want: "expired at"},
+		"has no machines":          {tokens: []poolToken{token(91*day, nil)}, isIdle: true},
+		"has a successor":          {tokens: []poolToken{token(91*day, nil), token(day, nil)}},
+		"runs out":                 {tokens: []poolToken{token(day, func(p *poolToken) { p.used = 900 })}, want: "100 of its 1000"},
+		"is used up":               {tokens: []poolToken{token(day, func(p *poolToken) { p.used = 1000 })}, want: "used up"},
+		"went with its maker":      {tokens: []poolToken{token(day, func(p *poolToken) { p.isGone = true })}, want: "operator"},
+		"its maker lost the right": {tokens: []poolToken{token(day, func(p *poolToken) { p.lost = "bob may not" })}, want: "bob may not"},
+		"lost in a restore":        {tokens: []poolToken{token(day, func(p *poolToken) { p.isGone, p.Name = true, "" })}, want: "lost"},
+		"revoked on purpose":       {tokens: []poolToken{token(day, func(p *poolToken) { p.isGone, p.IsDismissed = true, true })}},
+		"for one machine":          {tokens: []poolToken{token(day, func(p *poolToken) { p.Uses, p.used = 1, 1 })}},
 	} {
 		got := describePool(tt.tokens, !tt.isIdle, now)
 		if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {

@@ -146,8 +146,31 @@ func (ns *Service) nodePeer(r *http.Request) (string, error) {
 
 // nodeToken makes the join token of a node's minion.
 func (ns *Service) nodeToken(ctx context.Context, node string) (text, id string, err error) {
+	if err := ns.checkApproval(ctx, node); err != nil {
+		return "", "", err
+	}
 	text, t, err := ns.Registrar.CreateToken(ctx, "node/"+node, enrol.TokenSpec{Name: node, Role: pki.Minion, Uses: 1, Life: joinTokenLife, Replace: true})
 	return text, t.ID, err
+}
+
+// checkApproval holds a node that has not enrolled since its approval, if the person who gave that has lost the right.
+func (ns *Service) checkApproval(ctx context.Context, name string) error {
+	n, err := ns.Storage.DB.Node(ctx, name)
+	if err != nil {
+		return err
+	}
+	lost, err := ns.access.JudgeApproval(ctx, n.ApprovedBy, n.Approved)
+	if lost == "" {
+		return err
+	}
+	certs, err := ns.Storage.DB.CertsOf(ctx, string(pki.Minion), name)
+	hasEnrolled := len(certs) > 0 && certs[0].NotBefore.Add(pki.Backdate+time.Second).After(n.Approved)
+	if hasEnrolled || err != nil {
+		return err
+	}
+
+	why := fmt.Errorf("its approver %s; approve it again with: dominion node approve %s", lost, name)
+	return errors.Join(why, ns.Storage.Enrolment().Update(ctx, func(tx enrol.Tx) error { return tx.HoldNode(name) }))
 }
 
 // findRosterDigest returns "" in a fleet without a roster.

@@ -28,24 +28,24 @@ const uploadPatience = time.Minute
 // Handler returns the HTTP handler for uploads. The caller must put it behind operator authentication.
 func (sv *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
-	handle := func(pattern string, f func(w http.ResponseWriter, r *http.Request) (any, error)) {
+	handle := func(pattern string, f func(sv section, w http.ResponseWriter, r *http.Request) (any, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			out, err := any(nil), sv.maySend(r)
 			if err == nil {
-				out, err = f(w, r)
+				out, err = f(sv.openSection(caller.From(r.Context()).Name), w, r)
 			}
 			sv.writeAnswer(w, r, out, err)
 		})
 	}
-	handle("GET "+serving.PathFiles+"blobs/{digest}", sv.has)
-	handle("GET "+serving.PathFiles+"sizes/{size}", sv.hasSize)
-	handle("GET "+serving.PathFiles+"uploads/{id}", sv.received)
-	handle("PUT "+serving.PathFiles+"uploads/{id}", sv.receive)
-	handle("POST "+serving.PathFiles+"uploads/{id}", sv.commit)
-	handle("POST "+serving.PathFiles+"packs/{digest}", sv.repack)
-	handle("PUT "+serving.PathFiles+"blocks/{id}", sv.receiveBlocks)
-	handle("POST "+serving.PathFiles+"missing", sv.findMissing)
-	handle("POST "+serving.PathFiles+"batches/{id}", sv.receiveBatch)
+	handle("GET "+serving.PathFiles+"blobs/{digest}", section.has)
+	handle("GET "+serving.PathFiles+"sizes/{size}", section.hasSize)
+	handle("GET "+serving.PathFiles+"uploads/{id}", section.received)
+	handle("PUT "+serving.PathFiles+"uploads/{id}", section.receive)
+	handle("POST "+serving.PathFiles+"uploads/{id}", section.commit)
+	handle("POST "+serving.PathFiles+"packs/{digest}", section.repack)
+	handle("PUT "+serving.PathFiles+"blocks/{id}", section.receiveBlocks)
+	handle("POST "+serving.PathFiles+"missing", section.findMissing)
+	handle("POST "+serving.PathFiles+"batches/{id}", section.receiveBatch)
 	return mux
 }
 
@@ -103,20 +103,20 @@ type haveFile struct {
 	Missing bundle.Answer `json:"missing,omitempty"`
 }
 
-func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) has(_ http.ResponseWriter, r *http.Request) (any, error) {
 	d, err := blob.ParseDigest(r.PathValue("digest"))
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	sv.resolveDoubt(r.Context(), d)
-	n, ok := sv.Blobs.Has(d)
+	n, ok := sv.Blobs.Claim(d)
 	// A file that may not fit is uploaded first, so that it fails before any machine has an order.
 	size, err := strconv.ParseInt(r.URL.Query().Get("size"), 10, 64)
 	follows := err == nil && sv.Parent == nil && sv.Blobs.CanHold(size)
 	return haveFile{Have: n, All: ok, Packs: true, Follows: follows, Blocks: true}, nil
 }
 
-func (sv *Service) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) {
 	n, err := strconv.ParseInt(r.PathValue("size"), 10, 64)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the size is not a number")
@@ -140,7 +140,7 @@ func uploadID(r *http.Request) (blob.UploadID, error) {
 	return blob.UploadOf(caller.From(r.Context()).Name, number), err
 }
 
-func (sv *Service) received(_ http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) received(_ http.ResponseWriter, r *http.Request) (any, error) {
 	id, err := uploadID(r)
 	if err != nil {
 		return nil, err
@@ -148,15 +148,15 @@ func (sv *Service) received(_ http.ResponseWriter, r *http.Request) (any, error)
 	return haveFile{Have: sv.Blobs.Received(id)}, nil
 }
 
-func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) receive(w http.ResponseWriter, r *http.Request) (any, error) {
 	return sv.appendToUpload(r, readBody(w, r))
 }
 
-func (sv *Service) receiveBlocks(w http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) receiveBlocks(w http.ResponseWriter, r *http.Request) (any, error) {
 	return sv.appendToUpload(r, expandBody(w, r))
 }
 
-func (sv *Service) appendToUpload(r *http.Request, body io.Reader) (any, error) {
+func (sv section) appendToUpload(r *http.Request, body io.Reader) (any, error) {
 	id, err := uploadID(r)
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func explainNoRoom(err error) error {
 	return err
 }
 
-func (sv *Service) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
 	id, err := uploadID(r)
 	if err != nil {
 		return nil, err
@@ -201,7 +201,17 @@ func (sv *Service) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
 		return nil, call.Errorf(call.Invalid, "the size is not a number")
 	}
 	sv.resolveDoubt(r.Context(), d) // The store would keep a damaged file, and discard the upload.
-	return haveFile{Have: size, All: true}, explainNoRoom(sv.Blobs.Commit(id, d, size))
+	return haveFile{Have: size, All: true}, explainNoRoom(sv.commitClaimed(id, d, size))
+}
+
+// commitClaimed stores an upload for the order that its operator is about to send.
+func (sv section) commitClaimed(id blob.UploadID, d blob.Digest, size int64) error {
+	defer sv.Blobs.Pin([]blob.Digest{d})()
+	err := sv.Blobs.Commit(id, d, size)
+	if err == nil {
+		sv.Blobs.Claim(d)
+	}
+	return err
 }
 
 // idleReader reads a request body with an idle timeout.

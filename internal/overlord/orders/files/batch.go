@@ -20,12 +20,12 @@ import (
 const parallelCommits = 8
 
 // findMissing answers which of many files the client must send.
-func (sv *Service) findMissing(w http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) findMissing(w http.ResponseWriter, r *http.Request) (any, error) {
 	var isLastHere bool
 	missing, err := bundle.AnswerQuestion(bufio.NewReader(readBody(w, r)), func(d blob.Digest, isPacked bool) bool {
 		switch {
 		case !isPacked:
-			isLastHere = sv.hasIntact(r.Context(), d)
+			isLastHere = sv.claimIntact(r.Context(), d)
 		case !isLastHere:
 			_, _, isHere := sv.locate(d)
 			return !isHere
@@ -36,14 +36,21 @@ func (sv *Service) findMissing(w http.ResponseWriter, r *http.Request) (any, err
 }
 
 // hasIntact reports whether a file is here, and not known to be damaged.
-func (sv *Service) hasIntact(ctx context.Context, d blob.Digest) bool {
+func (sv section) hasIntact(ctx context.Context, d blob.Digest) bool {
 	sv.resolveDoubt(ctx, d)
 	_, isHere := sv.Blobs.Has(d)
 	return isHere
 }
 
+// claimIntact is hasIntact for a client that is about to send an order for the file.
+func (sv section) claimIntact(ctx context.Context, d blob.Digest) bool {
+	sv.resolveDoubt(ctx, d)
+	_, isHere := sv.Blobs.Claim(d)
+	return isHere
+}
+
 // receiveBatch stores each file of a batch as soon as it has arrived, so that a cut costs none of them.
-func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) receiveBatch(w http.ResponseWriter, r *http.Request) (any, error) {
 	number, err := uploadNumber(r)
 	if err != nil {
 		return nil, err
@@ -57,7 +64,7 @@ func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, er
 		switch {
 		case failed.Err() != nil:
 			return context.Cause(failed)
-		case seen[h.Digest] || sv.hasIntact(ctx, h.Digest):
+		case seen[h.Digest] || sv.claimIntact(ctx, h.Digest):
 			return nil
 		case h.IsOutline:
 			return sv.receiveOutline(ctx, owner, h.Digest, content)
@@ -68,7 +75,7 @@ func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, er
 		if _, err := sv.Blobs.ReceiveFrom(ctx, owner, id, 0, content); err != nil {
 			return err
 		}
-		commits.Go(func() error { return sv.Blobs.Commit(id, h.Digest, h.Size) })
+		commits.Go(func() error { return sv.commitClaimed(id, h.Digest, h.Size) })
 		return nil
 	})
 	if notKept := commits.Wait(); notKept != nil {
@@ -77,7 +84,7 @@ func (sv *Service) receiveBatch(w http.ResponseWriter, r *http.Request) (any, er
 	return haveFile{All: true}, explainMalformed(explainNoRoom(err))
 }
 
-func (sv *Service) receiveOutline(ctx context.Context, owner string, d blob.Digest, outline io.Reader) error {
+func (sv section) receiveOutline(ctx context.Context, owner string, d blob.Digest, outline io.Reader) error {
 	have, err := sv.buildPack(ctx, owner, d, outline)
 	if err == nil && !have.All {
 		return call.Errorf(call.Conflict, "%d files of the archive %s are no longer on the overlord",

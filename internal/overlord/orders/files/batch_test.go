@@ -44,7 +44,7 @@ func TestCutBatchKeepsItsBeginningForItsOperator(t *testing.T) {
 	if got := postBatch(t, sv, alice, batch[:len(batch)-3]); !strings.Contains(got, "unexpected end of data") {
 		t.Errorf("the answer is %s", got)
 	}
-	if _, isHere := sv.Blobs.Has(digestOf("whole")); !isHere {
+	if _, isHere := sv.Blobs.For(alice.Name).Has(digestOf("whole")); !isHere {
 		t.Error("the file before the cut is missing")
 	}
 

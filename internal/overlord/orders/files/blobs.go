@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/limit"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/bundle"
@@ -43,20 +45,43 @@ type Service struct {
 	*core.Core
 	Blobs *blob.Store // nil before Open
 
-	access    *access.Control
-	sentBytes prometheus.Counter
-	buffers   sync.Pool           // *[blobChunk]byte
-	streams   limit.Slots[string] // by peer
-	packs     packIndex
-	doubts    doubts
-	repacks   atomic.Int32  // It counts the requests that build a pack.
-	hints     *rate.Limiter // hints limits their bytes.
+	access      *access.Control
+	sentBytes   prometheus.Counter
+	buffers     sync.Pool           // *[blobChunk]byte
+	streams     limit.Slots[string] // by peer
+	packs       packIndex
+	doubts      doubts
+	isMigrating atomic.Bool   // See FinishMigration.
+	repacks     atomic.Int32  // It counts the requests that build a pack.
+	hints       *rate.Limiter // hints limits their bytes.
 
 	prefetching *semaphore.Weighted // prefetching limits the downloads of prefetch.
 
 	mu     sync.Mutex // guards the fields below
 	grants map[grantKey]grant
-	copies map[blob.Digest]*Copy
+	copies map[sectionFile]*Copy
+}
+
+// section is the Service with the files of one operator. An order uses only those of its signer, so that a digest is no
+// permission to read.
+type section struct {
+	*Service
+	Blobs    *blob.Store
+	operator string
+}
+
+// sectionFile identifies a file in the cache.
+type sectionFile struct {
+	operator string
+	digest   blob.Digest
+}
+
+func (sv *Service) openSection(operator string) section {
+	return section{Service: sv, Blobs: sv.Blobs.For(operator), operator: operator}
+}
+
+func (sv section) identify(d blob.Digest) sectionFile {
+	return sectionFile{operator: sv.operator, digest: d}
 }
 
 // New returns a Service.
@@ -64,7 +89,7 @@ func New(co *core.Core, ac *access.Control) *Service {
 	return &Service{
 		Core: co, access: ac, sentBytes: co.Counter("dominion_blob_sent_bytes_total", "Bytes of files sent to machines and sub-overlords."),
 		buffers: sync.Pool{New: func() any { return new([blobChunk]byte) }},
-		grants:  make(map[grantKey]grant), copies: make(map[blob.Digest]*Copy),
+		grants:  make(map[grantKey]grant), copies: make(map[sectionFile]*Copy),
 		hints: rate.NewLimiter(hintRate, hintBurst), prefetching: semaphore.NewWeighted(prefetchBytes),
 	}
 }
@@ -89,9 +114,26 @@ const (
 
 // Open opens the blob store.
 func (sv *Service) Open() (err error) {
+	_, err = sv.Dir.ReadFile(statedir.CacheSections)
+	sv.isMigrating.Store(errors.Is(err, fs.ErrNotExist))
+
 	dir := filepath.Join(sv.Dir.Path(), dirBlobs)
 	sv.Blobs, err = blob.Open(dir, blob.Options{Max: int64(sv.Config.Blobs.Max), Disk: blobDisk{dir, int64(sv.Config.Blobs.KeepFree)}, Log: sv.Log})
 	return err
+}
+
+// FinishMigration follows the loading of open work. If the cache had no sections before, that work has adopted its
+// files, and the others go. A sub-overlord keeps them if its nodes may boot from them.
+func (sv *Service) FinishMigration() {
+	if !sv.isMigrating.Swap(false) {
+		return
+	}
+	if hasBootFiles := sv.Parent != nil && sv.Config.Provision.Enabled; !hasBootFiles {
+		sv.Blobs.DropUnused(time.Now())
+	}
+	if err := sv.Dir.WriteFile(statedir.CacheSections, nil); err != nil {
+		sv.Log.Warn("cannot note that the file cache has sections; the next start empties it", "error", err)
+	}
 }
 
 // Close closes the blob store, if Open has opened it.

@@ -42,6 +42,7 @@ func newService(t *testing.T) *Sender {
 	sv := New(co, access.New(co, nil))
 	must(t, sv.Close()) // A start that fails early closes a Service that was never opened.
 	must(t, sv.Open())
+	sv.FinishMigration()
 	t.Cleanup(func() { co.Background.Wait(); sv.Close(); dir.Close() })
 	return NewSender(sv, func(call.JobID, pki.Identity) []*Copy { return nil }, nil)
 }

@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -26,7 +27,7 @@ import (
 
 // Copy is a set of files that an order's machines may read: a manifest and the files that it lists.
 type Copy struct {
-	b        *Service
+	b        section
 	manifest blob.Digest
 	size     int64
 
@@ -39,7 +40,8 @@ type Copy struct {
 	over  bool       // the last job has called End
 	unpin []func()
 
-	senders  sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
+	isClosed atomic.Bool // isClosed reports whether a file is closed in its source.
+
 	sent     sync.Map    // It has a *sync.Once for each sentFile.
 	unpacked atomic.Bool // It is set once a pack is unavailable, and the files then come one by one.
 
@@ -65,17 +67,52 @@ func (sv *Service) BeginAll(ctx context.Context, p *job.Plan) (all Copies) {
 		if err != nil || remote.Size < 0 || remote.Size > blob.MaxManifest {
 			continue
 		}
-		c := sv.pin(d, remote.Size)
-		c.addSender(order, p.Signed.Cert)
+		signers := sv.openSection(findSigner(p.Signed.Cert))
+		c := signers.pin(d, remote.Size)
 		all = append(all, c)
+
+		adopts := sv.isMigrating.Load()
+		if adopts {
+			signers.Blobs.Adopt([]blob.Digest{d})
+		}
 
 		// Reading a manifest pins its files. If a sub-overlord lacks the manifest, its parent keeps them. A script is
 		// no manifest, and a machine's request reports any other error.
-		if sv.hasIntact(ctx, d) {
-			_, _ = c.load(ctx, order)
+		if !signers.hasIntact(ctx, d) {
+			continue
+		}
+		if files, _ := c.load(ctx, order); adopts {
+			signers.Blobs.Adopt(slices.Collect(maps.Keys(files)))
 		}
 	}
 	return all
+}
+
+// Release says that the job has closed, before End. Private and closed files leave the cache with the last End.
+// hasClosedPlace reports whether a machine has called a destination closed.
+func (all Copies) Release(p *job.Plan, hasClosedPlace bool) {
+	puts := func(is func(*callargs.PutIn) bool) bool {
+		return slices.ContainsFunc(listRemotes(p), func(r steps.Remote) bool { return r.Put != nil && is(r.Put) })
+	}
+	hasClosedMode := puts(func(in *callargs.PutIn) bool { return callargs.IsClosedMode(in.Mode) })
+
+	// A copy that deletes begins with a private dry run, and its real order follows without another upload.
+	isDryList := p.Steps != nil && p.Steps.DryRun
+	isTrial := call.Private(p.Salt) && puts(func(in *callargs.PutIn) bool { return in.Delete && (in.DryRun || isDryList) })
+	isPrivate := call.Private(p.Salt) && !isTrial
+
+	for _, c := range all {
+		c.loading.Lock()
+		files := append(slices.Collect(maps.Keys(c.files)), c.manifest)
+		c.loading.Unlock()
+
+		if isPrivate || hasClosedPlace || hasClosedMode || c.isClosed.Load() {
+			c.b.Blobs.Forget(files)
+		}
+		if !isTrial {
+			c.b.Blobs.Release(files)
+		}
+	}
 }
 
 // End calls Copy.End for each.
@@ -85,35 +122,32 @@ func (all Copies) End() {
 	}
 }
 
-func (sv *Service) pin(d blob.Digest, size int64) *Copy {
+func (sv section) pin(d blob.Digest, size int64) *Copy {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
-	c := sv.copies[d]
+	c := sv.copies[sv.identify(d)]
 	if c == nil {
 		c = &Copy{b: sv, manifest: d, size: size, unpin: []func(){sv.Blobs.Pin([]blob.Digest{d})}}
-		sv.copies[d] = c
+		sv.copies[sv.identify(d)] = c
 	}
 	c.refs++
 	return c
 }
 
-func (c *Copy) addSender(order string, signer []byte) {
-	cert, err := x509.ParseCertificate(signer)
+// findSigner returns the name in an order's certificate.
+func findSigner(der []byte) string {
+	const nobody = "?" // The machines refuse such an order.
+	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return // The machines refuse such an order.
+		return nobody
 	}
-	if id, err := pki.IdentityOf(cert); err == nil {
-		c.senders.Store(order, id.Name)
-	}
+	id, _ := pki.IdentityOf(cert)
+	return cmp.Or(id.Name, nobody)
 }
 
 // followUpload opens the upload of a file by an order's signer. It returns nil if there is none.
-func (c *Copy) followUpload(d blob.Digest, size int64, order string) io.ReadSeekCloser {
-	name, ok := c.senders.Load(order)
-	if !ok {
-		return nil
-	}
-	r, _ := c.b.Blobs.Follow(blob.UploadOf(name.(string), d.UploadNumber()), size) // The caller reports a missing file.
+func (c *Copy) followUpload(d blob.Digest, size int64) io.ReadSeekCloser {
+	r, _ := c.b.Blobs.Follow(blob.UploadOf(c.b.operator, d.UploadNumber()), size) // The caller reports a missing file.
 	return r
 }
 
@@ -123,7 +157,7 @@ func (c *Copy) End() {
 	c.refs--
 	last := c.refs == 0
 	if last {
-		delete(c.b.copies, c.manifest)
+		delete(c.b.copies, c.b.identify(c.manifest))
 	}
 	c.b.mu.Unlock()
 	if !last {
@@ -135,6 +169,7 @@ func (c *Copy) End() {
 	for _, f := range c.unpin {
 		f()
 	}
+	c.b.Blobs.DropForgotten()
 }
 
 // openCopied opens a file that an open order lets a peer read.
@@ -179,7 +214,7 @@ func (c *Copy) openFile(ctx context.Context, d blob.Digest, listed listedFile, j
 		}
 	}
 	if !here && listed.pack == nil && c.b.Parent == nil {
-		if r := c.followUpload(d, listed.size, job); r != nil {
+		if r := c.followUpload(d, listed.size); r != nil {
 			return r, nil
 		}
 	}
@@ -229,7 +264,7 @@ func (c *Copy) openPacked(ctx context.Context, listed listedFile, job string) (_
 }
 
 // fetch opens a file that an order names. A sub-overlord downloads it from its parent if necessary.
-func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job string) (*blob.Reader, error) {
+func (sv section) fetch(ctx context.Context, d blob.Digest, size int64, job string) (*blob.Reader, error) {
 	if sv.Parent == nil {
 		r, err := sv.Blobs.Open(d)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -289,6 +324,9 @@ func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]listedFile
 	}
 	if err != nil {
 		return nil, err
+	}
+	if callargs.HasClosedEntry(m) {
+		c.isClosed.Store(true)
 	}
 	files := listFiles(m)
 	for d, f := range files {

@@ -40,9 +40,9 @@ func TestCopiesPinNothingAfterTheirEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &Service{Core: new(core.Core), Blobs: store, copies: make(map[blob.Digest]*Copy)}
-	c := &Copy{b: b, manifest: manifest, size: int64(len(text)), unpin: []func(){store.Pin([]blob.Digest{manifest})}, refs: 1}
-	b.copies[manifest] = c
+	b := &Service{Core: new(core.Core), Blobs: store, copies: make(map[sectionFile]*Copy)}
+	c := &Copy{b: b.openSection(""), manifest: manifest, size: int64(len(text)), unpin: []func(){store.Pin([]blob.Digest{manifest})}, refs: 1}
+	b.copies[c.b.identify(manifest)] = c
 	c.End()
 	if listed, ok, err := c.findFile(t.Context(), d, ""); err != nil || !ok || listed.size != 600 {
 		t.Fatalf("%d, %v, %v", listed.size, ok, err)

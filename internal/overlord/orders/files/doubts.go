@@ -18,25 +18,25 @@ const maxCleared = 2 * blob.MaxEntries
 // doubts is the set of all files but those that were cleared.
 type doubts struct {
 	mu      sync.Mutex
-	cleared map[blob.Digest]struct{}
+	cleared map[sectionFile]struct{}
 }
 
-func (x *doubts) add(d blob.Digest) {
+func (x *doubts) add(d sectionFile) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	delete(x.cleared, d)
 }
 
-func (x *doubts) remove(d blob.Digest) {
+func (x *doubts) remove(d sectionFile) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.cleared == nil || len(x.cleared) >= maxCleared { // A forgotten file is read once more.
-		x.cleared = make(map[blob.Digest]struct{})
+		x.cleared = make(map[sectionFile]struct{})
 	}
 	x.cleared[d] = struct{}{}
 }
 
-func (x *doubts) has(d blob.Digest) bool {
+func (x *doubts) has(d sectionFile) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	_, ok := x.cleared[d]
@@ -45,10 +45,10 @@ func (x *doubts) has(d blob.Digest) bool {
 
 // resolveDoubt removes a file from the cache if it is gone or has another size, or if it is in doubt and damaged. It
 // clears a file that is missing, because the store verifies whatever arrives.
-func (sv *Service) resolveDoubt(ctx context.Context, d blob.Digest) {
+func (sv section) resolveDoubt(ctx context.Context, d blob.Digest) {
 	sv.Blobs.DropIfResized(d)
-	if sv.doubts.has(d) && sv.Blobs.DropIfDamaged(ctx, d) == nil {
-		sv.doubts.remove(d)
+	if sv.doubts.has(sv.identify(d)) && sv.Blobs.DropIfDamaged(ctx, d) == nil {
+		sv.doubts.remove(sv.identify(d))
 	}
 }
 
@@ -64,7 +64,7 @@ func (c *Copy) prepareToSend(ctx context.Context, d blob.Digest, order string) {
 	once, _ := c.sent.LoadOrStore(sentFile{order, d}, new(sync.Once))
 	once.(*sync.Once).Do(func() {
 		c.b.resolveDoubt(ctx, d)
-		c.b.doubts.add(d)
+		c.b.doubts.add(c.b.identify(d))
 	})
 }
 
@@ -73,7 +73,7 @@ func (all Copies) Confirm(order string) {
 	for _, c := range all {
 		for key := range c.sent.Range {
 			if f := key.(sentFile); f.order == order {
-				c.b.doubts.remove(f.digest)
+				c.b.doubts.remove(c.b.identify(f.digest))
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package files
 
 import (
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,13 +15,14 @@ func TestOnlyAFileOfAnUnconfirmedOrderIsVerified(t *testing.T) {
 		sv, d := newService(t), digestOf("data")
 		ask(t, sv, root, http.MethodPut, anUpload+"?offset=0", strings.NewReader("data"))
 		ask(t, sv, root, http.MethodPost, anUpload+"?size=4&digest="+d.String(), nil)
-		copies := Copies{{b: sv.Service, manifest: d, size: 4}}
+		copies := Copies{{b: sv.openSection(root.Name), manifest: d, size: 4}}
 		f, _, err := copies.Open(t.Context(), root.Identity, d, "this order")
 		must(t, err)
 		f.Close()
 		copies.Confirm(confirmed)
 
-		must(t, os.WriteFile(filepath.Join(sv.Dir.Path(), dirBlobs, fmt.Sprintf("%x", d[:])), []byte("DATA"), 0o600))
+		cached, _ := filepath.Glob(filepath.Join(sv.Dir.Path(), dirBlobs, "*"))
+		must(t, os.WriteFile(cached[0], []byte("DATA"), 0o600))
 		got := ask(t, sv, root, http.MethodGet, "blobs/"+d.String(), nil)
 		if strings.Contains(got, `"all":true`) != wantKept {
 			t.Errorf("after %s has succeeded, the overlord answers %s", confirmed, got)

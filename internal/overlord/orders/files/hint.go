@@ -44,7 +44,7 @@ func (all Copies) LoadHint(p *job.Plan) *Hint {
 	}
 
 	files := c.makeHint()
-	h := &Hint{sv: c.b, encoded: session.EncodeHint(files)}
+	h := &Hint{sv: c.b.Service, encoded: session.EncodeHint(files)}
 	h.files = h.encoded[len(h.encoded)-len(files):]
 	c.hint = weak.Make(h)
 	return h
@@ -113,9 +113,10 @@ func (sv *Service) KeepHint(ctx context.Context, p *job.Plan, hint []byte) {
 		return
 	}
 
+	signers := sv.openSection(findSigner(p.Signed.Cert))
 	keep := func(d blob.Digest, content []byte) {
-		if len(content) > 0 && !sv.hasIntact(ctx, d) {
-			_ = sv.keepWhole(ctx, "", d, content)
+		if len(content) > 0 && !signers.hasIntact(ctx, d) {
+			_ = signers.keepWhole(ctx, "", d, content)
 		}
 	}
 	keep(manifest, files[manifest])

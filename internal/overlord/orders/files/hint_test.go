@@ -39,7 +39,7 @@ func TestSubOverlordKeepsOnlyWhatTheOrderNamesAndPassesItOn(t *testing.T) {
 func TestOrderThatWaitsForItsTimeHasNoHint(t *testing.T) {
 	t.Parallel()
 	sv, manifest := newService(t), manifestOf(t, "secret")
-	must(t, sv.keepWhole(t.Context(), "", digestOf(manifest), []byte(manifest)))
+	must(t, sv.openSection(findSigner(nil)).keepWhole(t.Context(), "", digestOf(manifest), []byte(manifest)))
 	p := planCopy(t, manifest)
 	p.Order.IssuedAt, p.Order.NotBefore = time.Now(), time.Now().Add(time.Hour)
 	if h := sv.BeginAll(t.Context(), p).LoadHint(p); h != nil {

@@ -3,6 +3,7 @@ package files
 import (
 	"context"
 	"io"
+	"time"
 
 	"dominion/blob"
 	"dominion/call"
@@ -32,7 +33,10 @@ func NewSender(sv *Service, readable ListReadable, open OpenNodeFile) *Sender {
 // Part adds the distribution of files to the daemon.
 func (sv *Sender) Part() core.Part {
 	return core.Part{
-		Load:         func(context.Context) error { return sv.Open() },
+		Load: func(context.Context) error { return sv.Open() },
+		Tasks: []core.Task{
+			core.EveryDo(10*time.Second, "remove secret files from the cache", func(context.Context) { sv.Blobs.DropForgotten() }),
+		},
 		FromMachines: []session.Route{session.HandleOnReader(session.MethodBlob, sv.ServeBlob)},
 	}
 }

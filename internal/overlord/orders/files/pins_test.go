@@ -22,7 +22,7 @@ func upload(t *testing.T, sv *Sender, content string) blob.Digest {
 	t.Helper()
 	_, err := sv.Blobs.Receive(t.Context(), blob.UploadID{1}, 0, strings.NewReader(content))
 	must(t, err)
-	must(t, sv.Blobs.Commit(blob.UploadID{1}, digestOf(content), int64(len(content))))
+	must(t, sv.Blobs.For(findSigner(nil)).Commit(blob.UploadID{1}, digestOf(content), int64(len(content))))
 	return digestOf(content)
 }
 
@@ -52,7 +52,7 @@ func beginCopy(t *testing.T, sv *Sender, manifest string) *Copy {
 
 // readAs reads a file as a machine of the copy does.
 func readAs(t *testing.T, c *Copy, d blob.Digest) (string, error) {
-	sv := NewSender(c.b, func(call.JobID, pki.Identity) []*Copy { return []*Copy{c} }, nil)
+	sv := NewSender(c.b.Service, func(call.JobID, pki.Identity) []*Copy { return []*Copy{c} }, nil)
 	machine := pki.Identity{Role: pki.Minion, Name: "web1"}
 	f, _, err := sv.openFor(t.Context(), machine, d, call.NewJobID(time.Now()).String())
 	if err != nil {
@@ -162,7 +162,7 @@ func TestRedactionSparesTheFilesOfOpenAndRecentJobs(t *testing.T) {
 			t.Errorf("%d files are dropped, and the cache is described as %q; want both secrets", n, sv.DescribeCache())
 		}
 		for _, d := range []blob.Digest{open, recent} {
-			if _, ok := sv.Blobs.Has(d); !ok {
+			if _, ok := sv.Blobs.For(findSigner(nil)).Has(d); !ok {
 				t.Errorf("%s is gone", d)
 			}
 		}

@@ -23,17 +23,17 @@ func (sv *Sender) prefetch(ctx context.Context, peer pki.Identity, digests []blo
 	id, _ := call.ParseJobID(job) // No order has the zero id.
 	copies := Copies(sv.readable(id, peer))
 	for _, asked := range digests {
-		d, size, isMissing := copies.findDownload(ctx, asked, job)
+		signers, d, size, isMissing := copies.findDownload(ctx, asked, job)
 		weight := min(max(size, prefetchBytes/prefetchFiles), prefetchBytes)
 		if !isMissing || sv.prefetching.Acquire(ctx, weight) != nil {
 			continue
 		}
-		if sv.isHereOrArriving(d) { // Another machine has asked for it meanwhile.
+		if signers.isHereOrArriving(d) { // Another machine has asked for it meanwhile.
 			sv.prefetching.Release(weight)
 			continue
 		}
 
-		r, err := sv.fetch(ctx, d, size, job)
+		r, err := signers.fetch(ctx, d, size, job)
 		sv.Background.Go(func() {
 			defer sv.prefetching.Release(weight)
 			if err == nil {
@@ -48,7 +48,7 @@ func (sv *Sender) prefetch(ctx context.Context, peer pki.Identity, digests []blo
 // on its way, or better built from older packs.
 func (all Copies) findDownload(
 	ctx context.Context, d blob.Digest, job string,
-) (download blob.Digest, size int64, isMissing bool) {
+) (in section, download blob.Digest, size int64, isMissing bool) {
 	for _, c := range all {
 		listed, ok, _ := c.findFile(ctx, d, job) // Opening the file reports the error.
 		if !ok || c.b.isHereOrArriving(d) {
@@ -61,12 +61,12 @@ func (all Copies) findDownload(
 			d, listed.size = pack.Digest, pack.Size
 		}
 		c.prepareToSend(ctx, d, job) // Later it would verify the new file a second time.
-		return d, listed.size, listed.size > 0
+		return c.b, d, listed.size, listed.size > 0
 	}
-	return d, 0, false
+	return in, d, 0, false
 }
 
-func (sv *Service) isHereOrArriving(d blob.Digest) bool {
+func (sv section) isHereOrArriving(d blob.Digest) bool {
 	r, err := sv.Blobs.Open(d)
 	if err == nil {
 		r.Close()

@@ -50,7 +50,7 @@ func (x *packIndex) add(pack *blob.Pack) {
 }
 
 // locate returns the blob that has a small file, and the file's place in it.
-func (sv *Service) locate(d blob.Digest) (in blob.Digest, at blob.Packed, ok bool) {
+func (sv section) locate(d blob.Digest) (in blob.Digest, at blob.Packed, ok bool) {
 	sv.packs.mu.Lock()
 	pack := cmp.Or(sv.packs.young[keyOf(d)], sv.packs.old[keyOf(d)])
 	sv.packs.mu.Unlock()
@@ -65,7 +65,7 @@ func (sv *Service) locate(d blob.Digest) (in blob.Digest, at blob.Packed, ok boo
 }
 
 // readSmall returns a small file, or nil if it is not here. The digest of the new pack verifies it.
-func (sv *Service) readSmall(d blob.Digest) []byte {
+func (sv section) readSmall(d blob.Digest) []byte {
 	in, at, ok := sv.locate(d)
 	if !ok {
 		return nil
@@ -74,7 +74,7 @@ func (sv *Service) readSmall(d blob.Digest) []byte {
 }
 
 // readPart returns some bytes of a whole file, or nil if they are not here.
-func (sv *Service) readPart(d blob.Digest, offset, size int64) []byte {
+func (sv section) readPart(d blob.Digest, offset, size int64) []byte {
 	if _, isHere := sv.Blobs.Has(d); !isHere {
 		return nil
 	}
@@ -116,7 +116,7 @@ func fillOutline(outline io.Reader, find func(blob.Digest) []byte) (pack []byte,
 }
 
 // repack stores the pack of an outline, or answers which of its files the client must add.
-func (sv *Service) repack(w http.ResponseWriter, r *http.Request) (any, error) {
+func (sv section) repack(w http.ResponseWriter, r *http.Request) (any, error) {
 	d, err := blob.ParseDigest(r.PathValue("digest"))
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
@@ -124,7 +124,7 @@ func (sv *Service) repack(w http.ResponseWriter, r *http.Request) (any, error) {
 	return sv.buildPack(r.Context(), ownerOf(r), d, readBody(w, r))
 }
 
-func (sv *Service) buildPack(ctx context.Context, owner string, d blob.Digest, outline io.Reader) (haveFile, error) {
+func (sv section) buildPack(ctx context.Context, owner string, d blob.Digest, outline io.Reader) (haveFile, error) {
 	defer sv.repacks.Add(-1)
 	if sv.repacks.Add(1) > maxRepacks {
 		return haveFile{}, call.Errorf(call.Busy, "%d archives are already being built; upload this archive in full",
@@ -134,11 +134,14 @@ func (sv *Service) buildPack(ctx context.Context, owner string, d blob.Digest, o
 	if err != nil || len(lacks) > 0 {
 		return haveFile{Lacks: lacks}, err
 	}
-	return haveFile{Have: int64(len(pack)), All: true}, explainNoRoom(sv.keepWhole(ctx, owner, d, pack))
+	defer sv.Blobs.Pin([]blob.Digest{d})()
+	err = sv.keepWhole(ctx, owner, d, pack)
+	sv.Blobs.Claim(d)
+	return haveFile{Have: int64(len(pack)), All: true}, explainNoRoom(err)
 }
 
 // keepWhole verifies a file or a pack that is in memory, and stores it.
-func (sv *Service) keepWhole(ctx context.Context, owner string, d blob.Digest, content []byte) error {
+func (sv section) keepWhole(ctx context.Context, owner string, d blob.Digest, content []byte) error {
 	var id blob.UploadID
 	rand.Read(id[:])
 	size, err := sv.Blobs.ReceiveFrom(ctx, owner, id, 0, bytes.NewReader(content))
@@ -150,7 +153,7 @@ func (sv *Service) keepWhole(ctx context.Context, owner string, d blob.Digest, c
 }
 
 // fetchPack is fetch for a pack. A sub-overlord that has most of its files asks only for the others.
-func (sv *Service) fetchPack(ctx context.Context, pack *blob.Pack, job string) (*blob.Reader, error) {
+func (sv section) fetchPack(ctx context.Context, pack *blob.Pack, job string) (*blob.Reader, error) {
 	if sv.Parent == nil {
 		return sv.fetch(ctx, pack.Digest, pack.Size, job)
 	}
@@ -166,7 +169,7 @@ func (sv *Service) fetchPack(ctx context.Context, pack *blob.Pack, job string) (
 	})
 }
 
-func (sv *Service) costOfLacking(pack *blob.Pack) (cost int64) {
+func (sv section) costOfLacking(pack *blob.Pack) (cost int64) {
 	for _, f := range pack.Files {
 		if _, _, here := sv.locate(f.Digest); !here {
 			cost += requestCost + f.Size
@@ -177,7 +180,7 @@ func (sv *Service) costOfLacking(pack *blob.Pack) (cost int64) {
 
 // writePack asks once for the files that are not here. If the parent sends only some, the download
 // resumes with the rest of the pack.
-func (sv *Service) writePack(ctx context.Context, w io.Writer, pack *blob.Pack, job string) (err error) {
+func (sv section) writePack(ctx context.Context, w io.Writer, pack *blob.Pack, job string) (err error) {
 	contents := make([][]byte, len(pack.Files))
 	var lacking []blob.Digest
 	for i, f := range pack.Files {

@@ -21,17 +21,17 @@ func TestPackThatArrivedEarlyServesTheNextCopy(t *testing.T) {
 	}
 	manifest, err := m.Append(nil)
 	must(t, err)
-	must(t, sv.keepWhole(t.Context(), "", digestOf(string(manifest)), manifest))
+	must(t, sv.openSection(findSigner(nil)).keepWhole(t.Context(), "", digestOf(string(manifest)), manifest))
 	c, pack := beginCopy(t, sv, string(manifest)), m.Packs()[0]
 	defer c.End()
 	listed, _, err := c.findFile(t.Context(), pack.Digest, "")
 	must(t, err)
 
-	must(t, sv.keepWhole(t.Context(), "", pack.Digest, assemblePack(pack, contents)))
+	must(t, sv.openSection(findSigner(nil)).keepWhole(t.Context(), "", pack.Digest, assemblePack(pack, contents)))
 	f, err := c.openFile(t.Context(), pack.Digest, listed, "")
 	must(t, err)
 	must(t, f.Close())
-	if got := string(sv.readSmall(digestOf("c"))); got != "c" {
+	if got := string(sv.openSection(findSigner(nil)).readSmall(digestOf("c"))); got != "c" {
 		t.Errorf("the next pack gets %q for a file of this one; want c", got)
 	}
 }

@@ -83,6 +83,7 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 		defer done()
 		accepted.HeartbeatMs = uint64(watcherHeartbeat.Milliseconds())
 	}
+	watcher = jm.guardSecrets(ctx, run, store.Job{}, watcher)
 	if err := watcher.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Accepted{Accepted: accepted}}); err != nil {
 		return err
 	}
@@ -300,6 +301,7 @@ func (jm *Manager) Watch(
 	if err != nil {
 		return err
 	}
+	out = jm.guardSecrets(ctx, run, j, out)
 	if run == nil {
 		return jm.watchClosed(ctx, j, w.Seen, out)
 	}

@@ -410,6 +410,7 @@ func (jm *Manager) carryOut(r *Running) {
 		if counts := r.Run.Watch(math.MaxInt).Counts; counts.Answered == counts.Targeted {
 			r.copied.Confirm(r.Run.Plan.Order.Job.String())
 		}
+		r.copied.Release(r.Run.Plan, jm.hasCopiedToClosed(id))
 	}
 	r.forget()
 	jm.Table.remove(r)

@@ -175,6 +175,7 @@ func (jm *Manager) LateResults(ctx context.Context, r *apipb.LateResultsRequest,
 	jm.collectBelow(ctx, j)
 	for g, err := range jm.Storage.DB.LateResults(ctx, j.ID) {
 		if group := groupPB(g); err == nil && view.narrowGroup(group) {
+			findStoredSecrecy(ctx, j).showGroup(group)
 			err = out.Send(group)
 		}
 		if err != nil {

@@ -24,7 +24,7 @@ func (g *rig) upload(script string) order {
 	digest := blob.Digest(sha256.Sum256([]byte(script)))
 	size, err := g.files.Blobs.Receive(g.t.Context(), id, 0, strings.NewReader(script))
 	g.must(err)
-	g.must(g.files.Blobs.Commit(id, digest, size))
+	g.must(g.files.Blobs.For("alice").Commit(id, digest, size))
 	return order{to: "m1", method: callargs.MethodScript, args: fmt.Sprintf(`{"digest":"%s","size":%d}`, digest, size)}
 }
 

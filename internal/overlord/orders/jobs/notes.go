@@ -111,7 +111,7 @@ func (t *waitTable) list(r *Running) map[string][]string {
 func (jm *Manager) readNotes(ctx context.Context, j store.Job) (*apipb.JobNotes, error) {
 	r := jm.Table.job(j.ID)
 	groups, err := jm.Storage.DB.Warnings(ctx, j.ID)
-	if len(groups) == 0 || jm.checkOutputs(ctx, j, jm.findView(ctx, j)) != nil {
+	if len(groups) == 0 || findStoredSecrecy(ctx, j).hides(nil) || jm.checkOutputs(ctx, j, jm.findView(ctx, j)) != nil {
 		return newNotes(r, nil), err
 	}
 	warnings := make(map[string][]string)

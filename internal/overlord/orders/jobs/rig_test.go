@@ -149,7 +149,8 @@ func (g *rig) audited(action string, id call.JobID) (n int) {
 // allow puts a policy in force that gives alice all rights on some machines. It reviews no job.
 func (g *rig) allow(machines string) {
 	g.t.Helper()
-	coretest.WriteFile(g.t, g.Core, statedir.Policy, "- {operators: alice, methods: '*', targets: '"+machines+"'}\n")
+	coretest.WriteFile(g.t, g.Core, statedir.Policy, "- {operators: alice, methods: '*', targets: '"+machines+"'}\n"+
+		"- {operators: alice, read: '*', targets: '*'}\n")
 	g.must(g.access.LoadPolicy())
 }
 

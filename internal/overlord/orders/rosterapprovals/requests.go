@@ -94,6 +94,7 @@ func (k *Keeper) PinFiles(ctx context.Context) {
 		if order, err := call.ParseOrder(r.stored.Call.GetOrder()); err == nil { // A closed request has none.
 			p := &job.Plan{Order: order}
 			p.Args = r.stored.Call.Args
+			p.Signed.Cert = r.stored.Call.OperatorCert
 			r.files = k.Files.BeginAll(ctx, p)
 		}
 	}

@@ -43,7 +43,7 @@ func (k *Keeper) ListSchedules(
 		if err := cmp.Or(k.checkIsTop(), k.admitOwner(ctx, e)); err != nil {
 			return nil, err
 		}
-		out.Schedules[0].Document = []byte(encode(e.signed))
+		addSteps(ctx, out.Schedules[0], e)
 		out.Schedules[0].Running, _ = caller.ViewOf(ctx).SelectFolded(policy.Names, fold(k.listRunning(p, e)))
 	}
 	return out, nil

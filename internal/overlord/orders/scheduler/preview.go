@@ -79,7 +79,7 @@ func (k *Keeper) describeCurrent(ctx context.Context, p *plan, e *entry) *apipb.
 	}
 
 	current := k.describeForCaller(ctx, p, e)
-	current.Document = []byte(encode(e.signed))
+	addSteps(ctx, current, e)
 	return &apipb.PreviewScheduleResponse{Current: current, Stale: k.explainStale(p, e)}
 }
 

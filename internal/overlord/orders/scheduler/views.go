@@ -8,9 +8,11 @@ import (
 	"strings"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/schedules"
+	"dominion/internal/work/steps"
 	"dominion/target"
 )
 
@@ -29,6 +31,16 @@ func (k *Keeper) isVisible(ctx context.Context, e *entry) bool {
 	found, _ := expr.Resolve(target.Env{Known: k.plan.Load().judged}) // A schedule names no groups.
 	seen, hidden := view.Split(policy.Jobs, slices.Concat(found.Names, found.Unknown))
 	return len(seen) > 0 && len(hidden) == 0
+}
+
+// addSteps adds the signed steps to the description of a schedule, unless they have another operator's secret.
+func addSteps(ctx context.Context, out *apipb.Schedule, e *entry) {
+	list, err := steps.Parse(e.signed.Args)
+	hasSecret := call.Private(e.signed.Salt) || err == nil && list.HasSecret()
+	out.Withheld = hasSecret && !caller.From(ctx).MaySeeSecretsOf(e.Operator())
+	if !out.Withheld {
+		out.Document = []byte(encode(e.signed))
+	}
 }
 
 // describeForCaller leaves out the hidden machines that a pattern has come to match.

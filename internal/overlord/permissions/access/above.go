@@ -32,8 +32,8 @@ func (ac *Control) limitsAbove() session.PolicyLimits {
 }
 
 func (ac *Control) limitsForSubs() session.PolicyLimits {
-	above, p := ac.limitsAbove(), ac.Policy()
-	return session.PolicyLimits{Calls: above.Calls || p != nil, Reading: above.Reading || p.LimitsReading()}
+	hasPolicy := ac.limitsAbove().Calls || ac.Policy() != nil
+	return session.PolicyLimits{Calls: hasPolicy, Reading: hasPolicy}
 }
 
 func (ac *Control) useLimits(text []byte) error {
@@ -87,8 +87,8 @@ func (ac *Control) newLimitSender() *delivery.Sender {
 
 // checkLimitsAbove returns an error if this overlord must serve no operator over the network.
 func (ac *Control) checkLimitsAbove() error {
-	if above, p := ac.limitsAbove(), ac.Policy(); above.Calls && p == nil || above.Reading && !p.LimitsReading() {
-		return call.Errorf(call.Denied, "overlord/%s has no policy as strict as its parent's, so it serves only "+
+	if ac.limitsAbove().Calls && ac.Policy() == nil {
+		return call.Errorf(call.Denied, "overlord/%s has no policy, unlike its parent, so it serves only "+
 			"root and the parent; go through the parent, or copy the policy here", ac.Config.Name)
 	}
 	return nil

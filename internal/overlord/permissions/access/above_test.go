@@ -20,7 +20,7 @@ func TestLimitsOfTheParentTravelOn(t *testing.T) {
 	ac.Fleet.EnrolledSub("low")
 	ac.Fleet.Join(near, time.Now(), func() bool { return false })
 
-	for _, want := range []string{`{"calls":true}`, `{}`} {
+	for _, want := range []string{`{"calls":true,"reading":true}`, `{}`} {
 		if err := ac.InheritLimits(t.Context(), []byte(want)); err != nil {
 			t.Fatal(err)
 		}

@@ -12,42 +12,32 @@ import (
 	"syscall"
 	"time"
 
-	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/internal/minion"
+	"dominion/internal/modules/textdiff"
 	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
-	"dominion/internal/store/meta"
 	"dominion/internal/trust/policy"
 )
 
-// A store remembers its policy, so that a host without the file does not make everybody root. A mark in the state
-// directory remembers that this very directory had that policy. Only then does a missing file mean that root has
-// removed it.
-const filePolicy = "had-policy"
-
-// metaPolicy holds the record of the policy that was last in force.
-var metaPolicy = meta.NewKey[policyRecord]("policy", meta.JSON, meta.Fail)
-
 const onlyRoot = "only root on the overlord's host may send orders or change settings"
 
-// policyRecord is what the store remembers of the policy.
-type policyRecord struct {
-	Digest        string    `json:"digest"` // It is empty if the overlord runs without a policy.
-	Since         time.Time `json:"since"`  // It is zero if the store has never had a policy.
-	LimitsReading bool      `json:"limits_reading,omitempty"`
-}
-
-// policyState relates the policy in force to its file.
+// policyState relates the policy in force to the store and to this host's file.
 type policyState struct {
-	saving sync.Mutex // It is held while the record is written, so that mu is not.
+	saving sync.Mutex // It is held while the store is written, so that mu is not.
 
 	mu      sync.Mutex
-	record  policyRecord
-	saved   policyRecord // The store has this record.
-	unsaved bool         // The store or the mark is behind record.
-	refused error        // This is the reason why the file is not in force.
-	foreign bool         // The store's last policy was not this host's, and root has not reloaded since.
+	record  store.PolicyRecord
+	stored  *policy.Policy // stored has the text of record. It is nil if there is none.
+	file    *policy.Policy // file is the last one that could be read. It is nil if it was missing.
+	choice  choice
+	refused error // refused is the reason why the last reload could not read the file.
+
+	isLoadedHere bool               // See situation.
+	saved        store.PolicyRecord // The store has this record.
+	isUnsaved    bool               // The store is behind.
+	needsMark    bool               // The mark is behind.
 }
 
 func (ac *Control) policyPath() string { return FindPolicy(ac.Config.Policy, ac.Dir.Path()) }
@@ -65,15 +55,15 @@ func FindPolicy(configured, state string) string {
 func ReadPolicy(configured, state string) (*policy.Policy, error) {
 	p, err := minion.LoadPolicy(FindPolicy(configured, state))
 	if p == nil && err == nil && configured != "" {
-		err = fmt.Errorf("policy %s: no such file; to run without a policy, remove the key policy from the "+
-			"configuration",
+		err = fmt.Errorf("policy %s: no such file; restore it, or remove the key policy from the configuration",
 			configured)
 	}
 	return p, err
 }
 
-// markOf returns the content of the mark. A copy of the state directory, here or on another host, needs another.
-func (ac *Control) markOf(digest string) string {
+// FormatMark returns the content of a file that says: this state directory has had what the digest stands for. A copy
+// of the directory, here or on another host, needs another content, and a snapshot has an older digest.
+func (ac *Control) FormatMark(digest string) string {
 	host, _ := os.ReadFile("/etc/machine-id") // A container may have none.
 	var inode uint64
 	if info, err := ac.Dir.Root().Stat("."); err == nil {
@@ -82,58 +72,73 @@ func (ac *Control) markOf(digest string) string {
 	return fmt.Sprintf("%s %d %s\n", digest, inode, strings.TrimSpace(string(host)))
 }
 
-// OpenPolicy puts the policy in force at the start. If the store has had a policy that this host lacks, all
-// operators but root on this host are denied.
+// formatPolicyMark returns a mark that holds until the next version or takeover. A record of an earlier format counts
+// neither.
+func (ac *Control) formatPolicyMark(r store.PolicyRecord) string {
+	if r.Version == 0 && r.Takeovers == 0 {
+		return ac.FormatMark(r.Digest)
+	}
+	return ac.FormatMark(fmt.Sprintf("%s@%d+%d", r.Digest, r.Since.UnixNano(), r.Takeovers))
+}
+
+// OpenPolicy puts the policy in force at the start.
 func (ac *Control) OpenPolicy(ctx context.Context) error {
-	p, err := ac.readPolicy()
+	file, err := ac.readPolicy()
 	if err != nil {
 		return err
 	}
-	last, _, err := metaPolicy.Get(ctx, ac.Storage.DB)
+	last, err := store.ReadPolicy(ctx, ac.Storage.DB)
 	if err != nil {
-		return fmt.Errorf("read the store's record of the policy: %w", err)
+		return fmt.Errorf("read the stored policy: %w", err)
 	}
-	mark, _ := ac.Dir.ReadFile(filePolicy) // A mark that cannot be read proves nothing.
-	elsewhere := last.Digest != "" && string(mark) != ac.markOf(last.Digest)
+	mark, _ := ac.Dir.ReadFile(statedir.PolicyMark) // A mark that cannot be read proves nothing.
+
 	s := &ac.policyState
 	s.mu.Lock()
-	s.record, s.saved = last, last
-	if p == nil && elsewhere {
-		ac.Log.Error("no policy in force", "error", ac.refusePolicy(ac.errMissing()))
-	} else {
-		ac.usePolicy(p)
-		s.foreign = elsewhere && p.Digest() != last.Digest
+	s.record = last.PolicyRecord
+	s.saved = last.PolicyRecord
+	s.isLoadedHere = string(mark) == ac.formatPolicyMark(last.PolicyRecord)
+	if !s.isLoadedHere && last.Digest != "" { // From now on, the file of the host before this one may go stale.
+		s.record.Takeovers++
+		s.isUnsaved = true
 	}
+	if p, _ := policy.Parse(last.Text); p.Digest() == last.Digest { // A text that does not parse counts as missing.
+		s.stored = p
+	}
+	problem := ac.applyFileLocked(file, atStart)
 	s.mu.Unlock()
-	if p == nil && last.Digest != "" && !elsewhere {
-		ac.Log.Warn("the policy was removed, so every operator may do everything", "path", ac.policyPath())
+
+	if problem != nil {
+		ac.Log.Warn("the policy file is not the policy in force", "error", problem)
 	}
 	if err := ac.SavePolicy(ctx); err != nil {
-		ac.Log.Warn("cannot record the policy in the store; retrying", "error", err)
+		ac.Log.Warn("cannot store the policy; retrying", "error", err)
 	}
 	return nil
 }
 
-func (ac *Control) errMissing() error {
-	return fmt.Errorf("this fleet had a policy before, but %s is missing; to allow everything, run: dominion reload "+
-		"--without-policy", ac.policyPath())
-}
+// LoadPolicy reloads the policy file. It fails unless the file then is the policy. SavePolicy must follow.
+func (ac *Control) LoadPolicy() error { return ac.loadPolicy(atReload) }
 
-// LoadPolicy reloads the policy file. After an error the old policy stays in force. If there is no old one, all
-// operators but root on this host are denied, because the administrator believes that they are limited.
-func (ac *Control) LoadPolicy() error {
-	p, err := ac.readPolicy()
+// ReplacePolicy is LoadPolicy, and also takes a file that may be older than the stored policy.
+func (ac *Control) ReplacePolicy() error { return ac.loadPolicy(atReplace) }
+
+func (ac *Control) loadPolicy(t trigger) error {
+	file, err := ac.readPolicy()
 	s := &ac.policyState
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err == nil && p == nil && s.record.Digest != "" {
-		err = ac.errMissing()
-	}
 	if err != nil {
-		return ac.refusePolicy(err)
+		return ac.refuseFileLocked(err)
 	}
-	ac.usePolicy(p)
-	return nil
+
+	err = ac.applyFileLocked(file, t)
+	if s.choice == useBoth {
+		diff, _ := textdiff.Unified(statedir.Policy, s.stored.Text(), file.Text())
+		_, changes, _ := strings.Cut(diff, "\n@@")
+		return fmt.Errorf("%w\n--- the stored policy\n+++ %s\n@@%s", err, ac.policyPath(), strings.TrimRight(changes, "\n"))
+	}
+	return err
 }
 
 // DropPolicy lets every operator do everything, if there is no policy file.
@@ -145,120 +150,162 @@ func (ac *Control) DropPolicy() error {
 	if p, err := ac.readPolicy(); p != nil || err != nil {
 		return fmt.Errorf("to run without a policy, remove %s first", ac.policyPath())
 	}
-	ac.policyState.mu.Lock()
-	defer ac.policyState.mu.Unlock()
-	ac.usePolicy(nil)
+
+	s := &ac.policyState
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.file = nil
+	s.refused = nil
+	ac.enforceLocked(useFile)
 	return nil
 }
 
-// refusePolicy notes why the file is not in force, and returns that. The caller holds policyState.mu.
-func (ac *Control) refusePolicy(why error) error {
+// NoteLostPolicy takes the digest of the last policy that machines have witnessed, and whose record a restore has
+// lost. Unless the store or this host's file has that policy, only root may act until a reload.
+func (ac *Control) NoteLostPolicy(ctx context.Context, digest string) error {
+	s := &ac.policyState
+	s.mu.Lock()
+	switch {
+	case !s.hasLocked(digest):
+		s.record.IsOutdated = true
+		s.isUnsaved = true
+		ac.enforceLocked(useNone)
+	case digest == s.file.Digest():
+		ac.enforceLocked(useFile)
+	}
+	s.mu.Unlock()
+	return ac.SavePolicy(ctx)
+}
+
+// HasPolicy reports whether the store or this host's file has the policy with a digest.
+func (ac *Control) HasPolicy(digest string) bool {
+	s := &ac.policyState
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasLocked(digest)
+}
+
+func (s *policyState) hasLocked(digest string) bool {
+	return digest != "" && (digest == s.stored.Digest() || digest == s.file.Digest())
+}
+
+// refuseFileLocked notes why the file cannot be read, and returns that. The old policy stays. If there is none, all
+// operators but root are denied, because the administrator believes that they are limited.
+func (ac *Control) refuseFileLocked(why error) error {
 	then := "the policy was refused, and the old one stays in use"
 	if ac.Policy().Digest() == "" {
 		then = "no policy is in force, so " + onlyRoot
-		ac.policy.Store(policy.DenyAll(onlyRoot+" until its policy is fixed; see: dominion status",
-			ac.policyState.record.LimitsReading))
+		ac.denyAll()
 	}
 	ac.policyState.refused = fmt.Errorf("%s: %w", then, why)
 	return ac.policyState.refused
 }
 
-// usePolicy puts p in force. The caller holds policyState.mu.
-func (ac *Control) usePolicy(p *policy.Policy) {
-	s := &ac.policyState
-	if p.Digest() != s.record.Digest {
-		s.record = policyRecord{Digest: p.Digest(), Since: time.Now(), LimitsReading: p.LimitsReading()}
-	}
-	s.refused, s.foreign, s.unsaved = nil, false, !s.record.Since.IsZero()
-	if p != nil {
-		p = ac.BindPolicy(p)
-	}
-	ac.policy.Store(p)
+func (ac *Control) denyAll() {
+	ac.policy.Store(policy.DenyAll(onlyRoot + " until its policy is fixed; see: dominion status"))
 }
 
-// SavePolicy notes the policy in force in the store and in the mark, unless they have it. A full disk must not keep
-// a policy from taking effect, so this is a step of its own, which the caller repeats.
+// applyFileLocked puts in force what choosePolicy says. It returns an error unless that is the file.
+func (ac *Control) applyFileLocked(file *policy.Policy, t trigger) error {
+	s := &ac.policyState
+	s.file = file
+	s.refused = nil
+	ac.enforceLocked(choosePolicy(situation{
+		trigger: t, file: file.Digest(), stored: s.record.Digest,
+		hasText: s.stored != nil, isOutdated: s.record.IsOutdated, isLoadedHere: s.isLoadedHere,
+	}))
+	if s.choice == useFile {
+		return nil
+	}
+	return errors.New(ac.describeChoiceLocked())
+}
+
+func (ac *Control) enforceLocked(c choice) {
+	s := &ac.policyState
+	s.choice = c
+	if c == useFile {
+		s.takeFileLocked()
+	}
+
+	switch {
+	case c == useNone:
+		ac.denyAll()
+	case c == useBoth:
+		const why = "the policy file of this host differs from the stored policy, and both must allow a request; " +
+			"see: dominion status"
+		ac.policy.Store(ac.BindPolicy(s.stored).And(ac.BindPolicy(s.file), why))
+	case s.stored != nil:
+		ac.policy.Store(ac.BindPolicy(s.stored))
+	default:
+		ac.policy.Store(nil)
+	}
+}
+
+// takeFileLocked makes the file the stored policy, in memory.
+func (s *policyState) takeFileLocked() {
+	isChange := s.file.Digest() != s.record.Digest || s.record.IsOutdated
+	if isChange {
+		host, _ := os.Hostname() // It is only shown.
+		s.record = store.PolicyRecord{
+			Digest: s.file.Digest(), Since: time.Now(), Version: s.record.Version + 1, Host: host,
+		}
+	}
+
+	lacksText := s.file != nil && s.stored == nil
+	s.isUnsaved = s.isUnsaved || isChange || lacksText
+	s.needsMark = !s.record.Since.IsZero() && (s.needsMark || isChange || !s.isLoadedHere)
+	s.stored = s.file
+	s.isLoadedHere = true
+}
+
+// SavePolicy writes the policy to the store, and then the mark, unless they have it. A full disk must not keep a
+// policy from taking effect, so this is a step of its own, which the caller repeats.
 func (ac *Control) SavePolicy(ctx context.Context) error {
 	s := &ac.policyState
 	s.saving.Lock()
 	defer s.saving.Unlock()
+
 	s.mu.Lock()
-	record, saved, unsaved := s.record, s.saved, s.unsaved
+	next := store.Policy{PolicyRecord: s.record, Text: s.stored.Text()}
+	isChange := s.record.Version != s.saved.Version
+	isUnsaved, needsMark := s.isUnsaved, s.needsMark
 	s.mu.Unlock()
-	if !unsaved {
-		return nil
-	}
-	if record != saved {
-		if err := ac.storePolicy(ctx, record); err != nil {
+
+	if isUnsaved {
+		if err := ac.storePolicy(ctx, next, isChange); err != nil {
 			return err
 		}
 	}
-	err := ac.Dir.WriteFile(filePolicy, []byte(ac.markOf(record.Digest)))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.saved, s.unsaved = record, err != nil || s.record != record
-	return err
-}
-
-func (ac *Control) storePolicy(ctx context.Context, record policyRecord) error {
-	change := &auditpb.Record{Actor: ac.Actor(), Action: "policy.changed", Subject: ac.Config.Name, Detail: record.Digest}
-	if record.Digest == "" {
-		change.Action, change.Detail = "policy.removed", "every operator may do everything"
+	if needsMark { // Without the mark, a restart only mistrusts an edit that was not reloaded.
+		needsMark = ac.Dir.WriteFile(statedir.PolicyMark, []byte(ac.formatPolicyMark(next.PolicyRecord))) != nil
 	}
 
-	isFirstStart := record.Digest != "" && ac.Storage.LogSize() == 0
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.saved = next.PolicyRecord
+	if s.record == s.saved {
+		s.isUnsaved = s.isUnsaved && !isUnsaved
+		s.needsMark = needsMark
+	}
+	return nil
+}
+
+func (ac *Control) storePolicy(ctx context.Context, p store.Policy, isChange bool) error {
+	change := &auditpb.Record{
+		Actor: ac.Actor(), Action: storage.ActionPolicyChanged, Subject: ac.Config.Name, Detail: p.Digest,
+	}
+	if p.Digest == "" {
+		change.Action = storage.ActionPolicyRemoved
+		change.Detail = "every operator may do everything"
+	}
+
+	isFirstStart := p.Digest != "" && ac.Storage.LogSize() == 0
 	return ac.Storage.DB.Update(store.Important(ctx), func(tx *store.Tx) error {
-		if !isFirstStart {
+		if isChange && !isFirstStart {
 			if _, err := tx.Audit(change); err != nil {
 				return err
 			}
 		}
-		return metaPolicy.Set(ctx, tx, record)
+		return store.WritePolicy(ctx, tx, p)
 	})
 }
-
-// PolicyNotices names the policy in force, and says if the file is not that policy.
-func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
-	s := &ac.policyState
-	s.mu.Lock()
-	p, since, refused, foreign := ac.Policy(), s.record.Since, s.refused, s.foreign
-	s.mu.Unlock()
-	path := ac.policyPath()
-	add := func(level, format string, args ...any) {
-		out = append(out, &apipb.Notice{Subject: "policy", Level: level, Text: fmt.Sprintf(format, args...)})
-	}
-	switch {
-	case p.Digest() != "" && p.Lines() == 1:
-		add(apipb.NoticeInfo, "%s, 1 line, in force since %s", path, stamp(since))
-	case p.Digest() != "":
-		add(apipb.NoticeInfo, "%s, %d lines, in force since %s", path, p.Lines(), stamp(since))
-	case ac.checkLimitsAbove() != nil:
-	case p == nil && since.IsZero():
-		add(apipb.NoticeAdvice, "none, so every operator may do everything; to limit them, create %s", path)
-	case p == nil:
-		add(apipb.NoticeAdvice, "removed on %s, so every operator may do everything; to limit them, create %s",
-			stamp(since), path)
-	}
-	for _, text := range p.UnknownGroups() {
-		add(apipb.NoticeWarning, "%s", text)
-	}
-	if idle := p.DescribeIdleLines(); idle != "" {
-		add(apipb.NoticeWarning, "%s", idle)
-	}
-	switch digest, err := policy.DigestOf(path); {
-	case refused != nil:
-		add(apipb.NoticeFailure, "%v; after you fix the file, run: dominion reload", refused)
-	case err != nil:
-		add(apipb.NoticeWarning, "the next start would fail: %v", err)
-	case digest == "" && p != nil:
-		add(apipb.NoticeWarning, "%s is missing, and a restart would allow everything; restore the file", path)
-	case digest != p.Digest():
-		add(apipb.NoticeWarning, "%s has changed and is not in force; run: dominion reload", path)
-	case foreign:
-		add(apipb.NoticeWarning, "%s differs from the policy that was in force on another host, or before a "+
-			"restore; check it, then run: dominion reload", path)
-	}
-	return out
-}
-
-func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }

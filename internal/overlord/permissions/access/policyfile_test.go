@@ -1,11 +1,13 @@
 package access
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,6 +16,7 @@ import (
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/statedir"
+	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
 	"dominion/internal/trust/policy"
 )
@@ -108,7 +111,7 @@ func TestConfiguredPolicyMustExist(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.Config.Policy = filepath.Join(t.TempDir(), "policy.yaml")
-	if err := h.restart(); err == nil || !strings.Contains(err.Error(), "no such file; to run") {
+	if err := h.restart(); err == nil || !strings.Contains(err.Error(), "no such file; restore it") {
 		t.Errorf("OpenPolicy = %v", err)
 	}
 	if err := h.DropPolicy(); err == nil || !strings.Contains(err.Error(), "the configuration names a policy") {
@@ -116,23 +119,7 @@ func TestConfiguredPolicyMustExist(t *testing.T) {
 	}
 }
 
-func TestPolicyThatRootRemovedHereIsGoneAfterARestart(t *testing.T) {
-	t.Parallel()
-	h := newHost(t)
-	h.writePolicy(onlyAlice)
-	must(t, h.restart())
-	h.remove(statedir.Policy)
-	h.wantPolicy("alice", apipb.NoticeWarning, "a restart would allow everything")
-	for range 2 {
-		must(t, h.restart())
-		h.wantPolicy("alice bob", apipb.NoticeAdvice, "removed on")
-	}
-	if h.wantLogged("the policy was removed"); len(h.audited("policy.removed")) != 1 {
-		t.Errorf("the removal is audited as %q; want one record", h.audited("policy.removed"))
-	}
-}
-
-func TestHostWithoutThePolicyOfItsStoreServesOnlyRoot(t *testing.T) {
+func TestOnlyRootLiftsAPolicy(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	h.writePolicy(onlyAlice)
@@ -140,34 +127,126 @@ func TestHostWithoutThePolicyOfItsStoreServesOnlyRoot(t *testing.T) {
 	if h.DropPolicy() == nil {
 		t.Error("a policy whose file exists was dropped")
 	}
+
 	h.remove(statedir.Policy)
-	h.remove(filePolicy)
 	for range 2 {
+		h.wantPolicy("alice", apipb.NoticeWarning, "is missing, and the stored policy stays in force")
 		must(t, h.restart())
-		h.wantPolicy("", apipb.NoticeFailure, "this fleet had a policy before")
+		if h.LoadPolicy() == nil {
+			t.Error("a reload without the file succeeds")
+		}
 	}
+
 	must(t, h.DropPolicy())
 	h.faults.Sweep(t, "access.(*Control).SavePolicy", func() error { return h.SavePolicy(t.Context()) })
 	must(t, h.restart())
 	h.wantPolicy("alice bob", apipb.NoticeAdvice, "removed on")
+	if got := h.audited("policy.removed"); len(got) != 1 {
+		t.Errorf("the removal is audited as %q; want one record", got)
+	}
 }
 
 func TestCopyOfTheStateDirectoryDoesNotShareItsMark(t *testing.T) {
 	t.Parallel()
-	if a, b := opened(t).markOf("digest"), opened(t).markOf("digest"); a == b {
+	if a, b := opened(t).FormatMark("digest"), opened(t).FormatMark("digest"); a == b {
 		t.Errorf("two directories have the mark %q", a)
 	}
 }
 
-func TestHostWithAnotherPolicyThanItsStoreWarns(t *testing.T) {
+const aliceAndBob = "- {operators: 'alice,bob', methods: '*', targets: '*'}\n"
+
+func TestStartTakesAnEditOnTheHostThatLoadedThePolicy(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.writePolicy("[]")
-	must(t, h.restart())
-	h.remove(filePolicy)
 	h.writePolicy(onlyAlice)
 	must(t, h.restart())
-	h.wantPolicy("alice", apipb.NoticeWarning, "differs from the policy that was in force")
+	h.writePolicy(aliceAndBob)
+	must(t, h.restart())
+	h.wantPolicy("alice bob", apipb.NoticeInfo, "in force since")
+}
+
+func TestFileOfAnotherHostOnlyTakesRightsAway(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	h.writePolicy(onlyAlice)
+	must(t, h.restart())
+
+	h.remove(statedir.PolicyMark)
+	for file, allowed := range map[string]string{aliceAndBob: "alice", "[]": ""} {
+		h.writePolicy(file)
+		must(t, h.restart())
+		if err := h.LoadPolicy(); err == nil || !strings.Contains(err.Error(), "\n-"+onlyAlice+"+"+file[:2]) {
+			t.Errorf("LoadPolicy = %v; want the difference", err)
+		}
+		h.wantPolicy(allowed, apipb.NoticeWarning, "differs from the policy that was stored by")
+	}
+
+	h.writePolicy(aliceAndBob)
+	must(t, errors.Join(h.ReplacePolicy(), h.SavePolicy(t.Context()), h.restart()))
+	h.wantPolicy("alice bob", apipb.NoticeInfo, "in force since")
+}
+
+func TestFileGoesStaleWhileAnotherHostIsActive(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	h.writePolicy(onlyAlice)
+	must(t, h.restart())
+	firstHosts, err := h.Dir.ReadFile(statedir.PolicyMark)
+	must(t, err)
+
+	h.remove(statedir.PolicyMark)
+	must(t, h.restart())
+
+	must(t, h.Dir.WriteFile(statedir.PolicyMark, firstHosts))
+	h.writePolicy(aliceAndBob)
+	must(t, h.restart())
+	h.wantPolicy("alice", apipb.NoticeWarning, "differs from the policy that was stored by")
+}
+
+func TestLostChangeLeavesOnlyRootUntilAReload(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	h.writePolicy(aliceAndBob)
+	must(t, h.restart())
+	must(t, h.NoteLostPolicy(t.Context(), h.Policy().Digest()))
+	h.wantPolicy("alice bob", apipb.NoticeInfo, "in force since")
+
+	must(t, h.NoteLostPolicy(t.Context(), "sha256:later"))
+	must(t, h.restart())
+	if h.LoadPolicy() == nil {
+		t.Error("a reload takes the file that is known to be outdated")
+	}
+	h.wantPolicy("", apipb.NoticeFailure, "a restore has lost that change")
+
+	h.writePolicy(onlyAlice)
+	must(t, errors.Join(h.LoadPolicy(), h.SavePolicy(t.Context()), h.restart()))
+	h.wantPolicy("alice", apipb.NoticeInfo, "in force since")
+}
+
+func TestStoreWithOnlyADigestTakesTheFileThatHasIt(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	last, err := policy.Parse([]byte(onlyAlice))
+	must(t, err)
+	record := store.PolicyRecord{Digest: last.Digest(), Since: time.Now()}
+	must(t, h.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
+		return store.WritePolicy(t.Context(), tx, store.Policy{PolicyRecord: record})
+	}))
+
+	must(t, h.restart())
+	h.wantPolicy("", apipb.NoticeFailure, "is missing and the store has no copy")
+	h.writePolicy(aliceAndBob)
+	must(t, h.restart())
+	h.wantPolicy("", apipb.NoticeFailure, "is not the policy that was last in force")
+
+	h.writePolicy(onlyAlice)
+	must(t, h.restart())
+	h.remove(statedir.Policy)
+	must(t, h.restart())
+	h.wantPolicy("alice", apipb.NoticeWarning, "the stored policy stays in force")
+	if got := h.audited("policy.changed"); got != nil {
+		t.Errorf("the same policy is audited as a change: %q", got)
+	}
 }
 
 func TestPolicyTakesEffectWhileTheStoreCannotNoteIt(t *testing.T) {
@@ -182,13 +261,13 @@ func TestPolicyTakesEffectWhileTheStoreCannotNoteIt(t *testing.T) {
 	h.faults.FailAll("access.(*Control).SavePolicy")
 	must(t, h.restart())
 	h.wantPolicy("alice", apipb.NoticeInfo, "in force since")
-	h.wantLogged("cannot record the policy in the store")
+	h.wantLogged("cannot store the policy")
 	h.faults.Mend()
 	must(t, h.SavePolicy(t.Context()))
-	if h.remove(filePolicy); h.SavePolicy(t.Context()) != nil {
+	if h.remove(statedir.PolicyMark); h.SavePolicy(t.Context()) != nil {
 		t.Error("the policy cannot be saved")
 	}
-	if _, err := h.Dir.ReadFile(filePolicy); err == nil {
+	if _, err := h.Dir.ReadFile(statedir.PolicyMark); err == nil {
 		t.Error("a policy that has not changed is written again")
 	}
 }

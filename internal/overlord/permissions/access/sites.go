@@ -46,7 +46,6 @@ func (ac *Control) ListSiteNotices(ctx context.Context, states map[string]sessio
 	add(session.PolicyOpen, apipb.NoticeWarning,
 		"no policy, so every operator who connects there may do everything; copy the policy there, with a line for root")
 	add(session.PolicyClosed, apipb.NoticeAdvice,
-		"no policy as strict as this overlord's, so nobody can send orders there while the link is down; copy the "+
-			"policy there, with a line for root")
+		"no policy, so nobody can send orders there while the link is down; copy the policy there, with a line for root")
 	return out
 }

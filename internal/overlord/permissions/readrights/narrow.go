@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/module"
 )
@@ -57,10 +58,14 @@ func narrowMachines(v *policy.View, machines []*apipb.Minion) {
 	for i, m := range machines {
 		names[i] = m.Name
 	}
-	readable := v.Select(policy.Facts, names)
+	readable := nameset.Of(v.Select(policy.Facts, names)...)
+	withFacts := nameset.Of(v.Select(policy.BareFacts, names)...)
 	for _, m := range machines {
-		if _, ok := slices.BinarySearch(readable, m.Name); !ok {
-			m.Facts, m.FactsAtMs, m.Labels, m.Address, m.DialAddress = nil, 0, nil, "", ""
+		if !readable.Has(m.Name) {
+			m.Labels, m.Address, m.DialAddress = nil, "", ""
+		}
+		if !withFacts.Has(m.Name) {
+			m.Facts, m.FactsAtMs = nil, 0
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"dominion/call"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/serving"
@@ -116,6 +117,11 @@ func (g Guard) admit(ctx context.Context, path string) error {
 	if view == nil {
 		return nil
 	}
+	findsMachines := slices.Contains([]string{"Resolve", "Ping", "Minions"}, path[strings.LastIndex(path, "/")+1:])
+	if why := g.Access.Policy().WhyAllIsDenied(); why != "" && findsMachines {
+		return call.Errorf(call.Denied, "%s", why) // Otherwise every machine would seem not to exist.
+	}
+
 	ofAll, rights, _ := FindDecision(path)
 	switch {
 	case ofAll == 0 && len(rights) == 0, ofAll != 0 && view.HasAll(ofAll),

@@ -94,8 +94,8 @@ func (r *Restore) Apply(ctx context.Context) error {
 	return dir.Remove(backupstatus.FileRestoring)
 }
 
-// carryRevocations takes the later revocations from the stores that the restore replaces, because they may have reached
-// no machine. Such a store may be damaged, so a failure stops nothing.
+// carryRevocations takes the later revocations and policy from the stores that the restore replaces, because they may
+// have reached no machine. Such a store may be damaged, so a failure stops nothing.
 func (r *Restore) carryRevocations(ctx context.Context) {
 	if r.To.KeepStore {
 		return
@@ -175,7 +175,8 @@ func (r *Restore) listOldState(foreign bool) ([]string, error) {
 	for _, f := range all {
 		var moves bool
 		switch name := f.Name(); name {
-		case fileLock, statedir.Mark, statedir.Address, backupstatus.FileRestoring, keysDir, provisionDir, cacheDir:
+		case fileLock, statedir.Mark, statedir.Address, backupstatus.FileRestoring, keysDir, provisionDir, cacheDir,
+			statedir.CacheSections:
 		case statedir.Agent, fileRevocations, statedir.Policy, backupstatus.FileHistory, statedir.Stops:
 			moves = foreign
 		case statedir.Checkpoint: // it proves how far the store that stays has come

@@ -78,7 +78,7 @@ func TestEmptyHostGetsEverythingBack(t *testing.T) {
 		t.Errorf("the host is said to lack %v; want an interpreter and a hook's program", r.Missing)
 	}
 	got := h.files()
-	const leftOut = "address places backups had-policy store.mark store.reserve overlord.sock notes notes/todo blobs"
+	const leftOut = "address places backups had-policy store.mark store.reserve overlord.sock notes notes/todo blobs blobs.sections"
 	for name := range strings.FieldsSeq(leftOut) {
 		if _, there := got["/state/"+name]; there {
 			t.Errorf("%s was restored", name)

@@ -24,17 +24,7 @@ func (mk *maker) planDaily() (*series, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys := slices.Clone(c.ToKeys)
-	for i, key := range keys {
-		if !isPublicKey(key) && !isPrivateKey(key) {
-			keys[i] = mk.places.Abs(key)
-		}
-	}
-	recipients, err := ParseRecipients(keys)
-	if err != nil {
-		return nil, fmt.Errorf("backup: to_keys: %w", err)
-	}
-	mk.Recipients, mk.Capsules = append(recipients, mk.Recipients...), mk.Capsules || c.Capsules
+	mk.Capsules = mk.Capsules || c.Capsules
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, err
 	}

@@ -15,11 +15,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 	"dominion/internal/text/lazyregexp"
+	"dominion/internal/trust/policy"
 )
 
 // An item is an entry of an archive with its place on this host.
@@ -52,6 +54,9 @@ func (r *Restore) listItems() []item {
 			it.to = filepath.Join(r.To.State, name)
 			it.yields = isWithin(name, statedir.Agent) || name == fileRevocations || name == statedir.Checkpoint
 		}
+		if r.isPolicy(h.Name) {
+			it.yields = it.hasNewerPolicy()
+		}
 		if h.Typeflag == tar.TypeSymlink {
 			links = append(links, it)
 		} else {
@@ -59,6 +64,18 @@ func (r *Restore) listItems() []item {
 		}
 	}
 	return append(items, links...)
+}
+
+// isPolicy reports whether an entry of the archive is the overlord's policy.
+func (r *Restore) isPolicy(entry string) bool {
+	return entry == belowState+statedir.Policy || r.Policy != "" && entry == belowFiles+r.Policy[1:]
+}
+
+// hasNewerPolicy reports whether a valid policy is at the item's place, and is not older than the item.
+func (it item) hasNewerPolicy() bool {
+	p, _ := policy.Load(it.to) // The archive replaces a file that is damaged.
+	info, err := os.Stat(it.to)
+	return p != nil && err == nil && info.ModTime().After(it.ModTime.Add(-time.Second)) // tar rounds times.
 }
 
 // isBlocked reports whether something else is at the item's place. That is an error if a restore cannot move it.

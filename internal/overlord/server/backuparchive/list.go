@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"dominion/internal/minion"
 	"dominion/internal/minion/agent"
 	"dominion/internal/modules/site"
 	"dominion/internal/overlord/server/backupstatus"
@@ -40,14 +41,18 @@ func isOfThisHost(name string) bool {
 		statedir.Address, "boot_address", "legacy_address", statedir.Socket, fileLock, statedir.Mark,
 		statedir.StoreLost, "store.reserve", statedir.Stops, statedir.DamagedStops,
 		statedir.Store + "-wal", statedir.Store + "-shm", statedir.Store + "-journal",
-		backupstatus.FilePlaces, backupstatus.FileHistory, backupstatus.FileRestoring, "had-policy",
+		backupstatus.FilePlaces, backupstatus.FileHistory, backupstatus.FileRestoring, statedir.PolicyMark,
+		statedir.CacheSections,
 	}, name)
 }
 
 // agentFiles lists what an archive has of a sub-overlord's agent: the files that make it refuse. With an old journal
 // or old timed orders it could run a job again.
 func agentFiles() []string {
-	return []string{statedir.Policy, agent.FileRevocations.Name, agent.FileRevocations.Name + ".others", agent.FileCheckpoints.Name}
+	return []string{
+		statedir.Policy, minion.FileKeptPolicy.Name, agent.FileRevocations.Name, agent.FileRevocations.Name + ".others",
+		agent.FileCheckpoints.Name,
+	}
 }
 
 // mayHoldState reports whether an archive may have this path of the state directory.
@@ -111,7 +116,7 @@ func namedPaths(cfg settings.Config, places backupstatus.Places) []string {
 	for _, p := range places.StoreFiles {
 		paths = append(paths, p)
 	}
-	paths = append(paths, slices.DeleteFunc(slices.Clone(cfg.Backup.ToKeys), isPublicKey)...)
+	paths = append(paths, slices.DeleteFunc(cfg.Backup.ListKeys(), isPublicKey)...)
 	if _, err := os.Stat(places.Abs(cfg.TokenFile)); err == nil { // a used token may be removed
 		paths = append(paths, cfg.TokenFile)
 	}

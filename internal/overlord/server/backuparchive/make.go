@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"filippo.io/age"
@@ -32,7 +33,7 @@ type Options struct {
 	Store      string          // It overrides the URL that the overlord last started with.
 	File       string          // It is the archive's absolute path. Empty means the next daily one.
 	Output     io.Writer       // Output gets the archive if it is set. File then only names it in messages.
-	Recipients []age.Recipient // With any, the archive is encrypted.
+	Recipients []age.Recipient // They add to the keys of the configuration. With any, the archive is encrypted.
 	Capsules   bool
 	Version    string                           // It is the version of this program.
 	Progress   snapshot.Progress                // Required.
@@ -148,15 +149,14 @@ func (mk *maker) run(ctx context.Context) (_ *Made, err error) {
 		Identity: mk.keys.Identity, State: mk.State, Config: mk.places.Config,
 		Store: mk.places.Store, StoreFiles: mk.places.StoreFiles, Paths: []string{}, LeftOut: []Omission{},
 	}
+	if err := mk.addRecipients(); err != nil {
+		return nil, err
+	}
 	var daily *series
 	if mk.File == "" {
 		if daily, err = mk.planDaily(); err != nil {
 			return nil, err
 		}
-	}
-	if len(mk.Recipients) == 0 && len(mk.cfg.Backup.ToKeys) > 0 {
-		mk.Note("warning: this archive is not encrypted, because backup.to_keys applies only to --daily; " +
-			"to encrypt it, add --to-key")
 	}
 	if err := mk.write(ctx); err != nil {
 		return nil, err
@@ -169,6 +169,27 @@ func (mk *maker) run(ctx context.Context) (_ *Made, err error) {
 		mk.made.Removed, err = daily.prune(mk.File)
 	}
 	return &mk.made, err
+}
+
+// addRecipients adds the keys of the configuration. It refuses a name that promises encryption if there is no key.
+func (mk *maker) addRecipients() error {
+	keys := mk.cfg.Backup.ListKeys()
+	for i, key := range keys {
+		if !isPublicKey(key) && !isPrivateKey(key) {
+			keys[i] = mk.places.Abs(key)
+		}
+	}
+	recipients, err := ParseRecipients(keys)
+	if err != nil {
+		return fmt.Errorf("backup: to_keys: %w", err)
+	}
+
+	mk.Recipients = append(recipients, mk.Recipients...)
+	if len(mk.Recipients) == 0 && strings.EqualFold(filepath.Ext(mk.File), ".age") {
+		return fmt.Errorf("%s ends in .age, but there is no key to encrypt it with; add --to-key, or set "+
+			"backup.to_keys in overlord.yaml", mk.File)
+	}
+	return nil
 }
 
 // findPlaces reads the configuration, and chooses the store.

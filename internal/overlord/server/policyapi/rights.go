@@ -3,7 +3,6 @@ package policyapi
 
 import (
 	"context"
-	"crypto/x509"
 	"fmt"
 	"slices"
 	"strings"
@@ -52,12 +51,7 @@ func (a API) findSubject(
 	if who.Name, err = input.Name(name); err != nil {
 		return who, nil, call.Errorf(call.Invalid, "operator: %v", err)
 	}
-	who.SignedOn = strings.HasPrefix(who.Name, pki.SignOnPrefix)
-	certs, err := a.Storage.DB.CertsOf(ctx, string(pki.Operator), who.Name)
-	if len(certs) > 0 {
-		leaf, _ := x509.ParseCertificate(certs[0].DER) // A damaged one has no teams.
-		who = policy.SubjectOf(who.Name, leaf)
-	}
+	who, err = access.FindSubject(ctx, &a.Storage.DB.Reader, who.Name)
 	if teams != nil {
 		who.Teams = teams
 	}
@@ -76,7 +70,10 @@ func (a API) ShowPolicy(ctx context.Context, r *apipb.ShowPolicyRequest) (*apipb
 	}
 	lines := p.ListLinesOf(who)
 	if out.All {
-		lines, out.Unlimited = a.Access.Policy().ListLines(), a.Access.Policy() == nil
+		inForce := a.Access.Policy()
+		lines = inForce.ListLines()
+		out.Unlimited = inForce == nil
+		out.Text = inForce.Text()
 	}
 	for _, l := range lines {
 		out.Lines = append(out.Lines, &apipb.PolicyLine{Line: uint32(l.Line), Keys: l.Keys})

@@ -22,6 +22,11 @@ func (sv *Service) redoLost(ctx context.Context, actor string) error {
 		return err
 	}
 
+	if digest, isLost := findLostPolicy(lost); isLost {
+		if err := sv.Access.NoteLostPolicy(ctx, digest); err != nil {
+			return err
+		}
+	}
 	for _, p := range sv.findLostMaintenance(lost) {
 		if _, err := sv.Storage.BeginMaintenance(ctx, actor, p.Machines, p.Period); err != nil {
 			return err
@@ -40,6 +45,17 @@ func (sv *Service) redoLost(ctx context.Context, actor string) error {
 		}
 	}
 	return errors.Join(sv.pauseStoppedSchedules(ctx, lost), sv.Jobs.Cleanups.RaiseLost(ctx, lost))
+}
+
+// findLostPolicy returns the digest of the last policy among the lost changes, unless they end with its removal.
+func findLostPolicy(lost []storage.Change) (digest string, isLost bool) {
+	for _, c := range lost {
+		if c.Action == storage.ActionPolicyChanged || c.Action == storage.ActionPolicyRemoved {
+			digest = c.Detail
+			isLost = c.Action == storage.ActionPolicyChanged
+		}
+	}
+	return digest, isLost
 }
 
 // pauseStoppedSchedules pauses each schedule that the lost changes leave stopped or paused.
@@ -71,6 +87,13 @@ func (sv *Service) describeLost(ctx context.Context, out *apipb.RecoverResponse)
 		out.Lost = append(out.Lost, &apipb.LostChange{
 			TimeMs: c.TimeMs, Actor: c.Actor, Action: c.Action, Subject: c.Subject,
 		})
+	}
+	if digest, isLost := findLostPolicy(lost); isLost {
+		effect := &apipb.RestoreEffect{Kind: "policy", State: "lost"}
+		if sv.Access.HasPolicy(digest) {
+			effect.State = "kept"
+		}
+		out.Effects = append(out.Effects, effect)
 	}
 	if kinds := listCutKinds(lost); kinds != nil {
 		out.Effects = append(out.Effects, &apipb.RestoreEffect{

@@ -138,6 +138,9 @@ func hostWarnings(p *policy.Policy, table *module.Table, known, likely []string)
 	}
 	methods := make(map[policy.Power][]string)
 	for _, s := range table.Schemas() {
+		if s.Name == "check.run" { // Its plugins run without privileges, unless root on that host decides otherwise.
+			continue
+		}
 		power := policy.PowerOf(s.Name, s.Effect == module.Read)
 		methods[power] = append(methods[power], s.Name)
 	}

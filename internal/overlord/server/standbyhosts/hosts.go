@@ -3,6 +3,7 @@
 package standbyhosts
 
 import (
+	"cmp"
 	"crypto/tls"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
+	"dominion/internal/sys/hook"
 )
 
 // Host is the local host of an overlord that may have several.
@@ -24,6 +26,7 @@ type Host struct {
 	serve   func(*tls.Conn)
 
 	hosted      hosted
+	admission   admission
 	settings    *settingsBook
 	joinedTo    *joined                   // where this host got its keys; nil: it is the first
 	joining     sync.Mutex                // held while another host gets the keys
@@ -37,5 +40,8 @@ type Host struct {
 
 // New returns a Host. serve runs the session of a machine that has waited for the takeover.
 func New(co *core.Core, ac *access.Control, m *methods.Catalogue, serve func(*tls.Conn)) *Host {
-	return &Host{Core: co, access: ac, methods: m, serve: serve}
+	hs := &Host{Core: co, access: ac, methods: m, serve: serve}
+	hs.admission.hooksDir = cmp.Or(co.Config.Hooks.Dir, hook.DefaultDir)
+	hs.NoteAdmission(co.Config)
+	return hs
 }

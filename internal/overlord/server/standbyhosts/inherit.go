@@ -14,11 +14,13 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/serving"
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
+	"dominion/internal/trust/policy"
 )
 
 const (
@@ -32,7 +34,8 @@ const (
 type hostSettings struct {
 	Keys settings.OrderKeys `json:"keys"`
 	// Inherits reports whether the sender takes the keys that it lacks from the receiver.
-	Inherits bool `json:"inherits,omitempty"`
+	Inherits bool      `json:"inherits,omitempty"`
+	Files    hostFiles `json:"files,omitzero"`
 
 	heard time.Time
 }
@@ -44,13 +47,26 @@ type settingsBook struct {
 	dir *pki.Dir
 	log *slog.Logger
 
+	digestAdmission func() string
+
 	mu        sync.Mutex
 	inherited settings.OrderKeys      // inherited is nil unless this host inherits.
 	others    map[string]hostSettings // others is keyed by address.
 }
 
 func newSettingsBook(hs *Host) *settingsBook {
-	return &settingsBook{own: hs.Config, dir: hs.Dir, log: hs.Log, others: make(map[string]hostSettings)}
+	return &settingsBook{
+		own: hs.Config, dir: hs.Dir, log: hs.Log, digestAdmission: hs.digestAdmission,
+		others: make(map[string]hostSettings),
+	}
+}
+
+func (b *settingsBook) digestFiles() hostFiles {
+	digest, err := policy.DigestOf(access.FindPolicy(b.own.Policy, b.dir.Path()))
+	if err != nil {
+		digest = "unreadable"
+	}
+	return hostFiles{Policy: digest, Admission: b.digestAdmission()}
 }
 
 // loadInherited reads what this host has inherited before.
@@ -97,7 +113,7 @@ func (b *settingsBook) addToRequest(h http.Header) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	setSettingsHeader(h, hostSettings{Keys: b.own.ListOrderKeys(), Inherits: b.inherited != nil})
+	setSettingsHeader(h, hostSettings{Keys: b.own.ListOrderKeys(), Inherits: b.inherited != nil, Files: b.digestFiles()})
 }
 
 // learnFromAnswer notes and inherits the keys of the host that this one joined.
@@ -125,7 +141,7 @@ func (b *settingsBook) answerRequest(w http.ResponseWriter, r *http.Request, own
 	}
 	c := b.own
 	b.applyInherited(&c)
-	setSettingsHeader(w.Header(), hostSettings{Keys: c.ListOrderKeys()})
+	setSettingsHeader(w.Header(), hostSettings{Keys: c.ListOrderKeys(), Files: b.digestFiles()})
 
 	address := truncate.Line(r.Header.Get(headerHosts), maxHostName)
 	if address == ownAddress { // Hosts behind a balancer share their address.
@@ -156,8 +172,8 @@ func (b *settingsBook) dropSilentLocked() {
 	maps.DeleteFunc(b.others, func(_ string, s hostSettings) bool { return time.Since(s.heard) > forgetSettings })
 }
 
-// listNotices names each host on which an order would mean something else than with the configuration in force.
-func (b *settingsBook) listNotices(inForce *settings.Config) (out []*apipb.Notice) {
+// listNotices names each host on which orders or rights would differ from those by the configuration in force.
+func (b *settingsBook) listNotices(inForce *settings.Config, policyDigest string) (out []*apipb.Notice) {
 	if b == nil {
 		return nil
 	}
@@ -172,10 +188,14 @@ func (b *settingsBook) listNotices(inForce *settings.Config) (out []*apipb.Notic
 		}
 		maps.Copy(keys, b.others[address].Keys)
 
+		own := hostFiles{Policy: policyDigest, Admission: b.digestAdmission()}
+		texts := b.others[address].Files.describeDifferences(address, own)
 		if differing := inForce.CompareOrderKeys(keys); len(differing) > 0 {
-			text := address + " has different values for " + strings.Join(differing, ", ") + ", so a failover would " +
-				"change how orders behave; set the same values in overlord.yaml on both hosts, and restart the " +
-				"overlord on the host that you change"
+			texts = append(texts, address+" has different values for "+strings.Join(differing, ", ")+", so a failover "+
+				"would change how orders behave; set the same values in overlord.yaml on both hosts, and restart the "+
+				"overlord on the host that you change")
+		}
+		for _, text := range texts {
 			out = append(out, &apipb.Notice{Subject: "standby", Level: apipb.NoticeWarning, Text: text})
 		}
 	}

@@ -38,7 +38,7 @@ func swapSettings(dc2, dc1 *testHost) {
 func (h *testHost) wantSettingsNotice(want string) {
 	h.t.Helper()
 	got := ""
-	for _, n := range h.settings.listNotices(&h.Config) {
+	for _, n := range h.settings.listNotices(&h.Config, "") {
 		got, _, _ = strings.Cut(n.Text, ", so ")
 	}
 	if got != want {

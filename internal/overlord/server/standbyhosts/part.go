@@ -2,7 +2,9 @@ package standbyhosts
 
 import (
 	"context"
+	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -17,8 +19,10 @@ import (
 func (hs *Host) Part() core.Part {
 	return core.Part{
 		OnSuccess: hs.NoteMoved,
-		Load:      hs.loadMove,
+		Load:      func(ctx context.Context) error { return errors.Join(hs.loadMove(ctx), hs.loadAdmission(ctx)) },
 		Tasks: []core.Task{
+			core.Every(admissionEvery, "store the digest of the rules of admission",
+				func(ctx context.Context) error { return hs.SaveAdmission(ctx, false) }),
 			core.EveryDo(5*time.Minute, "find the machines on this host", func(context.Context) { hs.FindHosted() }),
 			core.EveryDo(keyring.ClockEvery, "find the machines on this host, to check the policy",
 				func(context.Context) {
@@ -27,8 +31,11 @@ func (hs *Host) Part() core.Part {
 					}
 				}),
 		},
-		Run:     hs.KeepShared,
-		Notices: func() []*apipb.Notice { return append(hs.MoveNotices(), hs.settings.listNotices(&hs.Config)...) },
+		Run: hs.KeepShared,
+		Notices: func() []*apipb.Notice {
+			others := hs.settings.listNotices(&hs.Config, hs.access.Policy().Digest())
+			return slices.Concat(hs.MoveNotices(), others, hs.listAdmissionNotices())
+		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewMoveServiceHandler(hs, options))
 		},

@@ -91,6 +91,10 @@ func (c Caller) MayUse(path string) error {
 	return call.Errorf(call.Denied, "operator %q may only call %s", c.Name, method)
 }
 
+// MaySeeSecretsOf reports whether the caller may see what is private or closed in an operator's work. No policy gives
+// that right.
+func (c Caller) MaySeeSecretsOf(operator string) bool { return c.Local || c.Name == operator }
+
 // Subject returns the caller as the policy sees her.
 func (c Caller) Subject() policy.Subject { return policy.SubjectOf(c.Name, c.Cert) }
 

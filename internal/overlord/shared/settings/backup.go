@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+	"strings"
+
+	"dominion/internal/text/config"
 )
 
 // BackupConfig is the key backup of overlord.yaml.
@@ -14,9 +17,9 @@ type BackupConfig struct {
 	// Number of archives to keep.
 	// Default: `7`. Example: `30`.
 	Keep int `yaml:"keep"`
-	// Encrypt the archives for these recipients: age or ssh public keys, or files with such keys.
+	// Encrypt every archive for these recipients: age or ssh public keys, or files with such keys.
 	// Default: none. Example: `[/etc/dominion/backup.pub]`.
-	ToKeys []string `yaml:"to_keys"`
+	ToKeys []config.Phrase `yaml:"to_keys"`
 	// Include the capsules (the images for network boot) in the archives.
 	// Default: `false`. Example: `true`.
 	Capsules bool `yaml:"capsules"`
@@ -32,4 +35,16 @@ func (c BackupConfig) WithDefaults() (BackupConfig, error) {
 		return c, fmt.Errorf("backup: keep: %d is too small (the minimum is 1)", c.Keep)
 	}
 	return c, nil
+}
+
+// ListKeys returns the keys and files of ToKeys. An entry may list several, unless it is an ssh key, which has spaces.
+func (c BackupConfig) ListKeys() (keys []string) {
+	for _, entry := range c.ToKeys {
+		if text := string(entry); strings.Contains(text, " AAAA") {
+			keys = append(keys, text)
+		} else {
+			keys = append(keys, strings.Fields(strings.ReplaceAll(text, ",", " "))...)
+		}
+	}
+	return keys
 }

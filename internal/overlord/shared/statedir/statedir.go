@@ -26,7 +26,9 @@ const (
 	Address                   = "address"
 	AsidePrefix               = "replaced-" // plus a time: the state that a restore has replaced
 	Policy                    = "policy.yaml"
-	Inherited                 = "inherited" // JSON: the settings.OrderKeys of the host that this one joined
+	PolicyMark                = "had-policy"     // the stored policy that this host's file was; no backup may contain it
+	CacheSections             = "blobs.sections" // empty: the cache keeps the files of each operator apart
+	Inherited                 = "inherited"      // JSON: the settings.OrderKeys of the host that this one joined
 )
 
 // Files that exist only after an outage of the store. No backup contains them.

@@ -32,6 +32,12 @@ var routineActions = []string{
 	"restore.lost", "restore.resumed",
 }
 
+// The actions of the records about the policy. The detail of a change is the digest of the new text.
+const (
+	ActionPolicyChanged = "policy.changed"
+	ActionPolicyRemoved = "policy.removed"
+)
+
 // needsWitness reports whether a record may take something away. No machine or stranger can cause such a record.
 func needsWitness(r *auditpb.Record) bool {
 	role, _, _ := strings.Cut(r.Actor, "/")
@@ -109,7 +115,8 @@ func (c *Changes) addRecord(a store.Appended) {
 		Index: a.Index, Hash: hash[:], TimeMs: r.TimeMs, Action: r.Action,
 		Actor: truncate.Line(r.Actor, maxChangeText), Subject: truncate.Marked(r.Subject, maxChangeText),
 	}
-	if change.Subject == r.Subject && (r.Action == "rules.set" || strings.HasPrefix(r.Action, "maintenance.")) {
+	isRedone := r.Action == "rules.set" || r.Action == ActionPolicyChanged || strings.HasPrefix(r.Action, "maintenance.")
+	if change.Subject == r.Subject && isRedone {
 		change.Detail = truncate.Bytes(r.Detail, maxChangeText)
 	}
 	plain, _ := json.Marshal(change) // Its fields cannot fail.

@@ -1,7 +1,9 @@
 package storage
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -10,13 +12,16 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/overlord/shared/upgradegate"
 	"dominion/internal/store"
 	"dominion/internal/store/snapshot"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
+	"dominion/internal/trust/policy"
 )
 
 // CheckUpgrade judges the store of cfg as the overlord's next start would, and writes nothing. The overlord may be
@@ -41,6 +46,10 @@ func judgeUpgrade(ctx context.Context, cfg settings.Config, older *store.Older) 
 		return nil, err
 	}
 	fleet.IsOneFleet = cfg.OneFleet || hasInheritedOneFleet(cfg.State)
+
+	if fleet.Readers, err = listFormerReaders(ctx, cfg, older); err != nil {
+		return nil, err
+	}
 
 	refusal, warnings := upgradegate.Judge(fleet)
 	if refusal != nil {
@@ -85,6 +94,30 @@ func readOlderFleet(ctx context.Context, older *store.Older) (fleet upgradegate.
 		fleet.Machines = append(fleet.Machines, m)
 	}
 	return fleet, nil
+}
+
+// listFormerReaders returns the operators who may read less than everything, if the policy has no key read.
+func listFormerReaders(ctx context.Context, cfg settings.Config, older *store.Older) (names []string, _ error) {
+	p, _ := policy.Load(cmp.Or(cfg.Policy, filepath.Join(cfg.State, statedir.Policy))) // The start reports an error.
+	hasRead := func(l policy.Written) bool { return l.Keys["read"] != "" }
+	if p == nil || slices.ContainsFunc(p.ListLines(), hasRead) {
+		return nil, nil
+	}
+	if _, err := os.Stat(filepath.Join(cfg.State, statedir.Parent)); err == nil { // Only the top knows the operators.
+		return []string{"all who connect to this site, except those with @admin"}, nil
+	}
+
+	certs, err := older.ListOperators(ctx, time.Now())
+	for _, c := range certs {
+		leaf, _ := x509.ParseCertificate(c.DER) // A damaged one has no teams.
+		name := c.Identity.Name
+		_, isLimited := policy.Limit(name)
+		isExempt := isLimited || name == "root" // These could not read everything, or still can.
+		if !isExempt && p.ViewOf(policy.SubjectOf(name, leaf)) != nil {
+			names = append(names, name)
+		}
+	}
+	return nameset.Sort(names), err
 }
 
 // hasInheritedOneFleet reports whether a standby host has taken one_fleet: true from the host that it joined.

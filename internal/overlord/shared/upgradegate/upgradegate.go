@@ -19,6 +19,8 @@ type Fleet struct {
 	EmptyPools []string
 	// IsOneFleet reports whether the overlord has run with one_fleet: true.
 	IsOneFleet bool
+	// Readers are the operators who could read everything because no policy line has the key read, and no longer can.
+	Readers []string
 }
 
 // Machine is an enrolled machine or sub-overlord.
@@ -35,11 +37,12 @@ type Machine struct {
 type Refusal struct {
 	unsupported []Machine // These last ran a release that the overlord refuses.
 	sites       []string  // These would become part of one fleet.
+	readers     []string  // These would lose rights to read.
 }
 
 // Judge returns the reasons against the upgrade, or nil. The warnings name what the store cannot tell.
 func Judge(f Fleet) (refusal *Refusal, warnings []string) {
-	var r Refusal
+	r := Refusal{readers: f.Readers}
 	var unknown []Machine
 	for _, m := range f.Machines {
 		if m.IsSite && !f.IsOneFleet {
@@ -60,7 +63,7 @@ func Judge(f Fleet) (refusal *Refusal, warnings []string) {
 	for _, pool := range f.EmptyPools {
 		warnings = append(warnings, "cannot tell the release of the pool "+pool+", which has no machines now"+effect)
 	}
-	if len(r.unsupported) == 0 && len(r.sites) == 0 {
+	if len(r.unsupported) == 0 && len(r.sites) == 0 && len(r.readers) == 0 {
 		return nil, warnings
 	}
 	return &r, warnings
@@ -75,6 +78,9 @@ func (r *Refusal) Summary() string {
 	if len(r.sites) > 0 {
 		reasons = append(reasons, "it has sites, but not one_fleet: true")
 	}
+	if len(r.readers) > 0 {
+		reasons = append(reasons, "operators would lose rights to read")
+	}
 	return "this release does not start on the overlord's store, because " + strings.Join(reasons, ", and ")
 }
 
@@ -88,6 +94,9 @@ func (r *Refusal) Effects() string {
 	if len(r.sites) > 0 {
 		paragraphs = append(paragraphs, fmt.Sprintf(sitesEffect, target.Fold(r.sites)))
 	}
+	if len(r.readers) > 0 {
+		paragraphs = append(paragraphs, fmt.Sprintf(readersEffect, strings.Join(r.readers, ", ")))
+	}
 	return strings.Join(paragraphs, "\n\n")
 }
 
@@ -99,6 +108,9 @@ func (r *Refusal) Error() string {
 	}
 	if len(r.sites) > 0 {
 		steps += sitesStep
+	}
+	if len(r.readers) > 0 {
+		steps += readersStep
 	}
 	return fmt.Sprintf("%s. Nothing was changed.\n\n%s\n\n%s\n\nOr accept these effects with: "+
 		"dominion store upgrade --yes", r.Summary(), r.Effects(), steps)
@@ -120,6 +132,12 @@ const (
   If this overlord has a policy, a site without one will refuse operators.`
 	sitesStep = `
   * Check scripts, rules and the sites' policies. Then write one_fleet: true into overlord.yaml.`
+
+	readersEffect = `These operators can read everything, because no line of the policy has the key read: %s
+  They will see their own jobs, and the names of the machines that their lines cover.
+  They will not see other people's jobs, the audit log, labels, events or the whole status.`
+	readersStep = `
+  * Give the key read to those who need it, as in: - {operators: alice, read: "*", targets: "*"}`
 )
 
 // describeMachines returns one line for the machines that share a kind, a version and the day of their last session.

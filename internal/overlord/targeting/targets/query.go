@@ -144,9 +144,13 @@ func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
 	return e, cond, nil
 }
 
-// CheckFactsReadable returns an error unless the caller may read the facts of machines whose names she knows.
-func CheckFactsReadable(ctx context.Context, machines []string) error {
-	if _, hidden := caller.ViewOf(ctx).Split(policy.Facts, machines); hidden != nil {
+// checkReadable returns an error unless the caller may read all that a condition reads of machines that she knows.
+func checkReadable(ctx context.Context, cond *where.Expr, machines []string) error {
+	needed := policy.BareFacts
+	if packages, _ := cond.Packages(); len(packages) > 0 || cond.ReadsLabels() {
+		needed = policy.Facts
+	}
+	if _, hidden := caller.ViewOf(ctx).Split(needed, machines); hidden != nil {
 		return caller.ErrUnreadable(ctx, policy.Facts, target.Fold(hidden))
 	}
 	return nil

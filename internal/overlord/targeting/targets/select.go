@@ -192,7 +192,7 @@ type judgement struct {
 
 // matchCondition evaluates a condition for some machines.
 func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machines nameset.Set) (judgement, error) {
-	if err := CheckFactsReadable(ctx, machines.List()); err != nil {
+	if err := checkReadable(ctx, cond, machines.List()); err != nil {
 		return judgement{}, err
 	}
 	groups, err := s.findGroupsOf(ctx, cond)
