@@ -26,7 +26,8 @@ func (s *Store) Adopt(list []Digest) {
 	defer s.mu.Unlock()
 	for _, d := range list {
 		old, key := s.files[d], s.keyOf(d)
-		if old == nil || !old.kept || s.files[key] != nil || s.root.Link(old.name(), key.hex()) != nil {
+		isAdoptable := old != nil && old.kept && s.files[key] == nil
+		if !isAdoptable || s.root.Link(old.name(), key.hex()) != nil {
 			continue
 		}
 		s.files[key] = newWholeFile(key, d, old.size, "")

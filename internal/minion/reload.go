@@ -81,7 +81,8 @@ func (d *daemon) reloadPolicy(mode reload.Mode) reload.Outcome {
 	await.Notify(d.again)
 	p, err := d.cfg.readPolicy()
 	old := d.agent.Policy()
-	if err == nil && p == nil && old != nil && mode != reload.WithoutPolicy {
+	isFileLost := err == nil && p == nil && old != nil
+	if isFileLost && mode != reload.WithoutPolicy {
 		return reload.Outcome{Refused: []string{d.describeLostPolicyFile()}}
 	}
 	if err != nil {

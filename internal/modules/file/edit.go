@@ -142,7 +142,8 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	out.Changed = out.Created || other || d.differs(e.info)
 	out.Warning = e.warnOfLinks(out.Changed)
 	isClosed := e.noteClosed(ctx, d)
-	switch wantsDiff := (show.Diff || show.DryRun) && other && !large && !textdiff.IsPrivate(ctx); {
+	hasDiff := other && !large && !textdiff.IsPrivate(ctx)
+	switch wantsDiff := hasDiff && (show.Diff || show.DryRun); {
 	case wantsDiff && isClosed && !show.Diff:
 		out.NoDiff = "not every user can read the file; to see the diff, add diff=true"
 	case wantsDiff:
@@ -164,7 +165,8 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 // noteClosed marks the result, which has the file's digest, if the file or its source is closed, or becomes so. It
 // reports whether it did.
 func (e *edit) noteClosed(ctx context.Context, d resolvedAccess) bool {
-	if e.hasClosedSource || d.mode != nil && closedfile.HasClosedMode(*d.mode) {
+	getsClosedMode := d.mode != nil && closedfile.HasClosedMode(*d.mode)
+	if e.hasClosedSource || getsClosedMode {
 		closedfile.Note(ctx, closedfile.Shown)
 		return true
 	}

@@ -97,16 +97,16 @@ func (all Copies) Release(p *job.Plan, hasClosedPlace bool) {
 	hasClosedMode := puts(func(in *callargs.PutIn) bool { return callargs.IsClosedMode(in.Mode) })
 
 	// A copy that deletes begins with a private dry run, and its real order follows without another upload.
-	isDryList := p.Steps != nil && p.Steps.DryRun
-	isTrial := call.Private(p.Salt) && puts(func(in *callargs.PutIn) bool { return in.Delete && (in.DryRun || isDryList) })
+	isTrial := call.Private(p.Salt) && puts(func(in *callargs.PutIn) bool { return in.Delete && in.DryRun })
 	isPrivate := call.Private(p.Salt) && !isTrial
+	isSecret := isPrivate || hasClosedPlace || hasClosedMode
 
 	for _, c := range all {
 		c.loading.Lock()
 		files := append(slices.Collect(maps.Keys(c.files)), c.manifest)
 		c.loading.Unlock()
 
-		if isPrivate || hasClosedPlace || hasClosedMode || c.isClosed.Load() {
+		if isSecret || c.isClosed.Load() {
 			c.b.Blobs.Forget(files)
 		}
 		if !isTrial {

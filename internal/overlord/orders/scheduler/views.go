@@ -36,7 +36,8 @@ func (k *Keeper) isVisible(ctx context.Context, e *entry) bool {
 // addSteps adds the signed steps to the description of a schedule, unless they have another operator's secret.
 func addSteps(ctx context.Context, out *apipb.Schedule, e *entry) {
 	list, err := steps.Parse(e.signed.Args)
-	hasSecret := call.Private(e.signed.Salt) || err == nil && list.HasSecret()
+	hasSecretStep := err == nil && list.HasSecret()
+	hasSecret := call.Private(e.signed.Salt) || hasSecretStep
 	out.Withheld = hasSecret && !caller.From(ctx).MaySeeSecretsOf(e.Operator())
 	if !out.Withheld {
 		out.Document = []byte(encode(e.signed))

@@ -253,7 +253,9 @@ func (s *policyState) takeFileLocked() {
 
 	lacksText := s.file != nil && s.stored == nil
 	s.isUnsaved = s.isUnsaved || isChange || lacksText
-	s.needsMark = !s.record.Since.IsZero() && (s.needsMark || isChange || !s.isLoadedHere)
+	if hasHadPolicy := !s.record.Since.IsZero(); hasHadPolicy {
+		s.needsMark = s.needsMark || isChange || !s.isLoadedHere
+	}
 	s.stored = s.file
 	s.isLoadedHere = true
 }

@@ -68,7 +68,8 @@ func (r *Restore) listItems() []item {
 
 // isPolicy reports whether an entry of the archive is the overlord's policy.
 func (r *Restore) isPolicy(entry string) bool {
-	return entry == belowState+statedir.Policy || r.Policy != "" && entry == belowFiles+r.Policy[1:]
+	isConfigured := r.Policy != "" && entry == belowFiles+r.Policy[1:]
+	return isConfigured || entry == belowState+statedir.Policy
 }
 
 // hasNewerPolicy reports whether a valid policy is at the item's place, and is not older than the item.
