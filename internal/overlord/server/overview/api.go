@@ -25,6 +25,7 @@ import (
 
 // Resolve implements FleetServiceHandler.
 func (a *API) Resolve(ctx context.Context, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
+	a.Fleet.AwaitExpected(ctx)
 	resolve := a.resolveHere
 	if r.Delegate {
 		resolve = a.Routes.ResolveByMap
@@ -125,6 +126,7 @@ func (a *API) Modules(_ context.Context, r *apipb.ModulesRequest) (*apipb.Module
 
 // Ping implements FleetServiceHandler.
 func (a *API) Ping(ctx context.Context, r *apipb.PingRequest, out *connect.ServerStream[apipb.PingEvent]) error {
+	a.Fleet.AwaitExpected(ctx)
 	res, err := a.Targets.Select(ctx, targets.QueryOf(r), r.Limit)
 	if err != nil {
 		return err

@@ -45,6 +45,8 @@ func (r *Reporter) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb
 		brief.Census = r.countMachines(ctx, req.Census, began)
 		return brief, nil
 	}
+
+	r.Fleet.AwaitExpected(ctx)
 	known, up := r.Fleet.Count()
 	problem := cmp.Or(r.Storage.Problem(), r.Jobs.DiskProblem())
 	pending, nodes, err := r.countInStore(ctx)

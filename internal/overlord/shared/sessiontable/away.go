@@ -1,6 +1,7 @@
 package sessiontable
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -125,7 +126,35 @@ func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (c
 			f.cloneVersion++
 		}
 	}
+	f.expected = slices.Clone(cut)
+	f.expectedBy = time.Now().Add(returnWait)
 	return cut
+}
+
+// returnWait is how long after Restore a request waits for the peers. After a short outage, they retry within 2 s.
+const returnWait = 3 * time.Second
+
+// AwaitExpected waits until the peers of the previous process are back, but only in the first seconds after Restore.
+// A request that calls it does not take a restart of the overlord for an outage of the machines.
+func (f *Fleet) AwaitExpected(ctx context.Context) {
+	f.mu.RLock()
+	names := f.expected
+	end := f.expectedBy
+	f.mu.RUnlock()
+
+	ctx, stop := context.WithDeadline(ctx, end)
+	defer stop()
+	for _, name := range names {
+		if ctx.Err() != nil {
+			return
+		}
+		if arrival := f.Arrival(name); arrival != nil {
+			select {
+			case <-arrival:
+			case <-ctx.Done():
+			}
+		}
+	}
 }
 
 // AwayOf returns a plan's machines and sub-overlords that have no session, if the order waits for them.

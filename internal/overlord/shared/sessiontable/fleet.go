@@ -31,6 +31,9 @@ type Fleet struct {
 	// older has the open sessions that a newer one with the same key has replaced. Each may be another machine's.
 	older map[string][]*session.Session
 
+	expected   []string  // expected has the peers that were connected to the previous process.
+	expectedBy time.Time // expectedBy is when AwaitExpected stops waiting for them.
+
 	version       uint64
 	cloneVersion  uint64
 	memberVersion uint64

@@ -83,6 +83,7 @@ func (a TreeAPI) selectInTree(
 	if _, _, err := a.targets.Parse(q); err != nil { // A typing error must not wait for the survey.
 		return nil, targets.Selection{}, err
 	}
+	a.Fleet.AwaitExpected(ctx)
 	s, err := a.surveyTree(ctx, opt)
 	if err != nil {
 		return nil, targets.Selection{}, err
