@@ -262,6 +262,7 @@ func (c Config) check() (settings, error) {
 	s := settings{
 		Settings: identity.Settings{
 			State: c.State, Token: c.Token, TokenFile: c.TokenFile, Pin: input.Lower(c.Pin), Now: c.Now,
+			IsListening: c.Listen != "",
 		},
 		policy: c.Policy, policyMust: c.Policy != "", version: c.Version,
 	}

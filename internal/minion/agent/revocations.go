@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"crypto/x509"
 	"fmt"
 	"slices"
 
@@ -130,4 +131,10 @@ func (a *Agent) answerLists(args []byte) (session.RevocationsArgs, error) {
 		return session.RevocationsArgs{}, err
 	}
 	return session.RevocationsArgs{List: a.findUnseenList(in.Seen...)}, nil
+}
+
+// IsRevoked reports whether a certificate of a chain is on the list in force.
+func (a *Agent) IsRevoked(chain []*x509.Certificate) bool {
+	_, isRevoked := a.verifier.revocations().Revoked(chain...)
+	return isRevoked
 }

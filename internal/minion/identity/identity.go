@@ -68,6 +68,8 @@ type Settings struct {
 	TokenFile string
 	Now       func() time.Time
 
+	IsListening bool // IsListening reports whether overlords may dial this machine.
+
 	configured []string        // These are the overlords before any move.
 	moves      map[string]move // The key is an overlord. A Store's mu guards moves and Overlords.
 	renamed    renamed

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"dominion/call"
 	"dominion/internal/deploy/upgrade"
@@ -61,6 +62,9 @@ func (s *Store) installRename() error {
 	if err := s.dir.Root().Rename(agent.DirLog.Name, r.OldLog); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	if err := s.dir.Root().RemoveAll(DirCerts.Name); err != nil { // All of them are for the former key.
+		return err
+	}
 	err := cmp.Or(s.dir.Root().RemoveAll(events.File.Name), s.dir.Root().RemoveAll(dirKeys.Name),
 		agent.FileKey.Write(s.dir, r.Key), DirCerts.In(r.Overlord+".crt").Write(s.dir, r.Chain))
 	if err != nil {
@@ -87,6 +91,7 @@ func (k *Keeper) rename(ctx context.Context, env *module.Env, in renameIn) (none
 	if err != nil {
 		return none, err
 	}
+	inUse := k.listOverlordsInUse()
 	name, err := input.Name(in.Name)
 	switch {
 	case err != nil:
@@ -95,7 +100,7 @@ func (k *Keeper) rename(ctx context.Context, env *module.Env, in renameIn) (none
 		return renameOut{Name: name}, nil
 	case k.agent.IsEmbedded():
 		return none, errors.New("a sub-overlord cannot be renamed: its machines and its audit log are bound to its name")
-	case len(k.enrolledWith()) != 1:
+	case len(inUse) != 1:
 		return none, errors.New("this machine has several overlords; on it, run: dominion setup minion --new-identity")
 	case !k.agent.MayTakeName(env.Job, name):
 		return none, call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s on %s",
@@ -110,7 +115,7 @@ func (k *Keeper) rename(ctx context.Context, env *module.Env, in renameIn) (none
 		return none, fmt.Errorf("job %s of %s is still running on this machine; wait for it to finish, or cancel it",
 			others[0].ID, others[0].Operator)
 	}
-	if err := k.obtainName(ctx, overlord, name, env.Job); err != nil {
+	if err := k.obtainName(ctx, overlord, inUse[0], name, env.Job); err != nil {
 		var kept renamed
 		if _ = readStateFile(k.cfg.State, fileRenamed, &kept); kept.Name != name { // A write can fail after its effect.
 			// If this is lost, the overlord notices with the next session or attempt.
@@ -124,8 +129,23 @@ func (k *Keeper) rename(ctx context.Context, env *module.Env, in renameIn) (none
 	return renameOut{Changed: true, Name: name}, nil
 }
 
+// listOverlordsInUse is enrolledWith without the overlords that are revoked or no longer configured.
+func (k *Keeper) listOverlordsInUse() []string {
+	isConfigured := make(map[string]bool)
+	for _, address := range k.Addresses() {
+		if c := k.credentialAt(address); c != nil {
+			isConfigured[c.overlord] = true
+		}
+	}
+	return slices.DeleteFunc(k.enrolledWith(), func(overlord string) bool {
+		mayConnect := isConfigured[overlord] || k.cfg.IsListening
+		return !mayConnect || k.agent.IsRevoked(k.ownChain(overlord))
+	})
+}
+
 // obtainName gets a certificate for a new key, so that the revocation of the former name does not reach this one.
-func (k *Keeper) obtainName(ctx context.Context, overlord, name string, job call.JobID) error {
+// The certificate is stored under the name enrolledAt, which differs from overlord if the two share a store.
+func (k *Keeper) obtainName(ctx context.Context, overlord, enrolledAt, name string, job call.JobID) error {
 	const room = 256 << 10 // The restart writes a key, a certificate and a log.
 	if err := cmp.Or(fileProbe.Write(k.dir, make([]byte, room)), k.dir.Remove(fileProbe.Name)); err != nil {
 		return fmt.Errorf("not enough space on the agent's disk for the rename: %w", err)
@@ -152,7 +172,7 @@ func (k *Keeper) obtainName(ctx context.Context, overlord, name string, job call
 		return fmt.Errorf("the new certificate does not match the name %s and its key", name)
 	}
 	r := renamed{
-		Name: name, Overlord: k.enrolledWith()[0], Chain: pki.MarshalCerts(v.Leaf, v.Issuer, v.Root),
+		Name: name, Overlord: enrolledAt, Chain: pki.MarshalCerts(v.Leaf, v.Issuer, v.Root),
 		OldLog: dirsOldLog.For(job.String()).Name,
 	}
 	if r.Key, err = pki.MarshalKey(key); err == nil {
