@@ -160,6 +160,9 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	return resp.GetDelegate(), nil
 }
 
+// IsKnownFlat reports whether the overlord has said in its last answer that it has no sub-overlords.
+func (c *Conn) IsKnownFlat() bool { return c.transports.isFlat.Load() }
+
 // SetDelegate sets Delegate if on is true, and otherwise Direct.
 func (o *Options) SetDelegate(on bool) {
 	o.Delegate = on

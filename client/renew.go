@@ -238,6 +238,7 @@ type transports struct {
 	onAnnounced func(addresses string)
 	announced   atomic.Value
 	roster      atomic.Pointer[string] // It is the last roster.Header, and nil before the first answer.
+	isFlat      atomic.Bool            // isFlat has the last apipb.FlatHeader.
 
 	uploads  *uploads // uploads is nil on the socket.
 	distance distance
@@ -263,6 +264,7 @@ func (t *transports) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := t.send(newest, r)
 	if err == nil && resp.StatusCode == http.StatusOK && strings.HasPrefix(r.URL.Path, "/dominion.") {
 		t.roster.Store(new(resp.Header.Get(roster.Header)))
+		t.isFlat.Store(resp.Header.Get(apipb.FlatHeader) == "1")
 	}
 	if err == nil && t.onAnnounced != nil {
 		if addresses := resp.Header.Get(apipb.AddressHeader); t.announced.Swap(addresses) != addresses {

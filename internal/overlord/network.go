@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"dominion/api/apierr"
+	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/internal/deploy/install"
@@ -36,7 +37,7 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	stranger := serving.WithReadDeadline(h, serving.StrangerBody)
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
 	probe := serving.WithReadDeadline(http.HandlerFunc(o.answerProbe), serving.StrangerBody)
-	announcing := o.rosters.WithHeader(o.hosts.WithAnnounced(h))
+	announcing := o.rosters.WithHeader(o.hosts.WithAnnounced(o.withFlatHeader(h)))
 	operator := overview.WithLevel(o.access.OperatorsOnly(readrights.Guard{Access: o.access}.Handler(announcing)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
@@ -61,6 +62,16 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 		default:
 			operator.ServeHTTP(w, r)
 		}
+	})
+}
+
+// withFlatHeader saves the commands of a flat fleet the question of what they leave to sites.
+func (o *Overlord) withFlatHeader(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if len(o.Fleet.Subs()) == 0 {
+			w.Header().Set(apipb.FlatHeader, "1")
+		}
+		h.ServeHTTP(w, r)
 	})
 }
 
