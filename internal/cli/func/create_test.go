@@ -20,7 +20,7 @@ func TestCreatedModuleIsOffered(t *testing.T) {
 				t.Skip("SKIPPED: python3 is not installed")
 			}
 			t.Chdir(t.TempDir())
-			a := &app{cli.NewApp(new(cli.Program), os.Stdin, os.Stdout, os.Stderr, os.Getenv)}
+			a := &app{App: cli.NewApp(new(cli.Program), os.Stdin, os.Stdout, os.Stderr, os.Getenv)}
 			m := newModule{name: "My import", doc: `It's "é" \n $(x) ` + "`y` {{.}} EOF", author: `"""`, methods: []string{"import", "main", "json"}, lang: lang}
 			if err := a.createModule(&m); err != nil {
 				t.Fatal(err)

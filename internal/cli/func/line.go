@@ -226,11 +226,9 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 		Direct: l.reach.Direct && !mapped, Delegate: mapped, MapFile: l.way.File,
 		Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
-			if len(r.Unknown) > 0 || mapped { // Otherwise the call may be right, and cron would mail the hint.
-				for _, hint := range r.Hints {
-					// At the end of the line, the flag would be an argument of the method.
-					l.tell("%s", strings.Replace(hint, "add --delegate", "add --delegate before the target", 1))
-				}
+			for _, hint := range l.a.selectNewHints(r) {
+				// At the end of the line, the flag would be an argument of the method.
+				l.tell("%s", strings.Replace(hint, "add --delegate", "add --delegate before the target", 1))
 			}
 			if len(r.Silent) > 0 {
 				l.tell("%s did not report the members of its groups: machines may be missing", target.Fold(r.Silent))
@@ -240,7 +238,6 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 	if err := conn.DecideReach(ctx, &o); err != nil {
 		return o, err
 	}
-	mapped = o.Delegate
 	err := l.down.exclude(ctx, conn, l.target, &o, l.tell)
 	return o, err
 }

@@ -3,8 +3,11 @@
 package funccmd
 
 import (
+	"sync"
+
 	"github.com/spf13/cobra"
 
+	"dominion/client"
 	"dominion/internal/cli"
 )
 
@@ -27,7 +30,7 @@ func Part() cli.Part {
 }
 
 func buildCommands(base *cli.App) []*cobra.Command {
-	a := &app{base}
+	a := &app{App: base}
 	return []*cobra.Command{a.importCmd()}
 }
 
@@ -54,9 +57,22 @@ func listNames() []cli.Name {
 }
 
 // app adds the commands of this package to a run of the program.
-type app struct{ *cli.App }
+type app struct {
+	*cli.App
+	toldHints sync.Map // toldHints is a set. One command may send many orders at once.
+}
+
+// selectNewHints returns the hints of a target that this run has not printed yet.
+func (a *app) selectNewHints(r client.Resolved) (hints []string) {
+	for _, hint := range r.Hints {
+		if _, isTold := a.toldHints.LoadOrStore(hint, true); !isTold {
+			hints = append(hints, hint)
+		}
+	}
+	return hints
+}
 
 // wrapRoot adapts a method of app to cli.Name.Root.
 func wrapRoot(root func(*app) *cobra.Command) func(*cli.App) *cobra.Command {
-	return func(a *cli.App) *cobra.Command { return root(&app{a}) }
+	return func(a *cli.App) *cobra.Command { return root(&app{App: a}) }
 }

@@ -37,6 +37,11 @@ waits 5 seconds, unless you use -t.`,
 		if err != nil {
 			return err
 		}
+		if !opt.Delegate && !conn.IsKnownFlat() { // A ping does not name the machines that it leaves out.
+			if _, err := c.Resolve(ctx); err != nil {
+				return err
+			}
+		}
 		pings, err := c.Ping(ctx)
 		if err != nil {
 			return err

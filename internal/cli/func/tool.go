@@ -154,11 +154,9 @@ func (t *funcTool) options(ctx context.Context, target string) (funccall.Options
 	if err := t.conn.DecideReach(ctx, &o.Options); err != nil {
 		return o, err
 	}
-	if o.Delegate { // Without the map, the hints are about choices that a script has made on purpose.
-		o.OnResolve = func(r client.Resolved) {
-			for _, hint := range r.Hints {
-				t.tell("%s", hint)
-			}
+	o.OnResolve = func(r client.Resolved) {
+		for _, hint := range t.a.selectNewHints(r) {
+			t.tell("%s", hint)
 		}
 	}
 	err := t.down.exclude(ctx, t.conn, target, &o.Options, t.tell)

@@ -23,7 +23,7 @@ func TestStatusNamesSitesWithoutAPolicy(t *testing.T) {
 	})
 }
 
-func TestFuncNeedsItsOwnDelegateAndAMap(t *testing.T) {
+func TestFuncNeedsItsOwnDelegateAndFollowsABuiltMap(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		top.start(1)
 		east := top.sub("east")
@@ -32,7 +32,6 @@ func TestFuncNeedsItsOwnDelegateAndAMap(t *testing.T) {
 		top.root.do("call * test.ping").prints("far1")
 		top.root.do("func * call test ping").prints("m01").lacks("far1")
 		top.root.do("func * ping").prints("m01").lacks("far1")
-		top.root.try("func * call --delegate test ping").tells("no map")
 
 		top.root.do("map build")
 		east.enrol("far2")

@@ -136,7 +136,7 @@ print(sorted(Overlord("*", delegate=True).test.ping()))'`
 	// A map from Func serves only this host's own overlord, until that has one.
 	run(first, `mkdir /var/lib/func /var/lib/dominion; echo 'm01: {}' >/var/lib/func/map
 		ln -s "$DOMINION_STATE" /var/lib/dominion/overlord; unset DOMINION_STATE; `+ping).exits(0).prints("['m01']")
-	run(second, ping).exits(1).tells("has no map yet")
+	run(second, ping).exits(0).prints("['other1']")
 	run(second, "install -D /dev/null real/func-build-map; PATH=$PWD/real "+bin+"/func-build-map").
 		exits(0).tells("belongs to", "real/func-build-map")
 

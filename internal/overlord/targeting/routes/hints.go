@@ -25,10 +25,10 @@ func (rt *Router) Hints(ctx context.Context, expr string, e *target.Expr, unknow
 		}
 	}
 	if expr == "*" {
-		if subs := rt.Directory.Last().ListVisibleSubs(caller.ViewOf(ctx)); len(subs) > 0 {
-			out = append(out, "'*' leaves out the machines below "+target.Fold(subs)+"; for the whole fleet add --delegate")
+		unheard := caller.ViewOf(ctx).Select(policy.Names, rt.Directory.Last().Unheard.List())
+		if len(unheard) > 0 { // Their machines have no names yet.
+			out = append(out, "'*' leaves out the machines below "+target.Fold(unheard)+"; add --delegate")
 		}
-		return out
 	}
 	below := rt.targets.MatchBelow(ctx, e).Without(nameset.Of(unknown...))
 	return append(out, NameMachinesBelow(below)...)

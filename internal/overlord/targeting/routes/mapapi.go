@@ -66,6 +66,9 @@ func (rt *Router) Map(ctx context.Context, r *apipb.MapRequest) (*apipb.MapRespo
 	if err == nil && choice == mapchoice.File {
 		_, out, err = rt.currentMap()
 	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, call.Errorf(call.NotFound, "this overlord has no map yet; create one with: dominion map build")
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -86,20 +86,18 @@ func (rt *Router) readDirectory() (*directory.Directory, error) {
 	return rt.Directory.SetFile(x.file), cmp.Or(mapErr, foundErr, x.err)
 }
 
-func errNoMap() error {
-	return call.Errorf(call.NotFound, "this overlord has no map yet; create one with: dominion map build")
-}
-
-// findRoutes returns the routes of a map that came with a request, or the directory's if text is empty. For the choice
-// of the map's file, the error has the code NotFound if there is none.
+// findRoutes returns the routes of a map that came with a request, or the directory's if text is empty. The choice of
+// the map's file counts only if there is one.
 func (rt *Router) findRoutes(text []byte, choice string) (*directory.Routes, error) {
 	switch d, err := rt.readDirectory(); {
 	case len(text) > 0:
 		return rt.parseRoutes(text, d)
 	case choice != mapchoice.File:
 		return d.Live()
-	case err != nil || d.File == nil:
-		return nil, cmp.Or(err, errNoMap())
+	case err != nil:
+		return nil, err
+	case d.File == nil:
+		return d.Live()
 	default:
 		return d.ByFile()
 	}

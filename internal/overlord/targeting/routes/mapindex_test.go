@@ -25,8 +25,8 @@ func TestFleetIndex(t *testing.T) {
 	t.Parallel()
 	o := opened(t)
 	o.Config.Name = "top"
-	if _, err := o.indexOf(nil); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
-		t.Errorf("without a map: %v", err)
+	if ix, err := o.indexOf(nil); err != nil || ix.Has("mail1") {
+		t.Errorf("without a map: %v; want the routes of the directory", err)
 	}
 	coretest.WriteFile(t, o.Core, fileMap, "---\ndc1:\n    web1: {}\n    top: {web9: {}}\nmail1: {}\n")
 	ix, err := o.indexOf(nil)
@@ -75,8 +75,8 @@ func TestFleetIndex(t *testing.T) {
 	if err := os.Remove(o.MapPath()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := o.indexOf(nil); call.CodeOf(err) != call.NotFound {
-		t.Errorf("without a map again: %v", err)
+	if ix, err := o.indexOf(nil); err != nil || ix.Has("mail1") {
+		t.Errorf("without a map again: %v; want the routes of the directory", err)
 	}
 	coretest.WriteFile(t, o.Core, fileMapFound, "\x00\x00")
 	if _, err := o.indexOf(nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), fileMapFound) {

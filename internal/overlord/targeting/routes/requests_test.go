@@ -140,5 +140,5 @@ func TestHintsExplainUnknownNames(t *testing.T) {
 	wantLines(t, "a pattern", listHints("w*", nil),
 		"left out, because they are below sub-overlords: web1; add --delegate")
 	wantLines(t, "all", listHints("*", nil),
-		"'*' leaves out the machines below mid; for the whole fleet add --delegate")
+		"left out, because they are below sub-overlords: web1; add --delegate")
 }

@@ -17,8 +17,8 @@ import (
 func TestResolveBelow(t *testing.T) {
 	t.Parallel()
 	o, ctx := opened(t), mapchoice.With(t.Context(), mapchoice.File)
-	if _, err := o.ResolveByMap(ctx, &apipb.ResolveRequest{Target: "*"}); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
-		t.Errorf("without a map: %v; want not found, and what makes one", err)
+	if _, err := o.ResolveByMap(ctx, &apipb.ResolveRequest{Target: "*"}); err != nil {
+		t.Errorf("without a map: %v; want the machines of the directory", err)
 	}
 	coretest.WriteFile(t, o.Core, "map", "---\ndc1:\n    rack1:\n        web1: {}\n        web2: {}\n    db1: {}\ndc2:\n    db1: {}\n    ns1: {}\n    web9: {}\nmail1: {}\n")
 	found, err := proto.Marshal(&apipb.MapResponse{Map: &apipb.FleetMap{Conflicts: []*apipb.MapConflict{{Name: "web8"}, {Name: "web9"}}}})
