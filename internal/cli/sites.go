@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -68,9 +69,48 @@ func (a *App) RunOwnPart(ctx context.Context, conn *client.Conn, c SiteCheck, ru
 	return err
 }
 
+// NoteOmittedSites ends a view of this overlord's store: it names the sites whose stores the view lacks. The view is
+// incomplete if its target names a site's machine.
+func (a *App) NoteOmittedSites(ctx context.Context, conn *client.Conn, c SiteCheck) error {
+	share, err := a.FindSiteShare(ctx, conn, c)
+	a.NoteSiteShare(c, share)
+	if share.IsNamed {
+		return QuietExit(ExitIncomplete)
+	}
+	return err
+}
+
+// WithOwnStore is WithConn for a list that takes no target, and lacks the entries of sites.
+func (a *App) WithOwnStore(
+	list func(ctx context.Context, conn *client.Conn, words []string) error,
+) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, words []string) error {
+		check := SiteCheck{Command: cmd, Words: func(string) []string { return words }}
+		return a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			err := list(ctx, conn, words)
+			if err != nil && len(words) == 0 { // A site may have an entry that was asked for in vain.
+				return err
+			}
+			noteErr := a.NoteOmittedSites(ctx, conn, check)
+			return cmp.Or(err, noteErr)
+		})(cmd, words)
+	}
+}
+
+// DescribeSearch returns the SiteCheck of a search among jobs or audit records.
+func DescribeSearch(cmd *cobra.Command, search *apipb.Search) SiteCheck {
+	words := func(target string) []string {
+		if target == "" {
+			return nil
+		}
+		return []string{"--machine", target}
+	}
+	return SiteCheck{Command: cmd, Subject: "its own history", Target: search.GetMachine(), Words: words}
+}
+
 // FindSiteShare asks which sites own the machines of a command.
 func (a *App) FindSiteShare(ctx context.Context, conn *client.Conn, c SiteCheck) (admin.SiteShare, error) {
-	if IsLimited(conn) { // The refusal would go on the audit log.
+	if conn.IsKnownFlat() || IsLimited(conn) { // The refusal of a limited operator would go on the audit log.
 		return admin.SiteShare{}, nil
 	}
 	r := &apipb.FindOwnersRequest{Target: c.Target, Exclude: c.getExclusion(), Nodes: c.ForNodes}

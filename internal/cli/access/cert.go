@@ -189,12 +189,7 @@ func (a *app) certListCmd() (cmd *cobra.Command) {
 			check := cli.SiteCheck{
 				Command: cmd, Subject: "the certificate", Target: req.Name, Words: cli.ReplaceWord(words, 0),
 			}
-			share, err := a.FindSiteShare(ctx, conn, check)
-			a.NoteSiteShare(check, share)
-			if share.IsNamed {
-				return cli.QuietExit(cli.ExitIncomplete)
-			}
-			return err
+			return a.NoteOmittedSites(ctx, conn, check)
 		}),
 	}
 }

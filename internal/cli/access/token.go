@@ -44,7 +44,7 @@ func (a *app) tokenListCmd() *cobra.Command {
 		Use: "list [ID]", Aliases: []string{"show"}, Short: "List the tokens", Example: `  # List them as JSON
   dominion token list -o json`,
 		Args: cli.Args(0, 1, "at most one token id"),
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		RunE: a.WithOwnStore(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Admin.Tokens(ctx, &apipb.TokensRequest{})
 			if err != nil {
 				return err

@@ -76,10 +76,11 @@ record of the log.`,
 		if req.Search, err = search.Search(); err != nil {
 			return err
 		}
+		sites := cli.DescribeSearch(cmd, req.Search)
 		if req.Follow && search.Until != "" {
 			return cli.Usagef("--follow and --until cannot be used together")
 		} else if req.Follow {
-			return a.auditFollow(ctx, req, cursor)
+			return a.auditFollow(ctx, req, cursor, sites)
 		} else if cursor != "" {
 			return cli.Usagef("--cursor needs --follow")
 		}
@@ -89,7 +90,10 @@ record of the log.`,
 		}
 		defer conn.Close()
 		completeSubject(ctx, conn, req)
-		return a.auditList(ctx, conn, req)
+		if err := a.auditList(ctx, conn, req); err != nil {
+			return err
+		}
+		return a.NoteOmittedSites(ctx, conn, sites)
 	})
 	f := cmd.Flags()
 	f.Uint64Var(&req.From, "from", 0, "start at the record with this `INDEX` (default: show the newest)")

@@ -21,14 +21,17 @@ type auditFollower struct {
 	order.Follower
 	a      *app
 	req    *apipb.AuditListRequest
+	sites  cli.SiteCheck
 	cursor *os.File // nil without --cursor
 }
 
-func (a *app) auditFollow(ctx context.Context, req *apipb.AuditListRequest, cursor string) (err error) {
+func (a *app) auditFollow(
+	ctx context.Context, req *apipb.AuditListRequest, cursor string, sites cli.SiteCheck,
+) (err error) {
 	if a.Output == cli.OutJSON {
 		return cli.Usagef("--follow cannot be used with -o json; use -o jsonl")
 	}
-	f := &auditFollower{Follower: a.NewFollower("dominion audit list"), a: a, req: req}
+	f := &auditFollower{Follower: a.NewFollower("dominion audit list"), a: a, req: req, sites: sites}
 	if cursor != "" {
 		if f.cursor, err = os.OpenFile(cursor, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 			return err
@@ -63,6 +66,9 @@ func (f *auditFollower) read(ctx context.Context) error {
 			return err
 		}
 		f.req.From = oldest
+	}
+	if !f.Listed {
+		_ = f.a.NoteOmittedSites(ctx, conn, f.sites) // The stream reports a failure, and has no exit status.
 	}
 	f.Listed, f.req.Follow, f.req.Newest, f.req.Limit = true, true, false, 0
 	f.TellBack()

@@ -263,7 +263,7 @@ func (a *app) ruleListCmd() *cobra.Command {
 		Example: `  # List all rules
   dominion rule list`,
 		Args: cli.Args(0, 2, "at most a group and a rule name"),
-		RunE: a.WithConn(a.listRules),
+		RunE: a.WithOwnStore(a.listRules),
 
 		ValidArgsFunction: a.CompleteGroup,
 	}

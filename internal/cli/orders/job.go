@@ -61,8 +61,10 @@ If TARGET is the name of one machine, the last column shows the outcome on that
 machine: ok, failed, no response, skipped, pending or unknown. In a pipe, "no
 response" is "unreachable".
 
---grep has to read every record that passes the other filters, so combine it
-with them if the log is large.`,
+The list lacks the jobs that were ordered at sub-overlords, and names those. The
+exit status is 3 if TARGET has one of their machines by name or by a group.
+
+--grep reads every record that passes the other filters, so combine them.`,
 		Example: `  # List what was run on web7
   dominion job list web7
   # Leave out its successful scheduled runs
@@ -90,7 +92,10 @@ with them if the log is large.`,
 			return err
 		}
 		_, err = input.Name(f.Search.GetMachine())
-		return a.printJobs(jobs, err == nil)
+		if err := a.printJobs(jobs, err == nil); err != nil {
+			return err
+		}
+		return a.NoteOmittedSites(ctx, conn, cli.DescribeSearch(cmd, f.Search))
 	})
 	fl := cmd.Flags()
 	fl.BoolVar(&f.Open, "open", false, "only jobs that are still running; also --running")

@@ -60,7 +60,7 @@ what was typed, and TARGET shows the machines that matched when it was signed.`,
 		Example: `  # List all schedules
   dominion schedule list`,
 		Args: cli.Args(0, 0, "nothing"),
-		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+		RunE: a.WithOwnStore(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			list, err := conn.Schedules(ctx)
 			if err != nil {
 				return err

@@ -76,11 +76,12 @@ var comparisons = []comparison{
 		"dave: maintenance set $TARGET $FILTERS --for 1s --reason $ID", "wait",
 	}},
 
+	// The lists get patterns, because they exit with 3 for a site's machine that is given by name or by a group.
 	{commands: "job list, job show, job results, job watch, job rerun, audit list", tries: 2, lines: []string{
 		"run $TARGET $FILTERS -o json -- false",
-		"job list @$GROUP --limit 5 -o json", "names job show $JOB -o json", "job results $JOB -o json",
+		"job list $MACHINE* --limit 5 -o json", "names job show $JOB -o json", "job results $JOB -o json",
 		"job watch $JOB -o json", "job rerun $JOB -o json -- true",
-		"audit list --machine $MACHINE --action order --limit 3 -o json",
+		"audit list --machine $MACHINE* --action order --limit 3 -o json",
 	}},
 	{commands: "schedule set, schedule show, schedule run, schedule sign, schedule remove", tries: 3, lines: []string{
 		"names schedule set $ID $TARGET $FILTERS -x site* --every 10s -o json --shell -- $SCRIPT",

@@ -91,9 +91,12 @@ func TestFleetWhatWasRun(t *testing.T) {
 	first.awaitPrints("only-m01")
 	s.overlord.kill()
 	s.up()
-	for _, look := range []string{"job list M02", "job show " + job, "audit list --machine low-1", "audit show " + job, "call m02 agent.log"} {
+	for look, status := range map[string]int{
+		"job list M02": 0, "job show " + job: 0, "audit list --machine low-1": 3, "audit show " + job: 0,
+		"call m02 agent.log": 0,
+	} {
 		for _, format := range []string{"text", "json", "csv"} {
-			s.root.do(look+" -o "+format).prints(line, comment, "alice").lacks("hidden7", "only-m01")
+			s.root.ends(status, look+" -o "+format).prints(line, comment, "alice").lacks("hidden7", "only-m01")
 		}
 	}
 	low.root.do("audit list --operator alice").prints(line, comment)

@@ -86,7 +86,7 @@ func TestFleetRenameReachesEveryLevel(t *testing.T) {
 	top.root.do("map build")
 	top.root.do(`call --delegate * test.ping --where labels.env=="prod"&&labels.row=="7"`).prints("low-9: ok")
 	top.root.do("label list").lacks("low-1")
-	top.root.do("job list --machine low-9").prints("agent.rename")
+	top.root.ends(3, "job list --machine low-9").prints("agent.rename")
 }
 
 func TestFleetFollowsItsOverlordToANewAddress(t *testing.T) {
