@@ -17,6 +17,7 @@ import (
 	"dominion/internal/front/admin"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/label"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
 )
@@ -78,13 +79,20 @@ you specify. Its machines may reuse the names of the old token's machines.`,
 		if err := c.settle(cmd.Flags().Changed); err != nil {
 			return err
 		}
-		if !c.req.Replace || c.req.Role != string(pki.Minion) {
+		if c.req.Role != string(pki.Minion) {
 			return c.run(ctx, conn)
 		}
 
 		check := cli.SiteCheck{
 			Command: cmd, Subject: "the certificate", Target: c.req.Name, MayBeEmpty: true,
 			Words: func(target string) []string { return []string{"--name", target} },
+		}
+		if !c.req.Replace {
+			if err := c.run(ctx, conn); err != nil {
+				return err
+			}
+			a.noteEnrolledAtSites(ctx, conn, check)
+			return nil
 		}
 		return a.RunOwnPart(ctx, conn, check, func(target string) error {
 			c.req.Name = target
@@ -109,6 +117,19 @@ you specify. Its machines may reuse the names of the old token's machines.`,
 	c.proxy.Register(f, "through which the newly installed machines connect")
 	f.StringVar(&c.to, "to", "", "write to `FILE`, readable only by you (default: standard output)")
 	return cmd
+}
+
+// noteEnrolledAtSites names the sites that have the machines which a new token names. The token may be for a move, so
+// that is no failure.
+func (a *app) noteEnrolledAtSites(ctx context.Context, conn *client.Conn, check cli.SiteCheck) {
+	share, _ := a.FindSiteShare(ctx, conn, check) // The token exists, so the command has succeeded.
+	if !share.IsNamed {
+		return
+	}
+	for _, site := range share.Owners.ListSites() {
+		a.Note("%s: the site %s already has %s; this token enrols at this overlord, and not there",
+			check.Command.CommandPath(), site, phrase.FoldedNames(share.Owners[site]))
+	}
 }
 
 // settle checks the flags and fills in the defaults.

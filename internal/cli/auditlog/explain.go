@@ -68,8 +68,12 @@ whose order is missing from the overlord's log.`,
 		r.Options.Direct = true
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), new(jobview.OrderFlags), r)
 		o.HasFixedTimeout = true
+		check := cli.SiteCheck{Command: cmd, Subject: "the history", Target: machine, Words: cli.ReplaceWord(words, 0)}
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
-			if err := a.prepareExplanation(ctx, o, since, f.answers); err != nil {
+			err := a.RunOwnPart(ctx, o.Sender.Conn, check, func(string) error {
+				return a.prepareExplanation(ctx, o, since, f.answers)
+			})
+			if err != nil {
 				return order.Outcome{}, err
 			}
 			return o.Send(ctx)

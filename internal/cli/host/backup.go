@@ -58,7 +58,7 @@ To restore a backup (disaster recovery), see: dominion help backups`,
   sudo dominion backup verify /mnt/backup/dominion.tar.gz`,
 		Args: cli.Args(0, 1, "an archive file"),
 	}
-	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) (err error) {
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) (err error) {
 		switch {
 		case a.Overlord != "" || a.Context != "":
 			return cli.Usagef("a backup reads the overlord's local files; run this command as root on the " +
@@ -85,7 +85,7 @@ To restore a backup (disaster recovery), see: dominion help backups`,
 		if opt.Recipients, err = backuparchive.ParseRecipients(keys); err != nil {
 			return cli.Usagef("--to-key: %v", err)
 		}
-		return a.makeBackup(ctx, opt)
+		return a.makeBackup(ctx, cmd, opt)
 	})
 	fl := cmd.Flags()
 	fl.StringArrayVar(&keys, "to-key", nil,
@@ -116,7 +116,7 @@ func (a *app) findBackupState(opt *backuparchive.Options) error {
 	return nil
 }
 
-func (a *app) makeBackup(ctx context.Context, opt backuparchive.Options) error {
+func (a *app) makeBackup(ctx context.Context, cmd *cobra.Command, opt backuparchive.Options) error {
 	if err := a.findBackupState(&opt); err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (a *app) makeBackup(ctx context.Context, opt backuparchive.Options) error {
 	if made == nil {
 		return err
 	}
-	if err := recordBackup(ctx, made); err != nil {
+	if err := a.recordBackup(ctx, cmd, made); err != nil {
 		_, why := cli.Verdict(err)
 		a.Note("this backup was not recorded in the audit log: %s", why)
 	}
@@ -142,8 +142,8 @@ func (a *app) makeBackup(ctx context.Context, opt backuparchive.Options) error {
 	return errors.Join(err, a.Write([]byte(a.FormatPairs(t))))
 }
 
-// recordBackup puts a backup on the audit log of the overlord that runs on this host.
-func recordBackup(ctx context.Context, made *backuparchive.Made) error {
+// recordBackup puts a backup on the audit log of the overlord that runs on this host, and names its sites.
+func (a *app) recordBackup(ctx context.Context, cmd *cobra.Command, made *backuparchive.Made) error {
 	ctx, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
 	conn, err := client.Dial(ctx, client.Endpoint{State: made.State})
@@ -157,6 +157,9 @@ func recordBackup(ctx context.Context, made *backuparchive.Made) error {
 	if call.CodeOf(err) == call.Unavailable && client.IsBroken(err) {
 		return errors.New("the overlord is not running")
 	}
+
+	check := cli.SiteCheck{Command: cmd, Words: func(string) []string { return cmd.Flags().Args() }}
+	_ = a.NoteOmittedSites(ctx, conn, check) // The archive is good all the same.
 	return err
 }
 

@@ -3,6 +3,7 @@ package confddata
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -108,7 +109,13 @@ func (k *Keeper) checkOwners(ctx context.Context, nodes []string, spell owners.S
 		}
 		missing = append(missing, strings.ToLower(name))
 	}
-	return k.Directory.Now().FindOwners(caller.ViewOf(ctx), missing).Refuse("the cluster data", spell)
+
+	lines := k.Directory.Now().FindOwners(caller.ViewOf(ctx), missing).Describe("the cluster data", spell)
+	if len(lines) == 0 {
+		return nil
+	}
+	const caution = "a cluster covers the machines of one overlord, so a site's cluster is separate from this one"
+	return owners.Refuse(slices.Insert(lines, 0, caution)...)
 }
 
 // SetMaster implements ClusterServiceHandler.

@@ -9,6 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 )
@@ -71,7 +72,12 @@ func Notices(co *core.Core) []*apipb.Notice {
 			enabled = info.ModTime()
 		}
 	}
-	return []*apipb.Notice{h.judge(time.Now(), enabled)}
+
+	n := h.judge(time.Now(), enabled)
+	if subs := co.Fleet.Subs(); len(subs) > 0 {
+		n.Text += "; backups here lack the data of " + phrase.ReadableNames(subs)
+	}
+	return []*apipb.Notice{n}
 }
 
 func notice(level, format string, args ...any) *apipb.Notice {
