@@ -67,7 +67,8 @@ func TestRestoreOnEmptyHost(t *testing.T) {
 	web1.await("dominion call --context alice --delegate '*' test.ping")
 	spare.run("sudo dominion run --delegate '*' -- hostname", "web1", "web2", "site1",
 		"db1")
-	spare.run("sudo dominion node list; sudo dominion audit verify --fleet; sudo dominion status", "n1")
+	spare.run("sudo dominion node list; sudo dominion status", "n1")
+	spare.exits(3, "sudo dominion audit verify --fleet", "the machines below site1 were not compared")
 	spare.run(spare.line("sudo dominion token create --install")+"; cat hook", "spare has joined", "ran")
 	web2.run("test ! -e /srv/cancelled")
 }

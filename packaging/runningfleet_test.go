@@ -50,7 +50,8 @@ func TestUpgradeKeepsRunningFleet(t *testing.T) {
 			f.top.run(f.readLines("--canary"), "changed: true")
 			f.wantTodaysProgram()
 			f.awaitScheduledRun()
-			f.top.run("sudo dominion status; sudo dominion audit verify --fleet")
+			f.top.run("sudo dominion status")
+			f.top.exits(map[string]int{"flat": 0, "tree": 3}[shape], "sudo dominion audit verify --fleet")
 
 			f.restoreArchive()
 		})

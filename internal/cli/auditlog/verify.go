@@ -35,8 +35,8 @@ Answers from a machine that has since been replaced are counted, but not
 compared. For a machine that was reverted to a snapshot, see
 "dominion audit explain".
 
-To compare the machines below a sub-overlord, run the command against that
-sub-overlord.
+--fleet leaves out the machines below sub-overlords, and then exits with 3. To
+compare them, run the command against each sub-overlord.
 
 --fleet needs about 150 bytes of temporary space for each record, in TMPDIR or
 /var/tmp.`,
@@ -84,7 +84,7 @@ func (a *app) verdict(doc verifyDoc) error {
 			return err
 		}
 		if doc.OK {
-			return nil
+			return doc.checkCoverage()
 		}
 		return cli.QuietExit(cli.ExitFailed)
 	}
@@ -103,5 +103,16 @@ func (a *app) verdict(doc verifyDoc) error {
 	case !doc.OK:
 		return cli.ExitWith(cli.ExitFailed, fmt.Sprintf("the machines' logs and the overlord's differ: %s", phrase.Plural(len(doc.Fleet.Differences), "difference")))
 	}
-	return a.Text("%s\n", doc.Verdict())
+	if err := a.Text("%s\n", doc.Verdict()); err != nil {
+		return err
+	}
+	return doc.checkCoverage()
+}
+
+// checkCoverage returns the exit status of a comparison that has left out the machines of sites. The report names them.
+func (doc verifyDoc) checkCoverage() error {
+	if doc.Fleet != nil && doc.Fleet.Subs != "" {
+		return cli.QuietExit(cli.ExitIncomplete)
+	}
+	return nil
 }

@@ -80,25 +80,21 @@ func (d *Report) String() string {
 // Compare reads the whole log, computes its root, and compares it with the minions' signed logs.
 // before is the checkpoint verified earlier. Later answers may be missing from the minions' logs as read.
 func Compare(ctx context.Context, conn *client.Conn, before audit.Checkpoint) (*Report, error) {
-	cmp, silent, err := compareLogs(ctx, conn, before, "", time.Time{})
+	cmp, left, err := compareLogs(ctx, conn, before, "", time.Time{})
 	if err != nil {
 		return nil, err
 	}
 
 	doc := &Report{
-		Minions: len(cmp.logs), Silent: target.Fold(silent), Records: cmp.compared, Older: cmp.older,
+		Minions: len(cmp.logs), Silent: target.Fold(left.silent), Records: cmp.compared, Older: cmp.older,
 		Differences: append([]string{}, cmp.differences...), Explained: cmp.explained,
 		Lost: append([]LostJob{}, cmp.lost...), Replaced: target.Fold(slices.Sorted(maps.Keys(cmp.earlier))),
-		Reverts: []*Revert{}, Gaps: []string{},
+		Reverts: []*Revert{}, Gaps: []string{}, Subs: target.Fold(left.subs),
 	}
 
-	var subs []string
 	for _, l := range cmp.logs {
 		if l.denied {
 			doc.denials++
-		}
-		if l.sub {
-			subs = append(subs, l.name)
 		}
 		if l.hasGap {
 			doc.Gaps = append(doc.Gaps, l.name)
@@ -106,7 +102,6 @@ func Compare(ctx context.Context, conn *client.Conn, before audit.Checkpoint) (*
 		used := slices.DeleteFunc(l.reverts, func(r *Revert) bool { return r.Answers == 0 })
 		doc.Reverts = append(doc.Reverts, used...)
 	}
-	doc.Subs = target.Fold(subs)
 
 	for _, n := range cmp.earlier {
 		doc.Earlier += n
@@ -114,34 +109,34 @@ func Compare(ctx context.Context, conn *client.Conn, before audit.Checkpoint) (*
 	return doc, nil
 }
 
-// compareLogs returns the finished comparison, and the machines that are offline. only and since are for FindGap.
+// compareLogs returns the finished comparison, and what it has left out. only and since are for FindGap.
 func compareLogs(
 	ctx context.Context, conn *client.Conn, before audit.Checkpoint, only string, since time.Time,
-) (*comparison, []string, error) {
+) (_ *comparison, left omissions, _ error) {
 	status, err := conn.Fleet.Status(ctx, &apipb.StatusRequest{})
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	cmp, err := newComparison(status.GetName(), before.Size)
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	defer cmp.close()
-	logs, silent, err := readMinionLogs(ctx, conn, only, cmp.page)
+	logs, left, err := readMinionLogs(ctx, conn, only, cmp.page)
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	dir, err := client.ContextsDir()
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	// Fetch a new head, which covers every order that the minions have reported.
 	head, _, err := conn.AuditHead(ctx, dir)
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	if cmp.excuses.root, err = conn.Root(); err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	cmp.excuses.logID = head.LogID
 	for _, l := range logs {
@@ -155,9 +150,9 @@ func compareLogs(
 		cmp.record(index, r)
 	}
 	if err := readLog(ctx, conn, head, take, cmp.checkRoot); err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
-	return cmp, silent, cmp.end()
+	return cmp, left, cmp.end()
 }
 
 // emptyRecords tracks the records without content. Pruning empties long runs of them, and a redaction single ones.

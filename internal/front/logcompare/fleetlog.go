@@ -32,7 +32,6 @@ type minionLog struct {
 	id      string           // of the log
 	key     *ecdsa.PublicKey // of the machine's certificate
 	tree    audit.Tree       // of the records read
-	sub     bool             // The machine is a sub-overlord.
 	started bool             // a page has been read
 	first   int64            // index of the oldest record that the machine keeps
 	next    int64            // index of the next record to read
@@ -57,28 +56,31 @@ type pageSink func(l *minionLog, from int64, leaves [][]byte, records []*audit.M
 // against the machine's key, and the machine's certificate against the root. If only is set, it reads that machine.
 func readMinionLogs(
 	ctx context.Context, conn *client.Conn, only string, sink pageSink,
-) (logs []*minionLog, silent []string, err error) {
+) (logs []*minionLog, left omissions, err error) {
 	root, err := conn.Root()
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	trust, err := pki.NewTrust(root)
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	resp, err := conn.Fleet.Minions(ctx, &apipb.MinionsRequest{Certs: true})
 	if err != nil {
-		return nil, nil, err
+		return nil, left, err
 	}
 	for _, m := range resp.GetMinions() {
 		if only != "" && m.GetName() != only {
 			continue
 		}
+		if m.GetOverlord() {
+			left.subs = append(left.subs, m.GetName())
+		}
 		if !m.GetConnected() {
-			silent = append(silent, m.GetName())
+			left.silent = append(left.silent, m.GetName())
 			continue
 		}
-		l := &minionLog{name: m.GetName(), sub: m.GetOverlord(), number: len(logs), sink: sink}
+		l := &minionLog{name: m.GetName(), number: len(logs), sink: sink}
 		if l.key, err = minionKey(trust, m); err != nil {
 			l.problem, l.done = err.Error(), true
 		}
@@ -86,10 +88,16 @@ func readMinionLogs(
 	}
 	for batch := range slices.Chunk(logs, logBatch) {
 		if err := readBatch(ctx, conn, batch); err != nil {
-			return nil, nil, err
+			return nil, left, err
 		}
 	}
-	return logs, silent, nil
+	return logs, left, nil
+}
+
+// omissions has the machines that a comparison does not cover.
+type omissions struct {
+	silent []string // silent has the machines that are offline.
+	subs   []string // subs has the sub-overlords, whose machines are left out.
 }
 
 // minionKey verifies a machine's certificate and returns its key.

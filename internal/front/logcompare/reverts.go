@@ -162,15 +162,14 @@ type Gap struct {
 func FindGap(
 	ctx context.Context, conn *client.Conn, before audit.Checkpoint, machine string, since time.Time,
 ) (Gap, error) {
-	c, silent, err := compareLogs(ctx, conn, before, machine, since)
+	c, left, err := compareLogs(ctx, conn, before, machine, since)
 	switch {
 	case err != nil:
 		return Gap{}, err
-	case len(silent) > 0:
+	case len(left.silent) > 0:
 		return Gap{}, fmt.Errorf("%s is offline; try again when it is online", machine)
 	case len(c.logs) != 1:
-		return Gap{}, call.Errorf(call.NoMatch,
-			"this overlord has no machine %q; for one below a sub-overlord, add --overlord with that address", machine)
+		return Gap{}, call.Errorf(call.NoMatch, "this overlord has no machine %q; see: dominion machines", machine)
 	case c.logs[0].problem != "":
 		return Gap{}, fmt.Errorf("%s: %s", machine, c.logs[0].problem)
 	}

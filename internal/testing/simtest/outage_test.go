@@ -174,7 +174,7 @@ func TestSubOverlordWorksOnThroughTenMinutesWithoutItsParent(t *testing.T) {
 				top.root.sees("events", "back: low")
 				timed.once(1)
 				refused.once(0)
-				top.root.do("audit verify --fleet")
+				top.root.ends(3, "audit verify --fleet")
 			})
 		})
 	}

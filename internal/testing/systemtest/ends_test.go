@@ -94,7 +94,7 @@ func testElevenYears(t *testing.T) {
 		}
 	}
 	s.root.run("audit", "verify").exits(0)
-	alice.run(s.orders("audit", "verify", "--fleet")...).exits(0)
+	alice.run(s.orders("audit", "verify", "--fleet")...).exits(3)
 }
 
 // A fleet begins while its host's clock is eleven years behind. Once the clock is right, a

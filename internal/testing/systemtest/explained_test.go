@@ -41,6 +41,7 @@ func TestFleetVerifyExplainsRestoreAndReplacement(t *testing.T) {
 	s.minion("m01", "--token-file", token)
 	s.sub(s, "low")
 	s.await(2)
-	s.root.do("audit verify --fleet").prints("from an earlier machine named m01", "the machines below low were not "+
-		"compared")
+	s.root.ends(3, "audit verify --fleet").prints("from an earlier machine named m01",
+		"the machines below low were not "+
+			"compared")
 }

@@ -133,7 +133,7 @@ func TestFleetWhatWasRun(t *testing.T) {
 	if got := holders("hidden7", s.dir); len(got) > 0 {
 		t.Errorf("a private argument is in %q", got)
 	}
-	s.root.do("audit verify --fleet")
+	s.root.ends(3, "audit verify --fleet")
 }
 
 func TestFleetLineSurvivesTheAgent(t *testing.T) {

@@ -109,7 +109,7 @@ func TestFleetLateWorkRunsInItsOrder(t *testing.T) {
 	}
 	timed.await()
 	timed.want("log", "stop.start.new.")
-	s.root.do("audit verify --fleet")
+	s.root.ends(3, "audit verify --fleet")
 }
 
 func TestFleetLateWorkRunsOnceInAMixedFleet(t *testing.T) {
@@ -143,7 +143,7 @@ func TestFleetLateWorkRunsOnceInAMixedFleet(t *testing.T) {
 					t.Errorf("the log of %s has %q; want each command once", w.machine, log)
 				}
 			}
-			s.root.do("audit verify --fleet")
+			s.root.ends(3, "audit verify --fleet")
 		})
 	}
 }

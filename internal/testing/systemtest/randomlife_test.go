@@ -191,7 +191,7 @@ func (l *life) verifyLogs() {
 	c := l.admin.run("audit", "verify", "--fleet")
 	runs := unknownRun.FindAllStringSubmatch(c.out.String(), -1)
 	if len(runs) == 0 {
-		c.exits(0)
+		c.exits(3) // The comparison leaves out the machines of low.
 		return
 	}
 

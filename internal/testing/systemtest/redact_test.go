@@ -26,7 +26,7 @@ func TestFleetTypedSecretsAreMaskedEverywhere(t *testing.T) {
 	s.root.run("run", "m01", "--", "PGPASSWORD=Only#new&2x", "psql").exits(3)
 	s.root.do("run m01 --comment token=Only#new&2x --shell --", "true mysql -p'Only#new&2x'; id")
 	s.root.do("job list").prints("mysql -p", "; id")
-	s.root.do("audit verify --fleet")
+	s.root.ends(3, "audit verify --fleet")
 	for _, at := range []*site{s, low} {
 		at.root.do("audit list --action results").prints("not found").lacks("ter&2x")
 	}

@@ -118,8 +118,16 @@ func (s *site) useMixedFleet(u *user) {
 		rule := "mixed-" + strings.ToLower(rand.Text()[:8])
 		u.do("rule set * " + rule + " --when true --every 1s")
 		u.sees("events --open m02", rule)
-		u.do("audit verify --fleet")
+		u.run("audit", "verify", "--fleet").exits(s.expectVerifyStatus(binary))
 	}
+}
+
+// expectVerifyStatus returns the exit status of a program's audit verify --fleet in a tree.
+func (s *site) expectVerifyStatus(binary string) int {
+	if binary == program.LastRelease(s.t) {
+		return 0
+	}
+	return 3
 }
 
 // outputs runs commands as a script does, and returns the paths and types of their JSON values. It checks their exit
@@ -139,7 +147,7 @@ func (s *site) outputs(job string) map[string]bool {
 		"audit show " + job: 0, "job list": 0, "job show " + job: 0, "job results " + job: 0, "run m02 true": 0, "call m02 test.ping --dry-run": 0,
 		"call m02 test.add 1": 2, "ping m02,nosuch": 3, "call m02 test.fail broken": 3, "run m02 false": 3, "call nosuch* test.ping": 4,
 		"rule list": 0, "events": 0, "operator list": 0, "node status": 0, "ping m02": 0,
-		"audit verify --fleet": 0, "run m02 --batch 1 true": 0, "call m02 agent.program": 0,
+		"audit verify --fleet": s.expectVerifyStatus(s.root.binary), "run m02 --batch 1 true": 0, "call m02 agent.program": 0,
 	}
 	for line, status := range lines {
 		c := s.root.run(append([]string{"-o", "json"}, strings.Fields(line)...)...).exits(status)

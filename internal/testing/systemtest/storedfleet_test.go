@@ -84,5 +84,5 @@ func checkFleet(f *storedFleet) {
 	f.startAgent(f.site, "new", "--token-file", filepath.Join(f.dir, "token"))
 	f.await(6)
 	alice.do("call new,waits test.ping -o json").account("new", "waits")
-	alice.do("audit verify --fleet")
+	alice.ends(3, "audit verify --fleet")
 }

@@ -110,7 +110,7 @@ func checkQueue(f *storedFleet) {
 		w.want("log", "1.2.3.stop.start.new.")
 		w.want("loaded", strings.Repeat("v2", 20))
 	}
-	f.root.do("audit verify --fleet")
+	f.root.ends(3, "audit verify --fleet")
 }
 
 // storeTimedOrders enrols a machine at a site, and leaves it stopped with two orders on its disk. They are given in the

@@ -82,5 +82,5 @@ func checkWork(f *storedFleet) {
 	f.root.do("job watch " + f.recall("timed")).prints("low-1,m01 (2)")
 	runs.once(2)
 	f.ledger("never").once(0)
-	f.root.do("audit verify --fleet")
+	f.root.ends(3, "audit verify --fleet")
 }

@@ -71,9 +71,9 @@ func TestFleetSubOverlords(t *testing.T) {
 	low.root.run("status").exits(0).prints("mid at "+mid.address+", connected", "on top; it is needed")
 	mid.root.run("status", "-o", "json").exits(0).prints(`"root_host": "top"`, `"connected": true`)
 	top.root.run("cert", "list", "low").exits(0).prints(" via mid", "issuing")
-	for _, s := range []*site{top, mid, low} {
+	for s, status := range map[*site]int{top: 3, mid: 3, low: 0} {
 		s.root.run("audit", "verify").exits(0)
-		alice.run(s.orders("audit", "verify", "--fleet")...).exits(0)
+		alice.run(s.orders("audit", "verify", "--fleet")...).exits(status)
 	}
 
 	// By hand, passed on by two overlords.

@@ -63,7 +63,7 @@ func TestFleetTimedOrders(t *testing.T) {
 	if left, _ := filepath.Glob(filepath.Join(s.dir, "m01", "timed", "*")); len(left) > 0 {
 		t.Errorf("files are left: %q", left)
 	}
-	s.root.do("audit verify --fleet")
+	s.root.ends(3, "audit verify --fleet")
 }
 
 func TestFleetTimedOrdersAreHeld(t *testing.T) {
@@ -119,7 +119,7 @@ func TestFleetLateResultsAndStatuses(t *testing.T) {
 	s.root.do("job list").prints("0 answered, 2 unreachable, 2 late")
 	s.root.do("job rerun " + job + " -- true").tells("nothing to rerun")
 	s.root.do("audit list --machine m01").prints("results.late")
-	s.root.do("audit verify --fleet")
+	s.root.ends(3, "audit verify --fleet")
 }
 
 // The overlord's limit ends before that of a machine that begins late, so the overlord withdraws the call.
@@ -148,5 +148,5 @@ func TestFleetLateStartEndsAsTimeout(t *testing.T) {
 	<-s.root.start("job", "watch", job).done
 	s.root.sees("job results "+job, "(4): failed: time-out").prints("not done within 12s", "start").lacks("operator")
 	s.root.sees("job results "+list, "(2): failed: time-out").prints("in step 1: not done within 12s").lacks("operator")
-	s.root.do("audit verify --fleet")
+	s.root.ends(3, "audit verify --fleet")
 }

@@ -273,7 +273,11 @@ func treeVerified(f *forest) {
 	}
 	bob := f.at(f.Top).login("bob")
 	for _, n := range f.Overlords() {
-		bob.run("audit", "verify", "--fleet", "--context", "bob", "--overlord", n.Address).exits(0)
+		status := 3 // The comparison leaves out the machines of sites.
+		if slices.Contains(f.Lowest(), n) {
+			status = 0
+		}
+		bob.run("audit", "verify", "--fleet", "--context", "bob", "--overlord", n.Address).exits(status)
 	}
 }
 
