@@ -1,6 +1,7 @@
 """Steps come from a list or a file, and schedules take them too."""
 
 import pathlib
+import warnings
 
 import dominion
 
@@ -12,5 +13,6 @@ file = pathlib.Path("steps.yaml")
 file.write_text("- run: exit 3\n")
 print([(a.status, a.reason) for a in fleet.steps("low-1", file)])
 print(fleet.set_schedule("sum", "top-*", steps, cron="0 3 * * *", zone="Asia/Tokyo")["machines"])
+warnings.filterwarnings("ignore", "dominion schedule list: left out the data that is kept at low,mid")
 print([(s["name"], s["when"]) for s in fleet.schedules()])
 print(fleet.sign_schedule("sum", until="2y")["state"], fleet.stop_schedule("sum")["state"])

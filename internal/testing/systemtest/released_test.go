@@ -147,7 +147,8 @@ func (s *site) outputs(job string) map[string]bool {
 		"audit show " + job: 0, "job list": 0, "job show " + job: 0, "job results " + job: 0, "run m02 true": 0, "call m02 test.ping --dry-run": 0,
 		"call m02 test.add 1": 2, "ping m02,nosuch": 3, "call m02 test.fail broken": 3, "run m02 false": 3, "call nosuch* test.ping": 4,
 		"rule list": 0, "events": 0, "operator list": 0, "node status": 0, "ping m02": 0,
-		"audit verify --fleet": s.expectVerifyStatus(s.root.binary), "run m02 --batch 1 true": 0, "call m02 agent.program": 0,
+		"audit verify --fleet":   s.expectVerifyStatus(s.root.binary),
+		"run m02 --batch 1 true": 0, "call m02 agent.program": 0,
 	}
 	for line, status := range lines {
 		c := s.root.run(append([]string{"-o", "json"}, strings.Fields(line)...)...).exits(status)
