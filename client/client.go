@@ -175,6 +175,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if p.live {
 		resp, err = c.conn.Tree.Resolve(ctx, req)
 	} else if resp = c.conn.takePrefetched(req); resp == nil {
+		req.Method = method
 		resp, err = c.conn.Fleet.Resolve(ctx, req)
 	}
 	if err != nil {

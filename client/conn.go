@@ -315,6 +315,7 @@ func readAlert(ctx context.Context, d dial.Dialer, addr string, cfg *tls.Config)
 
 func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn)) *Conn {
 	c := &Conn{where: mapper.where, transports: &transports{newest: tr}, timeouts: defaultTimeouts()}
+	c.OnUnconfirmed(func(sites string) { c.notify("%s", DescribeUnconfirmed(sites)) })
 	c.renewal.clock = time.Now
 	mapper.timeouts = c.timeouts
 	set(c)

@@ -163,6 +163,16 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 // IsKnownFlat reports whether the overlord has said in its last answer that it has no sub-overlords.
 func (c *Conn) IsKnownFlat() bool { return c.transports.isFlat.Load() }
 
+// OnUnconfirmed sets the function that gets the sites which have not confirmed a change of labels, groups, maintenances
+// or revocations. Without it, that is a notice. Call it before the first request.
+func (c *Conn) OnUnconfirmed(tell func(sites string)) { c.transports.onUnconfirmed = tell }
+
+// DescribeUnconfirmed returns the message for such sites.
+func DescribeUnconfirmed(sites string) string {
+	return "the change is made, but " + sites + " did not confirm it, so it does not yet apply to orders that " +
+		"are given or wait there; it will when the site is back; see: dominion status"
+}
+
 // SetDelegate sets Delegate if on is true, and otherwise Direct.
 func (o *Options) SetDelegate(on bool) {
 	o.Delegate = on

@@ -15,6 +15,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 )
@@ -235,10 +236,11 @@ func lockContext(dir string) (*pki.Dir, error) {
 type transports struct {
 	fresh func(context.Context) error // renews the certificate if due; nil without a certificate
 	// onAnnounced gets the first apipb.AddressHeader, even an empty one, and each that differs. It may be nil.
-	onAnnounced func(addresses string)
-	announced   atomic.Value
-	roster      atomic.Pointer[string] // It is the last roster.Header, and nil before the first answer.
-	isFlat      atomic.Bool            // isFlat has the last apipb.FlatHeader.
+	onAnnounced   func(addresses string)
+	announced     atomic.Value
+	onUnconfirmed func(sites string)     // onUnconfirmed gets each apipb.UnconfirmedHeader. It may be nil.
+	roster        atomic.Pointer[string] // It is the last roster.Header, and nil before the first answer.
+	isFlat        atomic.Bool            // isFlat has the last apipb.FlatHeader.
 
 	uploads  *uploads // uploads is nil on the socket.
 	distance distance
@@ -265,6 +267,9 @@ func (t *transports) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil && resp.StatusCode == http.StatusOK && strings.HasPrefix(r.URL.Path, "/dominion.") {
 		t.roster.Store(new(resp.Header.Get(roster.Header)))
 		t.isFlat.Store(resp.Header.Get(apipb.FlatHeader) == "1")
+	}
+	if err == nil && t.onUnconfirmed != nil && resp.Header.Get(apipb.UnconfirmedHeader) != "" {
+		t.onUnconfirmed(truncate.Line(resp.Header.Get(apipb.UnconfirmedHeader), 500))
 	}
 	if err == nil && t.onAnnounced != nil {
 		if addresses := resp.Header.Get(apipb.AddressHeader); t.announced.Swap(addresses) != addresses {

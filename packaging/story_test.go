@@ -485,7 +485,7 @@ func largerFleets() []page {
 		after: "rm /var/lib/dominion/overlord/policy.yaml; dominion reload --without-policy",
 		notes: map[string]note{
 			"auditor": {after: usePolicy}, "policy check": {status: 3},
-			"php-fpm": {after: checkPolicy}, "getDayOfWeek": {after: checkPolicy},
+			"php-fpm": {after: checkPolicy}, "getDayOfWeek": {after: checkPolicy}, "at: site1": {after: checkPolicy},
 			"nagios": {after: usePolicy + `try="dominion policy check nagios.only.check.run web1 check.run"
 				$try check_load args=-w args=400 args=-c args=800; if $try negate args=/bin/sh; then false; fi`},
 		},

@@ -80,9 +80,10 @@ type ShowPolicyResponse struct {
 	Lines    []*PolicyLine          `protobuf:"bytes,3,rep,name=lines,proto3" json:"lines,omitempty"`
 	All      bool                   `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"` // true if lines has all lines of the policy
 	// true if nothing limits the operator: there is no policy, or the operator is root on the overlord's host
-	Unlimited     bool   `protobuf:"varint,5,opt,name=unlimited,proto3" json:"unlimited,omitempty"`
-	ReadsAll      bool   `protobuf:"varint,6,opt,name=reads_all,json=readsAll,proto3" json:"reads_all,omitempty"`
-	Text          []byte `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"` // with all: the text of the policy, as it was in its file
+	Unlimited     bool     `protobuf:"varint,5,opt,name=unlimited,proto3" json:"unlimited,omitempty"`
+	ReadsAll      bool     `protobuf:"varint,6,opt,name=reads_all,json=readsAll,proto3" json:"reads_all,omitempty"`
+	Text          []byte   `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`   // with all: the text of the policy, as it was in its file
+	Above         []string `protobuf:"bytes,8,rep,name=above,proto3" json:"above,omitempty"` // the overlords above this one whose policies also apply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -162,6 +163,13 @@ func (x *ShowPolicyResponse) GetReadsAll() bool {
 func (x *ShowPolicyResponse) GetText() []byte {
 	if x != nil {
 		return x.Text
+	}
+	return nil
+}
+
+func (x *ShowPolicyResponse) GetAbove() []string {
+	if x != nil {
+		return x.Above
 	}
 	return nil
 }
@@ -727,7 +735,7 @@ const file_apipb_access_proto_rawDesc = "" +
 	"\x12apipb/access.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"A\n" +
 	"\x11ShowPolicyRequest\x12\x1a\n" +
 	"\boperator\x18\x01 \x01(\tR\boperator\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"\xd6\x01\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\xec\x01\n" +
 	"\x12ShowPolicyResponse\x12\x1a\n" +
 	"\boperator\x18\x01 \x01(\tR\boperator\x12\x14\n" +
 	"\x05teams\x18\x02 \x03(\tR\x05teams\x12-\n" +
@@ -735,7 +743,8 @@ const file_apipb_access_proto_rawDesc = "" +
 	"\x03all\x18\x04 \x01(\bR\x03all\x12\x1c\n" +
 	"\tunlimited\x18\x05 \x01(\bR\tunlimited\x12\x1b\n" +
 	"\treads_all\x18\x06 \x01(\bR\breadsAll\x12\x12\n" +
-	"\x04text\x18\a \x01(\fR\x04text\"\x90\x01\n" +
+	"\x04text\x18\a \x01(\fR\x04text\x12\x14\n" +
+	"\x05above\x18\b \x03(\tR\x05above\"\x90\x01\n" +
 	"\n" +
 	"PolicyLine\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x125\n" +

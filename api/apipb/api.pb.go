@@ -1451,7 +1451,8 @@ type ResolveRequest struct {
 	// with narrow: the machines to consider (folded, as in web[1-3]). The result has those of them that the target
 	// matches
 	Among string `protobuf:"bytes,8,opt,name=among,proto3" json:"among,omitempty"`
-	// the method that the caller is about to order, so that the response includes its schema; may be empty
+	// the method that the caller is about to order; may be empty. The response then has its schema, and omits the
+	// sub-overlords that match only by a pattern or a group and that the policy denies
 	Method        string `protobuf:"bytes,9,opt,name=method,proto3" json:"method,omitempty"`
 	Connected     bool   `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"` // list all offline machines in ResolveResponse.offline, not only ephemeral ones
 	unknownFields protoimpl.UnknownFields
@@ -7515,6 +7516,7 @@ type RevokeCertResponse struct {
 	// for a sub-overlord: those of its branch, itself included, that cannot be reached. Their schedules and waiting
 	// orders may still run (folded, as in web[1-3])
 	Untold        string `protobuf:"bytes,28,opt,name=untold,proto3" json:"untold,omitempty"`
+	KeyAtSite     string `protobuf:"bytes,29,opt,name=key_at_site,json=keyAtSite,proto3" json:"key_at_site,omitempty"` // the fingerprint of the revoked key, for a machine of a sub-overlord
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7724,16 +7726,18 @@ func (x *RevokeCertResponse) GetUntold() string {
 	return ""
 }
 
+func (x *RevokeCertResponse) GetKeyAtSite() string {
+	if x != nil {
+		return x.KeyAtSite
+	}
+	return ""
+}
+
 // MovedMachine is offline at this overlord, and another overlord of the tree has certified its name and key.
 type MovedMachine struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Overlord     string                 `protobuf:"bytes,2,opt,name=overlord,proto3" json:"overlord,omitempty"`                                                                       // the other overlord
-	Labels       map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the labels of this overlord that the machine loses
-	Groups       []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`                                                                           // the groups of this overlord that it leaves
-	Maintenances []string               `protobuf:"bytes,5,rep,name=maintenances,proto3" json:"maintenances,omitempty"`                                                               // human-readable text: the maintenances at this overlord that end
-	// the sub-overlords above this one whose labels, groups or maintenances no longer apply to the machine
-	Sites         []string `protobuf:"bytes,6,rep,name=sites,proto3" json:"sites,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Overlord      string                 `protobuf:"bytes,2,opt,name=overlord,proto3" json:"overlord,omitempty"` // the other overlord
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7780,34 +7784,6 @@ func (x *MovedMachine) GetOverlord() string {
 		return x.Overlord
 	}
 	return ""
-}
-
-func (x *MovedMachine) GetLabels() map[string]string {
-	if x != nil {
-		return x.Labels
-	}
-	return nil
-}
-
-func (x *MovedMachine) GetGroups() []string {
-	if x != nil {
-		return x.Groups
-	}
-	return nil
-}
-
-func (x *MovedMachine) GetMaintenances() []string {
-	if x != nil {
-		return x.Maintenances
-	}
-	return nil
-}
-
-func (x *MovedMachine) GetSites() []string {
-	if x != nil {
-		return x.Sites
-	}
-	return nil
 }
 
 type CreateTokenRequest struct {
@@ -9466,7 +9442,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[131]
+	mi := &file_apipb_api_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9478,7 +9454,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[131]
+	mi := &file_apipb_api_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10147,7 +10123,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12 \n" +
 	"\fdry_run_name\x18\x05 \x01(\tR\n" +
 	"dryRunName\x12\x16\n" +
-	"\x06forget\x18\x06 \x01(\bR\x06forget\"\x8a\b\n" +
+	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xaa\b\n" +
 	"\x12RevokeCertResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -10176,23 +10152,17 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05moved\x18\x19 \x03(\v2\x19.dominion.v1.MovedMachineR\x05moved\x12$\n" +
 	"\x0emay_have_moved\x18\x1a \x01(\tR\fmayHaveMoved\x12\x1c\n" +
 	"\toverlords\x18\x1b \x01(\tR\toverlords\x12\x16\n" +
-	"\x06untold\x18\x1c \x01(\tR\x06untold\x1a9\n" +
+	"\x06untold\x18\x1c \x01(\tR\x06untold\x12\x1e\n" +
+	"\vkey_at_site\x18\x1d \x01(\tR\tkeyAtSite\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aB\n" +
 	"\x14SchedulesMayRunEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +
 	"\fMovedMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\boverlord\x18\x02 \x01(\tR\boverlord\x12=\n" +
-	"\x06labels\x18\x03 \x03(\v2%.dominion.v1.MovedMachine.LabelsEntryR\x06labels\x12\x16\n" +
-	"\x06groups\x18\x04 \x03(\tR\x06groups\x12\"\n" +
-	"\fmaintenances\x18\x05 \x03(\tR\fmaintenances\x12\x14\n" +
-	"\x05sites\x18\x06 \x03(\tR\x05sites\x1a9\n" +
-	"\vLabelsEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x02\n" +
+	"\boverlord\x18\x02 \x01(\tR\boverlordJ\x04\b\x03\x10\a\"\xde\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -10397,7 +10367,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -10529,22 +10499,21 @@ var file_apipb_api_proto_goTypes = []any{
 	nil,                                  // 127: dominion.v1.JobNotes.OfflineEntry
 	nil,                                  // 128: dominion.v1.RevokeCertResponse.LabelsEntry
 	nil,                                  // 129: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 130: dominion.v1.MovedMachine.LabelsEntry
-	nil,                                  // 131: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 132: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 133: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 134: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 135: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 136: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 137: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 138: dominion.v1.SteerResponse
+	nil,                                  // 130: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 131: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 132: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 133: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 134: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 135: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 136: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 137: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	134, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	133, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -10566,7 +10535,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	120, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	135, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	134, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
 	125, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
 	126, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
@@ -10579,7 +10548,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	40,  // 36: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
 	30,  // 37: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	30,  // 38: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	136, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	135, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	37,  // 40: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
 	30,  // 41: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	47,  // 42: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
@@ -10606,118 +10575,117 @@ var file_apipb_api_proto_depIdxs = []int32{
 	128, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
 	129, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
 	97,  // 65: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
-	130, // 66: dominion.v1.MovedMachine.labels:type_name -> dominion.v1.MovedMachine.LabelsEntry
-	131, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	100, // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	132, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	100, // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	103, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	100, // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	100, // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	90,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	120, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	133, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 77: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 78: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	15,  // 79: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	18,  // 80: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	21,  // 81: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	23,  // 82: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	27,  // 83: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	31,  // 84: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	32,  // 85: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	137, // 86: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	33,  // 87: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	34,  // 88: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	45,  // 89: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	48,  // 90: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	53,  // 91: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	55,  // 92: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	59,  // 93: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	61,  // 94: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	57,  // 95: dominion.v1.MapService.ConfirmName:input_type -> dominion.v1.ConfirmNameRequest
-	67,  // 96: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	75,  // 97: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	71,  // 98: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	72,  // 99: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	73,  // 100: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	74,  // 101: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	79,  // 102: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	79,  // 103: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	80,  // 104: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	81,  // 105: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	82,  // 106: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	84,  // 107: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	86,  // 108: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	87,  // 109: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	91,  // 110: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	93,  // 111: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	95,  // 112: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	98,  // 113: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	101, // 114: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	104, // 115: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	106, // 116: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	108, // 117: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	110, // 118: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	112, // 119: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	114, // 120: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	116, // 121: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	118, // 122: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	121, // 123: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	122, // 124: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 125: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 126: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 127: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 128: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 129: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 130: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 131: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	38,  // 132: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	38,  // 133: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	138, // 134: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	38,  // 135: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 136: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	46,  // 137: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	50,  // 138: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	54,  // 139: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	56,  // 140: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	60,  // 141: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	62,  // 142: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	58,  // 143: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
-	68,  // 144: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	76,  // 145: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	66,  // 146: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	66,  // 147: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	66,  // 148: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	66,  // 149: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	66,  // 150: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 151: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 152: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 153: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	83,  // 154: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	85,  // 155: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	66,  // 156: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	88,  // 157: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	92,  // 158: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	94,  // 159: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	96,  // 160: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	99,  // 161: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	102, // 162: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	105, // 163: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	107, // 164: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	109, // 165: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	111, // 166: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	113, // 167: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	115, // 168: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	117, // 169: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	119, // 170: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	42,  // 171: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	123, // 172: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	125, // [125:173] is the sub-list for method output_type
-	77,  // [77:125] is the sub-list for method input_type
-	77,  // [77:77] is the sub-list for extension type_name
-	77,  // [77:77] is the sub-list for extension extendee
-	0,   // [0:77] is the sub-list for field type_name
+	130, // 66: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	100, // 67: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	131, // 68: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	100, // 69: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	103, // 70: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	100, // 71: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	100, // 72: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	90,  // 73: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	120, // 74: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	132, // 75: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 76: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 77: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 78: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 79: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 80: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 81: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 82: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 83: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 84: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	136, // 85: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 86: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 87: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	45,  // 88: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	48,  // 89: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	53,  // 90: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	55,  // 91: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	59,  // 92: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	61,  // 93: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	57,  // 94: dominion.v1.MapService.ConfirmName:input_type -> dominion.v1.ConfirmNameRequest
+	67,  // 95: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	75,  // 96: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	71,  // 97: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	72,  // 98: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	73,  // 99: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	74,  // 100: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	79,  // 101: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	79,  // 102: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	80,  // 103: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	81,  // 104: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	82,  // 105: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	84,  // 106: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	86,  // 107: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	87,  // 108: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	91,  // 109: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	93,  // 110: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	95,  // 111: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	98,  // 112: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	101, // 113: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	104, // 114: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	106, // 115: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	108, // 116: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	110, // 117: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	112, // 118: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	114, // 119: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	116, // 120: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	118, // 121: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	121, // 122: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	122, // 123: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 124: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 125: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 126: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 127: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 128: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 129: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 130: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 131: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 132: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	137, // 133: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 134: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 135: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 136: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 137: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	54,  // 138: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	56,  // 139: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	60,  // 140: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	62,  // 141: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	58,  // 142: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
+	68,  // 143: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	76,  // 144: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	66,  // 145: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	66,  // 146: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	66,  // 147: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 148: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 149: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 150: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 151: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 152: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	83,  // 153: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	85,  // 154: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	66,  // 155: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	88,  // 156: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	92,  // 157: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	94,  // 158: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	96,  // 159: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	99,  // 160: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	102, // 161: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	105, // 162: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	107, // 163: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	109, // 164: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	111, // 165: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	113, // 166: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	115, // 167: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	117, // 168: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	119, // 169: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 170: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	123, // 171: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	124, // [124:172] is the sub-list for method output_type
+	76,  // [76:124] is the sub-list for method input_type
+	76,  // [76:76] is the sub-list for extension type_name
+	76,  // [76:76] is the sub-list for extension extendee
+	0,   // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -10745,7 +10713,7 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   132,
+			NumMessages:   131,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

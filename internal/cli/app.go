@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +28,8 @@ import (
 
 // App is one run of the program: its standard streams, and the flags that every command takes.
 type App struct {
+	unconfirmed atomic.Pointer[string] // unconfirmed names the sites that lack a change of this command.
+
 	Program *Program
 	name    string   // the name it was called by; empty means dominion
 	Words   []string // Words is the command line after that name.
@@ -133,7 +136,7 @@ func (a *App) Action(f func(ctx context.Context, cmd *cobra.Command, args []stri
 		defer stop()
 		err := f(a.collectMistakes(ctx, cmd), cmd, args)
 		a.noteDryRun(cmd, err)
-		switch {
+		switch err = cmp.Or(err, a.checkConfirmed()); {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil && cmd.Context().Err() == nil:
@@ -150,7 +153,8 @@ func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []s
 			return err
 		}
 		err := f(a.collectMistakes(cmd.Context(), cmd), cmd, args)
-		if a.noteDryRun(cmd, err); err != nil {
+		a.noteDryRun(cmd, err)
+		if err = cmp.Or(err, a.checkConfirmed()); err != nil {
 			return Ran(err)
 		}
 		return nil
@@ -182,6 +186,7 @@ func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
 	if a.ErrTerm && endpoint == (client.Endpoint{}) && conn.HasOtherFleets() {
 		a.Note("dominion: using the login %s at %s", conn.ContextName(), conn.Where())
 	}
+	conn.OnUnconfirmed(func(sites string) { a.unconfirmed.Store(&sites) })
 	conn.OnNotice(func(text string) { fmt.Fprintln(a.Stderr, "dominion:", ui.EscapeLine(a.AddressHints(text))) })
 	return conn, nil
 }

@@ -17,6 +17,18 @@ import (
 	"dominion/target"
 )
 
+// ErrUnconfirmed returns the error of a command whose change some sites have not confirmed.
+func ErrUnconfirmed(sites string) error {
+	return ExitWith(ExitIncomplete, client.DescribeUnconfirmed(sites))
+}
+
+func (a *App) checkConfirmed() error {
+	if sites := a.unconfirmed.Swap(nil); sites != nil {
+		return ErrUnconfirmed(*sites)
+	}
+	return nil
+}
+
 // SiteCheck describes a command that works only at the overlord where a machine is enrolled.
 type SiteCheck struct {
 	Command *cobra.Command // Command is required.

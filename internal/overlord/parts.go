@@ -127,15 +127,17 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	o.certs = certs.New(co, certs.Parts{
 		Access: o.access, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m,
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
+		Records: o.targets.Records,
 	})
 	o.ephemeral = ephemeral.New(co, ephemeral.Parts{Certs: o.certs, Presence: o.presence, Records: o.targets.Records})
 	o.uplink = uplink.New(co, uplink.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
 		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,
+		Records: o.targets.Records,
 	})
 	o.recovery = recovery.New(co, recovery.Parts{
 		Access: o.access, Certs: o.certs, Hosts: o.hosts, Jobs: o.jobs, Nodes: o.nodes, Presence: o.presence,
-		Tree: o.uplink,
+		Records: o.targets.Records, Tree: o.uplink,
 	})
 	o.audit = auditlog.New(co, o.targets, o.recovery.RecoverLog)
 	o.status = overview.NewReporter(co, overview.ReporterParts{

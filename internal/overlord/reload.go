@@ -180,7 +180,10 @@ func (o *Overlord) reloadPolicy(ctx context.Context, mode reload.Mode) reload.Ou
 			"failover would undo it; the overlord keeps trying: " + unstored.Error()}}
 	}
 	o.hosts.WarnOfPolicy()
-	return reload.Outcome{Warnings: o.access.ListWarnings(o.access.Policy())}
+	return reload.Outcome{
+		Warnings:    o.access.ListWarnings(o.access.OwnPolicy()),
+		Unconfirmed: o.targets.Records.AwaitConfirmation(ctx, o.Directory.Now().ListSites()),
+	}
 }
 
 // awaitStored waits a little for a write, which goes on after that.

@@ -190,7 +190,7 @@ type JobQuery struct {
 
 func (q JobQuery) columns() string {
 	if q.WithNames {
-		return strings.Replace(briefColumns, "'', ''", "names, unknown_names", 1)
+		return strings.NewReplacer("'', ''", "names, unknown_names", "bare, NULL", "bare, delegated").Replace(briefColumns)
 	}
 	return briefColumns
 }

@@ -146,15 +146,12 @@ func describeRevocation(dry bool, m *apipb.RevokeCertResponse, skipped []documen
 	list := func(s []string) []string { return append([]string{}, s...) }
 	var moved []document.Moved
 	for _, machine := range m.GetMoved() {
-		moved = append(moved, document.Moved{
-			Name: machine.GetName(), Overlord: machine.GetOverlord(),
-			LostLabels: machine.GetLabels(), LostGroups: machine.GetGroups(),
-			LostMaintenances: machine.GetMaintenances(), LostAtSites: machine.GetSites(),
-		})
+		moved = append(moved, document.Moved{Name: machine.GetName(), Overlord: machine.GetOverlord()})
 	}
 	return document.Revocation{
 		Overlords: m.GetOverlords(), Untold: m.GetUntold(), Moved: moved, MayHaveMoved: m.GetMayHaveMoved(),
-		DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(),
+		KeyAtSite: m.GetKeyAtSite(),
+		DryRun:    dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(),
 		Tokens: tokenIDs(m.GetTokens()), Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()),
 		Streams: m.GetStreams(), Machines: m.GetMachines(), OtherSerials: list(m.GetOtherSerials()),
 		SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
@@ -166,11 +163,14 @@ func describeRevocation(dry bool, m *apipb.RevokeCertResponse, skipped []documen
 
 func revocationHead(name string, dry bool, m *apipb.RevokeCertResponse) string {
 	certs := phrase.Plural(len(m.GetSerials()), "certificate") + " of " + name
+	if m.GetKeyAtSite() != "" {
+		certs = "the key of " + name
+	}
 	switch {
 	case m.GetUnrecorded():
 		return "the restored store has no record of a certificate for " + name + "; any such certificate will be " +
 			"revoked when it is seen"
-	case len(m.GetSerials()) == 0:
+	case len(m.GetSerials()) == 0 && m.GetKeyAtSite() == "":
 		return name + " has no valid certificate"
 	case dry && m.GetRemoved():
 		return "would remove " + name + " from the fleet; its certificates have expired"
@@ -267,18 +267,8 @@ func describeMoves(m *apipb.RevokeCertResponse) (t ui.Table) {
 		name := machine.GetName()
 		t = append(t, []string{"MOVED", fmt.Sprintf("%s is enrolled at %s, so it keeps its key and loses only the "+
 			"certificates of this overlord", name, machine.GetOverlord())})
-		if labels := label.Set(machine.GetLabels()); len(labels) > 0 {
-			t = append(t, []string{"LOST", "the labels that this overlord set on " + name + ": " + labels.String()})
-		}
-		if groups := machine.GetGroups(); len(groups) > 0 {
-			t = append(t, []string{"LOST", "the groups of " + name + " at this overlord: @" + strings.Join(groups, ", @")})
-		}
-		for _, period := range machine.GetMaintenances() {
-			t = append(t, []string{"LOST", "the maintenance of " + name + " " + period})
-		}
-		for _, site := range machine.GetSites() {
-			t = append(t, []string{"LOST", "the labels, groups and maintenance periods that " + site + " set for " +
-				name})
+		if len(m.GetLabels())+len(m.GetGroups()) > 0 {
+			t = append(t, []string{"STAYS", "at the top, those labels and groups go on excluding " + name})
 		}
 	}
 	if names := m.GetMayHaveMoved(); names != "" {

@@ -135,6 +135,9 @@ that apply to you.
 				return err
 			case a.Output != cli.OutText:
 				return a.Document(d)
+			case len(d.Above) > 0:
+				a.Note("dominion policy show: operators must pass the policy of %s, and any lines that follow; to "+
+					"see that policy, run this command there", strings.Join(d.Above, " and "))
 			case d.All && d.Unlimited:
 				a.Note("dominion policy show: there is no policy, so every operator may do everything; to set one, " +
 					"write policy.yaml in the overlord's state directory, and run: dominion reload")

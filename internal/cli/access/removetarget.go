@@ -126,13 +126,17 @@ func (t *targetRemoval) run(ctx context.Context, _ *cobra.Command, words []strin
 // plan resolves the target, and asks the overlord which of its machines it would remove.
 func (t *targetRemoval) plan(ctx context.Context, expr string, o client.Options) (*admin.Removal, error) {
 	limit := o.Limit
-	o.Limit = 0 // It applies to the machines that remain.
-	o.Direct = true
+	o.Limit = 0                       // It applies to the machines that remain.
+	o.SetDelegate(!t.remover.Offline) // Only a machine's own overlord knows since when it is offline.
 	c, err := t.remover.Conn.Target(expr, o)
 	if err != nil {
 		return nil, err
 	}
-	found, err := c.Resolve(ctx)
+	found, err := c.Resolve(mapchoice.With(ctx, mapchoice.Live))
+	if undecided := order.ListUndecided(found); len(undecided) > 0 {
+		return nil, cli.ExitWith(cli.ExitIncomplete, "nothing was removed, because a site did not say whether the "+
+			"target includes "+phrase.ReadableNames(undecided)+"; name the machines")
+	}
 	below := t.matchInTree(ctx, expr, o).Without(nameset.Of(found.Names...).With(found.Unknown...))
 	if call.CodeOf(err) == call.NoMatch && below.Len() > 0 { // The usual hint names --delegate.
 		lines := strings.Join(t.remover.ExplainBelow(ctx, below.List()), "\n")

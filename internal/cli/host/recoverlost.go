@@ -114,7 +114,16 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 	case "cleanup":
 		return "cleanup steps (always) did not run on " + truncate.Line(e.Machines, maxNames) + "; an event" + tense +
 			"opened for each"
+	case "marks":
+		if e.State == "restored" {
+			return "the top has newer labels, groups, maintenances and policy of this site; these are" + tense + "restored"
+		}
+		return "the sites have newer labels, groups or maintenances of " + truncate.Line(e.Machines, maxNames) +
+			"; these are" + tense + "kept, and only exclude until you set them again"
 	case "policy":
+		if e.State == "restored" {
+			return "it was changed after the backup, and another overlord has that change, which is" + tense + "restored"
+		}
 		if e.State == "kept" {
 			return "it was changed after the backup, and this host still has that change"
 		}

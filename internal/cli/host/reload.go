@@ -22,6 +22,7 @@ import (
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/reload"
+	"dominion/internal/text/phrase"
 )
 
 const (
@@ -35,6 +36,8 @@ type reloadDoc struct {
 	Daemon   string   `json:"daemon"`
 	Refused  []string `json:"refused"`
 	Warnings []string `json:"warnings"`
+	// Unconfirmed has the sites at which the policy is not yet known to be in force.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 
 	signalled bool // The daemon got SIGHUP, so the outcome is unknown.
 }
@@ -163,6 +166,7 @@ func reloadDaemon(ctx context.Context, pid int, mode reload.Mode) (reloadDoc, er
 		out.Warnings = []string{"the daemon is starting or being upgraded, so it cannot report the outcome; see its log"}
 		err = nil
 	}
+	doc.Unconfirmed = out.Unconfirmed
 	doc.Refused, doc.Warnings = append(doc.Refused, out.Refused...), append(doc.Warnings, out.Warnings...)
 	return doc, err
 }
@@ -185,6 +189,8 @@ func (a *app) showReloads(docs []reloadDoc) (err error) {
 	for _, d := range docs {
 		if len(d.Refused) > 0 {
 			failed = cli.QuietExit(cli.ExitFailed)
+		} else if len(d.Unconfirmed) > 0 {
+			failed = cmp.Or(failed, cli.ErrUnconfirmed(phrase.ReadableNames(d.Unconfirmed)))
 		}
 		if a.Output != cli.OutText {
 			continue

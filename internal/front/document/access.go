@@ -112,16 +112,11 @@ type Revocation struct {
 
 	Moved        []Moved `json:"moved,omitempty" csv:"optional"`
 	MayHaveMoved string  `json:"may_have_moved,omitempty" csv:"optional"` // MayHaveMoved is folded. Their keys stay valid elsewhere.
+	KeyAtSite    string  `json:"key_at_site,omitempty" csv:"optional"`    // It is that of a site's machine.
 }
 
 // Moved is a removed machine that keeps its key, because it works at another overlord.
 type Moved struct {
-	Name       string            `json:"name"`
-	Overlord   string            `json:"overlord"`
-	LostLabels map[string]string `json:"lost_labels,omitempty"`
-	LostGroups []string          `json:"lost_groups,omitempty"`
-
-	LostMaintenances []string `json:"lost_maintenances,omitempty"`
-	// LostAtSites has the sub-overlords above this one whose entries for the machine no longer apply.
-	LostAtSites []string `json:"lost_at_sites,omitempty"`
+	Name     string `json:"name"`
+	Overlord string `json:"overlord"`
 }

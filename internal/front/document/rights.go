@@ -13,7 +13,8 @@ type Rights struct {
 	Unlimited bool             `json:"unlimited"`
 	ReadsAll  bool             `json:"reads_all"`
 	Lines     []policy.Written `json:"lines"`
-	All       bool             `json:"all_lines"` // The lines are the whole policy.
+	All       bool             `json:"all_lines"`                // The lines are the whole policy.
+	Above     []string         `json:"policies_above,omitempty"` // Above has the overlords whose policies also apply.
 	Login     *client.Login    `json:"login,omitempty"`
 	Roster    *Standing        `json:"roster,omitempty"` // Roster is nil in a fleet without one.
 }
@@ -22,7 +23,7 @@ type Rights struct {
 func RightsOf(m *apipb.ShowPolicyResponse) Rights {
 	out := Rights{
 		Operator: m.Operator, Teams: append([]string{}, m.Teams...), Unlimited: m.Unlimited, ReadsAll: m.ReadsAll,
-		Lines: []policy.Written{}, All: m.All,
+		Lines: []policy.Written{}, All: m.All, Above: m.Above,
 	}
 	for _, l := range m.Lines {
 		out.Lines = append(out.Lines, policy.Written{Line: int(l.Line), Keys: l.Keys})

@@ -19,7 +19,8 @@ type Group struct {
 	// Unconfirmed has machines that were no members when their site last spoke. The group includes none of them, but
 	// may exclude them.
 	Unconfirmed []string
-	// Disputed has machines about which two routes disagree. The group includes none of them, and excludes them all.
+	// Disputed has machines about which their route disagrees with another route, a former site or another name. The
+	// group includes none of them, and excludes them all.
 	Disputed []string
 }
 
@@ -79,6 +80,39 @@ func Resolve(e *target.Expr, known []string, groups map[string]Group) (Result, e
 		return slices.Concat(g.Members, g.Unknown)
 	})
 	return Result{In: least, Unknown: most.Without(least)}, err
+}
+
+// ResolveWithoutExclusions returns the machines that a target would match if it excluded none by a group.
+func ResolveWithoutExclusions(e *target.Expr, known []string, groups map[string]Group) (nameset.Set, error) {
+	e, mentions, err := numberMentions(e)
+	if err != nil {
+		return nameset.Set{}, err
+	}
+	return resolveWith(e, known, func(number string) []string {
+		if mentions[number].excludes {
+			return nil
+		}
+		return groups[mentions[number].group].Members
+	})
+}
+
+// ListDisputed returns the machines that a target lacks only because they are disputed in one of its groups.
+func ListDisputed(e *target.Expr, known []string, groups map[string]Group, result Result) nameset.Set {
+	var disputed []string
+	for _, g := range groups {
+		disputed = append(disputed, g.Disputed...)
+	}
+	lacking := nameset.Of(disputed...).Intersect(nameset.Of(known...)).Without(result.ListPossible()).List()
+	if len(lacking) == 0 {
+		return nameset.Set{}
+	}
+
+	// The target has been resolved with the same groups.
+	asOthers, _ := resolveWith(e, lacking, func(name string) []string { return groups[name].Members })
+	asMembers, _ := resolveWith(e, lacking, func(name string) []string {
+		return slices.Concat(groups[name].Members, groups[name].Disputed)
+	})
+	return asOthers.With(asMembers.List()...)
 }
 
 func resolveWith(e *target.Expr, known []string, members func(group string) []string) (nameset.Set, error) {

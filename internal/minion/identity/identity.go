@@ -26,6 +26,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/dial"
 	"dominion/internal/wire/enrol"
+	"dominion/internal/wire/session"
 	"dominion/module"
 )
 
@@ -206,9 +207,14 @@ func Part(s *Store) agent.Part {
 		Open: func(a *agent.Agent) (agent.Hooks, error) {
 			k := &Keeper{Store: s, agent: a, former: s.formerName(), ask: enrol.Ask, wake: make(chan struct{}, 1)}
 			hello := func(h *fleetpb.Hello) { h.FormerName = k.former }
-			return agent.Hooks{Value: k, Run: k.run, Hello: hello, Opened: k.noteSession}, nil
+			routes := []session.Route{session.Handle(session.MethodVouch, k.signVoucher)}
+			return agent.Hooks{Value: k, Run: k.run, Hello: hello, Opened: k.noteSession, Routes: routes}, nil
 		},
 	}
+}
+
+func (k *Keeper) signVoucher(_ context.Context, s *session.Session, _ []byte) (session.Voucher, error) {
+	return session.SignVoucher(k.key, s.Peer().Name, k.cfg.Name)
 }
 
 func listMethods(a *agent.Agent) []module.Method {

@@ -43,6 +43,8 @@ const (
 type Outcome struct {
 	Refused  []string `json:"refused"`  // These files are not in force, and the reload has failed.
 	Warnings []string `json:"warnings"` // These findings do not make the reload fail.
+	// Unconfirmed has the sites at which the policy is not yet known to be in force.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 }
 
 // Request is a SIGHUP whose sender waits for the outcome. It is an os.Signal, so that one channel carries both.

@@ -154,6 +154,9 @@ func (f *Fleet) Up() {
 	if f.Host != nil {
 		synctest.Wait() // A peer that waited may show a restore at once, and the overlord then starts again.
 	}
+	if f.Pin != "" { // A status would wait for the peers of the last process.
+		return
+	}
 	st, err := conn.Fleet.Status(f.T.Context(), &apipb.StatusRequest{})
 	if err != nil {
 		f.T.Fatal(err)

@@ -44,12 +44,16 @@ var (
 	intendedGoBreaks = []string{
 		`^\./api/\w+/\w+connect\..*: changed from func\(.*connect\.Request\[`,
 		`^\./api/apipb/apipbconnect\.MapService(Client|Handler)\.ConfirmName: added`,
+		`^\./api/apipb\.\(?\*?MovedMachine\)?\.(Get)?(Groups|Labels|Maintenances|Sites): removed`,
 		`^\./call\.TooYoung: removed`,
 		`^\./client\.(\(\*Conn\)\.(Needs|Can\w+)|\(\*Pings\)\.Unmeasured|TreeLevel): removed`,
 	}
-	intendedAliasBreaks  = []string{`policy\.Policy\.(HasTeamsOrConditions|LimitsReading)$`}
+	intendedAliasBreaks  = []string{`policy\.Policy\.(HasTeamsOrConditions|LimitsReading)$`, `policy\.Sites\.FindGroup$`}
 	intendedPythonBreaks = []string{}
-	intendedKeyBreaks    = []string{`^the json key (outdated|limits_reading|readers_policy) is gone`}
+	intendedKeyBreaks    = []string{
+		`^the json key (outdated|limits_reading|readers_policy|lost_(labels|groups|maintenances|at_sites)) is gone`,
+		`^the field bytes,[3-6],\S+ of apipb\.MovedMachine is gone`,
+	}
 )
 
 // wantOnlyIntendedBreaks wants each break to match one of the patterns, and each pattern to match a break.

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"dominion/internal/testing/fleettest/memnet"
 )
 
 // newsTime covers the way of a site's news to the top.
@@ -20,17 +22,6 @@ func (s *site) enrol(name string) *agent {
 	s.t.Helper()
 	defer time.Sleep(newsTime)
 	return s.createPool(s.root, "--name "+name).start(name)
-}
-
-func TestMachineBelowIsNotRemovedAtTheTop(t *testing.T) {
-	simulate(t, func(_ *testing.T, top *site) {
-		east, _ := startLiveTree(top)
-		east.enrol("far1")
-		top.root.do("group set web far1")
-		top.root.ends(4, "machines remove far1").tells("the site east").lacks("removed")
-		top.root.ends(4, "machines remove far1 --offline --yes").prints("the site east")
-		top.root.do("call @web test.ping -o json").account("far1")
-	})
 }
 
 func TestSilentSiteKeepsItsMachinesAcrossARestart(t *testing.T) {
@@ -241,9 +232,11 @@ func TestSilentSiteDefeatsNoExclusion(t *testing.T) {
 		east, west := startLiveTree(top)
 		east.enrol("web1")
 		west.enrol("web2")
-		east.root.do("group set db web1")
 		top.root.do("group set db east")
+		heal := east.Host.CutLink(top.Host.Host, memnet.Reset)
+		east.root.do("group set db web1")
 		east.Down()
+		heal()
 		top.Await(1)
 
 		ran := top.ledger("ran")

@@ -28,6 +28,13 @@ func TestTreeBehavesAsAFlatFleet(t *testing.T) {
 
 			var cases []comparedCase
 			var flat, tree [][]outcome
+			var allowed verdicts
+			simulate(t, func(_ *testing.T, top *site) {
+				top.config.Policy = top.write("policy.yaml", comparedPolicy)
+				allowed = startComparedFleet(top, l, false).findVerdicts()
+			})
+			checkRestrictions(t, l, allowed, rand.New(rand.NewPCG(seed, ^round)))
+
 			simulate(t, func(_ *testing.T, top *site) {
 				top.config.Policy = top.write("policy.yaml", comparedPolicy)
 				f := startComparedFleet(top, l, false)
@@ -97,7 +104,8 @@ type comparedFleet struct {
 	layout *layout
 	users  map[string]*user
 
-	overlords map[string]*site // overlords has each one by its name. In a flat fleet, all are the top.
+	renamed   map[string]string // renamed has the new name of a machine by its first one.
+	overlords map[string]*site  // overlords has each one by its name. In a flat fleet, all are the top.
 }
 
 const helloModule = `#!/bin/sh
@@ -186,6 +194,7 @@ func (tr *trial) expand(words []string) (expanded []string) {
 		values := map[string]string{
 			"TARGET": tr.target, "GROUP": tr.group, "OTHER": tr.other, "MACHINE": tr.comparedCase.machine,
 			"KEY": tr.key, "ID": tr.id, "JOB": tr.job, "SCRIPT": tr.script.Line, "DIR": tr.dir,
+			"MACHINES": omitSites(tr.target),
 		}
 		expanded = append(expanded, os.Expand(word, func(name string) string { return values[name] }))
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,8 @@ type layout struct {
 
 	labels, maintenances []entry
 	groups               []groupEntry
+
+	agents map[string]*agent // agents has the machines of the fleet that was built last.
 }
 
 // entry is a label or a maintenance that one overlord gives a machine.
@@ -198,8 +201,9 @@ func (l *layout) build(top *site, isTree bool) map[string]*site {
 			top.enrolWith(name, "", "")
 		}
 	}
+	l.agents = make(map[string]*agent)
 	for _, name := range l.machines {
-		overlords[l.parent[name]].enrolWith(name, l.tier[name], l.token[name])
+		l.agents[name] = overlords[l.parent[name]].enrolWith(name, l.tier[name], l.token[name])
 	}
 	time.Sleep(newsTime)
 
@@ -242,6 +246,11 @@ type selection struct {
 	filters []string
 }
 
+var excludesByGroup = regexp.MustCompile(`(!|-x )@`)
+
+// omitSites returns a target without the hosts of the sites.
+func omitSites(target string) string { return strings.ReplaceAll(target, ",", "&[wd]*,") + "&[wd]*" }
+
 func drawSelection(random *rand.Rand) selection {
 	term := func() string {
 		group := "@" + draw(random, groupNames)
@@ -254,6 +263,9 @@ func drawSelection(random *rand.Rand) selection {
 	}
 	if random.IntN(4) == 0 {
 		s.filters = append(s.filters, "-x", term())
+	}
+	if excludesByGroup.MatchString(s.target + " " + strings.Join(s.filters, " ")) {
+		s.target = omitSites(s.target) // A tree would leave out some of their hosts.
 	}
 	if random.IntN(2) == 0 {
 		isMember := fmt.Sprintf("%q in groups", draw(random, groupNames))

@@ -273,7 +273,9 @@ func (tr *trial) followLines(line string, mustFail bool) outcome {
 		noError(tr.t, err)
 		for _, name := range sites {
 			there := tr.tryAtSite(tr.overlords[name], match[2])
-			statuses = append(statuses, there.status)
+			if !lineForSites.MatchString(there.err.String()) { // Otherwise a site above it follows.
+				statuses = append(statuses, there.status)
+			}
 			told += name + ": " + there.String() + "\n"
 			printed += there.out.String()
 		}

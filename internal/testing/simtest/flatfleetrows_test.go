@@ -100,9 +100,9 @@ var comparisons = []comparison{
 		"names events *!site* --open -o json",
 	}},
 	{commands: "policy check", tries: 3, lines: []string{
-		"policy check alice $TARGET command.shell -o json", "alice: run $TARGET -o json --shell -- $SCRIPT",
-		"policy check bob $TARGET command.shell -o json", "bob: run $MACHINE -o json --shell -- $SCRIPT",
-		"policy check carol $TARGET command.shell -o json", "carol: run $MACHINE -o json --shell -- $SCRIPT",
+		"policy check alice $MACHINES command.shell -o json", "alice: run $MACHINES -o json --shell -- $SCRIPT",
+		"policy check bob $MACHINES command.shell -o json", "bob: run $MACHINE -o json --shell -- $SCRIPT",
+		"policy check carol $MACHINES command.shell -o json", "carol: run $MACHINE -o json --shell -- $SCRIPT",
 	}},
 
 	// This row is the last, because the machine keeps its new name.
@@ -124,16 +124,24 @@ const comparedPolicy = `
 // differences are intended. docs/reference/names.md shows this table.
 var differences = []struct{ commands, subject, inTree string }{
 	{subject: "the policy", inTree: "a site's labels and groups can take a right away, but never give one"},
+	{
+		subject: "a site's host",
+		inTree:  "needs [its name](#the-host-of-a-site) in a policy line or target that excludes machines",
+	},
 	{subject: "a site's dynamic group", inTree: "has only machines below that site"},
 	{subject: "schedules and shared rules", inTree: "do not run on a sub-overlord's own host"},
 	{subject: "a silent site", inTree: "can leave machines [unknown](#while-a-site-is-silent)"},
 	{subject: "output", inTree: "also shows routes, and the site that has set a label, group or maintenance"},
 	{subject: "what a site owns", inTree: "can be changed only there; [the command says how](#what-a-site-owns)"},
+	{
+		subject: "lists of jobs, tokens, schedules, rules and audit records",
+		inTree:  "cover one overlord, and name the sites that they omit",
+	},
 	{subject: "cluster data", inTree: "cover the machines of one overlord"},
 	{commands: "move", inTree: "without a target, tells the sites, whose machines need no new address"},
 	{commands: "map route", inTree: "shows the sub-overlords on the way"},
-	{commands: "audit explain, audit verify", inTree: "refuse a site's machines; run them at that site"},
-	{subject: "Func's programs", inTree: "need their own `--delegate` and [a built map](#the-map), as in Func"},
+	{commands: "audit explain, audit verify", inTree: "cover one overlord, and name the site of another machine"},
+	{subject: "Func's programs", inTree: "need their own `--delegate`, as in Func, and name the machines that they omit"},
 }
 
 // needProcesses are compared by TestFleetTreeAnswersEveryClientAsAFlatFleet in systemtest.

@@ -53,7 +53,7 @@ func TestOrderRightAfterALabelOfADeepSiteIsDenied(t *testing.T) {
 		_, rack := startDeepSite(top)
 		alice, ran := top.login("alice"), top.ledger("ran")
 		rack.root.do("label set web1 env=prod")
-		alice.try("run web1 --shell --", ran.Line).tells("the labels or groups of a sub-overlord exclude web1")
+		alice.try("run web1 --shell --", ran.Line).tells("the labels or groups of another overlord exclude web1")
 		alice.do("run web2 --shell --", ran.Line)
 		ran.ranOn("web2")
 	})

@@ -23,17 +23,23 @@ func startTreeWithPolicy(top *site) (mid, low *site) {
 	return mid, low
 }
 
-func TestPolicyAtTheTopClosesSitesWithoutOne(t *testing.T) {
+func TestPolicyOfTheTopHoldsAtSitesWithoutOne(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		mid, low := startTreeWithPolicy(top)
 		dev := top.login("dev")
-		dev.do("call app1 test.ping")
-		dev.try("call mid-1 test.ping --context dev --overlord", mid.Address).tells("has no policy, unlike its parent")
-		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("has no policy, unlike its parent")
+		wantOnlyPing := func(at *site) {
+			dev.do("call app1 test.ping --context dev --overlord", at.Address)
+			dev.try("call app1 facts.all --context dev --overlord", at.Address).exits(1).tells("denied")
+		}
+		wantOnlyPing(top)
+		wantOnlyPing(mid)
+		wantOnlyPing(low)
+		top.root.do("status").lacks("policy, labels")
 
 		top.Down()
+		mid.Down()
 		low.restart()
-		dev.try("call app1 test.ping --context dev --overlord", low.Address).tells("has no policy, unlike its parent")
+		wantOnlyPing(low)
 	})
 }
 

@@ -1,27 +1,8 @@
 package simtest
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
-
-	"dominion/internal/overlord/shared/statedir"
 )
-
-func TestStatusNamesSitesWithoutAPolicy(t *testing.T) {
-	simulate(t, func(t *testing.T, top *site) {
-		const text = "no policy, so nobody can send orders"
-		mid, low := startTreeWithPolicy(top)
-		top.root.do("status").prints("mid, mid/low: " + text)
-
-		noError(t, os.WriteFile(filepath.Join(mid.config.State, statedir.Policy), []byte(pingOnlyPolicy), 0o600))
-		mid.restart()
-		top.root.sees("status", " mid/low: "+text).lacks("mid, ")
-
-		low.Down()
-		top.root.try("status").lacks("no policy")
-	})
-}
 
 func TestFuncNeedsItsOwnDelegateAndFollowsABuiltMap(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {

@@ -11,8 +11,12 @@ import (
 // wantOutcomes checks the outcomes in a list of jobs, the newest first.
 func (u *user) wantOutcomes(flags, want string) {
 	u.site.t.Helper()
+	c := u.try("job list -o jsonl " + flags)
+	if isAtSite := strings.Contains(c.err.String(), "keeps its own history"); !isAtSite {
+		c.exits(0)
+	}
 	var got []string
-	for _, job := range decode[document.JobSummary](u.do("job list -o jsonl " + flags)) {
+	for _, job := range decode[document.JobSummary](c) {
 		got = append(got, job.Outcome)
 	}
 	if strings.Join(got, " ") != want {

@@ -153,7 +153,7 @@ func TestOfflineMachineSkipsSlotOfItsMaintenance(t *testing.T) {
 		f.root.do("map build")
 		f.killAgents()
 		f.low.Down()
-		f.root.do("maintenance m01,low-1 --delegate --for 210s")
+		f.root.ends(3, "maintenance m01,low-1 --delegate --for 210s")
 		f.Down()
 		f.bubble.Pass(4 * time.Minute)
 

@@ -122,7 +122,7 @@ func TestMachineMovesBetweenAnyTwoOverlordsAndKeepsTheTopsLabels(t *testing.T) {
 				from.root.do("machines remove web2 --dry-run").prints(moved)
 				removal := from.root.do("machines remove web2").prints(moved)
 				if i == 0 {
-					removal.prints("LOST", "env=prod")
+					removal.prints("env=prod", "go on excluding web2")
 				}
 
 				f.wantSchedule("web1 web2 web3 web4")
@@ -172,13 +172,23 @@ func TestMaintenanceNamesTheRunOfAMachineThatItsSiteCannotReach(t *testing.T) {
 	})
 }
 
-func TestMoveNamesAllThatTheOldRouteHasGiven(t *testing.T) {
+func TestMovedMachineStaysExcludedByItsOldRoute(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		f := startSiteLife(top)
 		f.east.root.do("group set middle web3")
 		f.deep.root.do("maintenance set web3 --for 2h --reason disk")
 		f.move("web3", f.deep, f.west)
-		f.deep.root.do("machines remove web3").prints("the maintenance of web3 until", "(disk)", "that east set for web3")
+		f.deep.root.do("machines remove web3")
+		if got := f.listRunning(); got != "web1 web2 web4" {
+			f.t.Errorf("the schedule runs on %q during the maintenance of web3", got)
+		}
+		top.root.do("maintenance list").prints("web3", "disk")
+
+		top.root.do("maintenance remove web3")
+		f.wantSchedule("web1 web2 web3 web4")
+		top.root.wantReach(reach{target: "web*!@middle", ran: "web1 web2 web4"}).tells("web3")
+		top.root.do("group remove middle web3")
+		top.root.wantReach(reach{target: "web*!@middle", ran: "web1 web2 web3 web4"})
 
 		f.move("web2", f.east, f.west)
 		top.root.do("machines remove east").lacks("MAY RUN")
@@ -309,11 +319,6 @@ func TestMachinesOfARebuiltSiteEscapeNoExclusion(t *testing.T) {
 		top.root.do("group set prod * --dynamic --where", `"env" in labels`)
 		f.bubble.Pass(time.Minute)
 		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web5"})
-		wantProductionSpared := func() {
-			for _, target := range []string{"web*!@prod", "web* --where !has(labels.env)"} {
-				top.root.ends(3, "run "+target+" -- true").tells("west did not").prints("web[1,3] (2)").lacks("4", "5")
-			}
-		}
 
 		top.silence(f.west)
 		f.rebuild(f.west)
@@ -321,20 +326,16 @@ func TestMachinesOfARebuiltSiteEscapeNoExclusion(t *testing.T) {
 			f.west.root.sees("cert pending", name)
 			f.west.root.do("cert sign " + name)
 		}
-		wantProductionSpared()
+		top.root.try("run web*!@prod -- true").lacks("4")
 
-		f.west.root.do("label set web4,web5 rack=7")
 		top.restart()
 		f.bubble.Pass(2 * time.Minute)
-		wantProductionSpared()
-		top.root.wantReach(reach{target: "web*", ran: "web1 web2 web3 web4 web5"})
+		for _, target := range []string{"web*!@prod", "web* --where !has(labels.env)"} {
+			top.root.wantReach(reach{target: target, ran: "web1 web3 web5"})
+		}
 		f.wantSchedule("web1 web2 web3 web4 web5")
-		top.root.try("status").prints("it was rebuilt, and is still missing labels or groups of web4;")
-		top.root.try("label list").prints("web4", "prod")
-
-		f.west.root.do("label set web4 env=prod")
-		top.root.wantReach(reach{target: "web*!@prod", ran: "web1 web3 web5"})
 		top.root.do("status").lacks("rebuilt")
+		f.west.root.do("label list").prints("web4", "prod")
 
 		f.west.root.do("label remove web4 env")
 		f.west.restart()
@@ -374,16 +375,29 @@ func TestSiteThatIsRebuiltBelowAnotherParentKeepsItsMachines(t *testing.T) {
 	})
 }
 
-func TestTopNamesTheSiteThatCanRevokeAMachine(t *testing.T) {
+func TestTopRevokesAndRemovesTheMachinesOfSites(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		f := startSiteLife(top)
-		top.root.do("token create --name web3") // Withdrawing it would be no revocation.
-		top.root.ends(1, "cert revoke web3 --reason stolen").tells(
-			"the site deep", "there: dominion cert revoke web3 --reason stolen\n", "dominion cert revoke overlord/deep")
 		top.root.ends(1, "cert revoke deep").tells("dominion cert revoke overlord/deep")
-		top.root.ends(4, "machines remove web2").tells("the site east", "there: dominion machines remove web2\n")
 		top.root.ends(4, "machines remove web[2-9]* --offline-for 1h").tells(
 			"there: dominion machines remove web2 --offline-for 1h", "there: dominion machines remove web4 --offline-for 1h\n")
+		top.root.do("cert revoke web3 --dry-run").prints("the key of web3")
 		f.wantSchedule("web1 web2 web3 web4")
+
+		f.deep.root.do("token create --name web3")
+		top.root.do("cert revoke web3 --reason stolen")
+		f.agents["web3"].awaitSaid("stolen")
+		f.deep.root.do("token list").lacks("0 of 1")
+		f.wantSchedule("web1 web2 web4")
+
+		top.root.do("group set shops web1,web2")
+		top.silence(f.east)
+		top.root.ends(3, "machines remove web2").tells("east")
+		top.root.do("group show shops").lacks("2")
+		f.east.Up()
+		f.bubble.Pass(time.Minute)
+		f.wantSchedule("web1 web4")
+		f.east.root.do("label list").lacks("prod")
+		top.root.do("status").lacks("web2")
 	})
 }

@@ -365,11 +365,13 @@ func useLoginOnCommandLine(s *assistantSite, sub *site, ran *ledger) {
 		id := s.bot.do("run --async --delegate --shell "+target+" --", script).awaitRequest()
 		s.bot.run("approve", "--yes", id).exits(1).tells("your own")
 	}
+	atSite := " --overlord " + sub.address + " --context assistant "
+	id := s.bot.do("run --async --shell site-1"+atSite+"--", script).awaitRequest()
+	s.bot.ends(1, "approve --yes"+atSite+id).tells("your own")
 
 	refused := map[string][]string{
 		"copy":     {s.write("line", "1"), "web1:" + ran.path},
 		"script":   {s.write("script.sh", "#!/bin/sh\n"+script), "web1"},
-		"run":      {"site-1", "--overlord", sub.address, "--context", "assistant", "--shell", "--", script},
 		"cert":     {"revoke", "site-1", "--overlord", sub.address, "--context", "assistant"},
 		"machines": {"remove", "web1"}, "operator": {"add", "bob"}, "token": {"create", "--name", "x"},
 		"group": {"set", "g", "web1"}, "label": {"set", "web1", "a=b"}, "map": {"build"},

@@ -34,6 +34,7 @@ func TestFleetBusyPeerLosesNothing(t *testing.T) {
 		"Jobs":      (*busyTree).interruptJobs,
 		"Machine":   (*busyTree).serveMachine,
 		"Identity":  (*busyTree).changeIdentities,
+		"Routes":    (*busyTree).addSecondRoute,
 		"Restore":   (*busyTree).restoreOverlords,
 	}
 

@@ -40,8 +40,8 @@ func (b *busyTree) deliverState() {
 	top.overlord.stop()
 	top.write("overlord/policy.yaml", `- {operators: '*', methods: '*', targets: '*', when: 'count <= 2'}`)
 	top.up()
-	low.until("low serves no operators", func() bool {
-		return strings.Contains(alice.run(low.orders("ping", "low-1")...).err.String(), "has no policy, unlike")
+	low.until("low has the top's policy", func() bool {
+		return strings.Contains(alice.run(low.orders("whoami")...).out.String(), "count <= 2")
 	})
 }
 
@@ -189,6 +189,20 @@ func (b *busyTree) changeIdentities() {
 	if strings.Contains(dialled.said(), "connecting again") {
 		b.t.Error("m01 has closed its session; want that the overlord replaces it")
 	}
+}
+
+// addSecondRoute has the site prove that a machine of the top is connected to it too.
+func (b *busyTree) addSecondRoute() {
+	top, low := b.top, b.low
+	agent := top.minion("m01")
+	top.await(2)
+	top.root.do("label set m01 env=prod")
+	b.awaitRepetitions()
+	agent.stop()
+
+	_, token := low.token("m01.token", "--name", "m01")
+	top.minion("m01", "--overlord", low.address, "--token-file", token)
+	low.root.sees("label list", "prod")
 }
 
 // ageCertificate gives a stopped machine an older certificate. Unlike a moved clock, that leaves the others valid.

@@ -327,7 +327,7 @@ func TestFleetDemo(t *testing.T) {
 	other := s.user("other")
 	other.binary = "/bin/sh"
 	other.env = append(other.env, "HOME="+temp, "XDG_CONFIG_HOME="+temp)
-	other.run("-ec", hints+"dominion audit verify").exits(0).tellsNothing().
+	other.run("-ec", hints+"dominion audit verify").exits(0).tells("kept at berlin,potsdam,tokyo").
 		prints("sum: 3", "wrote a copy to "+temp, `'potsdam-app01': [0, 'Linux\n', '']`, "peers agreed", "I run Linux")
 
 	// The README's commands follow the first two lines.

@@ -66,7 +66,7 @@ func TestFleetRulesStopDuringAHold(t *testing.T) {
 	s.awaitRules("m01", "eves", "good")
 	low.awaitRules("low-1", "good")
 	low.until("the rule's event is closed", func() bool { return low.openMachines("bad") == nil })
-	s.root.do("cert revoke operator/eve")
+	s.root.change("cert revoke operator/eve")
 	s.awaitRules("m01", "good")
 
 	s.root.do("rule remove * gone")

@@ -27,6 +27,21 @@ func (u *user) do(line string, more ...string) *command {
 	return u.run(append(strings.Fields(line), more...)...).exits(0)
 }
 
+// change is do for a change that a site without a link may leave unconfirmed.
+func (u *user) change(line string, more ...string) *command {
+	u.t.Helper()
+	return u.try(line, more...).makesChange()
+}
+
+func (c *command) makesChange() *command {
+	c.t.Helper()
+	<-c.done
+	if strings.Contains(c.err.String(), "did not confirm it") {
+		return c.exits(3)
+	}
+	return c.exits(0)
+}
+
 // sees repeats a command until it prints a text.
 func (u *user) sees(line, text string) (c *command) {
 	u.t.Helper()

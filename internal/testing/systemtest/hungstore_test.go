@@ -194,7 +194,7 @@ func TestFleetStopsGetThroughAHungStore(t *testing.T) {
 				}
 				wait.Promise(t, "the stop arrives", time.Since(began), limit)
 				if outage.isBelow {
-					command.exits(0)
+					command.makesChange()
 				} else if stop.name == "RemoveMachines" {
 					command.exits(3).prints("not stored yet")
 				} else {

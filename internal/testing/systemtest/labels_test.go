@@ -29,7 +29,7 @@ func TestFleetLabelsReachEveryLevel(t *testing.T) {
 
 	low.root.do("maintenance low-1 --for 1h --reason disk")
 	top.root.do("minions --delegate low-1").prints("by root (disk)")
-	top.root.ends(3, "run --delegate low-1 -- true").tells("in maintenance")
+	top.root.ends(4, "run --delegate low-1 -- true").tells("in maintenance")
 	top.root.do("run --delegate low-1 --during-maintenance -- true")
 
 	mid.overlord.kill()

@@ -261,7 +261,7 @@ func (l *life) revokeOperator() bool {
 func (l *life) revoke(o *modelOperator) {
 	line := []string{"cert revoke operator/", "operator remove "}[l.rand.IntN(2)] + o.name
 	l.tell("%s", line)
-	l.root.do(line)
+	l.root.change(line)
 	o.revoked = true
 }
 
@@ -280,7 +280,7 @@ func (l *life) removeMachine() bool {
 	}
 	line := []string{"cert revoke ", "minions remove "}[l.rand.IntN(2)] + c.on.name
 	l.tell("%s", line)
-	l.siteOf(c.on).root.do(line)
+	l.siteOf(c.on).root.change(line)
 	c.on.removed = true
 	return true
 }

@@ -355,7 +355,7 @@ func (l *life) policy() string {
 
 // applyRights gives the overlord the policy and the group of the model.
 func (l *life) applyRights() {
-	l.root.do("group set web " + l.namesOf(func(m *modelMachine) bool {
+	l.root.change("group set web " + l.namesOf(func(m *modelMachine) bool {
 		return m.name == witness || m.inWeb && !m.removed
 	}))
 	l.setPolicy(l.policy())

@@ -248,14 +248,14 @@ func (l *life) cancelJobsOn(m *modelMachine) {
 
 func (l *life) beginMaintenance(m *modelMachine) {
 	l.tell("begin a maintenance of %s", m.name)
-	l.root.do("maintenance --delegate --for 3d " + m.name)
+	l.root.change("maintenance --delegate --for 3d " + m.name)
 	m.inMaintenance = true
 	l.forbidOn(m, "its machine was in maintenance", func(*modelCall) bool { return true })
 }
 
 func (l *life) finishMaintenance(m *modelMachine) {
 	l.tell("finish the maintenance of %s", m.name)
-	l.root.do("maintenance --delegate --end " + m.name)
+	l.root.change("maintenance --delegate --end " + m.name)
 	m.inMaintenance = false
 }
 

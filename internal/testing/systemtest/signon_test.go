@@ -195,7 +195,10 @@ func TestFleetSignOnRefusesWrongTokens(t *testing.T) {
 	c.signOn(u, "--token-file", c.signToken("my-admin", nil)).exits(0)
 	u.run("call", "m01", "facts.all").exits(1).tells("may not call facts.all")
 	low := c.sub(c.site, "low")
-	u.run("status", "--context", "sso.ann", "--overlord", low.address).exits(1).tells("has no policy")
+	low.minion("low-1")
+	low.await(1)
+	u.try("call low-1 facts.all --context sso.ann --overlord " + low.address).tells("low-1").lacks("hostname")
+	low.root.do("policy show").tells("must pass the policy of overlord")
 }
 
 func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {

@@ -127,9 +127,9 @@ func TestFleetScheduleFollowsTheWholeLifeOfASite(t *testing.T) {
 	f.addMachine(deep, "web3")
 	f.wantSchedule("east was added", "web1 web2 web3 web9")
 
-	f.moveWeb9(top, east).lacks("LOST")
+	f.moveWeb9(top, east).lacks("go on excluding")
 	f.wantSchedule("web9 moved in", "web1 web2 web3 web9")
-	f.moveWeb9(east, west).prints("LOST", "env=prod")
+	f.moveWeb9(east, west).prints("env=prod", "go on excluding")
 	f.wantSchedule("web9 moved out", "web1 web2 web3 web9")
 	top.root.do(`call * --where labels.role=="shop" test.ping`).prints("web9")
 

@@ -39,14 +39,14 @@ func hitsAll(recheck.Kind, *member) bool          { return true }
 func hitsSubjects(_ recheck.Kind, m *member) bool { return !m.bystander }
 
 func once(line string) func(*waitingFleet) []*command {
-	return func(f *waitingFleet) []*command { return []*command{f.root.do(line + " -o json")} }
+	return func(f *waitingFleet) []*command { return []*command{f.root.change(line + " -o json")} }
 }
 
 // onSubjects gives a command for each machine that is no bystander, at its own overlord.
 func onSubjects(line string) func(*waitingFleet) []*command {
 	return func(f *waitingFleet) (given []*command) {
 		for _, m := range f.where(func(m *member) bool { return !m.bystander }) {
-			given = append(given, m.at.root.do(line+" -o json "+m.name))
+			given = append(given, m.at.root.change(line+" -o json "+m.name))
 		}
 		return given
 	}
@@ -110,18 +110,18 @@ var changes = []change{
 	},
 	{
 		title: "static group", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
-		apply: func(f *waitingFleet) []*command { f.root.do("group set web " + f.bystanders()); return nil },
+		apply: func(f *waitingFleet) []*command { f.root.change("group set web " + f.bystanders()); return nil },
 	},
 	{
 		title: "dynamic group", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
-		apply: func(f *waitingFleet) []*command { f.root.do("group set web *by* --dynamic"); return nil },
+		apply: func(f *waitingFleet) []*command { f.root.change("group set web *by* --dynamic"); return nil },
 	},
 	{
 		title: "label", ground: recheck.RightWithdrawn, code: "denied", hits: hitsSubjects,
 		apply: func(f *waitingFleet) []*command {
-			f.root.do("label set " + listOf(f.members) + " team=web")
-			f.root.do(`group set web * --dynamic --where labels.team=="web"`)
-			f.root.do("label set --delegate * -x *by* team=db")
+			f.root.change("label set " + listOf(f.members) + " team=web")
+			f.root.change(`group set web * --dynamic --where labels.team=="web"`)
+			f.root.change("label set --delegate * -x *by* team=db")
 			return nil
 		},
 	},

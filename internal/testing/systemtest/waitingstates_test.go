@@ -65,11 +65,11 @@ var brakes = []brake{
 		f.root.do("rule remove @web never")
 		f.root.do("schedule stop rare")
 	}},
-	{title: "none", spares: recheck.Kinds(), apply: func(f *waitingFleet) { f.root.do("group set other " + f.bystanders()) }},
-	{title: "operator removed", apply: func(f *waitingFleet) { f.root.do("operator remove bob") }},
+	{title: "none", spares: recheck.Kinds(), apply: func(f *waitingFleet) { f.root.change("group set other " + f.bystanders()) }},
+	{title: "operator removed", apply: func(f *waitingFleet) { f.root.change("operator remove bob") }},
 	{
 		title: "maintenance", spares: []recheck.Kind{recheck.Terminal, recheck.Tunnel, recheck.Rule},
-		apply: func(f *waitingFleet) { f.root.do("maintenance --delegate @web --for 1h") },
+		apply: func(f *waitingFleet) { f.root.change("maintenance --delegate @web --for 1h") },
 	},
 }
 
@@ -158,7 +158,7 @@ func newStateTrial(t *testing.T, state fleetState, b brake) *stateTrial {
 	f.bob, f.admin = f.loginPerson("bob"), f.root
 	f.awaitSessions(f.members, true)
 	f.root.do("map build")
-	f.root.do("group set web " + listOf(f.members))
+	f.root.change("group set web " + listOf(f.members))
 	for _, m := range x.subjects { // On one host, a later copy would kill the commands of the original as its own.
 		x.at.copyState(m.agent, m.name, m.name+"-clone")
 	}

@@ -175,13 +175,20 @@ func (l *RevocationList) FindSerial(serial []byte) (_ Revoked, isListed bool) {
 	return l.entries[l.serials[string(serial)]], true
 }
 
+// ParseFingerprint returns the digest of a key. It accepts only what Fingerprint writes.
+func ParseFingerprint(fingerprint string) (digest [sha256.Size]byte, isValid bool) {
+	decoded, _ := hex.DecodeString(strings.TrimPrefix(fingerprint, pinPrefix)) // The comparison notices an error.
+	copy(digest[:], decoded)
+	return digest, fingerprint == pinPrefix+hex.EncodeToString(digest[:]) && digest != [sha256.Size]byte{}
+}
+
 // FindKey returns the entry that refuses the key with a fingerprint.
 func (l *RevocationList) FindKey(fingerprint string) (_ Revoked, isListed bool) {
-	digest, err := hex.DecodeString(strings.TrimPrefix(fingerprint, pinPrefix))
-	if l == nil || err != nil || len(digest) != sha256.Size {
+	digest, isValid := ParseFingerprint(fingerprint)
+	if l == nil || !isValid {
 		return Revoked{}, false
 	}
-	at, isListed := l.keys[[sha256.Size]byte(digest)]
+	at, isListed := l.keys[digest]
 	if !isListed {
 		return Revoked{}, false
 	}

@@ -21,7 +21,12 @@ func (p *Policy) And(other *Policy, why string) *Policy {
 func (d Decision) narrow(second Decision, machines []string) Decision {
 	first, other := nameset.Of(d.Denied...), nameset.Of(second.Denied...)
 	isAllowed := func(machine string) bool { return !first.Has(machine) && !other.Has(machine) }
-	out := Decision{Method: d.Method, Unmet: d.Unmet, Timing: slices.Concat(d.Timing, second.Timing)}
+	out := Decision{Method: d.Method, Unmet: d.Unmet, Timing: slices.Concat(d.Timing, second.Timing), by: d.by}
+	if len(d.Denied) == 0 {
+		out.Unmet = second.Unmet
+		out.by = second.by
+	}
+	out.Hosts = d.Hosts.With(second.Hosts.List()...)
 
 	for _, machine := range machines {
 		if !isAllowed(machine) {
@@ -39,4 +44,12 @@ func (d Decision) narrow(second Decision, machines []string) Decision {
 	out.Unknown = d.Unknown.With(second.Unknown.List()...).Without(certain)
 	out.Excluded = d.Excluded.With(second.Excluded.List()...)
 	return out
+}
+
+// ListTexts returns the texts of the policies that must all allow a request. That of DenyAll is empty.
+func (p *Policy) ListTexts() (texts [][]byte) {
+	for ; p != nil; p = p.also {
+		texts = append(texts, append([]byte{}, p.text...))
+	}
+	return texts
 }

@@ -65,6 +65,10 @@ type Decision struct {
 	// Excluded has the machines of Denied that a line allows by this overlord's own labels and groups, but not with
 	// those of a sub-overlord. For those of Unknown, a sub-overlord's word is missing.
 	Excluded, Unknown nameset.Set
+	// Hosts has the sub-overlords of Denied that a line matches without naming them.
+	Hosts nameset.Set
+
+	by *Policy // by is the first of the policies that denies a machine.
 }
 
 // Timing has the evaluations by which a decision depends on the time. It is nil if there are none.
@@ -112,6 +116,18 @@ func (p *Policy) Check(r Request, machines []string) Decision {
 	return Decision{}
 }
 
+// CheckRename returns those of a machine's two names on which a request is denied. A site has no record of the new
+// name yet, which gets the marks of the old one.
+func (p *Policy) CheckRename(r Request, old, new string) (denied []string) {
+	for _, c := range r.Calls {
+		d := p.Decide(r, c, []string{old, new})
+		denied = append(denied, slices.DeleteFunc(slices.Clone(d.Denied), func(name string) bool {
+			return name == new && d.Unknown.Has(name)
+		})...)
+	}
+	return denied
+}
+
 // Decide answers for one call. The machines are valid names in lower case, or Anywhere alone.
 func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
 	d := p.decideByLines(r, c, machines)
@@ -122,7 +138,7 @@ func (p *Policy) Decide(r Request, c Call, machines []string) Decision {
 }
 
 func (p *Policy) decideByLines(r Request, c Call, machines []string) Decision {
-	d := Decision{Method: c.Method, Denied: machines}
+	d := Decision{Method: c.Method, Denied: machines, by: p}
 	if !withinLimit(r.Who.Name, c.Method) {
 		return d
 	}
@@ -131,9 +147,13 @@ func (p *Policy) decideByLines(r Request, c Call, machines []string) Decision {
 	}
 	e := p.newEvaluation(r, c)
 	lines := p.findOpen(r, c)
-	var excluded, unknown nameset.Set
+	var excluded, unknown, hosts nameset.Set
 	for _, l := range lines {
 		allowed := e.selectAllowed(l, d.Denied)
+		if unnamed := p.findUnnamedHosts(l); slices.ContainsFunc(allowed, unnamed.Has) {
+			hosts = hosts.With(unnamed.Intersect(nameset.Of(allowed...)).List()...)
+			allowed = nameset.Of(allowed...).Without(unnamed).List()
+		}
 		objections := e.checkWithSites(l, allowed)
 		allowed = objections.removeFrom(allowed)
 		excluded = excluded.With(objections.excluded.List()...)
@@ -149,7 +169,8 @@ func (p *Policy) decideByLines(r Request, c Call, machines []string) Decision {
 		e.classes = nil
 	}
 
-	if excluded.Len()+unknown.Len() > 0 {
+	if excluded.Len()+unknown.Len()+hosts.Len() > 0 {
+		d.Hosts = hosts.Intersect(nameset.Of(d.Denied...))
 		d.Unknown = unknown.Intersect(nameset.Of(d.Denied...))
 		d.Excluded = excluded.Intersect(nameset.Of(d.Denied...)).Without(d.Unknown)
 	}
@@ -157,7 +178,7 @@ func (p *Policy) decideByLines(r Request, c Call, machines []string) Decision {
 		if l.when == nil || len(d.Unmet) == maxUnmet {
 			continue
 		}
-		if named := p.selectTargets(l, d.Denied); len(named) > 0 {
+		if named := nameset.Subtract(p.selectTargets(l, d.Denied), d.Hosts.List()); len(named) > 0 {
 			_, err := e.judge(l.when, e.labelsOf(named[0]))
 			d.Unmet = append(d.Unmet, Unmet{l.number, l.when.Text, err})
 		}
@@ -179,7 +200,22 @@ func (p *Policy) Reason(who Subject, d Decision) (clause string) {
 	for _, u := range d.Unmet {
 		clause += fmt.Sprintf("; policy line %d allows it only when %.200s", u.Line, u.When)
 	}
-	return clause + d.ExplainSites(p.ViewOf(who)) + p.Explain(who, d.Method)
+	return clause + d.ExplainSites(p.ViewOf(who)) + p.ExplainDenial(who, d)
+}
+
+// ExplainDenial is Explain by the policy that has denied a call. It names an overlord above that owns this policy.
+func (p *Policy) ExplainDenial(who Subject, d Decision) string {
+	if d.by == nil || p.why != "" {
+		return p.Explain(who, d.Method)
+	}
+	clause := d.by.Explain(who, d.Method)
+	switch {
+	case d.by.owner != "":
+		clause += "; the policy of overlord/" + d.by.owner + " denies it"
+	case p.owner != "":
+		clause += "; this site's own policy denies it"
+	}
+	return clause
 }
 
 // findCovering returns an operator's lines for a method.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,8 +19,11 @@ func DenyAll(why string) *Policy { return &Policy{why: why} }
 
 // WhyAllIsDenied returns the reason of DenyAll, and "" for any other policy.
 func (p *Policy) WhyAllIsDenied() string {
-	if p == nil || p.digest != "" {
+	switch {
+	case p == nil:
 		return ""
+	case p.digest != "":
+		return p.also.WhyAllIsDenied()
 	}
 	return p.why
 }
@@ -51,7 +55,7 @@ func (p *Policy) Explain(who Subject, name string) string {
 	if p.why != "" {
 		return "; " + p.why
 	}
-	if clause := p.explainRoster(who, name); clause != "" {
+	if clause := cmp.Or(p.explainRoster(who, name), p.explainPlace(who, name)); clause != "" {
 		return clause
 	}
 	head := guardOf(name)
@@ -111,12 +115,16 @@ func (p *Policy) Unknown(methods []module.Schema, opaque []string) (warnings []s
 	return append(warnings, p.warnOfConditions(methods)...)
 }
 
-// UnknownGroups describes the lines that allow nothing because a group is missing. See WithGroups.
+// UnknownGroups describes the lines that name a missing group or site. See WithGroups and WithHosts.
 func (p *Policy) UnknownGroups() (warnings []string) {
 	if p == nil || p.group == nil {
 		return nil
 	}
 	for _, l := range p.lines {
+		if sites := p.listUnknownSites(&l); len(sites) > 0 && len(warnings) < maxUnknown {
+			warnings = append(warnings, fmt.Sprintf("policy line %d has at: %.200s, which is no sub-overlord of this "+
+				"overlord; see: dominion map show", l.number, strings.Join(sites, ", ")))
+		}
 		if l.targets == nil {
 			continue
 		}

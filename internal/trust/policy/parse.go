@@ -146,7 +146,9 @@ func (p *Policy) add(l line) {
 }
 
 // keys has all keys of a line, in the order in which they are shown.
-var keys = []string{"team", "members", "operators", "teams", "methods", "read", "targets", "when", "login", "roster"}
+var keys = []string{
+	"team", "members", "operators", "teams", "at", "methods", "read", "targets", "when", "login", "roster",
+}
 
 func parseLine(n *yaml.Node, keys []string, language func() *where.Calls) (line, error) {
 	l := line{number: n.Line, written: make(map[string]string)}
@@ -241,6 +243,8 @@ func (l *line) set(name, text string, language func() *where.Calls) (err error) 
 		}
 	case "roster":
 		err = l.setRoster(text)
+	case "at":
+		l.at, err = parseSites(text)
 	default:
 		err = l.setRosterKey(name, text)
 	}

@@ -16,6 +16,7 @@
 //	when           a condition (where.Calls)
 //	login          the longest login by single sign-on
 //	roster         required or approvals; see RosterRequired
+//	at             names of sub-overlords; see Policy.Place
 //	team, members  these two put operators into a team
 //
 // Administrative actions ("cert.sign", "groups.set") concern the fleet and no
@@ -35,6 +36,7 @@ import (
 
 	"dominion/internal/machine/label"
 	"dominion/internal/machine/where"
+	"dominion/internal/text/nameset"
 	"dominion/module"
 	"dominion/target"
 )
@@ -67,6 +69,10 @@ type Policy struct {
 	labels     func(machine string) label.Set // It is nil on a machine.
 	members    *Members                       // It is nil outside a roster.
 	findRoster func() *Policy                 // It is nil on a machine.
+
+	listHosts func() nameset.Set // It is nil on a machine.
+	place     []string           // See Place.
+	owner     string             // See Place.
 }
 
 // line is one entry of the file.
@@ -85,6 +91,7 @@ type line struct {
 	implied   Reading // implied is what its methods would show anyway.
 	login     time.Duration
 	roster    string
+	at        []string // It is nil if the line counts everywhere.
 
 	methodsText, targetsText string // They are from written. Each request reads them for each line.
 
@@ -125,10 +132,22 @@ func (p *Policy) WithSchemas(versions func(method string) []module.Schema) *Poli
 func (p *Policy) WithLabels(of func(machine string) label.Set) *Policy {
 	out := *p
 	out.labels = of
-	if p.also != nil {
-		out.also = p.also.WithLabels(of)
-	}
 	return &out
+}
+
+// HideLabels returns a copy of a bound policy for which some sorted machines have no labels.
+func (p *Policy) HideLabels(hidden []string) *Policy {
+	if p == nil || p.labels == nil {
+		return p
+	}
+	out := p.WithLabels(func(machine string) label.Set {
+		if nameset.Contains(hidden, machine) {
+			return nil
+		}
+		return p.labels(machine)
+	})
+	out.also = p.also.HideLabels(hidden)
+	return out
 }
 
 // Allow reports whether an operator has a right now, on a machine or Anywhere, whatever the arguments.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"dominion/internal/text/nameset"
 )
 
 // Power is the worst that a malicious caller can do to a machine with a built-in method.
@@ -72,10 +74,12 @@ func (p *Policy) Grants(methods, machines []string) (out []Grant) {
 	for _, l := range p.lines {
 		g := Grant{Line: l.number, Operators: cmp.Or(l.written["operators"], "team "+l.written["teams"])}
 		g.Methods = slices.DeleteFunc(slices.Clone(methods), func(m string) bool { return !l.coversMethod(m) })
-		if len(g.Methods) == 0 || l.isAdmin && l.all {
+		isForAdministrators := l.isAdmin && l.all
+		if len(g.Methods) == 0 || isForAdministrators || l.at != nil {
 			continue
 		}
-		if g.Machines = p.reach(l, machines); len(g.Machines) > 0 {
+		g.Machines = nameset.Subtract(p.reach(l, machines), p.findUnnamedHosts(&l).List())
+		if len(g.Machines) > 0 {
 			out = append(out, g)
 		}
 	}

@@ -10,17 +10,17 @@ import (
 	"dominion/internal/text/phrase"
 )
 
-// A line allows a machine below a sub-overlord only if it does so twice: by this overlord's own labels and groups, and
-// with those of the sub-overlords added. So a sub-overlord can take a right away, but never give one.
+// In a tree, a line allows a machine only if it does so twice: by the labels and groups of the policy's owner, and by
+// those of all overlords. So another overlord can take a right away, but never give one.
 
-// Sites is what sub-overlords have last said of some machines.
+// Sites is what all overlords have last said of some machines.
 type Sites interface {
-	// ListMachines returns those of the machines that are below a sub-overlord, sorted.
+	// ListMachines returns those of the machines of which another overlord can say something, sorted.
 	ListMachines() []string
-	// FindGroup completes the members that this overlord's own data give a group.
-	FindGroup(name string, own []string) partial.Group
+	// FindGroup returns those of them that are in any overlord's group of a name.
+	FindGroup(name string) partial.Group
 	// VisitLabels calls visit once for each route of each machine. If isComplete is false, a record is missing, and
-	// labels has only those of this overlord.
+	// labels has only those that it cannot override.
 	VisitLabels(visit func(machine string, labels label.Set, isComplete bool))
 }
 
@@ -28,6 +28,9 @@ type Sites interface {
 func (p *Policy) WithSites(find func(machines []string) Sites) *Policy {
 	out := *p
 	out.findSites = find
+	if p.also != nil {
+		out.also = p.also.WithSites(find)
+	}
 	return &out
 }
 
@@ -77,11 +80,10 @@ func (p *Policy) findObjections(l *line, machines []string, holds labelTest) obj
 func (p *Policy) matchTargets(l *line, sites Sites, below nameset.Set) partial.Result {
 	groups := make(map[string]partial.Group)
 	for _, name := range l.targets.Groups() {
-		own, exists := p.groupsAmong(below.List())(name)
-		if !exists {
+		if _, exists := p.groupsAmong(nil)(name); !exists {
 			return partial.Result{}
 		}
-		groups[name] = sites.FindGroup(name, own)
+		groups[name] = sites.FindGroup(name)
 	}
 
 	result, err := partial.Resolve(l.targets, below.List(), groups)
@@ -151,11 +153,14 @@ func (p *Policy) ListAllowedOnlyBySites(r Request, c Call, denied []string) (all
 // ExplainSites returns a clause to append to a refusal, or "". It names only the machines of a view.
 func (d Decision) ExplainSites(view *View) (clause string) {
 	if excluded := view.Select(Names, d.Excluded.List()); len(excluded) > 0 {
-		clause += "; the labels or groups of a sub-overlord exclude " + phrase.ReadableNames(excluded)
+		clause += "; the labels or groups of another overlord exclude " + phrase.ReadableNames(excluded)
 	}
 	if unknown := view.AllowUnknown().Select(Names, d.Unknown.List()); len(unknown) > 0 {
-		clause += "; it is not known whether the labels or groups of a sub-overlord exclude " +
+		clause += "; it is not known whether the labels or groups of another overlord exclude " +
 			phrase.ReadableNames(unknown)
+	}
+	if hosts := view.Select(Names, d.Hosts.List()); len(hosts) > 0 {
+		clause += "; " + HostRule + ": " + phrase.ReadableNames(hosts)
 	}
 	return clause
 }

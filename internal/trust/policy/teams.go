@@ -88,8 +88,12 @@ func (p *Policy) TeamsOf(who Subject) []string {
 	return slices.Compact(teams)
 }
 
-// findLines returns the lines that are for an operator.
-func (p *Policy) findLines(who Subject) (out []*line) {
+// findLines returns the lines that are for an operator, and count here.
+func (p *Policy) findLines(who Subject) []*line {
+	return slices.DeleteFunc(p.findLinesAnywhere(who), func(l *line) bool { return !p.countsHere(l) })
+}
+
+func (p *Policy) findLinesAnywhere(who Subject) (out []*line) {
 	if p == nil {
 		return nil
 	}

@@ -380,6 +380,7 @@ func declareFields() map[string]fields {
 			"groups":            group,
 			"rules":             groupOrAll,
 			"same_key":          actor,
+			"key_at_site":       digest,
 			"labels":            mapOf(labelKey, text),
 			"schedules":         word,
 			"schedules_may_run": mapOf(word, folded),
@@ -390,11 +391,6 @@ func declareFields() map[string]fields {
 		"MovedMachine": {
 			"name":     name,
 			"overlord": name,
-			"labels":   mapOf(labelKey, text),
-			"groups":   group,
-			"sites":    name,
-
-			"maintenances": text,
 		},
 		"RemoveMachinesResponse": {
 			"removed": folded,
@@ -432,6 +428,7 @@ func declareFields() map[string]fields {
 		"ShowPolicyResponse": {
 			"operator": actor,
 			"teams":    omittable(word),
+			"above":    name,
 		},
 		"PolicyLine": {
 			"keys": mapOf(keyword, text),

@@ -33,6 +33,9 @@ type Removal struct {
 	MovedKey string
 	// MayHaveMoved reports whether that is unknown. Every key then stays valid, except at this overlord.
 	MayHaveMoved bool
+	// KeyBelow is the fingerprint of a machine that a sub-overlord has certified. The plan clears it if the name has a
+	// certificate here.
+	KeyBelow string
 
 	Revocation
 	Site string // Site is the sub-overlord whose revocation includes this overlord, or "".
@@ -42,7 +45,7 @@ type Removal struct {
 }
 
 func (m *Removal) needsList() bool {
-	return m.Err == nil && !m.Removed && (len(m.Certs) > 0 || m.Barred)
+	return m.Err == nil && !m.Removed && (len(m.Certs) > 0 || m.Barred || m.KeyBelow != "")
 }
 
 // chooseReason returns what is stored with a certificate. Every release lists a replaced one without its key.
@@ -90,6 +93,11 @@ func (r *Registrar) planRemovals(tx Tx, b *Removals, reason string) error {
 			continue
 		}
 		m.Revocation, m.Err = r.planRevoke(tx, m.Identity, m.Serial)
+		if len(m.Certs) > 0 {
+			m.KeyBelow = ""
+		} else if m.KeyBelow != "" && (m.Err == nil || call.CodeOf(m.Err) == call.NotFound) {
+			m.Err = r.checkMachineKey(tx, m.KeyBelow)
+		}
 		if m.Err != nil && call.CodeOf(m.Err) != call.NotFound {
 			return m.Err
 		}
@@ -230,6 +238,7 @@ func (r *Registrar) writeRemovals(tx Tx, actor string, b *Removals, reason strin
 		if m.needsList() {
 			listed = append(listed, m.splitByReason(reason)...)
 		}
+		bars = append(bars, r.listKeyBelow(m, reason)...)
 		if m.Barred {
 			bar, err := r.barAccount(tx, m.Identity, reason)
 			if err != nil {

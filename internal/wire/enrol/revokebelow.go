@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
@@ -119,11 +120,39 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 // overlord or a CA. The sub-overlord chooses serial number and key, and the list says nothing of issuers.
 func (r *Registrar) checkOnlyMachines(tx Tx, list *pki.RevocationList, leaf *x509.Certificate, withKey bool) error {
 	serial := leaf.SerialNumber.Text(16)
-	key := pki.FingerprintOf(leaf)
 	isSerialTaken, err := tx.HasSerial(serial)
 	if err != nil {
 		return err
 	}
+	for _, ca := range []*x509.Certificate{r.root.Load(), r.issuing.Load().Cert} {
+		isSerialTaken = isSerialTaken || ca.SerialNumber.Cmp(leaf.SerialNumber) == 0
+	}
+
+	listed, _ := list.FindSerial(leaf.SerialNumber.Bytes())
+	switch {
+	case isSerialTaken, listed.NotAfter.After(leaf.NotAfter): // A shorter entry would let a certificate back in.
+		return call.Errorf(call.Denied, "the serial number %s belongs to another certificate", serial)
+	case withKey:
+		return r.checkMachineKey(tx, pki.FingerprintOf(leaf))
+	}
+	return nil
+}
+
+// listKeyBelow returns the entry for a removal's KeyBelow, if it has one. The certificates of that key are not known
+// here, so the entry lasts as long as a new one would.
+func (r *Registrar) listKeyBelow(m *Removal, reason string) []pki.Revoked {
+	key, isValid := pki.ParseFingerprint(m.KeyBelow)
+	if !isValid {
+		return nil
+	}
+	return []pki.Revoked{{
+		Serial: []byte(rand.Text()[:20]), Identity: m.Identity.String(), Key: key,
+		NotAfter: r.cfg.Now().Add(pki.MinionLife + 48*time.Hour), Reason: reason,
+	}}
+}
+
+// checkMachineKey returns an error unless a key that a sub-overlord names can be a machine's.
+func (r *Registrar) checkMachineKey(tx Tx, key string) error {
 	isKeyTaken, err := tx.IsOwnKey(key)
 	if err != nil {
 		return err
@@ -137,14 +166,9 @@ func (r *Registrar) checkOnlyMachines(tx Tx, list *pki.RevocationList, leaf *x50
 		isKeyTaken = isKeyTaken || owner.Role != pki.Minion
 	}
 	for _, ca := range []*x509.Certificate{r.root.Load(), r.issuing.Load().Cert} {
-		isSerialTaken = isSerialTaken || ca.SerialNumber.Cmp(leaf.SerialNumber) == 0
 		isKeyTaken = isKeyTaken || pki.FingerprintOf(ca) == key
 	}
-	listed, _ := list.FindSerial(leaf.SerialNumber.Bytes())
-	switch {
-	case isSerialTaken, listed.NotAfter.After(leaf.NotAfter): // A shorter entry would let a certificate back in.
-		return call.Errorf(call.Denied, "the serial number %s belongs to another certificate", serial)
-	case isKeyTaken && withKey:
+	if isKeyTaken {
 		return call.Errorf(call.Denied, "the key %s belongs to an operator, an overlord or a CA", key)
 	}
 	return nil

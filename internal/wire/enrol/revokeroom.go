@@ -100,7 +100,7 @@ func (r *Registrar) checkRoom(tx Tx, planned []Removal, reason string) error {
 			if err != nil {
 				return err
 			}
-			wanted = append(wanted, entries)
+			wanted = append(wanted, append(entries, r.listKeyBelow(&m, reason)...))
 		}
 	}
 	if len(wanted) == 0 {

@@ -62,6 +62,7 @@ var methods = []Method{
 	{Name: MethodEphemeral, Direction: Up, Allowance: Churn, Busy: promptly},
 	{Name: MethodReview, Direction: Up, Allowance: Churn, Busy: hardly},
 	{Name: MethodMoves, Direction: Up, Allowance: Churn, Busy: briefly},
+	{Name: MethodOwnRecords, Direction: Up, Allowance: Churn, Busy: promptly},
 
 	// Machines fetch.
 	{Name: MethodBlob, Direction: Up, Busy: briefly},
@@ -98,6 +99,7 @@ var methods = []Method{
 	{Name: MethodOffer, Direction: Down, IsLarge: true, Busy: briefly},
 	{Name: MethodLists, Direction: Down, IsLarge: true, Busy: briefly},
 	{Name: MethodProbe, Direction: Down, IsLarge: true, Busy: briefly},
+	{Name: MethodVouch, Direction: Down, Busy: briefly},
 
 	// Overlords ask sub-overlords.
 	{Name: MethodDelegate, Direction: Down, Busy: briefly},
@@ -107,10 +109,12 @@ var methods = []Method{
 	{Name: MethodEnrolment, Direction: Down, Busy: briefly},
 	{Name: MethodMap, Direction: Down, Busy: briefly},
 	{Name: MethodDirectory, Direction: Down, Busy: briefly},
+	{Name: MethodCopy, Direction: Down, Busy: briefly},
 	{Name: MethodGroups, Direction: Down, Busy: briefly},
 	{Name: MethodPings, Direction: Down, Busy: briefly},
 	{Name: MethodInventories, Direction: Down, Busy: briefly},
 	{Name: MethodRosters, Direction: Down, Busy: briefly},
+	{Name: MethodVouchBelow, Direction: Down, Busy: briefly},
 }
 
 // ListMethods returns the table.

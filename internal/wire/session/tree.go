@@ -27,6 +27,8 @@ type MapMaintenance struct {
 	UntilMs  int64  `json:"until_ms"`
 	Operator string `json:"operator"`
 	Reason   string `json:"reason"`
+	// HasBegun keeps the period in force at an overlord whose clock is behind. Only records have it.
+	HasBegun bool `json:"begun,omitempty"`
 }
 
 // MapCensus describes machines by classes, so that its size depends on how much they differ.

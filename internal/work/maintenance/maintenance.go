@@ -25,6 +25,8 @@ type Period struct {
 	Reason string    `json:"reason"`
 	// IsPlanned is true until the overlord has begun the period. A begun one stays in force if the clock is set back.
 	IsPlanned bool `json:"planned,omitempty"`
+	// Site names the overlord that has set the period, unless it is this one.
+	Site string `json:"-"`
 }
 
 // Begin returns a period that starts now.

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"
+	"dominion/internal/overlord/targeting/siterecords"
 )
 
 // Manager renews the overlord's certificates, watches those of others, and puts revocations in force.
@@ -44,6 +45,7 @@ type Parts struct {
 	Hosts     overlordHosts
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue
+	Records   *siterecords.Keeper
 	Routes    *routes.Router
 	Rules     *sharedrules.Keeper
 	Schedules *scheduler.Keeper
@@ -65,7 +67,7 @@ func New(co *core.Core, parts Parts) *Manager {
 	cm := &Manager{Core: co, Parts: parts}
 	cm.Removals = removal.New(co, removal.Parts{
 		Access: parts.Access, Jobs: parts.Jobs, Revocations: cm, Routes: parts.Routes, Rules: parts.Rules,
-		Schedules: parts.Schedules, Hosts: parts.Hosts, OnOperatorRemoved: parts.OnOperatorRemoved,
+		Records: parts.Records, Schedules: parts.Schedules, Hosts: parts.Hosts, OnOperatorRemoved: parts.OnOperatorRemoved,
 	})
 	co.Metrics.MustRegister(endCollector{cm})
 	return cm

@@ -7,9 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dominion/internal/machine/label"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/trust/pki"
 )
 
 // However many nodes boot, sessions are sent a revocation list once in three seconds, the
@@ -42,5 +45,28 @@ func TestListsAreSentNowAndThen(t *testing.T) {
 		}
 		stop()
 		o.Background.Wait()
+	})
+}
+
+func TestMachineThatIsBeingReplacedKeepsItsLabels(t *testing.T) {
+	withSite(t, func(t *testing.T, o *site) {
+		for name, reason := range map[string]string{"web1": pki.Replaced, "web2": "stolen"} {
+			cert, id := o.enrol("minion/"+name), o.identity("minion/"+name)
+			labels := []storage.LabelChange{{Machines: []string{name}, Set: label.Set{"env": "prod"}}}
+			_, err := o.Storage.ChangeLabels(t.Context(), "operator/alice", labels, false)
+			must(t, err)
+			must(t, o.Storage.UpdateCerts(t.Context(), func(tx storage.EnrolTx) error {
+				rows, err := tx.Certs(id)
+				must(t, err)
+				rows[0].Revoked = time.Now()
+				return tx.PutCert(rows[0])
+			}))
+
+			list := pki.NewRevocations().Add(time.Now(), pki.Revoke(cert.Leaf, reason))
+			o.Removals.ForgetRevoked(t.Context(), "overlord/top", list, []pki.Identity{id})
+			if got := o.Storage.Labels.Of(name); (len(got) > 0) != (reason == pki.Replaced) {
+				t.Errorf("after the reason %q, the labels are %q", reason, got)
+			}
+		}
 	})
 }

@@ -68,6 +68,7 @@ func newSite(t *testing.T) *site {
 	ck := cleanups.New(co, ac, ek)
 	cm := New(co, Parts{
 		Access: ac, Events: ek, Hosts: standbyhosts.New(co, ac, m, nil), Methods: m, Routes: rt, Rules: sharedrules.New(co, ac, tr),
+		Records:   tr.Records,
 		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
 

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )
@@ -35,11 +36,17 @@ func (s *Service) Labels(ctx context.Context, r *apipb.LabelsRequest) (*apipb.La
 
 	table := make(labelTable)
 	for _, name := range names {
+		above := s.Directory.Last().FindLabelsAbove(name)
 		for key, value := range s.Storage.Labels.Of(name) {
-			table.add(key, value, "", name)
+			if above[key] == "" || above[key] == value {
+				table.add(key, value, "", name)
+			}
 		}
 	}
 	coverage := s.targets.DescribeLeftOut(ctx)
+	if r.Delegate || coverage == nil {
+		table.addForeign(s.Directory.Now(), below, r.Machines == "")
+	}
 	if r.Delegate && coverage != nil {
 		var sites *groupmembers.Finder
 		sites, coverage = s.targets.Records.AskSites(ctx, below)
@@ -63,7 +70,16 @@ func (s *Service) SetLabels(ctx context.Context, r *apipb.SetLabelsRequest) (*ap
 	if err != nil {
 		return nil, err
 	}
+	kept, err := s.dropKeptLabels(ctx, changes, r.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	changed = nameset.Sort(append(changed, kept...))
+
 	err = s.checkLabelsAtSites(ctx, changes, r.DryRun)
+	if !r.DryRun {
+		s.targets.Records.ConfirmChange(ctx, names)
+	}
 	return &apipb.SetLabelsResponse{
 		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
 	}, err

@@ -7,10 +7,13 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
+	"dominion/internal/machine/label"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/nameset"
+	"dominion/internal/wire/session"
 	"dominion/target"
 )
 
@@ -25,6 +28,58 @@ func (t labelTable) add(key, value, site, machine string) {
 	t[pair][site] = append(t[pair][site], machine)
 }
 
+// addForeign adds the labels of some machines that come from above, and those that can only exclude. isForAll also
+// adds the names that have left their site.
+func (t labelTable) addForeign(d *directory.Directory, machines []string, isForAll bool) {
+	if !d.HasForeignMarks() {
+		return
+	}
+	if isForAll {
+		machines = nameset.Of(machines...).With(d.ListKept()...).List()
+	}
+
+	for _, name := range machines {
+		record, _ := d.FindAbove(name)
+		var taken label.Set
+		for _, m := range record.Above {
+			for key, value := range m.Labels {
+				if taken[key] == "" {
+					t.add(key, value, m.Author, name)
+				}
+			}
+			taken = label.Merge(m.Labels, taken)
+		}
+		for _, m := range d.ListAsides(name) {
+			for key, value := range m.Labels {
+				t.add(key, value, m.Author, name)
+			}
+		}
+	}
+}
+
+// dropKeptLabels removes the labels from former sites that some changes remove, and those from before a restore that
+// they set anew. It returns the machines that had one.
+func (s *Service) dropKeptLabels(
+	ctx context.Context, changes []storage.LabelChange, isDryRun bool,
+) (changed []string, _ error) {
+	for _, c := range changes {
+		pick := func(_ string, m session.Marks) session.Marks {
+			picked := maps.Clone(m.Labels)
+			maps.DeleteFunc(picked, func(key, _ string) bool {
+				isReplaced := m.Author == s.Config.Name && c.Set[key] != ""
+				return !isReplaced && !slices.Contains(c.Remove, key)
+			})
+			return session.Marks{Labels: picked}
+		}
+		some, err := s.Directory.DropKept(ctx, caller.From(ctx).Actor(), c.Machines, isDryRun, pick)
+		if err != nil {
+			return nil, err
+		}
+		changed = append(changed, some...)
+	}
+	return changed, nil
+}
+
 // addSiteLabels adds the labels of sub-overlords that no higher overlord overrides.
 func (s *Service) addSiteLabels(t labelTable, f *groupmembers.Finder) {
 	last := ""
@@ -33,6 +88,7 @@ func (s *Service) addSiteLabels(t labelTable, f *groupmembers.Finder) {
 		if machine != last {
 			last = machine
 			taken = slices.AppendSeq(taken[:0], maps.Keys(s.Storage.Labels.Of(machine)))
+			taken = slices.AppendSeq(taken, maps.Keys(f.Directory.FindLabelsAbove(machine)))
 		}
 		for key, value := range r.Labels() {
 			if !slices.Contains(taken, key) {
@@ -53,7 +109,8 @@ func (t labelTable) describe() (labels []*apipb.Label) {
 				l.Sites[site] = target.Fold(nameset.Sort(names))
 			}
 		}
-		l.Machines = target.Fold(nameset.Sort(all))
+		all = nameset.Sort(all)
+		l.Machines = target.Fold(all)
 		l.Count = uint64(len(all))
 		labels = append(labels, l)
 	}
@@ -73,13 +130,13 @@ func (s *Service) checkLabelsAtSites(ctx context.Context, changes []storage.Labe
 			all = append(all, c.Machines...)
 		}
 	}
-	if len(all) == 0 || len(s.Fleet.Subs()) == 0 {
+	if len(all) == 0 || !s.targets.IsInATree() {
 		return nil
 	}
 
 	left := s.targets.AskForLeftovers(ctx, nameset.Sort(all))
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
-		hasLabel := func(r directory.Record) bool { _, has := r.Labels()[key]; return has }
+		hasLabel := func(m session.Marks) bool { return m.Labels[key] != "" }
 		left.Find(byKey[key], hasLabel, "the label "+key, "label remove", key)
 	}
 	return left.Judge(isDryRun)

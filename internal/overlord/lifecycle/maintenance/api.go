@@ -89,6 +89,7 @@ func (s *Service) BeginMaintenance(
 	var telling sync.WaitGroup // Neither jobs nor schedules may wait for the other.
 	var untold []*apipb.Unreached
 	telling.Go(func() { untold = s.tellSchedules(ctx, nameset.Sort(slices.Clone(names))) })
+	telling.Go(func() { s.targets.Records.ConfirmChange(ctx, names) })
 	out := &apipb.BeginMaintenanceResponse{Maintenance: storage.DescribePeriod(period, names)}
 	out.Jobs, out.Unreached = s.jobs.StopForMaintenance(ctx, names)
 	telling.Wait()
@@ -107,7 +108,7 @@ func (s *Service) EndMaintenance(ctx context.Context, r *apipb.EndMaintenanceReq
 	}
 
 	c := caller.From(ctx)
-	ended := s.Storage.Maintenance().SelectOpen().FindEnded(maintenance.Ending{
+	ended := s.Storage.Maintenance().Own().SelectOpen().FindEnded(maintenance.Ending{
 		Machines: names, By: c.Name, IsPlanned: r.Planned, At: readTime(r.AtMs),
 	})
 	err = s.Storage.EndMaintenance(ctx, c.Actor(), "", func(machine string, p maintenance.Period) bool {
@@ -122,7 +123,12 @@ func (s *Service) EndMaintenance(ctx context.Context, r *apipb.EndMaintenanceReq
 		return nil, err
 	}
 
-	return storage.DescribeTable(ended), s.checkMaintenanceAtSites(ctx, r, names)
+	kept, err := s.dropKeptPeriods(ctx, r, names)
+	if err != nil {
+		return nil, err
+	}
+	s.targets.Records.SendCopiesSoon()
+	return storage.DescribeTable(ended.With(kept)), s.checkMaintenanceAtSites(ctx, r, names)
 }
 
 func readTime(ms int64) time.Time {

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/text/nameset"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/maintenance"
 	"dominion/target"
 )
 
@@ -25,7 +27,9 @@ func (s *Service) listSiteMaintenance(f *groupmembers.Finder, onlyLongest bool) 
 	periods := make(map[string][]period)
 	f.VisitRecords(func(machine, site string, r directory.Record) {
 		for _, p := range r.Maintenance {
-			if p.UntilMs > now.UnixMilli() && (!onlyLongest || p.SinceMs <= now.UnixMilli()) {
+			isAside := s.Storage.Maintenance().Has(machine, directory.DecodePeriod(p, site))
+			isWanted := !onlyLongest || p.SinceMs <= now.UnixMilli()
+			if !isAside && isWanted && p.UntilMs > now.UnixMilli() {
 				periods[machine] = append(periods[machine], period{MapMaintenance: p, site: site})
 			}
 		}
@@ -105,23 +109,49 @@ func (s *Service) DescribeForOrder(ctx context.Context, folded string, delegates
 	return s.describeLongest(f, machines)
 }
 
+// selectMeant returns the periods of another overlord that a request means.
+func selectMeant(r *apipb.EndMaintenanceRequest, m session.Marks) []session.MapMaintenance {
+	now := time.Now().UnixMilli()
+	return slices.DeleteFunc(slices.Clone(m.Maintenance), func(p session.MapMaintenance) bool {
+		if !r.Planned {
+			isPlanned := p.SinceMs > now && !p.HasBegun
+			return isPlanned || p.UntilMs <= now
+		}
+		isAtAnotherTime := r.AtMs != 0 && p.SinceMs/1000 != r.AtMs/1000
+		return p.SinceMs <= now || isAtAnotherTime
+	})
+}
+
+// dropKeptPeriods removes the periods from former sites that a request means, and returns them.
+func (s *Service) dropKeptPeriods(
+	ctx context.Context, r *apipb.EndMaintenanceRequest, machines []string,
+) (maintenance.Table, error) {
+	dropped := make(maintenance.Table)
+	pick := func(name string, m session.Marks) session.Marks {
+		meant := selectMeant(r, m)
+		for _, p := range meant {
+			period := directory.DecodePeriod(p, m.Author)
+			period.IsPlanned = r.Planned
+			if !slices.Contains(dropped[name], period) {
+				dropped[name] = append(dropped[name], period)
+			}
+		}
+		return session.Marks{Maintenance: meant}
+	}
+	_, err := s.Directory.DropKept(ctx, caller.From(ctx).Actor(), machines, false, pick)
+	return dropped, err
+}
+
 // checkMaintenanceAtSites returns an error if a sub-overlord has a maintenance that a request means.
 func (s *Service) checkMaintenanceAtSites(
 	ctx context.Context, r *apipb.EndMaintenanceRequest, machines []string,
 ) error {
-	if len(s.Fleet.Subs()) == 0 {
+	if !s.targets.IsInATree() {
 		return nil
 	}
 
 	left := s.targets.AskForLeftovers(ctx, nameset.Sort(machines))
-	now := time.Now().UnixMilli()
-	isMeant := func(p session.MapMaintenance) bool {
-		if !r.Planned {
-			return p.SinceMs <= now && p.UntilMs > now
-		}
-		return p.SinceMs > now && (r.AtMs == 0 || p.SinceMs/1000 == r.AtMs/1000)
-	}
-	hasPeriod := func(record directory.Record) bool { return slices.ContainsFunc(record.Maintenance, isMeant) }
+	hasPeriod := func(m session.Marks) bool { return len(selectMeant(r, m)) > 0 }
 
 	switch {
 	case !r.Planned:

@@ -81,7 +81,9 @@ func (ns *Service) match(ctx context.Context, names []string, expr, exclude stri
 	if err != nil {
 		return nil, nil, err
 	}
-	groups, err := ns.targets.Lookup(ctx, e.Groups())
+	groups, err := ns.targets.FindGroups(ctx, targets.GroupQuery{
+		Names: e.Groups(), Among: append([]string{}, ns.Fleet.Names()...),
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -89,6 +91,9 @@ func (ns *Service) match(ctx context.Context, names []string, expr, exclude stri
 	if err != nil {
 		return nil, nil, call.Errorf(call.Invalid, "%v", err)
 	}
+	certain, _ := groups.Resolve(e, res.Names) // It has just been resolved.
+	res.Names = certain.In.List()
+
 	at := make(map[string]int, len(names))
 	for i, name := range names {
 		at[name] = i

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -60,9 +61,15 @@ func (rm *Remover) remove(ctx context.Context, r removalRequest) (*removal, erro
 // prepareRemoval reads the state of each name, and plans. That comes first, because the removal ends jobs and streams.
 func (rm *Remover) prepareRemoval(ctx context.Context, r removalRequest) (*removal, error) {
 	isRoutine := r.isRemoval && r.role == pki.Minion
+	var keys map[string]string
+	if r.role == pki.Minion && r.serial == "" {
+		keys = rm.findKeysBelow(ctx, r.names)
+	}
 	certs := &enrol.Removals{Reason: r.reason, IsRoutine: isRoutine}
 	for _, name := range r.names {
-		certs.All = append(certs.All, enrol.Removal{Identity: pki.Identity{Role: r.role, Name: name}, Serial: r.serial})
+		certs.All = append(certs.All, enrol.Removal{
+			Identity: pki.Identity{Role: r.role, Name: name}, Serial: r.serial, KeyBelow: keys[name],
+		})
 	}
 	if err := rm.Registrar.PlanRemovals(ctx, certs); err != nil {
 		return nil, err
@@ -128,6 +135,7 @@ func (rm *Remover) applyRemoval(ctx context.Context, w *removal) error {
 			accepted[m.Identity.Name] = p
 		}
 	}
+	concerned := rm.dropRevokedBelow(w)
 	if w.serial == "" && len(ids) > 0 {
 		w.failure = rm.banUnrecorded(ctx, c, ids)
 	}
@@ -144,8 +152,52 @@ func (rm *Remover) applyRemoval(ctx context.Context, w *removal) error {
 		effects.Unreached = rm.Jobs.UnreachedOf(ctx, id)
 		effects.SchedulesMayRun = rm.Schedules.Revoke(ctx, effects.Schedules)
 	}
+	if w.role == pki.Operator && len(ids) > 0 {
+		concerned = rm.Directory.Now().ListSites()
+	}
+	if len(concerned) > 0 {
+		rm.Records.ConfirmAt(ctx, concerned)
+	}
 	w.certs.RunPostHooks(ctx)
 	return nil
+}
+
+// dropRevokedBelow takes the sites' machines of a removal out of the directory, and returns the paths of their sites.
+func (rm *Remover) dropRevokedBelow(w *removal) (sites []string) {
+	var names []string
+	for _, m := range w.certs.All {
+		if m.KeyBelow != "" && m.Err == nil {
+			names = append(names, m.Identity.Name)
+		}
+	}
+	if len(names) > 0 {
+		sites = rm.Directory.Last().ListSitesOf(names)
+		rm.Directory.DropRevoked(nameset.Of(names...))
+	}
+	return sites
+}
+
+// ForgetRevoked takes away the groups and labels of the own machines whose last keys a list from the top has revoked.
+// A machine that is being replaced keeps them, although it has no certificate for a moment.
+func (rm *Remover) ForgetRevoked(ctx context.Context, actor string, list *pki.RevocationList, marked []pki.Identity) {
+	plans := make(map[string]*namePlan)
+	var err error
+	for _, id := range marked {
+		certs, unread := rm.Storage.DB.CertsOf(ctx, string(pki.Minion), id.Name)
+		if err = errors.Join(err, unread); id.Role != pki.Minion || len(certs) == 0 {
+			continue
+		}
+
+		entry, isListed := list.FindKey(certs[0].Fingerprint) // That is the newest.
+		isLive := func(c enrol.Cert) bool { return c.Live(time.Now()) }
+		if isListed && entry.Reason != pki.Replaced && !slices.ContainsFunc(certs, isLive) {
+			loses := &apipb.RevokeCertResponse{Groups: rm.groupsToLeave(ctx, id.Name), Labels: rm.Storage.Labels.Of(id.Name)}
+			plans[id.Name] = &namePlan{effects: loses}
+		}
+	}
+	if err = errors.Join(err, rm.forgetMachines(ctx, caller.ParseActor(actor), plans)); err != nil {
+		rm.Log.Error("cannot delete the groups and labels of revoked machines", "error", err)
+	}
 }
 
 // findAccepted returns the plan of a name, or nil if the plan or a hook has refused it.
@@ -200,7 +252,7 @@ func (rm *Remover) ForgetName(ctx context.Context, c caller.Caller, name string)
 // inherits no rights.
 func (rm *Remover) forgetMachines(ctx context.Context, c caller.Caller, plans map[string]*namePlan) error {
 	var labels []storage.LabelChange
-	var freed, withoutFacts []string
+	var freed, withoutFacts, withoutKept []string
 	leaving := make(map[string][]string)
 	for _, name := range slices.Sorted(maps.Keys(plans)) {
 		p := plans[name]
@@ -209,6 +261,9 @@ func (rm *Remover) forgetMachines(ctx context.Context, c caller.Caller, plans ma
 		}
 		for _, group := range p.effects.Groups {
 			leaving[group] = append(leaving[group], name)
+		}
+		if p.dropsKept {
+			withoutKept = append(withoutKept, name)
 		}
 		if p.freesName {
 			freed = append(freed, name)
@@ -228,8 +283,9 @@ func (rm *Remover) forgetMachines(ctx context.Context, c caller.Caller, plans ma
 			return err
 		}
 	}
-	if len(withoutFacts) == 0 {
-		return nil
+	all := func(_ string, m session.Marks) session.Marks { return m }
+	if _, err := rm.Directory.DropKept(ctx, c.Actor(), withoutKept, false, all); err != nil || len(withoutFacts) == 0 {
+		return err
 	}
 
 	change := directory.Change{Kind: directory.Removed, Names: nameset.Of(freed...), Actor: c.Actor()}

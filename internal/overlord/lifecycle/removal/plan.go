@@ -28,7 +28,6 @@ type nameState struct {
 	work   *apipb.RevokeCertResponse
 	groups []string
 	labels label.Set
-	rests  []string     // rests describes its maintenances.
 	move   session.Move // move is zero unless the machine is known to have moved.
 
 	hasOtherRole bool // hasOtherRole reports whether the name belongs to a machine in place of an overlord, or the reverse.
@@ -62,6 +61,7 @@ type namePlan struct {
 	deletesFacts bool
 	// freesName reports whether all parts forget the name, with its maintenance.
 	freesName bool
+	dropsKept bool // dropsKept reports whether it loses the marks of its former sites.
 }
 
 // planRemoval decides about one name.
@@ -78,16 +78,10 @@ func planRemoval(r removalRequest, s nameState) namePlan {
 	if !isStillUsed {
 		p.effects.Groups = s.groups
 		p.effects.Labels = s.labels
+		p.dropsKept = true
 	}
 	if s.move.Overlord != "" {
-		moved := &apipb.MovedMachine{
-			Name: s.certs.Identity.Name, Overlord: s.move.Overlord, Sites: s.move.Sites,
-			Groups: p.effects.Groups, Labels: p.effects.Labels,
-		}
-		if p.freesName {
-			moved.Maintenances = s.rests
-		}
-		p.effects.Moved = []*apipb.MovedMachine{moved}
+		p.effects.Moved = []*apipb.MovedMachine{{Name: s.certs.Identity.Name, Overlord: s.move.Overlord}}
 	}
 	return p
 }
@@ -97,7 +91,7 @@ func findRefusal(r removalRequest, s nameState) refusal {
 	hasCerts := hasSomething && len(s.certs.Certs) > 0
 	takesLeftovers := r.isRemoval && r.serial == ""
 	switch {
-	case hasCerts:
+	case hasCerts, s.certs.KeyBelow != "":
 		return notRefused
 	case s.isBelow:
 		return refusedBelow

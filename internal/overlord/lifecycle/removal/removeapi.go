@@ -148,6 +148,10 @@ func (rm *Remover) chooseRemovals(
 	var below []string
 	d := rm.Directory.Now()
 	overlords := d.ListOverlords()
+	var keys map[string]string
+	if !r.Offline && members != nil { // Only its own overlord knows since when a machine is offline.
+		keys = rm.findKeysBelow(ctx, names)
+	}
 	hosted := rm.Hosts.FindHosted()
 	least := time.Duration(r.OfflineMs) * time.Millisecond
 	for _, name := range nameset.Sort(names) {
@@ -156,6 +160,8 @@ func (rm *Remover) chooseRemovals(
 		switch {
 		case !isMember && overlords.Has(name):
 			s.leftOut.add(name, isSub)
+		case keys[name] != "":
+			chosen = append(chosen, name)
 		case !isMember && isEnrolledBelow(d, pki.Identity{Role: pki.Minion, Name: name}):
 			below = append(below, name)
 		case !isMember:

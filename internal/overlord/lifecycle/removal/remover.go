@@ -10,6 +10,7 @@ import (
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/targeting/routes"
+	"dominion/internal/overlord/targeting/siterecords"
 	"dominion/internal/trust/pki"
 )
 
@@ -24,6 +25,7 @@ type Parts struct {
 	Access      *access.Control
 	Hosts       overlordHosts
 	Jobs        *jobs.Manager
+	Records     *siterecords.Keeper
 	Revocations revocations
 	Routes      *routes.Router
 	Rules       *sharedrules.Keeper

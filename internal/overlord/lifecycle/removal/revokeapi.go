@@ -92,6 +92,7 @@ func (rm *Remover) describeAlone(ctx context.Context, w *removal) (*apipb.Revoke
 
 	out := w.describe()
 	out.Serials = m.Serials()
+	out.KeyAtSite = m.KeyBelow
 	out.Removed = m.Removed
 	out.Labels = p.effects.Labels
 	out.Unrecorded = w.isUnrecorded

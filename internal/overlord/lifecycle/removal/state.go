@@ -44,6 +44,28 @@ func (rm *Remover) findMoves(ctx context.Context, certs *enrol.Removals) map[str
 	return moves
 }
 
+// findKeysBelow returns, by name, the keys of those of some machines that the top can revoke for their sites. A site
+// that is silent counts with its last report.
+func (rm *Remover) findKeysBelow(ctx context.Context, names []string) map[string]string {
+	keys := make(map[string]string)
+	d := rm.Directory.Now()
+	below := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return d.IsOwn(name) || d.Hosts.Has(name) || !isEnrolledBelow(d, pki.Identity{Role: pki.Minion, Name: name})
+	})
+	if rm.Parent != nil || len(below) == 0 {
+		return keys
+	}
+
+	rm.Records.Refresh(ctx, d.ListSitesOf(below))
+	d = rm.Directory.Last()
+	for _, name := range below {
+		if places := d.Find(name); len(places) > 0 && !d.Conflicts.Has(name) {
+			keys[name] = d.FindKey(places[0])
+		}
+	}
+	return keys
+}
+
 // readNameState collects what planRemoval needs, except for the move.
 func (rm *Remover) readNameState(ctx context.Context, r removalRequest, m enrol.Removal) (s nameState, err error) {
 	name := m.Identity.Name
@@ -55,15 +77,13 @@ func (rm *Remover) readNameState(ctx context.Context, r removalRequest, m enrol.
 		d := rm.Directory.Last()
 		state, isMember := rm.Fleet.State(name)
 		s.hasOtherRole = isMember && state.Sub != (m.Identity.Role == pki.Overlord)
-		s.isBelow = isEnrolledBelow(d, m.Identity)
+		s.isBelow = m.KeyBelow == "" && isEnrolledBelow(d, m.Identity)
 		s.isAwaited = d.Awaited.Has(name)
-		s.hasLeft = d.HasLeft(name)
+		isOnlyKept := d.HasKept(name) && !d.Names.Has(name)
+		s.hasLeft = d.HasLeft(name) || isOnlyKept
 		s.isRetired = rm.Directory.ReadClaims(d).IsRetired(name)
 		s.groups = rm.groupsToLeave(ctx, name)
 		s.labels = rm.Storage.Labels.Of(name)
-		for _, period := range rm.Storage.Maintenance().ListPeriods([]string{name}) {
-			s.rests = append(s.rests, period.String())
-		}
 	}
 	if m.Err == nil && len(m.Certs) > 0 {
 		return s, nil

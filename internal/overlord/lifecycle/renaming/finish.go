@@ -74,7 +74,7 @@ func (rn *Renamer) finishRename(ctx context.Context, r storage.Rename) error {
 			err = rn.Storage.AdvanceRename(ctx, r, storage.RenameCarried)
 		}
 	}
-	if err == nil && r.Above { // This comes first, because the command returns when the old name is gone.
+	if err == nil && rn.asksParent(r) { // This comes first, because the command returns when the old name is gone.
 		asking, stop := context.WithTimeout(ctx, 10*time.Second)
 		defer stop()
 		err = rn.Parent.Agent.Ask(asking, session.MethodRename, session.RenameArgs{Job: r.Job, Done: true}, new(struct{}))

@@ -3,12 +3,14 @@ package renaming
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/text/input"
 	"dominion/internal/text/nameset"
@@ -36,6 +38,9 @@ func (rn *Renamer) Rename(ctx context.Context, s *session.Session, args []byte) 
 		return out, rn.followRenameBelow(ctx, s.Peer().Name, in.Job)
 	}
 	r, asked, err := rn.findRenameOrder(s.Peer(), in.Job)
+	if in.Local != nil {
+		r, err = rn.readLocalRename(s.Peer(), in)
+	}
 	if err != nil {
 		return out, err
 	}
@@ -89,9 +94,38 @@ func (rn *Renamer) findRenameOrder(peer pki.Identity, job string) (r storage.Ren
 	return r, q, call.Errorf(call.Denied, "no running order renames this machine")
 }
 
-// checkRename asks this overlord, and those that the order came through.
+// readLocalRename returns a rename that an operator has ordered at a site. That site has judged it by the policies.
+func (rn *Renamer) readLocalRename(peer pki.Identity, in session.RenameArgs) (storage.Rename, error) {
+	id, invalid := call.ParseJobID(in.Job)
+	for _, name := range []string{in.Local.Old, in.Local.New, in.Local.Operator} {
+		if parsed, err := call.ParseName(name); err != nil || parsed != name || invalid != nil {
+			return storage.Rename{}, call.Errorf(call.Invalid, "the request to rename a machine is malformed")
+		}
+	}
+
+	d := rn.Directory.Now()
+	isElsewhere := func(m directory.Machine) bool { return m.Branch() != peer.Name || m.IsOverlord }
+	if places := d.Find(in.Local.Old); len(places) == 0 || slices.ContainsFunc(places, isElsewhere) {
+		return storage.Rename{}, call.Errorf(call.Conflict, "overlord/%s does not have %s below %s alone; see there: "+
+			"dominion status", rn.Config.Name, in.Local.Old, peer.Name)
+	}
+	return storage.Rename{
+		Job: id.String(), Operator: in.Local.Operator, Old: in.Local.Old, New: in.Local.New, Peer: peer.Name,
+	}, nil
+}
+
+// asksParent reports whether the overlords above must allow a rename. Those that send no copy keep no record.
+func (rn *Renamer) asksParent(r storage.Rename) bool {
+	return r.Above || rn.Directory.Last().Copy != nil
+}
+
+// checkRename asks this overlord, and all above it.
 func (rn *Renamer) checkRename(ctx context.Context, r storage.Rename, asked policy.Request) error {
-	denied := rn.Access.Policy().Check(asked, []string{r.Old, r.New}).Denied
+	p := rn.Access.Policy()
+	if r.Above {
+		p = rn.Access.OwnPolicy()
+	}
+	denied := p.CheckRename(asked, r.Old, r.New)
 	if isLocalRoot := r.Operator == caller.Root && !r.Above; len(denied) > 0 && !isLocalRoot {
 		rn.Access.AuditDenied(ctx, operatorOf(r), session.OrderRename, denied[0], "policy")
 		return call.Errorf(call.Denied, "operator %q may not call %s on %s; it needs the right on both names",
@@ -122,10 +156,20 @@ func (rn *Renamer) checkRename(ctx context.Context, r storage.Rename, asked poli
 			"cancel them: %s",
 			r.Old, strings.Join(others[:min(len(others), 5)], ", "))
 	}
-	if err := rn.Schedules.CheckRename(ctx, r.Old, r.New); err != nil || !r.Above {
+	if err := rn.Schedules.CheckRename(ctx, r.Old, r.New); err != nil || !rn.asksParent(r) {
 		return err
 	}
-	return rn.Parent.Agent.Ask(ctx, session.MethodRename, session.RenameArgs{Job: r.Job}, new(struct{}))
+
+	ask := session.RenameArgs{Job: r.Job}
+	if !r.Above {
+		ask.Local = &session.LocalRename{Old: r.Old, New: r.New, Operator: r.Operator}
+	}
+	err = rn.Parent.Agent.Ask(ctx, session.MethodRename, ask, new(struct{}))
+	if call.CodeOf(err) == call.NoSession {
+		return call.Errorf(call.Unavailable, "a rename needs the top overlord, and overlord/%s is not connected to its "+
+			"parent", rn.Config.Name)
+	}
+	return err
 }
 
 func operatorOf(r storage.Rename) caller.Caller {

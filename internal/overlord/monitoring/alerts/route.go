@@ -1,6 +1,7 @@
 package alerts
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -12,6 +13,8 @@ import (
 	"dominion/internal/overlord/monitoring/eventhooks"
 	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/directory"
+	"dominion/internal/overlord/targeting/groupsource"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/nameset"
@@ -257,7 +260,7 @@ func (s *Service) findMembers(ctx context.Context, b *batch, group string, among
 	if b.unreadable[group] {
 		return among
 	}
-	found, err := s.targets.FindOrAsk(ctx, group, unasked.List())
+	possible, err := s.findPossibleMembers(ctx, group, unasked)
 	if err != nil {
 		s.Log.Warn("cannot read a group, so the destinations that filter by it get all alerts", "group",
 			group, "error", err)
@@ -265,7 +268,6 @@ func (s *Service) findMembers(ctx context.Context, b *batch, group string, among
 		return among
 	}
 
-	possible := nameset.Of(slices.Concat(found.Members, found.Unknown)...).Intersect(unasked)
 	b.groups[group] = groupAnswer{asked: among, members: known.members.Intersect(among).With(possible.List()...)}
 	return b.groups[group].members
 }
@@ -347,4 +349,23 @@ func (s *Service) missingGroups(h notify.Hook) (missing []string) {
 		}
 	}
 	return missing
+}
+
+// findPossibleMembers returns those of some machines that are in a group, or may be. It asks the sub-overlords only
+// about those that their records leave unknown.
+func (s *Service) findPossibleMembers(ctx context.Context, name string, among nameset.Set) (nameset.Set, error) {
+	q := targets.GroupQuery{Names: []string{name}, Among: append([]string{}, among.List()...)}
+	groups, err := s.targets.FindGroups(ctx, q)
+	recorded, exists := groups[name]
+	if !exists {
+		return nameset.Set{}, cmp.Or(err, groupsource.ErrNoGroup)
+	}
+
+	if len(recorded.Unknown) > 0 {
+		q.Among = recorded.Unknown
+		q.Freshness = targets.ByAsking
+		groups, err = s.targets.FindGroups(ctx, q)
+	}
+	possible := slices.Concat(recorded.Members, recorded.Disputed, groups[name].Members, groups[name].Unknown)
+	return nameset.Of(possible...).Intersect(among), err
 }

@@ -130,7 +130,7 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	if err != nil {
 		return nil, "", err
 	}
-	groups, err := ek.targets.LookupInTree(ctx, e.Groups())
+	groups, err := ek.targets.FindGroups(ctx, targets.GroupQuery{Names: e.Groups(), Freshness: targets.ByAsking})
 	if err != nil {
 		return nil, "", err
 	}
@@ -147,12 +147,12 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	}
 	slices.Sort(known)
 	known = caller.ViewOf(ctx).Select(policy.Names, slices.Compact(known))
-	res, err := groups.ResolvePossible(e, known)
+	res, err := groups.Resolve(e, known)
 	if err != nil {
 		return nil, "", call.Errorf(call.Invalid, "%v", err)
 	}
-	names = make(map[string]bool, len(res.Names))
-	for _, n := range res.Names {
+	names = make(map[string]bool)
+	for _, n := range res.ListPossible().List() {
 		names[n] = true
 	}
 	for former := range ek.Storage.FormerNames(func(name string) bool { return names[name] }) {
@@ -160,7 +160,8 @@ func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 			names[former] = true
 		}
 	}
-	return names, target.Fold(res.Unknown), nil
+	found, err := e.Resolve(target.Env{Known: known, Group: groups.Get})
+	return names, target.Fold(found.Unknown), err
 }
 
 func among(rows []store.Event, names map[string]bool) []store.Event {

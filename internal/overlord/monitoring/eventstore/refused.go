@@ -33,6 +33,7 @@ func (ek *Keeper) NoticesFromBelow(ctx context.Context) (out []*apipb.Notice) {
 			SubjectConfig, "the configuration file of %s is not in force there",
 			[]string{minion.EventConfig, noticePrefix + SubjectConfig},
 		},
+		{"rights", "operators of %s have lost rights by the policies above", []string{noticePrefix + "rights"}},
 		{SubjectConfig, "the agent of %s would not come back after a restart", []string{minion.EventStart}},
 	} {
 		var machines []string

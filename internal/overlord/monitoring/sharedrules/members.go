@@ -1,6 +1,7 @@
 package sharedrules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -21,10 +22,7 @@ func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) 
 	if d.Group == rules.Everybody {
 		return k.Fleet.Names(), nil
 	}
-	members, err := k.targets.Members(ctx, d.Group)
-	if errors.Is(err, groupsource.ErrNoGroup) && k.targets.HasGroup(d.Group) { // Only a sub-overlord has it.
-		err = nil
-	}
+	members, err := k.findMembers(ctx, d.Group, k.Fleet.Names())
 
 	dynamic, failed := k.judgeParentsGroup(ctx, d.Signed.Dynamic)
 	if failed != nil {
@@ -32,6 +30,18 @@ func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) 
 	}
 	members = slices.Concat(members, selectNamedByParent(d, k.Fleet.Names()), dynamic)
 	return slices.Sorted(slices.Values(members)), err
+}
+
+// findMembers returns the sorted members of a group among some sorted machines, by the last records. A missing record
+// withdraws nothing. For an unknown group the error is groupsource.ErrNoGroup.
+func (k *Keeper) findMembers(ctx context.Context, name string, among []string) ([]string, error) {
+	groups, err := k.targets.FindGroups(ctx, targets.GroupQuery{Names: []string{name}, Among: append([]string{}, among...)})
+	group, exists := groups[name]
+	if !exists {
+		return nil, cmp.Or(err, groupsource.ErrNoGroup)
+	}
+	byOwnLabels, _ := storage.TrustedMembers(k.Storage, name, group.Unknown)
+	return nameset.Of(group.Members...).With(byOwnLabels...).List(), nil
 }
 
 // selectNamedByParent returns the known machines that are in the parent's group of an inherited document.
@@ -91,18 +101,17 @@ func (k *Keeper) findGroupBelow(ctx context.Context, d rules.Opened) groupBelow 
 	named, _ := k.Storage.Group(d.Group)
 	var found []string
 	if len(tree.ListSites()) > 0 {
-		group, _ := k.targets.FindByRecords(ctx, d.Group, tree.Names.List()) // A group that is gone has no members.
-		found = group.Members
+		found, _ = k.findMembers(ctx, d.Group, tree.Names.List()) // A group that is gone has no members.
 	}
 
 	switch {
 	case live == nil:
 		out.members = target.Fold(named)
 	case live.Where == "":
-		named, _ = k.Storage.TrustedMembers(d.Group, found)
+		named, _ = storage.TrustedMembers(k.Storage, d.Group, found)
 		out.members = live.Expr.String()
 	default:
-		named, _ = k.Storage.TrustedMembers(d.Group, k.Storage.Labels.Machines())
+		named, _ = storage.TrustedMembers(k.Storage, d.Group, k.Storage.Labels.Machines())
 		isExcluded := func(name string) bool { return tree.IsBelow(name) && !nameset.Contains(found, name) }
 		named = slices.DeleteFunc(slices.Clone(named), isExcluded)
 		out.members = target.Fold(named)

@@ -39,8 +39,8 @@ func (k *Keeper) listRecipients(ctx context.Context, doc rules.Opened) (recipien
 	tree := k.Directory.Now()
 	members := tree.Names.List()
 	if doc.Group != rules.Everybody {
-		own, _ := k.targets.FindByRecords(ctx, doc.Group, members) // A group that is gone has no members.
-		members = slices.Concat(own.Members, selectNamedByParent(doc, members))
+		own, _ := k.findMembers(ctx, doc.Group, members) // A group that is gone has no members.
+		members = slices.Concat(own, selectNamedByParent(doc, members))
 	}
 
 	for _, name := range members {

@@ -198,7 +198,7 @@ func (k *Keeper) isVisible(ctx context.Context, group string) bool {
 	if group == rules.Everybody {
 		return view.HasAny(policy.Facts)
 	}
-	members, _ := k.targets.Members(ctx, strings.TrimPrefix(group, "@")) // A group that is gone has no members.
+	members, _ := k.findMembers(ctx, strings.TrimPrefix(group, "@"), k.Fleet.Names()) // One that is gone has none.
 	return len(view.Select(policy.Facts, members)) > 0
 }
 

@@ -30,9 +30,8 @@ func (jm *Manager) Part() core.Part {
 			core.Every(time.Second, "track the restarts of nodes", jm.followRestarts),
 			core.Every(time.Second, "store the extended deadlines", jm.storeWaited),
 		},
-		FromMachines: []session.Route{
-			session.HandleJSON(session.MethodReview, jm.answerReview),
-		},
+		ReviewWork:   jm.reviewFor,
+		FromMachines: []session.Route{},
 		FromParent: []session.Route{
 			core.AnswerParent(session.MethodLate, jm.LateForParent),
 			core.AnswerParent(session.MethodOutputs, jm.OutputsForParent),

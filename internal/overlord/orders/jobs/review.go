@@ -67,6 +67,7 @@ func (r *Running) describeWork(ctx context.Context) *recheck.Work {
 		Cancelled: r.Run.Cancelled, Peers: r.jm.findMembers(ctx, p), PeerOf: r.Run.NextHop,
 		Yields: !p.DuringMaintenance && maintenance.Stops(p.Order.Method, reads), Starts: startOf(p.Order),
 		Claim: roster.Bind(p.Evidence, roster.Order, p.Signed.Order, r.Signer), Signed: p.Order.IssuedAt,
+		IsFromParent: p.Part,
 	}
 }
 
@@ -137,10 +138,21 @@ func (jm *Manager) ReviewRequests(next connect.UnaryFunc) connect.UnaryFunc {
 		resp, err := next(ctx, req)
 		if caller.From(ctx).Name != "" && jm.access.InForce().Rights != before {
 			jm.Review()
-			jm.reviewAbove(ctx, "")
 		}
 		return resp, err
 	}
+}
+
+// reviewFor is Review, and returns when a sub-overlord has the refusals that this has begun to send. sub may be empty.
+func (jm *Manager) reviewFor(ctx context.Context, sub string) error {
+	jm.Review()
+	isUnderWay := func(st *stop, peer string) bool { return peer == sub && st.telling > 0 }
+	for len(jm.stops.unconfirmed(isUnderWay)) > 0 {
+		if err := await.Sleep(ctx, 5*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // refuseAgain applies the stored refusals to a resumed job, since a crash may have lost their results.
@@ -279,7 +291,7 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 		rights = []string{o.Method}
 	}
 	w := &recheck.Work{
-		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer,
+		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer, IsFromParent: fromParent,
 		Claim:  roster.Bind(spec.Evidence, roster.Order, j.Order, signer),
 		Rights: rightsOf(policy.CallsOf(rights...), j.Operator, fromParent), Count: o.Count,
 		Machines: []string{machine}, Cancelled: func() bool { return !j.Cancelled.IsZero() }, Starts: startOf(o),

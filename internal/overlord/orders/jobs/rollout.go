@@ -16,6 +16,7 @@ import (
 	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/unstoredstops"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
@@ -118,11 +119,12 @@ func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys 
 	if err != nil {
 		return call.Errorf(call.Invalid, "--order-by %s: %v", by, err)
 	}
-	groups, err := jm.targets.ListMembers(ctx, names, true, nil)
+	groups, err := jm.targets.FindGroups(ctx, targets.GroupQuery{All: true, Among: names, Freshness: targets.ByAsking})
 	if err != nil {
 		return err
 	}
-	for group, members := range groups {
+	for group, found := range groups {
+		members := found.Members
 		if !pattern.Match(group) {
 			continue
 		}

@@ -28,7 +28,10 @@ func (jm *Manager) findView(ctx context.Context, j store.Job) *jobView {
 	}
 	names, _ := target.Unfold(j.Names) // A damaged list shows nothing.
 	seen, _ := jm.Storage.SplitPast(view, policy.Jobs, names, j.Created)
-	return &jobView{seen, len(seen) < len(names) || j.Unknown != ""}
+	routes, err := j.Routes()
+	isPart := routes.Names != "" && routes.Names != j.Names // Only the parent can judge the other machines.
+	isWhole := err == nil && !isPart && j.Unknown == ""
+	return &jobView{seen, len(seen) < len(names) || !isWhole}
 }
 
 // isHidden reports whether a job does not exist for the caller.

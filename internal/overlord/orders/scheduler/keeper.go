@@ -78,7 +78,7 @@ func (k *Keeper) readPlan() *plan {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	p, now := k.plan.Load(), k.judge.Now()
+	p, now := k.plan.Load(), k.judge.Now().ForParent()
 	hasTimeChanged := func(e *entry) bool { return e.work != nil && now.HasTimeChanged(e.work) }
 	isSameView := p.View == now.View && p.news == k.peers.countNews() && slices.Equal(p.ownRenames, k.Storage.Renames())
 	if isSameView && !slices.ContainsFunc(p.entries, hasTimeChanged) {
@@ -88,7 +88,7 @@ func (k *Keeper) readPlan() *plan {
 }
 
 func (k *Keeper) publishPlanLocked(v versions) *plan {
-	now := k.judge.Now()
+	now := k.judge.Now().ForParent() // Only the top has schedules of its own.
 	p := makePlan(v, view{
 		Moment: now, hearsay: k.peers.copyHearsay(), claims: k.Directory.ReadClaims(now.Directory),
 		isTop: k.Parent == nil, ownRenames: k.Storage.Renames(),

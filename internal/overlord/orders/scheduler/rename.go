@@ -71,7 +71,7 @@ func (k *Keeper) PreviewRename(
 
 	c := caller.From(ctx)
 	asked := policy.Request{Who: c.Subject(), Calls: policy.CallsOf(session.OrderRename), Count: 1}
-	if !c.Local && len(k.Access.Policy().Check(asked, []string{r.Old, r.New}).Denied) > 0 {
+	if !c.Local && len(k.Access.Policy().CheckRename(asked, r.Old, r.New)) > 0 {
 		return nil, call.Errorf(call.Denied, "operator %q needs the right to call %s on both names",
 			c.Name, session.OrderRename)
 	}

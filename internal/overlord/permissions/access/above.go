@@ -2,102 +2,172 @@ package access
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 
-	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/overlord/shared/delivery"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
+	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 )
 
-// metaLimits holds the limits that the parent sent last.
-var metaLimits = meta.NewKey[session.PolicyLimits]("limits_above", meta.JSON, meta.Fail)
+// An operator's certificate is valid at every overlord. So an operator who connects to a site must pass the policies of
+// all overlords above it, of which the site has a copy, and its own.
 
-// An operator's certificate is valid at every overlord. A sub-overlord without a policy would so be a way around the
-// policy of its parent, and it therefore serves no operators while the parent has one.
+var (
+	// metaLimits holds the limits that the parent sent last. They matter only to a site without a copy.
+	metaLimits   = meta.NewKey[session.PolicyLimits]("limits_above", meta.JSON, meta.Fail)
+	metaStanding = meta.NewKey[Standing]("site_standing", meta.JSON, meta.Fail)
+)
 
-type limits struct {
-	above  atomic.Value // It holds a session.PolicyLimits.
-	sender *delivery.Sender
+// Standing is what a site has yet to get from above. The zero value is that of a site that has everything.
+type Standing struct {
+	// LacksCopy is set for a new site until it has its copy, or knows that its parent sends none.
+	LacksCopy bool `json:"lacks_copy,omitempty"`
+	// LacksOwn is set while the top may have marks or a policy of this site that the store has lost.
+	LacksOwn bool `json:"lacks_own,omitempty"`
+	// TakenBack is the position of the records that the site has last taken back.
+	TakenBack session.LogPosition `json:"taken_back,omitzero"`
+	// Earlier is the digest of the policy that decided alone until the first copy, while somebody loses by that.
+	Earlier string `json:"earlier,omitempty"`
 }
 
-func (ac *Control) limitsAbove() session.PolicyLimits {
-	above, _ := ac.limits.above.Load().(session.PolicyLimits)
-	return above
+// above is the state of a site.
+type above struct {
+	limits   atomic.Pointer[session.PolicyLimits]
+	standing atomic.Pointer[Standing]
+	changing sync.Mutex // changing is held while the standing is stored.
+	combined atomic.Pointer[combinedPolicy]
+	losers   atomic.Pointer[losers]
 }
 
-func (ac *Control) limitsForSubs() session.PolicyLimits {
-	hasPolicy := ac.limitsAbove().Calls || ac.Policy() != nil
-	return session.PolicyLimits{Calls: hasPolicy, Reading: hasPolicy}
+// combinedPolicy caches the policy for the operators of a site.
+type combinedPolicy struct {
+	own    *policy.Policy
+	copy   *directory.Copy
+	parsed map[string]*policy.Policy // parsed has the policies above by their text.
+	result *policy.Policy
 }
 
-func (ac *Control) useLimits(text []byte) error {
-	var above session.PolicyLimits
-	if err := json.Unmarshal(text, &above); err != nil {
-		return call.Errorf(call.Invalid, "the limits of the parent: %v", err)
+// Policy returns the policy for operators who connect to this overlord, or nil if there is none.
+func (ac *Control) Policy() *policy.Policy {
+	own := ac.OwnPolicy()
+	if ac.Parent == nil {
+		return own
 	}
-	ac.limits.above.Store(above)
-	return nil
+	last, c := ac.above.combined.Load(), ac.Directory.Last().Copy
+	if last.own != own || last.copy != c {
+		last = ac.combinePolicies(own, c, last.parsed)
+		ac.above.combined.Store(last)
+	}
+	return last.result
+}
+
+// AddPoliciesAbove returns what Policy would be with another policy of this overlord, which comes from BindPolicy.
+func (ac *Control) AddPoliciesAbove(own *policy.Policy) *policy.Policy {
+	if ac.Parent == nil {
+		return own
+	}
+	return ac.combinePolicies(own, ac.Directory.Last().Copy, ac.above.combined.Load().parsed).result
+}
+
+func (ac *Control) combinePolicies(own *policy.Policy, c *directory.Copy, known map[string]*policy.Policy) *combinedPolicy {
+	out := &combinedPolicy{own: own, copy: c, parsed: make(map[string]*policy.Policy)}
+	path := []string{ac.Config.Name}
+	out.result = own.Place(path, "")
+	for _, level := range slices.Backward(c.ListLevels()) {
+		for _, text := range level.Policies {
+			p := known[string(text)]
+			if p == nil {
+				p = parsePolicyAbove(level.Name, text)
+			}
+			out.parsed[string(text)] = p
+
+			p = ac.bindPolicyOf(p, level).Place(path, level.Name)
+			if out.result != nil {
+				p = p.And(out.result, "")
+			}
+			out.result = p
+		}
+		path = append(slices.Clip(path), level.Name)
+	}
+	return out
+}
+
+func parsePolicyAbove(owner string, text []byte) *policy.Policy {
+	p, err := policy.Parse(text)
+	if err != nil {
+		return policy.DenyAll(fmt.Sprintf("this site cannot read the policy of overlord/%s, and needs an upgrade: %v",
+			owner, err))
+	}
+	return p
+}
+
+// LimitsForSubs returns what a sub-overlord without a copy needs to know.
+func (ac *Control) LimitsForSubs() session.PolicyLimits {
+	hasPolicy := ac.above.limits.Load().Calls || ac.OwnPolicy() != nil
+	return session.PolicyLimits{Calls: hasPolicy, Reading: hasPolicy}
 }
 
 // LoadLimits reads what the parent said last, which holds while it is away.
 func (ac *Control) LoadLimits(ctx context.Context) error {
-	above, found, err := metaLimits.Get(ctx, ac.Storage.DB)
-	if found {
-		ac.limits.above.Store(above)
-	}
-	return err
+	limits, _, limitsErr := metaLimits.Get(ctx, ac.Storage.DB)
+	standing, _, standingErr := metaStanding.Get(ctx, ac.Storage.DB)
+	ac.above.limits.Store(&limits)
+	ac.above.standing.Store(&standing)
+	return errors.Join(limitsErr, standingErr)
 }
 
-// InheritLimits answers session.limits. They hold even if the store fails, and the parent then repeats them.
-func (ac *Control) InheritLimits(ctx context.Context, args []byte) error {
-	if err := ac.useLimits(args); err != nil {
-		return err
-	}
-	above := ac.limitsAbove()
+// InheritLimits takes the limits of the parent. They hold even if the store fails, and the parent then repeats them.
+func (ac *Control) InheritLimits(ctx context.Context, limits session.PolicyLimits) error {
+	ac.above.limits.Store(&limits)
 	switch stored, _, err := metaLimits.Get(ctx, ac.Storage.DB); {
 	case errors.Is(err, meta.ErrDamaged):
 		ac.Log.Warn("replacing the stored policy limits from the parent, which are damaged", "error", err)
-	case err != nil || stored == above:
+	case err != nil || stored == limits:
 		return err
 	}
 	return ac.Storage.DB.Update(store.Important(ctx), func(tx *store.Tx) error {
 		_, err := tx.Audit(&auditpb.Record{Actor: ac.Actor(), Action: "parent.limits", Subject: ac.Config.Name})
-		return errors.Join(err, metaLimits.Set(ctx, tx, above))
+		return errors.Join(err, metaLimits.Set(ctx, tx, limits))
 	})
 }
 
-func (ac *Control) newLimitSender() *delivery.Sender {
-	return delivery.New(ac.Core, delivery.Kind{
-		Method: session.MethodLimits, Subject: "policy", OnlySubs: true, DuringHold: true,
-		Prepare: delivery.SendToAll(ac.limitsForSubs),
-		Version: func() any {
-			if p := ac.Policy(); p != nil && p.Digest() == "" {
-				return nil // The file is missing or refused, so the last word stands.
-			}
-			return ac.limitsForSubs()
-		},
-	})
+// Standing returns this site's standing.
+func (ac *Control) Standing() Standing { return *ac.above.standing.Load() }
+
+// ChangeStanding stores a change of the standing, and then puts it in force.
+func (ac *Control) ChangeStanding(ctx context.Context, change func(*Standing)) error {
+	ac.above.changing.Lock()
+	defer ac.above.changing.Unlock()
+	next := ac.Standing()
+	change(&next)
+	if next == ac.Standing() {
+		return nil
+	}
+
+	err := ac.Storage.DB.Update(store.Important(ctx), func(tx *store.Tx) error { return metaStanding.Set(ctx, tx, next) })
+	if err == nil {
+		ac.above.standing.Store(&next)
+	}
+	return err
 }
 
 // checkLimitsAbove returns an error if this overlord must serve no operator over the network.
 func (ac *Control) checkLimitsAbove() error {
-	if ac.limitsAbove().Calls && ac.Policy() == nil {
-		return call.Errorf(call.Denied, "overlord/%s has no policy, unlike its parent, so it serves only "+
-			"root and the parent; go through the parent, or copy the policy here", ac.Config.Name)
+	switch standing := ac.Standing(); {
+	case standing.LacksCopy || standing.LacksOwn:
+		return call.Errorf(call.Unavailable, "overlord/%s has not yet got the policy and the labels from its parent, "+
+			"so it serves only root on its host; see there: dominion status", ac.Config.Name)
+	case ac.above.limits.Load().Calls && ac.Policy() == nil && ac.Directory.Last().Copy == nil:
+		return call.Errorf(call.Denied, "overlord/%s has no copy of the policy above it, so it serves only root and "+
+			"the parent; go through the parent, or upgrade the overlords above", ac.Config.Name)
 	}
 	return nil
-}
-
-// LimitNotices says where the limits of a parent's policy shut operators out.
-func (ac *Control) LimitNotices() (out []*apipb.Notice) {
-	if err := ac.checkLimitsAbove(); err != nil {
-		out = append(out, &apipb.Notice{Subject: "policy", Level: apipb.NoticeInfo, Text: call.DetailOf(err)})
-	}
-	return out
 }

@@ -23,6 +23,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
+	"dominion/internal/wire/session"
 )
 
 // Control authenticates peers and decides what each operator may do.
@@ -40,7 +41,7 @@ type Control struct {
 	policy      atomic.Pointer[policy.Policy] // nil: there is no file
 	policyState policyState
 	view        atomic.Pointer[View]
-	limits      limits
+	above       above
 	revlist     atomic.Pointer[revocations]
 	unsigned    atomic.Pointer[pki.RevocationList] // see IsRevoked
 	returned    atomic.Pointer[pki.RevocationList] // see AddReturned
@@ -60,7 +61,10 @@ func New(co *core.Core, m *methods.Catalogue) *Control {
 		Core: co, LogLimit: audit.NewMeter(time.Now), methods: m, uid: uint32(os.Getuid()),
 		deniedTotal: co.Counter("dominion_denied_total", "Requests and orders refused by role or policy."),
 	}
-	ac.limits.sender = ac.newLimitSender()
+	ac.above.limits.Store(new(session.PolicyLimits))
+	ac.above.standing.Store(new(Standing))
+	ac.above.combined.Store(new(combinedPolicy))
+	ac.above.losers.Store(new(losers))
 	ac.revlist.Store(&revocations{list: pki.NewRevocations()})
 	ac.view.Store(new(View))
 	return ac

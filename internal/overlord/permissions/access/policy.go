@@ -71,8 +71,8 @@ func (ac *Control) AdmitResume(ctx context.Context, action, subject string) erro
 		"approvals; ask a person to resume it", c.Name, line)
 }
 
-// Policy returns the policy in force, or nil if there is no policy file.
-func (ac *Control) Policy() *policy.Policy { return ac.policy.Load() }
+// OwnPolicy returns this overlord's own policy, or nil if there is none. It alone judges the orders of a parent.
+func (ac *Control) OwnPolicy() *policy.Policy { return ac.policy.Load() }
 
 // ListWarnings describes the methods and groups of a policy that neither this overlord nor its machines know. The
 // policy is the one in force, or comes from BindPolicy.

@@ -177,6 +177,30 @@ func (ac *Control) NoteLostPolicy(ctx context.Context, digest string) error {
 	return ac.SavePolicy(ctx)
 }
 
+// StoredPolicy returns the policy in the store, or nil.
+func (ac *Control) StoredPolicy() *policy.Policy {
+	s := &ac.policyState
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stored
+}
+
+// TakeBackPolicy stores a policy that a restore or a rebuild has lost, and of which another overlord has a copy. This
+// host's file then counts as one that may be stale.
+func (ac *Control) TakeBackPolicy(ctx context.Context, p *policy.Policy, from string) error {
+	s := &ac.policyState
+	s.mu.Lock()
+	if p.Digest() != s.record.Digest || s.stored == nil {
+		s.record = store.PolicyRecord{Digest: p.Digest(), Since: time.Now(), Version: s.record.Version + 1, Host: from}
+		s.stored = p
+		s.isLoadedHere = false
+		s.isUnsaved = true
+		_ = ac.applyFileLocked(s.file, atStart) // The status says if the file differs.
+	}
+	s.mu.Unlock()
+	return ac.SavePolicy(ctx)
+}
+
 // HasPolicy reports whether the store or this host's file has the policy with a digest.
 func (ac *Control) HasPolicy(digest string) bool {
 	s := &ac.policyState
@@ -193,7 +217,7 @@ func (s *policyState) hasLocked(digest string) bool {
 // operators but root are denied, because the administrator believes that they are limited.
 func (ac *Control) refuseFileLocked(why error) error {
 	then := "the policy was refused, and the old one stays in use"
-	if ac.Policy().Digest() == "" {
+	if ac.OwnPolicy().Digest() == "" {
 		then = "no policy is in force, so " + onlyRoot
 		ac.denyAll()
 	}

@@ -48,7 +48,7 @@ func (s *policyState) describeOriginLocked() string {
 func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 	s := &ac.policyState
 	s.mu.Lock()
-	p, since, refused, choice := ac.Policy(), s.record.Since, s.refused, s.choice
+	p, since, refused, choice := ac.OwnPolicy(), s.record.Since, s.refused, s.choice
 	loaded, isStored, problem := s.file.Digest(), s.record.Version == s.saved.Version, ac.describeChoiceLocked()
 	s.mu.Unlock()
 
@@ -65,7 +65,7 @@ func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 		add(apipb.NoticeInfo, "%s, 1 line, in force since %s", source, stamp(since))
 	case p.Digest() != "":
 		add(apipb.NoticeInfo, "%s, %d lines, in force since %s", source, p.Lines(), stamp(since))
-	case ac.checkLimitsAbove() != nil:
+	case ac.checkLimitsAbove() != nil || ac.Policy() != nil:
 	case p == nil && since.IsZero():
 		add(apipb.NoticeAdvice, "none, so every operator may do everything; to limit them, create %s", path)
 	case p == nil:

@@ -6,6 +6,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/internal/overlord/shared/groupmembers"
+	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/trust/policy"
 )
 
@@ -19,17 +20,6 @@ func ForPreview(ctx context.Context) context.Context {
 
 func isPreview(ctx context.Context) bool { return ctx.Value(previewKey{}) != nil }
 
-// BindPolicy returns a policy that sees this overlord's groups, labels, methods and roster. It puts nothing in force.
-func (ac *Control) BindPolicy(p *policy.Policy) *policy.Policy {
-	return p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.TrustedMembers).
-		WithLabels(ac.Storage.Labels.Of).WithSchemas(ac.methods.Versions).WithRoster(ac.findRosterPolicy).
-		WithSites(ac.findSites)
-}
-
-func (ac *Control) findSites(machines []string) policy.Sites {
-	return groupmembers.NewFinder(ac.Directory.Last(), ac.Storage, machines)
-}
-
 func (ac *Control) findRosterPolicy() *policy.Policy {
 	if v := ac.Roster.Load(); v != nil {
 		return v.Policy
@@ -42,4 +32,18 @@ func MarkAsPreview(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		return next(ForPreview(ctx), req)
 	}
+}
+
+// BindPolicy returns a policy that sees this overlord's groups, labels, methods and roster. It puts nothing in force.
+func (ac *Control) BindPolicy(p *policy.Policy) *policy.Policy { return ac.bindPolicyOf(p, ac.Storage) }
+
+// bindPolicyOf is BindPolicy for a policy whose owner may be an overlord above.
+func (ac *Control) bindPolicyOf(p *policy.Policy, owner storage.Author) *policy.Policy {
+	findLive := func(name string, among []string) ([]string, bool) { return storage.TrustedMembers(owner, name, among) }
+	return p.WithGroups(owner.Group).WithLiveGroups(findLive).WithLabels(owner.LabelsOf).
+		WithSchemas(ac.methods.Versions).WithRoster(ac.findRosterPolicy).WithSites(ac.findSites).WithHosts(ac.ListHosts)
+}
+
+func (ac *Control) findSites(machines []string) policy.Sites {
+	return groupmembers.NewRights(ac.Directory.Last(), ac.Storage, machines)
 }

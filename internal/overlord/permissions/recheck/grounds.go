@@ -183,7 +183,7 @@ func (j Moment) findDenial(w *Work) *denial {
 
 // ListUndecided returns the machines of some work whose right depends on a missing word of a sub-overlord.
 func (j Moment) ListUndecided(w *Work) nameset.Set {
-	if d := j.findDenial(w); d != nil {
+	if d := j.forWork(w).findDenial(w); d != nil {
 		return d.undecided
 	}
 	return nameset.Set{}
@@ -200,6 +200,7 @@ func listWithdrawn(p *policy.Policy, r policy.Request, right policy.Call, d poli
 
 // HasTimeChanged reports whether a condition on the time gives work another answer than at the last call.
 func (j Moment) HasTimeChanged(w *Work) bool {
+	j = j.forWork(w)
 	inPolicy, inRoster := j.hasDenialChanged(w), j.hasRosterVerdictChanged(w) // Each must note its answer.
 	return inPolicy || inRoster
 }

@@ -45,6 +45,8 @@ type Work struct {
 	Operator string
 	Signer   *x509.Certificate // Signer is nil if the certificate cannot be parsed.
 	Claim    roster.Claim
+	// IsFromParent reports whether only this overlord's own policy and maintenances apply.
+	IsFromParent bool
 	// Rights are the methods or actions that the policy must allow. There are none if the policy does not apply.
 	Rights []policy.Call
 	Count  int // Count is that of the whole order, which may have more machines than the work.
@@ -99,8 +101,22 @@ type Moment struct {
 // Now returns the present Moment.
 func (j *Judge) Now() Moment { return Moment{j.access.InForce(), time.Now(), j.access} }
 
+// ForParent returns the Moment for work that comes from the parent.
+func (j Moment) ForParent() Moment {
+	j.View = j.View.ForParent
+	return j
+}
+
+func (j Moment) forWork(w *Work) Moment {
+	if w.IsFromParent {
+		return j.ForParent()
+	}
+	return j
+}
+
 // Refusals returns those of the sorted machines on which w may not run, each under its first ground.
 func (j Moment) Refusals(w *Work, machines []string) (out []Refusal) {
+	j = j.forWork(w)
 	for _, g := range grounds {
 		r := g.refuse(j, w, machines)
 		if len(r.Machines) == 0 {

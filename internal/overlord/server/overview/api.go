@@ -34,6 +34,7 @@ func (a *API) Resolve(ctx context.Context, r *apipb.ResolveRequest) (*apipb.Reso
 	if err != nil {
 		return nil, err
 	}
+	a.Targets.OmitDeniedHosts(ctx, r, out)
 	if err := a.Routes.AddOffline(ctx, r, out); err != nil {
 		return nil, err
 	}
@@ -72,8 +73,14 @@ func (a *API) Minions(ctx context.Context, r *apipb.MinionsRequest) (*apipb.Mini
 		for _, name := range res.Names {
 			out.Minions = append(out.Minions, &apipb.Minion{Name: name, Overlord: a.Fleet.IsSub(name)})
 		}
-	} else if out.Minions, err = a.Routes.Machines(ctx, res.Names, r.Facts, r.Certs); err != nil {
+		return out, nil
+	}
+
+	if out.Minions, err = a.Routes.Machines(ctx, res.Names, r.Facts, r.Certs); err != nil {
 		return nil, err
+	}
+	for _, m := range out.Minions {
+		a.Routes.AddMarksFromHere(m)
 	}
 	return out, nil
 }

@@ -10,7 +10,6 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/machine/label"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/core"
@@ -70,9 +69,10 @@ func (a API) ShowPolicy(ctx context.Context, r *apipb.ShowPolicyRequest) (*apipb
 	}
 	lines := p.ListLinesOf(who)
 	if out.All {
-		inForce := a.Access.Policy()
+		inForce := a.Access.OwnPolicy()
 		lines = inForce.ListLines()
-		out.Unlimited = inForce == nil
+		out.Above = a.Directory.Last().Copy.ListPolicyOwners()
+		out.Unlimited = inForce == nil && out.Above == nil
 		out.Text = inForce.Text()
 	}
 	for _, l := range lines {
@@ -99,7 +99,7 @@ func (a API) checkCall(
 		return nil, err
 	}
 	if c := caller.From(ctx); draft != nil && (!c.Local || who.Name != c.Name) { // No policy limits root on this host.
-		p = draft
+		p = a.Access.AddPoliciesAbove(draft)
 	}
 	request, machines := policy.Request{Who: who, At: time.Now()}, []string{policy.Anywhere}
 	if m.AtMs != 0 {
@@ -116,12 +116,7 @@ func (a API) checkCall(
 	}
 	if view := caller.ViewOf(ctx); p != nil && view != nil { // The answer must not tell the labels of a hidden machine.
 		_, hidden := view.Split(policy.Names, machines)
-		p = p.WithLabels(func(machine string) label.Set {
-			if _, isHidden := slices.BinarySearch(hidden, machine); isHidden {
-				return nil
-			}
-			return a.Storage.Labels.Of(machine)
-		})
+		p = p.HideLabels(hidden)
 	}
 	if why := a.describeRevoked(ctx, who.Name); why != "" {
 		denial := &apipb.PolicyVerdict{Machines: target.Fold(slices.DeleteFunc(machines, isAnywhere)), Reason: why}
@@ -188,12 +183,13 @@ func describeDenials(
 			d.Denied = nameset.Subtract(d.Denied, visible.List())
 		}
 	}
-	add(d.Excluded, "a policy line allows it based on this overlord's labels and groups, but those of a "+
-		"sub-overlord exclude the machine")
-	add(d.Unknown, "a policy line allows it based on this overlord's labels and groups, but those of a sub-overlord "+
-		"are unknown")
-	add(onlyBySites, "a policy line matches only through a sub-overlord's labels or groups, which grant no rights; "+
-		"set them on this overlord")
+	add(d.Excluded, "a policy line allows it based on its own overlord's labels and groups, but those of another "+
+		"overlord exclude the machine")
+	add(d.Unknown, "a policy line allows it based on its own overlord's labels and groups, but those of another "+
+		"overlord are unknown")
+	add(d.Hosts, policy.HostRule)
+	add(onlyBySites, "a policy line matches only through another overlord's labels or groups, which grant no rights; "+
+		"set them on the overlord that has the policy")
 
 	if len(d.Denied) > 0 {
 		verdicts = append(verdicts, describeDenial(p, who, d))
@@ -204,7 +200,7 @@ func describeDenials(
 func describeDenial(p *policy.Policy, who policy.Subject, d policy.Decision) *apipb.PolicyVerdict {
 	out := &apipb.PolicyVerdict{Machines: target.Fold(d.Denied)}
 	if len(d.Unmet) == 0 {
-		out.Reason = fmt.Sprintf("no line gives %s the right %s%s", who.Name, d.Method, p.Explain(who, d.Method))
+		out.Reason = fmt.Sprintf("no line gives %s the right %s%s", who.Name, d.Method, p.ExplainDenial(who, d))
 		return out
 	}
 	var reasons []string

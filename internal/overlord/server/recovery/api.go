@@ -249,6 +249,9 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 		return err
 	}
 	if state.HeldSinceMs != 0 {
+		if err := sv.Records.FinishRestore(ctx); err != nil {
+			return err
+		}
 		if err := sv.redoLost(ctx, c.Actor()); err != nil {
 			return fmt.Errorf("reapply the changes lost in the restore: %w", err)
 		}

@@ -24,6 +24,7 @@ import (
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/targeting/siterecords"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
@@ -41,6 +42,7 @@ type Parts struct {
 	Jobs     *jobs.Manager
 	Nodes    *provisioning.Service
 	Presence *presence.Watcher
+	Records  *siterecords.Keeper
 	Tree     *uplink.Link
 }
 

@@ -23,7 +23,7 @@ func (sv *Service) redoLost(ctx context.Context, actor string) error {
 	}
 
 	if digest, isLost := findLostPolicy(lost); isLost {
-		if err := sv.Access.NoteLostPolicy(ctx, digest); err != nil {
+		if err := sv.redoPolicy(ctx, digest); err != nil {
 			return err
 		}
 	}
@@ -45,6 +45,16 @@ func (sv *Service) redoLost(ctx context.Context, actor string) error {
 		}
 	}
 	return errors.Join(sv.pauseStoppedSchedules(ctx, lost), sv.Jobs.Cleanups.RaiseLost(ctx, lost))
+}
+
+// redoPolicy puts the lost policy with a digest in force, if this host or a site has it.
+func (sv *Service) redoPolicy(ctx context.Context, digest string) error {
+	if !sv.Access.HasPolicy(digest) {
+		if p := sv.Records.FindPolicyElsewhere(ctx, digest); p != nil {
+			return sv.Access.TakeBackPolicy(ctx, p, "dominion recover")
+		}
+	}
+	return sv.Access.NoteLostPolicy(ctx, digest)
 }
 
 // findLostPolicy returns the digest of the last policy among the lost changes, unless they end with its removal.
@@ -92,6 +102,8 @@ func (sv *Service) describeLost(ctx context.Context, out *apipb.RecoverResponse)
 		effect := &apipb.RestoreEffect{Kind: "policy", State: "lost"}
 		if sv.Access.HasPolicy(digest) {
 			effect.State = "kept"
+		} else if sv.Records.FindPolicyElsewhere(ctx, digest) != nil {
+			effect.State = "restored"
 		}
 		out.Effects = append(out.Effects, effect)
 	}
@@ -117,7 +129,7 @@ func (sv *Service) describeLost(ctx context.Context, out *apipb.RecoverResponse)
 
 // findLostMaintenance returns the lost periods that have not expired, and that no stored one covers.
 func (sv *Service) findLostMaintenance(lost []storage.Change) []maintenance.Shared {
-	stored := sv.Storage.Maintenance().SelectOpen()
+	stored := sv.Storage.Maintenance().Own().SelectOpen()
 	return replayMaintenance(lost).Select(func(machine string, p maintenance.Period) bool {
 		covers := func(other maintenance.Period) bool {
 			return !other.Until.Before(p.Until) && (!other.IsPlanned || !other.Since.After(p.Since))

@@ -73,15 +73,15 @@ func newSite(t *testing.T) *site {
 	hs := standbyhosts.New(co, ac, m, nil)
 	jm := jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck)
 	cm := certs.New(co, certs.Parts{
-		Access: ac, Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt,
+		Access: ac, Events: ek, Hosts: hs, Jobs: jm, Methods: m, Routes: rt, Records: tr.Records,
 		Rules:     sharedrules.New(co, ac, tr),
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
 
 		OnOperatorRemoved: func(context.Context, string) {},
 	})
 	sv := New(co, Parts{
-		Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Presence: presence.New(co, ac, ek, jm),
-		Tree:  uplink.New(co, uplink.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm}),
+		Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Presence: presence.New(co, ac, ek, jm), Records: tr.Records,
+		Tree:  uplink.New(co, uplink.Parts{Access: ac, Certs: cm, Hosts: hs, Jobs: jm, Records: tr.Records}),
 		Nodes: provisioning.New(co, ac, tr, nil, jm, ek, nil),
 	})
 	co.AllParts = append(co.AllParts, sv.Presence.Part(), sv.Part())

@@ -104,7 +104,7 @@ func (hs *Host) FindHosted() []string {
 		if err := hs.Dir.ReplaceFile(fileHosted, []byte(target.Fold(now)+"\n")); err != nil {
 			hs.Log.Debug("cannot save the list of machines that run on overlord hosts", "error", err)
 		}
-		hs.logPolicy(hostWarnings(hs.access.Policy(), hs.methods.Table, now, nil))
+		hs.logPolicy(hostWarnings(hs.access.OwnPolicy(), hs.methods.Table, now, nil))
 	}
 	return now
 }
@@ -113,7 +113,7 @@ func (hs *Host) FindHosted() []string {
 func (hs *Host) WarnOfPolicy() {
 	hs.hosted.mu.Lock()
 	defer hs.hosted.mu.Unlock()
-	hs.logPolicy(hostWarnings(hs.access.Policy(), hs.methods.Table, hs.hosted.machines, hostNames(hs.Config)))
+	hs.logPolicy(hostWarnings(hs.access.OwnPolicy(), hs.methods.Table, hs.hosted.machines, hostNames(hs.Config)))
 }
 
 func (hs *Host) logPolicy(warnings []string) {
@@ -124,10 +124,10 @@ func (hs *Host) logPolicy(warnings []string) {
 
 // PolicyWarnings returns, for status, the policy lines that expose an overlord's keys.
 func (hs *Host) PolicyWarnings() []string {
-	if hs.access.Policy() == nil {
+	if hs.access.OwnPolicy() == nil {
 		return nil
 	}
-	return hostWarnings(hs.access.Policy(), hs.methods.Table, hs.FindHosted(), nil)
+	return hostWarnings(hs.access.OwnPolicy(), hs.methods.Table, hs.FindHosted(), nil)
 }
 
 // hostWarnings describes the policy lines that expose an overlord's keys. It checks the machines known to

@@ -26,14 +26,14 @@ func (hs *Host) Part() core.Part {
 			core.EveryDo(5*time.Minute, "find the machines on this host", func(context.Context) { hs.FindHosted() }),
 			core.EveryDo(keyring.ClockEvery, "find the machines on this host, to check the policy",
 				func(context.Context) {
-					if hs.access.Policy() != nil {
+					if hs.access.OwnPolicy() != nil {
 						hs.FindHosted()
 					}
 				}),
 		},
 		Run: hs.KeepShared,
 		Notices: func() []*apipb.Notice {
-			others := hs.settings.listNotices(&hs.Config, hs.access.Policy().Digest())
+			others := hs.settings.listNotices(&hs.Config, hs.access.OwnPolicy().Digest())
 			return slices.Concat(hs.MoveNotices(), others, hs.listAdmissionNotices())
 		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {

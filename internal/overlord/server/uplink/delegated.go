@@ -154,13 +154,20 @@ func (l *Link) checkPolicy(ctx context.Context, parent string, p *job.Plan) erro
 	signer, _ := l.Trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Time{}) // The order was just verified.
 	r := p.PolicyRequest()
 	r.Who = policy.SubjectOf(p.Operator, signer.Leaf)
-	d := l.Access.Policy().Check(r, jobs.NotRefused(p))
+	if err := l.Records.TakeBackIfLost(ctx); err != nil { // A rebuilt site may have had a policy.
+		return err
+	}
+	own := l.Access.OwnPolicy()
+	if own.ReadsSites() {
+		l.Records.AwaitCopy(ctx, p.Machines())
+	}
+	d := own.Check(r, jobs.NotRefused(p))
 	if len(d.Denied) == 0 {
 		return nil
 	}
 	err := call.Errorf(call.Denied, "the policy of overlord/%s does not let operator/%s call %s on %s%s",
 		l.Config.Name, p.Operator, d.Method, truncate.Bytes(target.Fold(d.Denied), 300),
-		l.Access.Policy().Reason(r.Who, d))
+		own.Reason(r.Who, d))
 	above := caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: parent}}
 	l.Access.AuditDenied(ctx, above, session.MethodDelegate, p.Order.Job.String(), err.Detail)
 	return err

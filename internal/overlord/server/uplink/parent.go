@@ -12,6 +12,7 @@ import (
 
 	"dominion/internal/minion"
 	"dominion/internal/minion/agent"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
@@ -70,6 +71,10 @@ func (l *Link) enrolWithParent(ctx context.Context) error {
 		Key: crypto.Signer(l.Keys.Sub.TLS), Token: token, Overlord: &req, Dialer: l.Config.ParentDialer(),
 		Progress: func(p enrol.Progress) { said = l.tellJoining(p, said) },
 	})
+	if err != nil {
+		return err
+	}
+	err = l.Access.ChangeStanding(ctx, func(s *access.Standing) { *s = access.Standing{LacksCopy: true, LacksOwn: true} })
 	if err != nil {
 		return err
 	}

@@ -246,6 +246,7 @@ func (l *Link) queueList() {
 		ids, err := l.storeList(ctx, l.Keys.RootCert, signed, list, "overlord/"+l.Parent.Name)
 		if err == nil {
 			l.Certs.OnMarked(ids)
+			l.Background.Go(func() { l.Certs.Removals.ForgetRevoked(l.Life, "overlord/"+l.Parent.Name, list, ids) })
 			l.Certs.ScheduleRelist() // the clock of the list's issuer may have been wrong
 		}
 		return err

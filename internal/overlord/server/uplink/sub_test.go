@@ -281,12 +281,12 @@ func newSub(t *testing.T) *sub {
 	ek := eventstore.New(co, tr)
 	ck := cleanups.New(co, ac, ek)
 	p := Parts{
-		Access: ac, Methods: m, Routes: rt, Events: ek, Rules: sharedrules.New(co, ac, tr),
+		Access: ac, Methods: m, Routes: rt, Events: ek, Rules: sharedrules.New(co, ac, tr), Records: tr.Records,
 		Schedules: scheduler.New(co, scheduler.Parts{Access: ac, Events: ek, Methods: m, Routes: rt, Cleanups: ck}),
 		Jobs:      jobs.New(co, ac, m, tr, rt, files.New(co, ac), ck), Hosts: standbyhosts.New(co, ac, m, nil),
 	}
 	p.Certs = certs.New(co, certs.Parts{
-		Access: ac, Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m,
+		Access: ac, Events: p.Events, Hosts: p.Hosts, Jobs: p.Jobs, Methods: m, Records: tr.Records,
 		Routes: rt, Rules: p.Rules, Schedules: p.Schedules, OnOperatorRemoved: func(context.Context, string) {},
 	})
 	p.Rosters = rosterapprovals.New(co, rosterapprovals.Parts{Access: ac, Events: p.Events, Jobs: p.Jobs})
@@ -302,7 +302,7 @@ func newSub(t *testing.T) *sub {
 		}
 		check(t, errors.Join(co.Storage.Close(), co.Dir.Close()))
 	})
-	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage)
+	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage, co.Parent == nil)
 	check(t, errors.Join(co.OpenClock(t.Context()), p.Events.Open(t.Context()), ac.OpenPolicy(t.Context())))
 	co.Fleet.Load([]string{"m1", "m2", "m3"}, nil)
 	return s
@@ -314,6 +314,7 @@ func enrolled(t *testing.T, age time.Duration) *sub {
 	s := newSub(t)
 	s.top.grants(age, nil)
 	check(t, s.Enrol(t.Context()))
+	check(t, s.Access.ChangeStanding(t.Context(), func(has *access.Standing) { *has = access.Standing{} }))
 	s.openRegistrar(nil)
 	check(t, s.StartAgent(t.Context()))
 	return s

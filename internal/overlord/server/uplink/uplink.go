@@ -20,6 +20,7 @@ import (
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/overlord/targeting/routes"
+	"dominion/internal/overlord/targeting/siterecords"
 )
 
 // Link connects this overlord to its parent, and passes the requests of sub-overlords on to it.
@@ -47,6 +48,7 @@ type Parts struct {
 	Hosts     *standbyhosts.Host
 	Jobs      *jobs.Manager
 	Methods   *methods.Catalogue
+	Records   *siterecords.Keeper
 	Routes    *routes.Router
 	Rules     *sharedrules.Keeper
 	Schedules *scheduler.Keeper

@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"dominion/api/apipb"
@@ -68,6 +69,16 @@ func (all PartList) NoteOtherLists(s *session.Session) {
 			hook(s)
 		}
 	}
+}
+
+// ReviewWork calls each Part.ReviewWork.
+func (all PartList) ReviewWork(ctx context.Context, sub string) (err error) {
+	for i := range all {
+		if hook := all[i].ReviewWork; hook != nil {
+			err = errors.Join(err, hook(ctx, sub))
+		}
+	}
+	return err
 }
 
 // ListProblemsForParent joins the answers of Part.ProblemsForParent.

@@ -51,6 +51,9 @@ type Part struct {
 
 	// Roster checks work against the roster. Exactly one part has it.
 	Roster RosterGuard
+	// ReviewWork stops the waiting work that is no longer allowed. It returns when a direct sub-overlord has heard
+	// of that. sub may be empty.
+	ReviewWork func(ctx context.Context, sub string) error
 	// OnJobStart is told of each new job, once that is in the table of open jobs.
 	OnJobStart func(order call.JobID)
 	// OnAnswer is told of each result that a machine sends.

@@ -2,7 +2,7 @@
 //
 // A part describes its state as a Kind, makes a Sender with New, and passes its core.Part through Sender.AddTo. At a
 // sub-overlord the same part receives the state in Part.FromParent; its version changes, and so the state travels on.
-// internal/overlord/permissions/access/above.go is the smallest example, and internal/overlord/DESIGN.md has the guarantees.
+// internal/overlord/DESIGN.md has the guarantees.
 package delivery
 
 import (
@@ -65,12 +65,4 @@ func NewMessage(state any) *Message {
 		panic(err) // The type of the state is a bug.
 	}
 	return &Message{Digest: sha256.Sum256(args), Encode: func() []byte { return args }}
-}
-
-// SendToAll returns a Kind.Prepare for state that is the same for all sessions.
-func SendToAll[T any](state func() T) func(context.Context) (Compose, error) {
-	return func(context.Context) (Compose, error) {
-		m := NewMessage(state())
-		return func(*session.Session) *Message { return m }, nil
-	}
 }

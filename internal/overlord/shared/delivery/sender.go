@@ -85,6 +85,9 @@ func (d *Sender) Await(ctx context.Context) error {
 	}
 }
 
+// Send starts the calls for a change now. A failure is repeated within a second.
+func (d *Sender) Send(ctx context.Context) { _, _ = d.sendChanges(ctx) }
+
 // Repeat makes the sessions of a name get the state again, even if they have confirmed it.
 func (d *Sender) Repeat(name string) {
 	d.mu.Lock()

@@ -36,7 +36,7 @@ func onSite(t *testing.T, test func(*testing.T, *site)) {
 		s, co := &site{t: t}, coretest.Open(t)
 		co.Log = slog.New(slog.NewTextHandler(&s.log, nil))
 		s.Sender = New(co, Kind{
-			Method: session.MethodRules, Subject: "rules", Prepare: SendToAll(s.state.Load),
+			Method: session.MethodRules, Subject: "rules", Prepare: sendToAll(s.state.Load),
 			Version: func() any {
 				if n := s.state.Load(); n != 0 {
 					return n
@@ -274,7 +274,7 @@ func TestNoOlderStateIsSentWhilePrepareFails(t *testing.T) {
 			t.Errorf("the task returns %v; want the error of Prepare", err)
 		}
 
-		s.kind.Prepare = SendToAll(s.state.Load)
+		s.kind.Prepare = sendToAll(s.state.Load)
 		s.pass(1)
 		web.want("2")
 	})
@@ -320,4 +320,11 @@ func TestLargeStateIsPaced(t *testing.T) {
 			}
 		}
 	})
+}
+
+func sendToAll[T any](state func() T) func(context.Context) (Compose, error) {
+	return func(context.Context) (Compose, error) {
+		m := NewMessage(state())
+		return func(*session.Session) *Message { return m }, nil
+	}
 }

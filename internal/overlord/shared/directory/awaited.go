@@ -9,6 +9,7 @@ import (
 	"dominion/call"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/session"
 )
 
 // A site that was rebuilt has a new key and an empty store. Its silence about a machine proves nothing, so the machine
@@ -118,6 +119,21 @@ func (k *Keeper) DropAwaited(names nameset.Set) {
 	k.update(func(src *sources) bool {
 		src.sites = maps.Clone(src.sites)
 		return src.dropAwaited(names.Has)
+	})
+}
+
+// DropRevoked takes machines that the top has revoked out of their sites' last words. Settle stores that.
+func (k *Keeper) DropRevoked(names nameset.Set) {
+	k.update(func(src *sources) bool {
+		src.sites = maps.Clone(src.sites)
+		for via, site := range src.sites {
+			site.Machines = site.Machines.Without(names)
+			site.Awaited = site.Awaited.Without(names)
+			src.sites[via] = site
+		}
+		src.reports = maps.Clone(src.reports)
+		maps.DeleteFunc(src.reports, func(_ string, m session.EphemeralMachine) bool { return names.Has(m.Name) })
+		return true
 	})
 }
 

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"maps"
 	"path"
 	"slices"
@@ -64,13 +65,16 @@ func (d *Directory) followHolders(name string, next machines) machines {
 
 	places := slices.Concat(d.accepted.find(name), d.refused.find(name))
 	old := slices.IndexFunc(places, holders.has)
-	if old < 0 || places[old].Key == "" {
+	if old < 0 {
 		return holders
 	}
-	key := places[old].Key
+	key := cmp.Or(places[old].Key, d.FindKey(places[old])) // A site that is lost has answered no survey.
 	for _, m := range places {
+		if m.Key == "" && !d.isUnproven(m) {
+			m.Key = d.FindKey(m)
+		}
 		switch {
-		case m.Key != key || !next.has(m):
+		case key == "" || m.Key != key || !next.has(m):
 		case m.Via == "": // An own machine needs no holder.
 			return nil
 		default:
@@ -108,6 +112,11 @@ func (d Claims) buildNext(src sources, now time.Time) *Directory {
 	claims.Directory = next
 	claims.sortClaims(next.collectClaims(), d.Directory)
 	next.holders = claims.findHolders(d.Directory, now)
+	next.shared = next.accepted.findShared()
+	next.Hosts = d.Hosts
+	if hosts := next.ListOverlords(); d.Hosts == nil || !d.Hosts.Equal(hosts) {
+		next.Hosts = &hosts
+	}
 	next.Names = next.accepted.selectNames(isAny)
 	next.Conflicts = next.accepted.selectNames(func(m Machine) bool {
 		return (m.Key != "" || m.IsEphemeral) && next.accepted.find(m.Name).haveDifferentKeys()

@@ -76,6 +76,7 @@ func (k *Keeper) Confirm(name, site string) error {
 func (d *Directory) withHolder(m Machine) *Directory {
 	next := *d
 	next.holders = maps.Collect(maps.All(d.holders))
+	next.trustClaim(m)
 	isSecondRoute := !d.Conflicts.Has(m.Name) && slices.ContainsFunc(d.Find(m.Name), func(other Machine) bool {
 		return other.Via != m.Via && m.hasKeyOf(other)
 	})

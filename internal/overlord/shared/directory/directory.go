@@ -93,7 +93,12 @@ func (all machines) haveDifferentKeys() bool {
 type Directory struct {
 	sources
 	accepted, refused machines
+	shared            machines // shared has the accepted places of the names that have several.
 	sitePaths         []string
+	asides            map[string][]Aside
+
+	// Hosts has the names of the sub-overlords at every level. It is the same pointer while they are.
+	Hosts *nameset.Set
 
 	// Names has the machines at every level, with the sub-overlords.
 	Names nameset.Set

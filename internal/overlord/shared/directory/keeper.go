@@ -22,15 +22,18 @@ type Keeper struct {
 	fleet   *sessiontable.Fleet
 	storage *storage.Storage
 	hooks   []Hooks
+	isTop   bool
 
 	// Outdated has a value when the sub-overlords should be asked for their machines.
 	Outdated chan struct{}
 
 	last atomic.Pointer[Directory]
 
-	mu    sync.Mutex
-	stamp stamp                // stamp is that of last.
-	asked map[string]time.Time // asked says when each site was asked for what last has.
+	mu      sync.Mutex
+	stamp   stamp                // stamp is that of last.
+	asked   map[string]time.Time // asked says when each site was asked for what last has.
+	keys    keyIndex             // keys is that of last.
+	revoked *pki.RevocationList
 
 	settling sync.Mutex
 	settled  *Directory // settled is stored and announced.
@@ -45,8 +48,8 @@ type stamp struct {
 }
 
 // NewKeeper returns a Keeper that knows only the own machines until Load.
-func NewKeeper(cfg *settings.Config, f *sessiontable.Fleet, s *storage.Storage) *Keeper {
-	k := &Keeper{config: cfg, fleet: f, storage: s, Outdated: make(chan struct{}, 1)}
+func NewKeeper(cfg *settings.Config, f *sessiontable.Fleet, s *storage.Storage, isTop bool) *Keeper {
+	k := &Keeper{config: cfg, fleet: f, storage: s, isTop: isTop, Outdated: make(chan struct{}, 1)}
 	k.restart(sources{})
 	s.OnStripped = func(ctx context.Context, names nameset.Set) error {
 		return k.Announce(ctx, Change{Kind: Succeeded, Names: names})
@@ -59,6 +62,7 @@ func (k *Keeper) restart(src sources) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.asked = make(map[string]time.Time)
+	k.keys = newKeyIndex(src)
 	k.settled = new(*k.publishLocked(&Directory{sources: src}, src))
 	k.settled.record = src.record
 }
@@ -74,7 +78,7 @@ func (k *Keeper) update(edit func(*sources) bool) *Directory {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	d, now := k.Last(), k.readStamp()
-	if len(d.holders)+len(d.refused) == 0 { // No decision rests on a pin.
+	if len(d.holders)+len(d.refused)+len(d.asides)+len(d.kept) == 0 { // Nothing rests on this overlord's own marks.
 		k.stamp.groups, k.stamp.labels, k.stamp.maintenance = now.groups, now.labels, now.maintenance
 	}
 	if src := d.sources; edit(&src) || now != k.stamp {
@@ -85,7 +89,10 @@ func (k *Keeper) update(edit func(*sources) bool) *Directory {
 
 func (k *Keeper) readStamp() stamp {
 	s := k.storage
-	return stamp{k.fleet.MemberVersion(), s.Ephemeral.Version(), s.Groups.Version(), s.Labels.Version(), s.Maintenance()}
+	return stamp{
+		members: k.fleet.MemberVersion(), ephemeral: s.Ephemeral.Version(),
+		groups: s.Groups.Version(), labels: s.Labels.Version(), maintenance: s.Maintenance().Own(),
+	}
 }
 
 func (k *Keeper) publishLocked(last *Directory, src sources) *Directory {
@@ -113,9 +120,7 @@ func (k *Keeper) publishLocked(last *Directory, src sources) *Directory {
 		slices.SortFunc(pool, compareMachines)
 	}
 
-	d := k.ReadClaims(last).buildNext(src, time.Now())
-	k.last.Store(d)
-	return d
+	return k.finishLocked(last, k.ReadClaims(last).buildNext(src, time.Now()))
 }
 
 func (k *Keeper) findOwnEphemeral(name string) (Machine, bool) {

@@ -7,6 +7,7 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/owners"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/session"
 )
 
 // FindOwners returns the sub-overlords at which some machines are enrolled. It leaves out the machines that are
@@ -25,7 +26,7 @@ func (d *Directory) FindOwners(view *policy.View, names []string) owners.Table {
 }
 
 // FindEntries returns the sub-overlords whose records of some machines have an entry, such as a label.
-func (d *Directory) FindEntries(names []string, hasEntry func(Record) bool) owners.Table {
+func (d *Directory) FindEntries(names []string, hasEntry func(session.Marks) bool) owners.Table {
 	table := make(owners.Table)
 	routes := make(map[string]Words)
 	for _, name := range names {
@@ -34,7 +35,7 @@ func (d *Directory) FindEntries(names []string, hasEntry func(Record) bool) owne
 				routes[m.Via] = d.ListWords(m.Via)
 			}
 			for _, w := range routes[m.Via] {
-				if record, _ := w.FindRecord(name); hasEntry(record) {
+				if record, _ := w.FindRecord(name); hasEntry(record.ToMarks(w.Site)) {
 					table.Add(w.Site, name)
 				}
 			}

@@ -3,6 +3,7 @@ package directory
 import (
 	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
 	"reflect"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
+	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -19,6 +21,8 @@ import (
 const (
 	// MaxBranchRecords bounds the bytes of the records of a direct sub-overlord and of all below it.
 	MaxBranchRecords = 32 << 20
+	// MaxCopy bounds the bytes of a Copy, which has the marks of several overlords.
+	MaxCopy = 4 * MaxBranchRecords
 
 	maxVersion = 64
 	maxKey     = 100
@@ -29,11 +33,16 @@ type Records struct {
 	Via       string
 	Version   string // Version changes with the records. It may be empty in an older store, until the site answers.
 	Key       string // Key is the fingerprint of the sub-overlord. It is empty if Version is.
+	Position  session.LogPosition
 	Catalogue session.GroupCatalogue
 	Size      int // Size is what the records count against MaxBranchRecords.
 
+	// isComplete reports whether an operator has deleted whatever the records before these had more.
+	isComplete bool
+
 	machines map[string]*Record
-	resting  int // resting counts the maintenances of all machines.
+	keys     map[string]string // keys has the fingerprints of the sub-overlord's own machines.
+	resting  int               // resting counts the maintenances of all machines.
 	dynamic  map[string]func() *storage.LiveGroup
 }
 
@@ -73,25 +82,9 @@ func (r *Records) HasLabel(key, value string) bool {
 	return false
 }
 
-// ListLost returns the groups of earlier records that are missing now, and the permanent machines of a directory that
-// lack an earlier label or group. Both lists are sorted.
-func (r *Records) ListLost(old *Records, d *Directory) (groups, machines []string) {
-	groups = slices.DeleteFunc(slices.Sorted(maps.Keys(old.Catalogue.Groups)), r.HasGroup)
-	for name, record := range old.machines {
-		isStillThere := slices.ContainsFunc(d.Find(name), func(m Machine) bool {
-			return strings.HasPrefix(m.Via+"/", r.Via+"/")
-		})
-		if isStillThere && record.sinceMs == 0 && !r.machines[name].covers(record) {
-			machines = append(machines, name)
-		}
-	}
-	slices.Sort(machines)
-	return groups, machines
-}
-
 // Equal reports whether other records, which may be nil, have the same version and content.
 func (r *Records) Equal(other *Records) bool {
-	return other != nil && r.Version == other.Version &&
+	return other != nil && r.Version == other.Version && maps.Equal(r.keys, other.keys) &&
 		reflect.DeepEqual(r.Catalogue, other.Catalogue) && reflect.DeepEqual(r.machines, other.machines)
 }
 
@@ -108,22 +101,28 @@ func (r *Records) Extends(old *Records) bool {
 	return reflect.DeepEqual(r.Catalogue, old.Catalogue)
 }
 
+// All yields the record of each machine.
+func (r *Records) All() iter.Seq2[string, *Record] { return maps.All(r.machines) }
+
 // Apply returns the records that follow from the pages of an answer, which comes from outside. They may have room
-// bytes; more is an error with the code TooMany.
+// bytes; more is an error with the code TooMany. Records without a Via are those of a Copy.
 func (r *Records) Apply(pages []session.DirectoryResult, room int) (*Records, error) {
 	first := pages[0]
 	if len(first.Version) > maxVersion {
 		return nil, errMalformed("the version is too long (%d bytes)", len(first.Version))
 	}
-	if len(first.Key) > maxKey {
-		return nil, errMalformed("the key is too long (%d bytes)", len(first.Key))
+	if size := max(len(first.Key), len(first.Position.LogID), len(first.Position.Hash)); size > maxKey {
+		return nil, errMalformed("the key or the position is too long (%d bytes)", size)
 	}
 
-	next := &Records{Via: r.Via, machines: make(map[string]*Record)}
+	next := &Records{Via: r.Via, machines: make(map[string]*Record), keys: make(map[string]string)}
 	if first.IsChange {
 		*next = *r
 		next.machines = maps.Collect(maps.All(r.machines))
+		next.keys = maps.Collect(maps.All(r.keys))
 	}
+	next.isComplete = first.IsChange || first.Continues
+	next.Position = first.Position
 	next.Key = first.Key
 	next.Version = first.Version // A later page may be newer, so the next answer may repeat some of it.
 	if first.Catalogue != nil {
@@ -200,7 +199,7 @@ func (r *Records) addPage(page session.DirectoryResult, room int) error {
 		if err != nil {
 			return errMalformed("%v", err)
 		}
-		record, err := readRecord(shared.MachineRecord)
+		record, err := readRecord(shared.MachineRecord, r.Via == "")
 		if err != nil {
 			return err
 		}
@@ -212,6 +211,12 @@ func (r *Records) addPage(page session.DirectoryResult, room int) error {
 				return ErrTooManyRecords()
 			}
 		}
+	}
+	for name, key := range page.Keys {
+		if _, isValid := pki.ParseFingerprint(key); !isValid || r.machines[name] == nil {
+			return errMalformed("invalid key of %.80q", name)
+		}
+		r.keys[name] = key
 	}
 	if r.Size > room {
 		return ErrTooManyRecords()
@@ -225,6 +230,7 @@ func (r *Records) put(name string, record *Record) {
 		r.Size -= len(name) + old.size
 		r.resting -= len(old.Maintenance)
 		delete(r.machines, name)
+		delete(r.keys, name)
 	}
 	if record != nil {
 		r.Size += len(name) + record.size
@@ -237,6 +243,12 @@ func measureCatalogue(c session.GroupCatalogue) int {
 	size := len(strings.Join(c.Sources, "")) + len(c.Sources)*entryBytes
 	for name, d := range c.Groups {
 		size += len(name) + len(d.Target) + len(d.Where) + entryBytes
+	}
+	for _, text := range c.Policies {
+		size += len(text) + entryBytes
+	}
+	for _, l := range c.Above {
+		size += len(l.Name) + measureCatalogue(l.GroupCatalogue) + entryBytes
 	}
 	return size
 }
@@ -254,6 +266,7 @@ func ShareRecords[R any](
 			shared = append(shared, session.SharedRecord{Machines: target.Fold(names), MachineRecord: encode(record)})
 		}
 	}
+	slices.SortFunc(shared, func(a, b session.SharedRecord) int { return strings.Compare(a.Machines, b.Machines) })
 	return shared, machines[nil]
 }
 
@@ -266,7 +279,9 @@ type storedRecords struct {
 // MarshalJSON implements json.Marshaler.
 func (r *Records) MarshalJSON() ([]byte, error) {
 	shared, _ := ShareRecords(slices.Sorted(maps.Keys(r.machines)), r.machines, (*Record).encode)
-	page := session.DirectoryResult{Version: r.Version, Key: r.Key, Records: shared, Catalogue: &r.Catalogue}
+	page := session.DirectoryResult{
+		Version: r.Version, Key: r.Key, Position: r.Position, Keys: r.keys, Records: shared, Catalogue: &r.Catalogue,
+	}
 	return json.Marshal(storedRecords{Via: r.Via, DirectoryResult: page})
 }
 
@@ -276,7 +291,7 @@ func (r *Records) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal(text, &stored); err != nil {
 		return err
 	}
-	read, err := (&Records{Via: stored.Via}).Apply([]session.DirectoryResult{stored.DirectoryResult}, MaxBranchRecords)
+	read, err := (&Records{Via: stored.Via}).Apply([]session.DirectoryResult{stored.DirectoryResult}, MaxCopy)
 	if err == nil {
 		*r = *read
 	}

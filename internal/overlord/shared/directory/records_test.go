@@ -57,7 +57,7 @@ func TestMalformedOrLargeRecordsAreRefused(t *testing.T) {
 		`{"records":[{"machines":"x[1-100]"}]}`:               call.TooMany,
 		`{"records":[` + repeated + `{"machines":"y"}]}`:      call.TooMany,
 	} {
-		if _, err := applyText(new(Records), text, 1000); call.CodeOf(err) != want {
+		if _, err := applyText(&Records{Via: "a"}, text, 1000); call.CodeOf(err) != want {
 			t.Errorf("Apply(%.60s) = %v; want the code %v", text, err, want)
 		}
 	}
@@ -91,13 +91,29 @@ func TestRecordsAreStoredAsReleased(t *testing.T) {
 		`"labels":{"env":"prod"},"groups":["g"]}],"catalogue":{"groups":{"d":{"target":"*","where":"true"},"g":{}}}}`)
 }
 
+func readWholeCopy(records *Records) {
+	c, _ := NewCopy(records, nil)
+	for _, level := range c.ListLevels() {
+		for name := range level.Groups {
+			level.Group(name)
+			level.LiveGroup(name)
+		}
+	}
+}
+
 func FuzzRecords(f *testing.F) {
+	f.Add(`{"catalogue":{"above":[{"name":"t","groups":{"g":{}}}]},
+		"records":[{"machines":"x","above":[{"author":"t","groups":["g"]}],"aside":[{"labels":{"a":"b"}}]}]}`)
 	f.Add(`{"version":"1","records":[{"machines":"x[1,2]","labels":{"a":"b"},"groups":["g"],"since_ms":1}],"gone":"y"}`)
 	f.Add(`{"change":true,"catalogue":{"groups":{"d":{"target":"*","where":"labels.a == 'b'"}},"sources":["s"]}}`)
 	f.Add(`{"records":[{"machines":"x","maintenance":[{"since_ms":-1,"until_ms":9e15,"reason":"\n"}]}]}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		const room = 1 << 16
-		r, err := applyText(new(Records), text, room)
+		if records, err := applyText(new(Records), text, room); err == nil {
+			readWholeCopy(records)
+		}
+
+		r, err := applyText(&Records{Via: "a"}, text, room)
 		if code := call.CodeOf(err); code == call.Invalid || code == call.TooMany {
 			return
 		}

@@ -47,6 +47,10 @@ type record struct {
 	reports Reports
 	holders map[string]holder   // The key is the name.
 	records map[string]*Records // The key is Records.Via.
+
+	kept   map[string]*keptRecord // The key is the name.
+	former map[string]*Records    // former has the last records of the sites that have left, by their name.
+	late   map[string]lateClaim   // The key is lateClaim.findID().
 }
 
 // sources is all that a directory is made from.
@@ -55,6 +59,10 @@ type sources struct {
 	// File is the map's file, or nil. It has no say in who exists or owns a name.
 	File *Routes
 
+	// Copy is what the parent has last sent, or nil.
+	Copy *Copy
+
+	ownKeys   map[string]string // ownKeys has the fingerprints of the own machines, by name.
 	self      string
 	own, subs nameset.Set
 	pools     map[string][]Machine // pools has the ephemeral machines by Via.

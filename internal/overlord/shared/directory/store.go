@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -20,6 +21,9 @@ var (
 	metaReports = meta.NewFamily[session.EphemeralMachine]("ephemeral_below/", meta.JSON, meta.Warn)
 	metaHolders = meta.NewFamily[holder]("holder/", meta.JSON, meta.Fail)
 	metaRecords = meta.NewFamily[*Records]("site_records/", meta.JSON, meta.Warn)
+	metaKept    = meta.NewFamily[*keptRecord]("kept_marks/", meta.JSON, meta.Fail)
+	metaFormer  = meta.NewFamily[*Records]("former_site/", meta.JSON, meta.Warn)
+	metaLate    = meta.NewFamily[lateClaim]("late_claim/", meta.JSON, meta.Fail)
 )
 
 // metaMapImported marks a store whose record no longer depends on the map's file.
@@ -33,9 +37,16 @@ func (k *Keeper) Load(ctx context.Context) error {
 	reports, reportsErr := loadRows(ctx, db, metaReports, session.EphemeralMachine.Path)
 	records, recordsErr := loadRows(ctx, db, metaRecords, (*Records).findPath)
 	_, hasImportedMap, markErr := metaMapImported.Get(ctx, db)
-	stored := record{sites: sites, reports: reports, holders: holders, records: records}
+	kept, keptErr := loadRows(ctx, db, metaKept, (*keptRecord).findName)
+	former, formerErr := loadRows(ctx, db, metaFormer, func(r *Records) string { return path.Base(r.findPath()) })
+	late, lateErr := loadRows(ctx, db, metaLate, lateClaim.findID)
+	delete(records, "") // These rows are damaged.
+	delete(kept, "")
+	stored := record{
+		sites: sites, reports: reports, holders: holders, records: records, kept: kept, former: former, late: late,
+	}
 
-	src := sources{record: stored, File: k.Last().File}
+	src := sources{record: stored, File: k.Last().File, Copy: k.Last().Copy}
 	if !hasImportedMap && src.File != nil {
 		src.sites = importSites(stored.sites, src.File)
 		k.restart(src)
@@ -44,7 +55,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 	k.restart(src)
 	k.settled.record = stored // The first Settle stores what was imported, with the mark.
 	k.hasImportedMap = hasImportedMap
-	return cmp.Or(sitesErr, holdersErr, reportsErr, recordsErr, markErr)
+	return cmp.Or(sitesErr, holdersErr, reportsErr, recordsErr, markErr, keptErr, formerErr, lateErr)
 }
 
 // findPath allows a row that a damaged store has as null.
@@ -109,6 +120,9 @@ func (k *Keeper) Settle(ctx context.Context, now time.Time) error {
 	writes := slices.Concat(
 		listWrites(metaSites, last.sites, d.sites, Site.equal),
 		listWrites(metaRecords, last.records, d.records, isEqual),
+		listWrites(metaKept, last.kept, d.kept, isEqual),
+		listWrites(metaFormer, last.former, d.former, isEqual),
+		listWrites(metaLate, last.late, d.late, isEqual),
 		listWrites(metaHolders, last.holders, d.holders, isEqual),
 		listWrites(metaReports, omitPresence(last.reports), omitPresence(d.reports), isEqual),
 	)

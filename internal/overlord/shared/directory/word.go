@@ -114,18 +114,6 @@ func (d *Directory) ListClaimed() nameset.Set {
 	return d.Names.With(d.refused.selectNames(isAny).List()...)
 }
 
-// ListPlacesOfShared returns all places of the names that have several.
-func (d *Directory) ListPlacesOfShared() (places []Machine) {
-	for i, m := range d.accepted {
-		followsTwin := i > 0 && d.accepted[i-1].Name == m.Name
-		precedesTwin := i+1 < len(d.accepted) && d.accepted[i+1].Name == m.Name
-		if followsTwin || precedesTwin {
-			places = append(places, m)
-		}
-	}
-	return places
-}
-
 // ListRefusedPlaces returns the places at which a name is claimed in vain.
 func (d *Directory) ListRefusedPlaces(name string) []Machine { return d.refused.find(name) }
 
@@ -181,25 +169,29 @@ func (d *Directory) MeasureRoom(via string) int {
 			room -= r.Size
 		}
 	}
+	for _, row := range d.kept {
+		for _, m := range row.Marks {
+			if findBranch(m.Via) == findBranch(via) {
+				room -= measureMarks(m.Marks)
+			}
+		}
+	}
 	return room
 }
 
-// SetRecords replaces the records of the sub-overlord at a path, or deletes them for nil. No decision about a name
-// rests on records, so the rest of the directory stays.
-func (k *Keeper) SetRecords(via string, r *Records) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	next := *k.Last()
-	if next.records[via] == r || !nameset.Contains(next.sitePaths, via) {
-		return
-	}
+// ListPlacesOfShared returns all places of the names that have several.
+func (d *Directory) ListPlacesOfShared() []Machine { return d.shared }
 
-	next.records = maps.Collect(maps.All(next.records))
-	next.records[via] = r
-	if r == nil {
-		delete(next.records, via)
+// findShared returns the places of the names that have several.
+func (all machines) findShared() (places machines) {
+	for i, m := range all {
+		followsTwin := i > 0 && all[i-1].Name == m.Name
+		precedesTwin := i+1 < len(all) && all[i+1].Name == m.Name
+		if followsTwin || precedesTwin {
+			places = append(places, m)
+		}
 	}
-	k.last.Store(&next)
+	return places
 }
 
 // HasSecondPlace reports whether two overlords have a machine's name and key, as during a move.

@@ -3,6 +3,7 @@ package groupmembers
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"dominion/internal/machine/partial"
 	"dominion/internal/overlord/shared/directory"
@@ -11,29 +12,80 @@ import (
 	"dominion/target"
 )
 
-// FindGroup returns a group with the sites' word. own has the members that this overlord's own data give it.
-//
-//nolint:contextcheck,nolintlint // The policy has no context, and the cost limit bounds the time.
-func (f *Finder) FindGroup(name string, own []string) partial.Group {
-	ctx := context.Background()
-	group := f.CompleteOwnGroup(ctx, f.Storage.LiveGroup(name), own)
-	group.Add(f.FindGroupOfSites(ctx, name))
+// Definition is a group as this overlord or one above has it.
+type Definition struct {
+	Dynamic *storage.LiveGroup // Dynamic is nil for another kind of group.
+	// Members has those of a static group. For a dynamic one, the caller adds those that it has judged itself.
+	Members []string
+	IsAbove bool
+}
+
+// ListDefinitions returns the static and dynamic groups of a name, from the top down to this overlord.
+func ListDefinitions(d *directory.Directory, own storage.Author, name string) (all []Definition) {
+	add := func(a storage.Author, isAbove bool) {
+		members, isStatic := a.Group(name)
+		if dynamic := a.LiveGroup(name); isStatic || dynamic != nil {
+			all = append(all, Definition{Dynamic: dynamic, Members: members, IsAbove: isAbove})
+		}
+	}
+	for _, l := range d.Copy.ListLevels() {
+		add(l, true)
+	}
+	add(own, false)
+	return all
+}
+
+// CompleteGroup returns a group with the marks of all overlords. ofSites is the result of FindGroupOfSites.
+func (f *Finder) CompleteGroup(
+	ctx context.Context, name string, definitions []Definition, ofSites partial.Group,
+) (group partial.Group) {
+	for _, def := range definitions {
+		group.Add(f.CompleteDefinition(ctx, def))
+	}
+	for _, via := range f.ListSites() {
+		if dynamic := f.Directory.FindRecords(via).FindDynamicGroup(name); dynamic != nil {
+			below := *f
+			below.Machines = f.selectMachines(func(r Route) bool { return strings.HasPrefix(r.Via+"/", via+"/") }).List()
+			ofSites = below.applyForeignLabels(ctx, dynamic, ofSites)
+		}
+	}
+	group.Add(ofSites)
+
+	if f.Directory.HasForeignMarks() {
+		group.Disputed = append(group.Disputed, f.listAsideMembers(name)...)
+	}
+	if len(group.Disputed) > 0 {
+		group.Disputed = nameset.Subtract(group.Disputed, nameset.Of(group.Members...).List())
+	}
 	return group
 }
 
-// CompleteOwnGroup returns one of this overlord's groups with the labels and facts of the sites. own has its members
-// without them. dynamic is nil for another kind of group.
-func (f *Finder) CompleteOwnGroup(ctx context.Context, dynamic *storage.LiveGroup, own []string) partial.Group {
-	if dynamic == nil || dynamic.Condition == nil || len(f.Routes) == 0 {
-		return partial.Group{Members: slices.Clip(own)}
+// CompleteDefinition returns the members of one overlord's group, by the labels and facts of all.
+func (f *Finder) CompleteDefinition(ctx context.Context, def Definition) partial.Group {
+	group := partial.Group{Members: slices.Clip(def.Members)}
+	switch {
+	case def.Dynamic == nil && def.IsAbove:
+		group.Unknown = f.listUnrecorded()
+		return group
+	case def.Dynamic == nil:
+		return group
 	}
 
-	group := partial.Group{Members: nameset.Subtract(own, f.ListBelow().List())}
+	if len(f.Routes) > 0 {
+		group.Members = nameset.Subtract(def.Members, f.ListBelow().List())
+	}
 	for _, r := range f.Routes {
-		group.Add(f.limitToRoute(r, f.judgeGroup(ctx, dynamic, r)))
+		group.Add(f.limitToRoute(r, f.judgeGroup(ctx, def.Dynamic, r)))
 	}
+	if def.Dynamic.Condition != nil {
+		c := Condition{Expr: def.Dynamic.Condition, Verdicts: f.GroupVerdicts[def.Dynamic.Where]}
+		group = dispute(group, f.ListVetoed(ctx, c))
+	}
+	return f.applyForeignLabels(ctx, def.Dynamic, group)
+}
 
-	vetoed := f.ListVetoed(ctx, Condition{Expr: dynamic.Condition, Verdicts: f.GroupVerdicts[dynamic.Where]})
+// dispute makes some machines disputed, if they are members.
+func dispute(group partial.Group, vetoed nameset.Set) partial.Group {
 	if vetoed.Len() > 0 {
 		members := nameset.Of(group.Members...)
 		group.Members = members.Without(vetoed).List()
@@ -120,9 +172,10 @@ func (f *Finder) judgeGroup(ctx context.Context, g *storage.LiveGroup, r Route) 
 	return partial.Group{Members: found.Fit, Unknown: found.Unknown, Unconfirmed: found.Unconfirmed}
 }
 
-// HasGroup reports whether a sub-overlord on one of the routes has a group, by its last records.
+// HasGroup reports whether a sub-overlord on one of the routes has a group by its last records, or has had it.
 func (f *Finder) HasGroup(name string) bool {
-	return slices.ContainsFunc(f.ListSites(), func(via string) bool { return f.Directory.FindRecords(via).HasGroup(name) })
+	isAtSite := func(via string) bool { return f.Directory.FindRecords(via).HasGroup(name) }
+	return slices.ContainsFunc(f.ListSites(), isAtSite) || slices.Contains(f.Directory.ListAsideGroups(), name)
 }
 
 // VisitRecords calls visit for each record on the routes that orders take, the highest overlord of a machine first.

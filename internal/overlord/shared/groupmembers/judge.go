@@ -38,12 +38,16 @@ func (f *Finder) Judge(ctx context.Context, c Condition, r Route) (out Outcome) 
 	sieve := c.NewSieve()
 
 	for _, name := range r.Machines {
+		if f.lacksLabelsAbove(c.Expr, name) {
+			out.Unknown = append(out.Unknown, name)
+			continue
+		}
 		if hasAnswer && !c.InUnknownGroups.Has(name) {
 			out.add(name, nameset.Contains(answer.Fit, name), nameset.Contains(answer.Unjudged, name))
 			continue
 		}
 
-		own := f.Storage.Labels.Of(name)
+		own := f.findLabelsHere(name)
 		below, isKnown := words.FindLabels(name)
 		m := where.Machine{Name: name, Groups: c.Groups[name], Elsewhere: true}
 		if isStale || !isKnown {

@@ -1,5 +1,5 @@
-// Package groupmembers finds out which machines below sub-overlords are in a group, or meet a condition. It reads the
-// directory's records and the answers that it is given, and never waits. Targets and the policy both use it.
+// Package groupmembers finds out which machines are in a group, or meet a condition, by the marks of all overlords. It
+// reads the directory's records and the answers that it is given, and never waits. Targets and the policy both use it.
 package groupmembers
 
 import (
@@ -28,7 +28,8 @@ type Verdicts struct {
 // Finder decides for the machines of some routes.
 type Finder struct {
 	Directory *directory.Directory // Directory is required.
-	Storage   *storage.Storage     // Storage is required.
+	Own       storage.Author       // Own is this overlord, and is required.
+	Machines  []string             // Machines is sorted, and has those of the routes and this overlord's own.
 	Routes    []Route
 
 	// IsSilent has the names of the sub-overlords that were asked in vain.
@@ -39,17 +40,19 @@ type Finder struct {
 	GroupVerdicts map[string]map[string]Verdicts
 }
 
-// NewFinder returns a Finder that follows the last records, for those of some machines that are below sub-overlords.
-func NewFinder(d *directory.Directory, s *storage.Storage, machines []string) *Finder {
+// NewFinder returns a Finder that follows the last records. Its routes lead to the machines below sub-overlords.
+func NewFinder(d *directory.Directory, own storage.Author, machines []string) *Finder {
+	f := &Finder{Directory: d, Own: own, Machines: nameset.Of(machines...).List()}
 	routes := make(RouteTable)
 	if len(d.ListSites()) > 0 {
-		for _, name := range nameset.Of(machines...).List() {
+		for _, name := range f.Machines {
 			for i, m := range d.Find(name) {
 				routes.Add(name, m.Via, i > 0)
 			}
 		}
 	}
-	return &Finder{Directory: d, Storage: s, Routes: routes.List()}
+	f.Routes = routes.List()
+	return f
 }
 
 // RouteTable collects machines by their route.
@@ -75,11 +78,6 @@ func (t RouteTable) List() (routes []Route) {
 	return routes
 }
 
-// ListMachines returns the sorted machines of all routes.
-func (f *Finder) ListMachines() []string {
-	return f.selectMachines(func(Route) bool { return true }).List()
-}
-
 // ListBelow returns the machines whose orders go through a sub-overlord.
 func (f *Finder) ListBelow() nameset.Set {
 	return f.selectMachines(func(r Route) bool { return !r.IsSecond })
@@ -101,15 +99,18 @@ func (f *Finder) isStale(r Route, words directory.Words) bool {
 	return !r.IsSecond && slices.ContainsFunc(words, func(w directory.Word) bool { return f.IsSilent[w.Site] })
 }
 
-// VisitLabels implements policy.Sites.
-func (f *Finder) VisitLabels(visit func(machine string, labels label.Set, isComplete bool)) {
-	for _, r := range f.Routes {
-		words := f.Directory.ListWords(r.Via)
-		for _, name := range r.Machines {
-			below, isKnown := words.FindLabels(name)
-			visit(name, label.Merge(below, f.Storage.Labels.Of(name)), isKnown)
-		}
+// findLabelsHere returns the labels that this overlord and those above give a machine. They win over those from below.
+func (f *Finder) findLabelsHere(name string) label.Set {
+	return label.Merge(f.Own.LabelsOf(name), f.Directory.FindLabelsAbove(name))
+}
+
+// FindLabels returns the labels of a machine on the route that orders take, as far as they are known.
+func (f *Finder) FindLabels(name string) label.Set {
+	var below label.Set
+	if places := f.Directory.Find(name); len(places) > 0 {
+		below, _ = f.Directory.ListWords(places[0].Via).FindLabels(name)
 	}
+	return label.Merge(below, f.findLabelsHere(name))
 }
 
 // ListSites returns the sorted paths of the sub-overlords on all routes.

@@ -36,6 +36,7 @@ var routineActions = []string{
 const (
 	ActionPolicyChanged = "policy.changed"
 	ActionPolicyRemoved = "policy.removed"
+	ActionCopy          = "parent.copy" // A site has stored other restrictions from above.
 )
 
 // needsWitness reports whether a record may take something away. No machine or stranger can cause such a record.
@@ -129,7 +130,7 @@ func (c *Changes) addRecord(a store.Appended) {
 		c.notes = session.LimitChanges(c.notes)
 	}
 	c.count.Add(1)
-	if !strings.HasPrefix(r.Action, "labels.") && !strings.HasPrefix(r.Action, "groups.") {
+	if !strings.HasPrefix(r.Action, "labels.") && !strings.HasPrefix(r.Action, "groups.") && r.Action != ActionCopy {
 		c.ForAll.Add(1)
 	}
 	await.Notify(c.added)

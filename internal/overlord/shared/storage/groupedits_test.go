@@ -83,7 +83,7 @@ func TestPolicyIgnoresGroupsThatDependOnFacts(t *testing.T) {
 	must(t, s.putGroup(store.Group{Name: "named", Live: "web*"}))
 	must(t, s.putGroup(store.Group{Name: "big", Live: "*", Where: "cpus > 8"}))
 	for name, want := range map[string]bool{"named": true, "big": false, "missing": false} {
-		if _, got := s.TrustedMembers(name, nil); got != want {
+		if _, got := storage.TrustedMembers(s, name, nil); got != want {
 			t.Errorf("the policy sees %s: %v; want %v", name, got, want)
 		}
 	}

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/machine/label"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/shellword"
+	"dominion/internal/text/truncate"
 	"dominion/target"
 )
 
@@ -52,10 +55,45 @@ func ErrLive(g store.Group) error {
 	return call.Errorf(call.Invalid, text, g.Name, g.Live, shellword.Quote(g.Live), flags)
 }
 
-// TrustedMembers returns the machines of among that are in a live group. It returns false for a group that depends on
-// facts: a machine must not use its facts to choose who commands it.
-func (k *Storage) TrustedMembers(name string, among []string) (members []string, ok bool) {
-	g := k.LiveGroup(name)
+// Author has the labels and groups that one overlord has set. *Storage is this overlord.
+type Author interface {
+	Group(name string) (members []string, ok bool)
+	LiveGroup(name string) *LiveGroup
+	LabelsOf(machine string) label.Set
+}
+
+// LabelsOf implements Author.
+func (k *Storage) LabelsOf(machine string) label.Set { return k.Labels.Of(machine) }
+
+// SetLiveGroup stores a dynamic group in place of any group of its name, audits that, and reloads the cache.
+func (k *Storage) SetLiveGroup(ctx context.Context, c caller.Caller, g store.Group) error {
+	err := k.DB.Update(ctx, func(tx *store.Tx) error {
+		node := ""
+		if err := tx.DropPrimary(ctx, g.Name, func(name string) bool { node = name; return true }); err != nil {
+			return err
+		}
+		if node != "" {
+			return ErrPrimaryGroup(g.Name, node)
+		}
+		detail := truncate.Bytes(strings.TrimSpace("live: "+g.Live+" "+g.Where), 4000)
+		_, err := tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "groups.set", Subject: g.Name, Detail: detail})
+		return errors.Join(err, tx.PutGroup(ctx, g))
+	})
+	if err != nil {
+		return err
+	}
+	return k.LoadGroups(context.WithoutCancel(ctx))
+}
+
+// ErrPrimaryGroup returns the error for an attempt to make a node's primary group dynamic.
+func ErrPrimaryGroup(group, node string) error {
+	return call.Errorf(call.Conflict, "%s is the primary group of node %s, so it cannot be dynamic", group, node)
+}
+
+// TrustedMembers returns the machines of among that are in an author's live group by that author's labels. It returns
+// false for a group that depends on facts: a machine must not use its facts to choose who commands it.
+func TrustedMembers(a Author, name string, among []string) (members []string, ok bool) {
+	g := a.LiveGroup(name)
 	if g == nil || g.Where != "" && !g.ByLabels() {
 		return nil, false
 	}
@@ -63,7 +101,7 @@ func (k *Storage) TrustedMembers(name string, among []string) (members []string,
 	if err != nil || g.Where == "" {
 		return res.Names, err == nil
 	}
-	return g.Condition.SelectByLabels(res.Names, k.Labels.Of), true
+	return g.Condition.SelectByLabels(res.Names, a.LabelsOf), true
 }
 
 // metaListed holds the listed members of each group: those that belong to it for another reason than being nodes with

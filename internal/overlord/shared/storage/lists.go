@@ -63,6 +63,11 @@ func (k *Storage) StoreList(ctx context.Context, ch ListChange) (next pki.Signed
 				return err
 			}
 			ids = append(ids, c.Identity)
+			if why != pki.Replaced && c.Identity.Role == pki.Minion { // Its tokens would let it back in.
+				if err := enrol.Withdraw(t, ch.Actor, c.Identity, ch.Look); err != nil {
+					return err
+				}
+			}
 		}
 		if err := t.PutRevocations(next.List.Number(), next.Signed); err != nil {
 			return err

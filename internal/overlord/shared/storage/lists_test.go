@@ -75,10 +75,10 @@ func TestListFromAboveRevokesCertificatesGrantedHere(t *testing.T) {
 	if c, err := s.DB.Cert(t.Context(), row.Serial); err != nil || c.Revoked.IsZero() || c.Reason != "stolen" {
 		t.Errorf("web1 was revoked at %v for %q, %v", c.Revoked, c.Reason, err)
 	}
-	s.wantTokens("web1")
+	s.wantTokens()
 
 	// A token that was made after the revocation is a new decision, and outlasts later lists.
-	s.addTokens(operator("alice").Identity)
+	s.addTokens(operator("alice").Identity, machine("web1"))
 	s.storeList(s.changeTo(list.Add(now)))
 	s.wantTokens("alice", "web1")
 	s.storeList(s.changeTo(list))

@@ -2,6 +2,8 @@ package storage
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +23,18 @@ type Maintenance struct {
 	periods maintenance.Table
 	names   []string // These have a period that has begun, and are sorted.
 	made    time.Time
+	own     *Maintenance
 }
+
+func newMaintenance(periods maintenance.Table) *Maintenance {
+	begun := periods.Select(func(_ string, p maintenance.Period) bool { return !p.IsPlanned })
+	m := &Maintenance{periods: periods, names: begun.ListMachines(), made: time.Now()}
+	m.own = m
+	return m
+}
+
+// Own returns only the periods that were set at this overlord.
+func (m *Maintenance) Own() *Maintenance { return m.own }
 
 type maintenanceCache struct {
 	now   atomic.Pointer[Maintenance]
@@ -32,6 +45,7 @@ type maintenanceCache struct {
 	mu       sync.Mutex
 	stored   maintenance.Table // stored changes only under both mutexes.
 	unstored maintenance.Table // unstored periods are in force too, but replace none yet.
+	foreign  maintenance.Table // foreign periods are those of other overlords.
 }
 
 func (c *maintenanceCache) put(stored maintenance.Table) { c.publish(func() { c.stored = stored }) }
@@ -42,9 +56,37 @@ func (c *maintenanceCache) publish(change func()) {
 	defer c.mu.Unlock()
 	change()
 
-	periods := c.stored.With(c.unstored)
-	begun := periods.Select(func(_ string, p maintenance.Period) bool { return !p.IsPlanned })
-	c.now.Store(&Maintenance{periods, begun.ListMachines(), time.Now()})
+	c.addForeignLocked(newMaintenance(c.stored.With(c.unstored)))
+}
+
+// addForeignLocked puts the own periods in force, with those of other overlords as they stand at this time.
+func (c *maintenanceCache) addForeignLocked(own *Maintenance) {
+	if len(c.foreign) == 0 {
+		c.now.Store(own)
+		return
+	}
+
+	now := time.Now()
+	open := c.foreign.Select(func(_ string, p maintenance.Period) bool { return p.Until.After(now) })
+	for _, periods := range open {
+		for i := range periods {
+			periods[i].IsPlanned = !periods[i].Covers(now)
+		}
+	}
+	all := newMaintenance(own.periods.With(open))
+	all.own = own
+	c.now.Store(all)
+}
+
+// SetForeignMaintenance replaces the periods that the overlords above have set, or sites off a machine's route.
+func (k *Storage) SetForeignMaintenance(periods maintenance.Table) {
+	c := &k.maintenance
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !maps.EqualFunc(c.foreign, periods, slices.Equal) {
+		c.foreign = periods
+		c.addForeignLocked(c.now.Load().own)
+	}
 }
 
 func (k *Storage) loadMaintenance(ctx context.Context) error {
@@ -53,7 +95,8 @@ func (k *Storage) loadMaintenance(ctx context.Context) error {
 	return err
 }
 
-// Maintenance returns the current periods.
+// Maintenance returns the current periods, with the foreign ones. Those of the sites on a machine's route are in the
+// directory.
 func (k *Storage) Maintenance() *Maintenance { return k.maintenance.now.Load() }
 
 // IsEmpty reports whether there is no period, not even a planned one.
@@ -63,6 +106,14 @@ func (m *Maintenance) IsEmpty() bool { return len(m.periods) == 0 }
 func (m *Maintenance) SelectOpen() maintenance.Table {
 	now := time.Now()
 	return m.periods.Select(func(_ string, p maintenance.Period) bool { return p.Until.After(now) })
+}
+
+// Has reports whether a machine has a period of the same overlord and times.
+func (m *Maintenance) Has(machine string, p maintenance.Period) bool {
+	return slices.ContainsFunc(m.periods[machine], func(other maintenance.Period) bool {
+		other.IsPlanned = p.IsPlanned
+		return other == p
+	})
 }
 
 // Covers reports whether a machine is in maintenance at a time, which is now or later.
@@ -139,6 +190,6 @@ func DescribeTable(t maintenance.Table) *apipb.MaintenanceList {
 func DescribePeriod(p maintenance.Period, machines []string) *apipb.Maintenance {
 	return &apipb.Maintenance{
 		Machines: target.Fold(machines), SinceMs: apipb.Millis(p.Since), UntilMs: apipb.Millis(p.Until),
-		Operator: p.By, Reason: p.Reason,
+		Operator: p.By, Reason: p.Reason, Site: p.Site,
 	}
 }

@@ -41,7 +41,7 @@ func (k *Storage) BeginMaintenance(
 func (k *Storage) EnforceMaintenance(
 	ctx context.Context, actor string, machines []string, p *maintenance.Period,
 ) (await func(context.Context) error, _ error) {
-	change, err := planMaintenance(k.Maintenance().periods, machines, p)
+	change, err := planMaintenance(k.Maintenance().own.periods, machines, p)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (k *Storage) RedoMaintenance(ctx context.Context, note *unstoredstops.Note)
 			machines = slices.DeleteFunc(machines, func(name string) bool { return target.Contains(r.Subject, name) })
 		}
 	}
-	newer := k.Maintenance().periods.FindReplaced(machines, p).Select(func(_ string, own maintenance.Period) bool {
+	newer := k.Maintenance().own.periods.FindReplaced(machines, p).Select(func(_ string, own maintenance.Period) bool {
 		return !own.IsPlanned && own.Since.After(p.Since)
 	})
 	machines = slices.DeleteFunc(machines, func(name string) bool { return len(newer[name]) > 0 })
@@ -103,7 +103,7 @@ func (k *Storage) CopyMaintenance(ctx context.Context, actor, from, to string) e
 	k.maintenance.changing.Lock()
 	defer k.maintenance.changing.Unlock()
 
-	periods := k.Maintenance().periods
+	periods := k.Maintenance().own.periods
 	added := maintenance.Table{to: periods[from]}.Without(periods)
 	return k.changeMaintenanceLocked(ctx, actor, maintenanceChange{added: added})
 }
@@ -115,7 +115,7 @@ func (k *Storage) EndMaintenance(
 	k.maintenance.changing.Lock()
 	defer k.maintenance.changing.Unlock()
 
-	ended := k.Maintenance().periods.Select(ends)
+	ended := k.Maintenance().own.periods.Select(ends)
 	if len(ended.Without(k.maintenance.stored)) > 0 { // Its queued write would bring it back.
 		return call.Errorf(call.Unavailable, "the maintenance cannot be removed until it is stored; see: dominion status")
 	}
@@ -143,7 +143,10 @@ func (k *Storage) AdvanceMaintenance(ctx context.Context, actor string, now time
 		notice := p.Since.Add(-maintenanceLead)
 		return p.IsPlanned && notice.After(last.made) && !notice.After(now)
 	})
-	if len(imminent) > 0 {
+	overdue := last.periods.Select(func(_ string, p maintenance.Period) bool {
+		return p.Site != "" && p.IsPlanned == p.Covers(now)
+	})
+	if len(imminent)+len(overdue) > 0 {
 		k.maintenance.put(stored) // The scheduler tells the machines when it sees a new value.
 	}
 
@@ -160,7 +163,7 @@ func (k *Storage) AdvanceMaintenance(ctx context.Context, actor string, now time
 			change.added[name] = append(change.added[name], p)
 		}
 	}
-	return len(change.added) > 0, k.changeMaintenanceLocked(ctx, actor, change)
+	return len(change.added)+len(overdue) > 0, k.changeMaintenanceLocked(ctx, actor, change)
 }
 
 func (k *Storage) changeMaintenanceLocked(ctx context.Context, actor string, c maintenanceChange) error {

@@ -87,7 +87,7 @@ func (k *Storage) ListGroupsOf(name string) (groups []string) {
 
 // IsPinned reports whether a name has labels, fixed groups or a maintenance, which another machine would inherit.
 func (k *Storage) IsPinned(name string) bool {
-	return len(k.Labels.Of(name))+len(k.Maintenance().periods[name]) > 0 || len(k.ListGroupsOf(name)) > 0
+	return len(k.Labels.Of(name))+len(k.Maintenance().own.periods[name]) > 0 || len(k.ListGroupsOf(name)) > 0
 }
 
 // StripMachines removes the labels of retired machines, and takes them out of the fixed groups.

@@ -91,6 +91,7 @@ type Storage struct {
 	log      *slog.Logger
 	mark     mark
 	restores restores
+	position atomic.Pointer[session.LogPosition]
 	isShared bool // isShared reports whether standby hosts can use the store.
 
 	mu   sync.Mutex
@@ -116,7 +117,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 		// The file always lags behind the log, so an old one does not mean that the tail was cut.
 		OnCheckpoint: func(note []byte) error { return dir.ReplaceFile(statedir.Checkpoint, note) },
 		OnCommit:     k.mark.write,
-		OnRecord:     k.Changes.addRecord,
+		OnRecord:     k.noteRecord,
 		MayCreate:    func() error { return checkMayCreate(dir) },
 		Standby:      standby,
 		Reserve:      storeReserve,
@@ -169,6 +170,7 @@ func (k *Storage) newestRecordTime(ctx context.Context) (time.Time, error) {
 		if err != nil {
 			return time.Time{}, err
 		}
+		k.position.CompareAndSwap(nil, newPosition(k.LogSize()-1, row.Hash[:]))
 		if r, err := audit.Decode(row.Leaf); err == nil {
 			return time.UnixMilli(r.TimeMs), nil
 		}
@@ -256,7 +258,7 @@ func (k *Storage) Minions(ctx context.Context, names []string, facts bool) (map[
 	}
 	out := make(map[string]*apipb.Minion, len(names))
 	for _, n := range names {
-		out[n] = &apipb.Minion{Name: n, Labels: k.Labels.Of(n), Maintenance: k.Maintenance().DescribeOne(n)}
+		out[n] = &apipb.Minion{Name: n, Labels: k.Labels.Of(n), Maintenance: k.Maintenance().own.DescribeOne(n)}
 	}
 	for _, r := range rows {
 		m := out[r.Name]

@@ -49,7 +49,7 @@ func (k classKey) toClass() session.MapClass {
 
 // takeCensus classifies this overlord's machines. Of the store it reads only the rows of few, and of offline ones.
 func (rt *Router) takeCensus(ctx context.Context, ask session.MapArgs) (*census, error) {
-	all, periods := rt.Fleet.Names(), rt.Storage.Maintenance()
+	all, periods := rt.Fleet.Names(), rt.Storage.Maintenance().Own()
 	c, keys := &census{names: make([]string, 0, len(all))}, make([]classKey, 0, len(all))
 	var inFull []string
 	for _, name := range all {

@@ -156,6 +156,7 @@ func (a TreeAPI) listLabelKeys(s *survey, names []string, addRecords func(*apipb
 	recorded := new(apipb.Minion)
 	for _, name := range names {
 		maps.Copy(used, a.Storage.Labels.Of(name))
+		maps.Copy(used, a.Directory.Last().FindLabelsAbove(name))
 		for _, p := range s.places[name] {
 			recorded.Name = name
 			recorded.Labels = nil

@@ -115,7 +115,7 @@ func detailSize(d *session.MapDetail) int {
 
 // foldedGroups returns this overlord's groups for its parent.
 func (rt *Router) foldedGroups(ctx context.Context) (map[string]string, error) {
-	all, err := rt.targets.AllGroups(ctx, rt.Fleet.Names())
+	all, err := rt.targets.ListOwnGroups(ctx, rt.Fleet.Names())
 	if err != nil {
 		return nil, err
 	}

@@ -30,20 +30,30 @@ func (rt *Router) Hints(ctx context.Context, expr string, e *target.Expr, unknow
 			out = append(out, "'*' leaves out the machines below "+target.Fold(unheard)+"; add --delegate")
 		}
 	}
-	below := rt.targets.MatchBelow(ctx, e).Without(nameset.Of(unknown...))
+	below := rt.matchBelow(ctx, e).Without(nameset.Of(unknown...))
 	return append(out, NameMachinesBelow(below)...)
+}
+
+// matchBelow returns the machines below sub-overlords that a target may match, by their last records.
+func (rt *Router) matchBelow(ctx context.Context, e *target.Expr) nameset.Set {
+	if len(rt.Fleet.Subs()) == 0 {
+		return nameset.Set{}
+	}
+	d := rt.Directory.Last()
+	return rt.matchByRecords(ctx, e, slices.DeleteFunc(slices.Clone(d.Names.List()), d.IsOwn))
+}
+
+func (rt *Router) matchByRecords(ctx context.Context, e *target.Expr, machines []string) nameset.Set {
+	if len(machines) == 0 {
+		return nameset.Set{}
+	}
+	found, _ := rt.targets.ResolveAmong(ctx, e, machines, targets.ByRecords) // The command reports an error itself.
+	return found.ListPossible()
 }
 
 // NameMachinesBelow returns the hint for machines that a command without --delegate leaves out.
 func NameMachinesBelow(names nameset.Set) []string {
-	return addLeftOut(nil, "they are below sub-overlords", names, "add --delegate")
-}
-
-func addLeftOut(hints []string, why string, names nameset.Set, next string) []string {
-	if names.Len() == 0 {
-		return hints
-	}
-	return append(hints, "left out, because "+why+": "+phrase.ReadableNames(names.List())+"; "+next)
+	return targets.AddLeftOut(nil, "they are below sub-overlords", names, "add --delegate")
 }
 
 // nameLeftOut names the machines of the directory that a target matches, and that its answer by some routes lacks.
@@ -57,12 +67,12 @@ func (rt *Router) nameLeftOut(
 		})
 		missed := nameset.Of(slices.Concat(found.Names, found.Conflicts, found.Unjudged, found.Undecided)...).
 			Without(nameset.Of(routes.Index.Names()...)).Without(unfoldAll(answer.Unknown))
-		hints = addLeftOut(hints, "they are missing from the map", missed, "run: dominion map build --append")
+		hints = targets.AddLeftOut(hints, "they are missing from the map", missed, "run: dominion map build --append")
 	}
 
 	d := rt.Directory.ReadClaims(rt.Directory.Last())
 	byPlace := make(map[string][]string)
-	for _, name := range rt.targets.MatchByRecords(ctx, e, d.ListRefused().List()).List() {
+	for _, name := range rt.matchByRecords(ctx, e, d.ListRefused().List()).List() {
 		for _, m := range d.ListRefusedPlaces(name) {
 			byPlace[m.Via] = append(byPlace[m.Via], name)
 		}
@@ -109,7 +119,7 @@ func (rt *Router) groupHint(ctx context.Context, name string) string {
 	if !caller.ViewOf(ctx).Has(policy.Names, name) {
 		return "you have no rights on a machine of that name; see: dominion whoami"
 	}
-	if _, fixed := rt.Storage.Group(name); fixed || rt.Storage.LiveGroup(name) != nil {
+	if rt.targets.HasGroup(name) {
 		return "it is a group; did you mean @" + name + "?"
 	}
 	if name == "all" {

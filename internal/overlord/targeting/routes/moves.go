@@ -37,11 +37,8 @@ func (rt *Router) FindMoves(ctx context.Context, keys map[string]string) (map[st
 			if !hasMoved {
 				continue
 			}
-			for _, overlord := range append([]string{move.Overlord}, move.Sites...) {
-				if _, err := call.ParseName(overlord); err != nil {
-					return nil, call.Errorf(call.Invalid, "the parent's response to %s is invalid: %v",
-						session.MethodMoves, err)
-				}
+			if _, err := call.ParseName(move.Overlord); err != nil {
+				return nil, call.Errorf(call.Invalid, "the parent's response to %s is invalid: %v", session.MethodMoves, err)
 			}
 			moves[name] = move
 		}
@@ -93,26 +90,10 @@ func listMoves(d *directory.Directory, self string, in session.MovesArgs) map[st
 				continue
 			}
 			isBelow := in.Path == "" || strings.HasPrefix(m.Via, in.Path+"/")
-			moves[name] = session.Move{
-				Overlord: path.Base(path.Join(self, m.Via)), IsBelow: isBelow, Sites: listLeftSites(d, in.Path, m),
-			}
+			moves[name] = session.Move{Overlord: path.Base(path.Join(self, m.Via)), IsBelow: isBelow}
 		}
 	}
 	return moves
-}
-
-// listLeftSites returns the sub-overlords above the one at from that have given a machine something, and that are not
-// on its new route.
-func listLeftSites(d *directory.Directory, from string, m directory.Machine) (sites []string) {
-	for _, w := range d.ListWords(from) {
-		record, _ := w.FindRecord(m.Name)
-		hasEntries := len(record.Labels())+len(record.Groups)+len(record.Maintenance) > 0
-		staysOnRoute := strings.HasPrefix(m.Via+"/", w.Path+"/")
-		if hasEntries && !staysOnRoute && w.Path != from {
-			sites = append(sites, w.Site)
-		}
-	}
-	return sites
 }
 
 // Connected has the machines that a survey has reached, by the path of their overlord.

@@ -140,8 +140,7 @@ func (a TreeAPI) Minions(ctx context.Context, r *apipb.TreeMinionsRequest) (*api
 		for _, p := range s.places[name] {
 			row := s.describePlace(p, clashes, r.Groups)
 			addRecords(row.Minion, p)
-			row.Minion.Labels = label.Merge(row.Minion.Labels, a.Storage.Labels.Of(name))
-			row.Minion.Maintenance = cmp.Or(a.Storage.Maintenance().DescribeOne(name), row.Minion.Maintenance)
+			a.AddMarksFromHere(row.Minion)
 			row.Minion.HasStringFunctions = true
 			out.Minions = append(out.Minions, row)
 		}
@@ -149,12 +148,23 @@ func (a TreeAPI) Minions(ctx context.Context, r *apipb.TreeMinionsRequest) (*api
 	return out, nil
 }
 
-// addOwnGroups adds this overlord's groups to its report. They may have members at every level.
+// AddMarksFromHere gives a row the labels and the maintenance of this overlord and of those above.
+func (rt *Router) AddMarksFromHere(m *apipb.Minion) {
+	m.Labels = label.Merge(label.Merge(m.Labels, rt.Storage.Labels.Of(m.Name)), rt.Directory.Last().FindLabelsAbove(m.Name))
+	m.Maintenance = cmp.Or(rt.Storage.Maintenance().DescribeOne(m.Name), m.Maintenance)
+}
+
+// addOwnGroups adds the groups of all overlords to this one's report.
 func (a TreeAPI) addOwnGroups(ctx context.Context, s *survey, among []string) error {
-	coversTree := len(s.subs) > 0
-	all, err := a.targets.ListMembers(ctx, among, coversTree, s.answered)
-	s.reports[""].groups = nameset.Invert(all)
-	s.hasTreeGroups = coversTree
+	groups, err := a.targets.FindGroups(ctx, targets.GroupQuery{
+		All: true, Among: append([]string{}, among...), Freshness: targets.ByAsking, IsUsable: s.answered,
+	})
+	members := make(map[string][]string, len(groups))
+	for name, g := range groups {
+		members[name] = g.Members
+	}
+	s.reports[""].groups = nameset.Invert(members)
+	s.hasTreeGroups = len(s.subs) > 0
 	return err
 }
 

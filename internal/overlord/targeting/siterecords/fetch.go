@@ -20,7 +20,7 @@ func (k *Keeper) fetchRecords(ctx context.Context, via string) error {
 		old = &directory.Records{Via: via}
 	}
 
-	pages, err := k.fetchPages(ctx, via, old.Version)
+	pages, err := k.fetchPages(ctx, old)
 	isUnchanged := err == nil && old.Version != "" && pages[0].Version == old.Version
 	if isUnchanged {
 		return nil
@@ -30,20 +30,22 @@ func (k *Keeper) fetchRecords(ctx context.Context, via string) error {
 	if err == nil {
 		next, err = old.Apply(pages, k.Directory.Last().MeasureRoom(via))
 	}
-	if err == nil {
-		err = refuseLoss(old, next, k.Directory.Last())
-	}
+	k.Directory.SetRevocations(k.access.Revocations())
 	switch {
 	case call.CodeOf(err) == call.TooMany: // The old records would stay in force for good.
 		k.Directory.SetRecords(via, nil)
 	case err == nil && !next.Equal(k.Directory.Last().FindRecords(via)):
 		k.Directory.SetRecords(via, next)
+		k.SendCopiesSoon()
 	}
 	return err
 }
 
-func (k *Keeper) fetchPages(ctx context.Context, via, known string) (pages []session.DirectoryResult, _ error) {
-	ask := session.DirectoryArgs{Path: strings.Split(via, "/"), Known: known}
+func (k *Keeper) fetchPages(ctx context.Context, old *directory.Records) (pages []session.DirectoryResult, _ error) {
+	ask := session.DirectoryArgs{Path: strings.Split(old.Via, "/"), Known: old.Version}
+	if k.Parent == nil {
+		ask.Position = old.Position
+	}
 	for room := maxAnswers; ; {
 		answer, err := k.askForPage(ctx, ask)
 		if err != nil {
@@ -55,7 +57,7 @@ func (k *Keeper) fetchPages(ctx context.Context, via, known string) (pages []ses
 		}
 
 		pages = append(pages, page)
-		isValid := page.Version != "" && (known != "" || !page.IsChange)
+		isValid := page.Version != "" && (ask.Known != "" || !page.IsChange)
 		switch {
 		case !isValid, page.Last != "" && page.Last <= ask.After:
 			return nil, call.Errorf(call.Invalid, "its records are malformed: the pages are inconsistent")

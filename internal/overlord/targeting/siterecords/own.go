@@ -4,26 +4,21 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 
-	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
+	"dominion/internal/trust/policy"
+	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
-	"dominion/target"
-)
-
-const (
-	pageBytes  = 512 << 10 // Even if JSON escapes every byte, a page stays below session.MaxCallOutput.
-	maxChanges = 256       // A parent that has missed more changes gets all records.
 )
 
 // own is what this overlord tells its parent.
@@ -32,31 +27,25 @@ type own struct {
 	stamp   stamp
 	sources []string
 	now     *snapshot
-	// byText finds a record by its content, so that equal records are one pointer.
-	byText map[string]*session.MachineRecord
+
+	reading sync.Mutex            // reading is held while the keys are read.
+	members map[string]enrol.Cert // members is what they were last read from.
 }
 
-// stamp identifies all that the records are made from, except for the sources.
+// stamp identifies all that the records of this overlord are made from.
 type stamp struct {
 	directory      *directory.Directory
 	maintenance    *storage.Maintenance
+	policy         *policy.Policy
 	labels, groups uint64
+	sources        string
 }
 
-// snapshot is one version of the records. It never changes.
-type snapshot struct {
-	version   string
-	names     nameset.Set
-	machines  map[string]*session.MachineRecord
-	catalogue session.GroupCatalogue
-	changes   []change // changes leads up to this version, the oldest first.
-}
-
-// change is the step from one version to the next.
-type change struct {
-	from         string
-	names        []string
-	hasCatalogue bool
+func (k *Keeper) readStampLocked() stamp {
+	return stamp{
+		directory: k.Directory.Now(), maintenance: k.Storage.Maintenance().Own(), policy: k.access.OwnPolicy(),
+		labels: k.Storage.Labels.Version(), groups: k.Storage.Groups.Version(), sources: strings.Join(k.own.sources, " "),
+	}
 }
 
 // ReadVersion returns the present version of this overlord's own records. It does not look for new sources of groups.
@@ -72,144 +61,83 @@ func (k *Keeper) noteSources() {
 	sources := k.sources.ListNames()
 	k.own.mu.Lock()
 	defer k.own.mu.Unlock()
-	if !slices.Equal(sources, k.own.sources) {
-		k.own.sources = sources
-		k.own.stamp = stamp{}
+	k.own.sources = sources
+}
+
+// noteOwnState reads what has no version in memory, if another overlord needs it.
+func (k *Keeper) noteOwnState(ctx context.Context) error {
+	k.Directory.SetRevocations(k.access.Revocations())
+	hasSites := len(k.Fleet.Subs()) > 0
+	if hasSites {
+		k.noteSources()
 	}
+	if !hasSites && k.Parent == nil && !k.Directory.Last().HasForeignMarks() {
+		return nil
+	}
+
+	k.own.reading.Lock()
+	defer k.own.reading.Unlock()
+	members, err := k.Storage.Members(ctx)
+	isSameMap := reflect.ValueOf(members).UnsafePointer() == reflect.ValueOf(k.own.members).UnsafePointer()
+	if err != nil || isSameMap {
+		return err
+	}
+	k.own.members = members
+	keys := make(map[string]string, len(members))
+	for name, c := range members {
+		keys[name] = c.Fingerprint
+	}
+	k.Directory.SetOwnKeys(keys)
+	return nil
 }
 
 func (k *Keeper) readOwn() *snapshot {
 	o := &k.own
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	now := stamp{
-		directory: k.Directory.Now(), maintenance: k.Storage.Maintenance(),
-		labels: k.Storage.Labels.Version(), groups: k.Storage.Groups.Version(),
-	}
-	if now != o.stamp {
+	if now := k.readStampLocked(); now != o.stamp {
 		o.stamp = now
-		o.now = k.collectOwnLocked().follow(o.now)
+		o.now = k.collectOwn(now, o.now).follow(o.now, rand.Text)
 	}
 	return o.now
 }
 
-func (k *Keeper) collectOwnLocked() *snapshot {
-	d := k.own.stamp.directory
-	next := &snapshot{
-		names: d.ListClaimed(), machines: make(map[string]*session.MachineRecord, d.Names.Len()),
-		catalogue: session.GroupCatalogue{Groups: make(map[string]session.GroupDefinition), Sources: k.own.sources},
-	}
-	for name, g := range k.Storage.LiveGroups() {
-		next.catalogue.Groups[name] = session.GroupDefinition{Target: g.Live, Where: g.Where}
-	}
-	static := k.Storage.Groups.Fixed()
-	for name := range static {
-		next.catalogue.Groups[name] = session.GroupDefinition{}
+func (k *Keeper) collectOwn(now stamp, last *snapshot) *snapshot {
+	catalogue, findMarks := k.readMarks(now)
+	if stored := k.access.StoredPolicy(); stored != nil {
+		catalogue.Policies = stored.ListTexts()
 	}
 
-	groups := nameset.Invert(static)
-	periods := k.own.stamp.maintenance.SelectOpen()
-	byText := make(map[string]*session.MachineRecord)
-	for _, name := range next.names.List() {
-		record := session.MachineRecord{
-			Labels: k.Storage.Labels.Of(name), Groups: groups[name], SinceMs: d.FindSinceMs(name),
-		}
-		for _, p := range periods[name] {
-			record.Maintenance = append(record.Maintenance, session.MapMaintenance{
-				SinceMs: apipb.Millis(p.Since), UntilMs: apipb.Millis(p.Until), Operator: p.By, Reason: p.Reason,
-			})
-		}
-
-		text := fmt.Sprintf("%q %q %#v %d", record.Labels, record.Groups, record.Maintenance, record.SinceMs)
-		if byText[text] == nil {
-			byText[text] = k.own.byText[text]
-		}
-		if byText[text] == nil {
-			byText[text] = new(record)
-		}
-		next.machines[name] = byText[text]
-	}
-	k.own.byText = byText
+	d := now.directory
+	next := newSnapshot(d.ListClaimed(), last, func(name string) session.MachineRecord {
+		return session.MachineRecord{Marks: findMarks(name), SinceMs: d.FindSinceMs(name)}
+	})
+	next.catalogue = catalogue
+	next.keys = d.ListOwnKeys()
+	next.position = k.Storage.ReadPosition()
 	return next
 }
 
-// follow gives a new snapshot its version and its changes. If nothing has changed, it returns the last one.
-func (s *snapshot) follow(last *snapshot) *snapshot {
-	s.version = rand.Text()
-	if last == nil {
-		return s
+// readMarks returns this overlord's groups, and a function for what it says of a machine.
+func (k *Keeper) readMarks(now stamp) (session.GroupCatalogue, func(name string) session.Marks) {
+	catalogue := session.GroupCatalogue{
+		Groups: make(map[string]session.GroupDefinition), Sources: strings.Fields(now.sources),
+	}
+	for name, g := range k.Storage.LiveGroups() {
+		catalogue.Groups[name] = session.GroupDefinition{Target: g.Live, Where: g.Where}
+	}
+	static := k.Storage.Groups.Fixed()
+	for name := range static {
+		catalogue.Groups[name] = session.GroupDefinition{}
 	}
 
-	step := change{from: last.version, hasCatalogue: !reflect.DeepEqual(s.catalogue, last.catalogue)}
-	for _, name := range s.names.With(last.names.List()...).List() {
-		if s.machines[name] != last.machines[name] {
-			step.names = append(step.names, name)
+	groups := nameset.Invert(static)
+	periods := now.maintenance.SelectOpen()
+	return catalogue, func(name string) session.Marks {
+		return session.Marks{
+			Labels: k.Storage.Labels.Of(name), Groups: groups[name], Maintenance: directory.EncodePeriods(periods[name]),
 		}
 	}
-	if len(step.names) == 0 && !step.hasCatalogue {
-		return last
-	}
-
-	s.changes = append(slices.Clone(last.changes), step)
-	first, count := len(s.changes), 0
-	for first > 0 && len(s.changes)-first < maxChanges && count <= s.names.Len()+maxChanges {
-		first--
-		count += len(s.changes[first].names)
-	}
-	s.changes = s.changes[first:]
-	return s
-}
-
-// findChanges returns what has changed since a version. If that is not known, it returns everything and false.
-func (s *snapshot) findChanges(since string) (all change, isKnown bool) {
-	first := slices.IndexFunc(s.changes, func(c change) bool { return c.from == since })
-	switch {
-	case since == s.version:
-		return change{}, true
-	case first < 0:
-		return change{names: s.names.List(), hasCatalogue: true}, false
-	}
-
-	for _, c := range s.changes[first:] {
-		all.names = append(all.names, c.names...)
-		all.hasCatalogue = all.hasCatalogue || c.hasCatalogue
-	}
-	all.names = nameset.Sort(all.names)
-	return all, true
-}
-
-func (s *snapshot) makePage(in session.DirectoryArgs) session.DirectoryResult {
-	changed, isChange := s.findChanges(in.Known)
-	page := session.DirectoryResult{Version: s.version, IsChange: isChange}
-	if changed.hasCatalogue && in.After == "" {
-		page.Catalogue = &s.catalogue
-	}
-
-	from, found := slices.BinarySearch(changed.names, in.After)
-	if found {
-		from++
-	}
-	names := changed.names[from:]
-	isCounted := make(map[*session.MachineRecord]bool)
-	size := 0
-	for i, name := range names {
-		size += len(name) + 1
-		if record := s.machines[name]; record != nil && !isCounted[record] {
-			isCounted[record] = true
-			size += directory.MeasureRecord(record)
-		}
-		if size > pageBytes {
-			names = names[:i+1]
-			page.Last = name
-			break
-		}
-	}
-
-	encode := func(r *session.MachineRecord) session.MachineRecord { return *r }
-	shared, gone := directory.ShareRecords(names, s.machines, encode)
-	page.Records = shared
-	page.Gone = target.Fold(gone)
-	return page
 }
 
 // answerParent answers session.directory, or relays the question along its path.
@@ -225,9 +153,22 @@ func (k *Keeper) answerParent(ctx context.Context, args []byte) (json.RawMessage
 		return nil, err
 	}
 
+	_, isChange := k.readOwn().findChanges(in.Known)
+	continues := !isChange && in.Position != session.LogPosition{}
+	if continues {
+		if err := k.notePosition(ctx, in.Position); err != nil {
+			return nil, err
+		}
+	}
+	if err := k.TakeBackIfLost(ctx); err != nil {
+		return nil, err
+	}
+
 	k.noteSources()
-	page := k.readOwn().makePage(in)
+	_ = storage.TryBriefly(context.WithoutCancel(ctx), k.noteOwnState) // Otherwise a new key comes as a change.
+	page := k.readOwn().makePage(in, pageBytes)
 	page.Key = pki.FingerprintOf(k.Keys.Server.Load().Leaf)
+	page.Continues = continues
 	return json.Marshal(page)
 }
 

@@ -34,7 +34,7 @@ func copyRecords(t *testing.T, k *Keeper, old *directory.Records) (*directory.Re
 	t.Helper()
 	var pages []session.DirectoryResult
 	for ask := (session.DirectoryArgs{Known: old.Version}); len(pages) == 0 || ask.After != ""; {
-		page := k.readOwn().makePage(ask)
+		page := k.readOwn().makePage(ask, pageBytes)
 		pages = append(pages, page)
 		ask.After = page.Last
 	}
@@ -48,7 +48,7 @@ func copyRecords(t *testing.T, k *Keeper, old *directory.Records) (*directory.Re
 func TestChangesAddUpToTheWholeRecords(t *testing.T) {
 	k := newKeeper(t)
 	random := rand.New(rand.NewPCG(night.Seed(t), 0))
-	followed := new(directory.Records)
+	followed := &directory.Records{Via: "a"}
 	for range 200 {
 		name := fmt.Sprint("m", random.IntN(6))
 		switch random.IntN(4) {
@@ -65,7 +65,7 @@ func TestChangesAddUpToTheWholeRecords(t *testing.T) {
 
 		if random.IntN(3) == 0 {
 			followed, _ = copyRecords(t, k, followed)
-			if whole, _ := copyRecords(t, k, new(directory.Records)); !followed.Equal(whole) {
+			if whole, _ := copyRecords(t, k, &directory.Records{Via: "a"}); !followed.Equal(whole) {
 				t.Fatalf("the changes give %+v; want %+v", followed, whole)
 			}
 		}
@@ -99,7 +99,7 @@ func TestLargeRecordsComeInPages(t *testing.T) {
 	}
 	setLabels(t, k, changes...)
 
-	records, pages := copyRecords(t, k, new(directory.Records))
+	records, pages := copyRecords(t, k, &directory.Records{Via: "a"})
 	hasEnds := records.HasLabel("note", changes[0].Set["note"]) && records.HasLabel("note", changes[count-1].Set["note"])
 	if len(pages) != 2 || len(pages[0].Records)+len(pages[1].Records) != count || !hasEnds {
 		t.Errorf("%d pages; want two with each machine once", len(pages))

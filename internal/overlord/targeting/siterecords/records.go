@@ -1,8 +1,10 @@
-// Package siterecords carries the labels, groups and maintenances of sub-overlords up the tree, into the directory.
+// Package siterecords carries the labels, groups, maintenances and policies of sub-overlords up the tree, and a copy of
+// those above down to each. DESIGN.md has the rules.
 package siterecords
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"path"
 	"slices"
@@ -42,8 +44,12 @@ type Keeper struct {
 	access  *access.Control
 	sources *groupsource.Sources
 
-	own  own
-	wake chan struct{} // wake has a value when a site may be due.
+	own        own
+	copies     copies
+	received   received
+	vouchers   vouchers
+	takingBack sync.Mutex
+	wake       chan struct{} // wake has a value when a site may be due.
 
 	mu    sync.Mutex
 	sites map[string]*site // The key is the path.
@@ -58,31 +64,61 @@ type site struct {
 	began           time.Time // began is when the last question that has finished began.
 	asked           time.Time // asked is when it finished.
 	changed         time.Time // changed is when a question last found a change in the machines or groups that were known.
+	reviewed        time.Time // reviewed is when the last review above began that has succeeded.
 	failures        int       // failures counts the failed questions since the last success.
 	err             error
 }
 
 // New returns a Keeper.
 func New(co *core.Core, ac *access.Control, sources *groupsource.Sources) *Keeper {
-	return &Keeper{Core: co, access: ac, sources: sources, wake: make(chan struct{}, 1), sites: make(map[string]*site)}
+	k := &Keeper{Core: co, access: ac, sources: sources, wake: make(chan struct{}, 1), sites: make(map[string]*site)}
+	k.prepareCopies()
+	return k
 }
 
 // Part adds the records to the daemon.
 func (k *Keeper) Part() core.Part {
-	return core.Part{
-		Run: k.followSites,
-		Life: directory.Hooks{directory.Arrived: func(context.Context, directory.Change) error {
-			k.wakeUp()
-			return nil
-		}},
+	return k.copies.sender.AddTo(core.Part{
+		Load: func(ctx context.Context) error { return errors.Join(k.loadCopy(ctx), k.loadConfirmations(ctx)) },
+		Run: func(ctx context.Context) {
+			var sending sync.WaitGroup
+			defer sending.Wait()
+			sending.Go(func() { k.sendCopiesOnDemand(ctx) })
+			k.followSites(ctx)
+		},
+		Tasks: []core.Task{
+			core.Every(time.Second, "read the keys and the group sources", k.noteOwnState),
+			core.Every(time.Second, "store what sub-overlords have confirmed", k.tendConfirmations),
+			core.Every(time.Second, "take back this site's labels, groups and policy", k.TakeBackUnlessHeld),
+			core.EveryDo(time.Second, "ask machines at which sites they are", k.askForVouchers),
+		},
+		Life: directory.Hooks{
+			directory.Arrived: func(context.Context, directory.Change) error {
+				k.wakeUp()
+				return nil
+			},
+			directory.Renamed: func(ctx context.Context, c directory.Change) error { return k.Directory.RenameKept(ctx, c) },
+			directory.Removed: func(ctx context.Context, c directory.Change) error { return k.Directory.ForgetKept(ctx, c) },
+		},
 		Arrived: func(s *session.Session) {
 			if s.Peer().Role == pki.Overlord {
 				k.NoteNews(s.Peer().Name, nil, true)
+				k.SendCopiesSoon()
 			}
 		},
-		Notices:    k.listNotices,
-		FromParent: []session.Route{core.AnswerParent(session.MethodDirectory, k.answerParent)},
-	}
+		Notices:        func() []*apipb.Notice { return append(k.listNotices(), k.listUnconfirmedNotices()...) },
+		RestoreEffects: k.listRestoreEffects,
+		FromParent: []session.Route{
+			core.AnswerParent(session.MethodDirectory, k.answerParent),
+			session.HandleJSON(session.MethodLimits, k.receiveLimits),
+			session.HandleJSON(session.MethodCopy, k.answerCopy),
+			session.HandleJSON(session.MethodVouchBelow, k.relayVouch),
+		},
+		FromMachines: []session.Route{
+			session.HandleJSON(session.MethodReview, k.answerReview),
+			session.HandleJSON(session.MethodOwnRecords, k.answerOwnRecords),
+		},
+	})
 }
 
 // NoteNews has some overlords of a branch asked soon. changed has their paths from the sub-overlord, as it says.
@@ -276,28 +312,20 @@ func (k *Keeper) noteOutcome(via string, s *site, began time.Time, err error) {
 }
 
 // listNotices names the sub-overlords whose records were refused.
-func (k *Keeper) listNotices() (notices []*apipb.Notice) {
+func (k *Keeper) listNotices() []*apipb.Notice {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	refused := make(map[string][]string) // The key is the reason.
-	for via, s := range k.sites {
-		var reason string
-		switch {
-		case call.CodeOf(s.err) == call.TooMany:
-			reason = call.DetailOf(directory.ErrTooManyRecords()) + "; remove some there"
-		case isLoss(s.err):
-			reason = s.err.Error() + "; set them again there, using the values that dominion label list and " +
-				"dominion group list show here"
-		default:
-			continue
-		}
-		refused[reason] = append(refused[reason], path.Base(via))
-	}
 
-	for _, reason := range slices.Sorted(maps.Keys(refused)) {
-		sites := phrase.ReadableNames(nameset.Sort(refused[reason]))
-		text := "the labels and groups of " + sites + " are unknown here, because " + reason
-		notices = append(notices, &apipb.Notice{Subject: "directory", Level: apipb.NoticeWarning, Text: text})
+	var refused []string
+	for via, s := range k.sites {
+		if call.CodeOf(s.err) == call.TooMany {
+			refused = append(refused, path.Base(via))
+		}
 	}
-	return notices
+	if len(refused) == 0 {
+		return nil
+	}
+	text := "the labels and groups of " + phrase.ReadableNames(nameset.Sort(refused)) + " are unknown here, because " +
+		call.DetailOf(directory.ErrTooManyRecords()) + "; remove some there"
+	return []*apipb.Notice{{Subject: "directory", Level: apipb.NoticeWarning, Text: text}}
 }

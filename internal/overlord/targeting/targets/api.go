@@ -3,6 +3,7 @@ package targets
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -10,9 +11,11 @@ import (
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
+	"dominion/internal/overlord/targeting/groupsource"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
+	"dominion/internal/wire/mapchoice"
 	"dominion/target"
 )
 
@@ -26,7 +29,11 @@ func (tr *Resolver) Groups(ctx context.Context, r *apipb.GroupsRequest) (*apipb.
 		}
 	}
 	list := tr.listOwnGroups
-	if r.Delegate && len(tr.Fleet.Subs()) > 0 {
+	hasSites := len(tr.Fleet.Subs()) > 0
+	isFunc := caller.Header(ctx).Get(mapchoice.Header) == mapchoice.File
+	wantsSites := hasSites && r.Delegate
+	wantsForeign := !hasSites && !isFunc && tr.Directory.Last().HasForeignMarks()
+	if wantsSites || wantsForeign {
 		list = tr.listTreeGroups
 	}
 	out, err := list(ctx, name)
@@ -53,30 +60,26 @@ func (tr *Resolver) Groups(ctx context.Context, r *apipb.GroupsRequest) (*apipb.
 // listOwnGroups returns this overlord's group of a name, or all of them if name is empty.
 func (tr *Resolver) listOwnGroups(ctx context.Context, name string) (*apipb.GroupsResponse, error) {
 	out := &apipb.GroupsResponse{Coverage: tr.DescribeLeftOut(ctx)}
-	if name != "" {
-		g, err := tr.oneGroup(ctx, name)
-		out.Groups = []*apipb.Group{g}
+	if name == "" {
+		all, err := tr.ListOwnGroups(ctx, tr.listReached())
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			out.Groups = append(out.Groups, tr.groupPB(name, all[name]))
+		}
 		return out, err
 	}
 
-	all, err := tr.AllGroups(ctx, tr.listReached())
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		out.Groups = append(out.Groups, tr.groupPB(name, all[name]))
-	}
-	return out, err
-}
-
-// oneGroup returns a fixed, live or source group, without looking at the others.
-func (tr *Resolver) oneGroup(ctx context.Context, name string) (*apipb.Group, error) {
-	groups, err := tr.lookupAmong(ctx, []string{name}, tr.listReached())
-	if err != nil {
+	all, err := tr.findOwnMembers(ctx, name, tr.listReached())
+	members, exists := caller.ViewOf(ctx).Groups(func(string) ([]string, bool) { return all, err == nil })(name)
+	switch _, _, isSourced := target.Source(name); {
+	case exists:
+		out.Groups = []*apipb.Group{tr.groupPB(name, members)}
+		return out, nil
+	case err != nil && !errors.Is(err, groupsource.ErrNoGroup):
 		return nil, err
+	case err != nil && isSourced:
+		return nil, errNoSourceGroup(err)
 	}
-	members, ok := groups.Get(name)
-	if !ok {
-		return nil, storage.ErrNoGroup(name)
-	}
-	return tr.groupPB(name, members), nil
+	return nil, storage.ErrNoGroup(name)
 }
 
 func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
@@ -99,7 +102,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *apipb.SetGroupRequest) (*ap
 	var members []string
 	switch {
 	case out.Unchanged:
-		members, _, err = tr.FindMembers(ctx, req.Name, tr.listReached())
+		members, err = tr.findOwnMembers(ctx, req.Name, tr.listReached())
 	case req.live != nil:
 		members, err = tr.setLiveGroup(ctx, caller.From(ctx), req.live)
 	default:
@@ -109,11 +112,20 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *apipb.SetGroupRequest) (*ap
 		return nil, err
 	}
 
+	if req.Mode == apipb.SetGroupRequest_REPLACE { // The members that a restore has lost are replaced too.
+		dropped, err := tr.dropKeptMembers(ctx, req.Name, tr.Config.Name, tr.Directory.Last().ListKept(), false)
+		if err != nil {
+			return nil, err
+		}
+		out.Unchanged = out.Unchanged && len(dropped) == 0
+	}
+
 	out.Group = tr.groupPB(req.Name, tr.askForOwnGroup(ctx, req.live, members))
 	if g := tr.Storage.LiveGroup(req.Name); g != nil && g.Condition != nil {
 		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(ctx, g.Condition)
 	}
 	atSites, err := tr.checkMembersAtSites(ctx, caller.Header(ctx), req, false)
+	tr.Records.ConfirmChange(ctx, req.listConcerned())
 	out.Hints = append(out.Hints, atSites...)
 	return out, err
 }
@@ -124,6 +136,14 @@ type groupRequest struct {
 	members *target.Expr
 	live    *storage.LiveGroup // live is nil unless the group is to be dynamic.
 	unknown []string           // unknown has the given names that no machine or node has.
+}
+
+// listConcerned returns the machines that join or leave the group, or nil if that may be any.
+func (req groupRequest) listConcerned() []string {
+	if req.Mode == apipb.SetGroupRequest_REPLACE {
+		return nil
+	}
+	return append([]string{}, req.Named...)
 }
 
 func (tr *Resolver) admitGroupRequest(ctx context.Context, m *apipb.SetGroupRequest) (groupRequest, error) {
@@ -207,6 +227,13 @@ func (tr *Resolver) DeleteGroup(ctx context.Context, r *apipb.DeleteGroupRequest
 	if missing != nil && call.CodeOf(missing) != call.NotFound {
 		return nil, missing
 	}
+	kept, err := tr.dropKeptMembers(ctx, r.Name, "", tr.Directory.Last().ListKept(), false)
+	if err != nil {
+		return nil, err
+	} else if len(kept) > 0 {
+		missing = nil
+	}
 	err = tr.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, false)
+	tr.Records.ConfirmChange(ctx, nil)
 	return &apipb.DeleteGroupResponse{}, cmp.Or(err, missing)
 }

@@ -180,9 +180,9 @@ func TestMembersOfEveryKindOfGroup(t *testing.T) {
 	s := newSite(t)
 	s.useSources(programs(t, map[string]string{"batch": "echo db1"}))
 	for name, want := range map[string]string{"web": "web[1,2]", "big": "web1", "batch/idle": "db1", "db": ""} {
-		got, err := s.Members(t.Context(), name)
+		got, err := s.findOwnMembers(t.Context(), name, s.Fleet.Names())
 		if target.Fold(got) != want || errors.Is(err, groupsource.ErrNoGroup) != (want == "") {
-			t.Errorf("Members(%s) = %v, %v; want %q", name, got, err, want)
+			t.Errorf("members of %s: %v, %v; want %q", name, got, err, want)
 		}
 	}
 }

@@ -22,20 +22,20 @@ func (tr *Resolver) CompileFilter(ctx context.Context, text string) (func(folded
 	if err != nil {
 		return nil, err
 	}
-	groups, err := tr.LookupInTree(ctx, expr.Groups())
+	groups, err := tr.FindGroups(ctx, GroupQuery{Names: expr.Groups(), Freshness: ByAsking})
 	if err != nil {
 		return nil, err
 	}
-	if _, err := groups.ResolvePossible(expr, nil); err != nil { // an unknown group
+	if _, err := groups.Resolve(expr, nil); err != nil { // an unknown group
 		return nil, err
 	}
 	judged := make(map[string]bool) // the same lists recur often
 	return func(folded string) bool {
 		fits, ok := judged[folded]
 		if !ok {
-			known, _ := target.Expand(folded)               // a subject that is not a list of names matches nothing
-			found, _ := groups.ResolvePossible(expr, known) // the groups were checked above
-			if fits = len(found.Names) > 0; len(judged) < maxJudged && len(folded) <= maxJudgedText {
+			known, _ := target.Expand(folded)       // a subject that is not a list of names matches nothing
+			found, _ := groups.Resolve(expr, known) // the groups were checked above
+			if fits = found.ListPossible().Len() > 0; len(judged) < maxJudged && len(folded) <= maxJudgedText {
 				judged[folded] = fits
 			}
 		}

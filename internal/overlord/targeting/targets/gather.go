@@ -12,8 +12,10 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/machine/partial"
 	"dominion/internal/machine/where"
 	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targeting/groupsource"
@@ -36,8 +38,10 @@ type selector struct {
 	view     *policy.View
 	machines []string // machines is sorted.
 
-	own       map[string][]string // own has the members by this overlord's own data, for the groups that it has.
-	undecided Undecided
+	// definitions has the groups of this overlord and of those above, with their members by the data that it has.
+	definitions map[string][]groupmembers.Definition
+	groups      map[string]partial.Group // groups has those of the target, complete.
+	undecided   Undecided
 
 	main *inquiry
 	// finder has no routes unless the result depends on sub-overlords.
@@ -48,10 +52,11 @@ type selector struct {
 func (tr *Resolver) newSelector(ctx context.Context, scope Scope, among []string) *selector {
 	s := &selector{
 		Scope: scope, tr: tr, view: caller.ViewOf(ctx), machines: among,
-		own: make(map[string][]string), undecided: make(Undecided), main: tr.newInquiry(scope),
+		undecided: make(Undecided), main: tr.newInquiry(scope),
+		definitions: make(map[string][]groupmembers.Definition), groups: make(map[string]partial.Group),
 	}
 	s.finder = &groupmembers.Finder{
-		Directory: tr.Directory.Last(), Storage: tr.Storage, IsSilent: make(map[string]bool),
+		Directory: tr.Directory.Last(), Own: tr.Storage, IsSilent: make(map[string]bool),
 		GroupVerdicts: make(map[string]map[string]groupmembers.Verdicts),
 	}
 	switch {
@@ -61,6 +66,7 @@ func (tr *Resolver) newSelector(ctx context.Context, scope Scope, among []string
 	default:
 		s.machines = scope.Index.Names()
 	}
+	s.finder.Machines = s.machines
 	return s
 }
 
@@ -71,6 +77,8 @@ func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr
 		return nil
 	}
 
+	s.tr.Records.AwaitCopy(ctx, s.machines)
+	s.finder.Directory = s.tr.Directory.Last()
 	s.findRoutes()
 	question, err := s.makeQuestion(ctx, groups, cond)
 	if err != nil || len(s.finder.Routes) == 0 {
@@ -83,13 +91,9 @@ func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr
 			listRead = func() []string { return slices.Concat(question.Names, s.listAllGroups()) }
 		}
 	}
-	if err := s.findOwnMembers(ctx, listRead()); err != nil {
+	if err := s.findDefinitions(ctx, listRead()); err != nil {
 		return err
 	}
-
-	s.tr.Records.Refresh(ctx, slices.DeleteFunc(s.finder.ListSites(), func(via string) bool {
-		return !s.tr.Records.HasLost(via) // Somebody may just have set the last missing label.
-	}))
 
 	hasAsked := make(chan struct{})
 	hops := s.listHops(func(groupmembers.Route) bool { return true })
@@ -101,13 +105,7 @@ func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr
 	<-hasAsked
 
 	s.finder.HasAskedForMembers = true
-	outdated := s.listOutdatedSites()
-	s.refreshRecords(ctx, outdated)
-	if slices.ContainsFunc(outdated, s.tr.Records.HasLost) { // Its answers were taken before that was known.
-		s.main = s.tr.newInquiry(s.Scope)
-		clear(s.finder.GroupVerdicts)
-		return s.gather(ctx, groups, cond)
-	}
+	s.refreshRecords(ctx, s.listOutdatedSites())
 	s.askForGroupConditions(ctx, s.listDynamicGroups(listRead()))
 	return s.finishQuestions(ctx)
 }
@@ -188,13 +186,13 @@ func (s *selector) makeQuestion(ctx context.Context, groups []string, cond *wher
 		const format = "the target names %d groups; at most %d are allowed"
 		return session.GroupsArgs{}, call.Errorf(call.Invalid, format, len(groups), session.MaxGroups)
 	}
-	if err := s.findOwnMembers(ctx, groups); err != nil || cond == nil || len(s.finder.Routes) == 0 {
+	if err := s.findDefinitions(ctx, groups); err != nil || cond == nil || len(s.finder.Routes) == 0 {
 		return session.GroupsArgs{Names: groups}, err
 	}
 
 	members := make(map[string][]string, len(refs))
 	for text, name := range refs {
-		if own, exists := s.own[name]; exists {
+		if own, exists := s.joinDefinitions(name); exists {
 			members[text] = own
 		}
 	}
@@ -218,57 +216,46 @@ func (tr *Resolver) describeCondition(cond *where.Expr, members map[string][]str
 	}
 
 	var err error
-	question.Labels, err = tr.FoldLabels(cond, nil)
+	question.Labels, err = tr.FoldLabels(cond, tr.findLabelsAbove(cond, tr.listReached()))
 	return question, err
-}
-
-// findOwnMembers skips the groups that this overlord lacks, since a sub-overlord may have them.
-func (s *selector) findOwnMembers(ctx context.Context, groups []string) error {
-	for _, name := range groups {
-		if _, isFound := s.own[name]; isFound {
-			continue
-		}
-		members, undecided, err := s.tr.FindMembers(ctx, name, s.machines)
-		switch _, _, isSourced := target.Source(name); {
-		case err == nil:
-			s.own[name] = members
-			s.undecided[name] = undecided
-		case !errors.Is(err, groupsource.ErrNoGroup):
-			return err
-		case isSourced && s.Index == nil:
-			return errNoSourceGroup(err)
-		}
-	}
-	return nil
 }
 
 // findNamedMembers returns the members that the overlords have named, as the caller may know them.
 func (s *selector) findNamedMembers(name string) (members []string, exists bool) {
 	members, exists = s.view.Groups(func(string) ([]string, bool) {
-		own, isHere := s.own[name]
+		own, isHere := s.joinDefinitions(name)
 		below, isBelow := s.main.below[name]
 		if len(below) > 0 {
 			own = slices.Concat(own, below)
 		}
 		return own, isHere || isBelow
 	})(name)
-	if exists || s.IsRest || len(s.finder.Routes) == 0 {
+	if exists || s.IsRest || s.isPlain() {
 		return members, exists || s.IsRest
 	}
 
-	_, isHere := s.own[name]
-	if !isHere && !s.finder.HasGroup(name) {
+	isHere := s.definitions[name] != nil
+	if !isHere && !s.finder.HasGroup(name) && !s.tr.HasGroup(name) {
 		return nil, false
 	}
-	recorded := s.finder.FindGroup(name, s.own[name])
-	possible := slices.Concat(recorded.Members, recorded.Unknown)
+	recorded := groupmembers.NewRights(s.finder.Directory, s.tr.Storage, s.machines).FindGroup(name)
+	possible := slices.Concat(recorded.Members, recorded.Unknown, recorded.Disputed)
 	return nil, s.view.HasAll(policy.Names) || len(s.view.Select(policy.Names, possible)) > 0
 }
 
-// listAllGroups returns the static and dynamic groups of this overlord and of the sub-overlords on the routes.
+// isPlain reports whether only this overlord's own marks count.
+func (s *selector) isPlain() bool {
+	return len(s.finder.Routes) == 0 && !s.finder.Directory.HasForeignMarks()
+}
+
+// listAllGroups returns the static and dynamic groups of this overlord, of those above, and of those on the routes.
 func (s *selector) listAllGroups() []string {
 	names := slices.Collect(maps.Keys(s.tr.Storage.Groups.Fixed()))
 	names = slices.AppendSeq(names, maps.Keys(s.tr.Storage.LiveGroups()))
+	names = append(names, s.finder.Directory.ListAsideGroups()...)
+	for _, l := range s.finder.Directory.Copy.ListLevels() {
+		names = slices.AppendSeq(names, maps.Keys(l.Groups))
+	}
 	for _, via := range s.finder.ListSites() {
 		if records := s.finder.Directory.FindRecords(via); records != nil {
 			names = slices.AppendSeq(names, maps.Keys(records.Catalogue.Groups))
@@ -320,7 +307,9 @@ func (s *selector) refreshRecords(ctx context.Context, paths []string) {
 func (s *selector) listDynamicGroups(names []string) (groups []*storage.LiveGroup) {
 	sites := s.finder.ListSites()
 	for _, name := range names {
-		groups = append(groups, s.tr.Storage.LiveGroup(name))
+		for _, def := range groupmembers.ListDefinitions(s.finder.Directory, s.tr.Storage, name) {
+			groups = append(groups, def.Dynamic)
+		}
 		for _, via := range sites {
 			groups = append(groups, s.finder.Directory.FindRecords(via).FindDynamicGroup(name))
 		}
@@ -416,4 +405,69 @@ func FindVisible(ctx context.Context, ix *delegation.Index) func(name string) bo
 		}
 	}
 	return func(name string) bool { return visible[name] }
+}
+
+// findDefinitions finds some groups at this overlord and above. It skips those that are not there, since a sub-overlord
+// may have them.
+func (s *selector) findDefinitions(ctx context.Context, groups []string) error {
+	for _, name := range groups {
+		if s.definitions[name] != nil {
+			continue
+		}
+		if _, _, isSourced := target.Source(name); isSourced {
+			if err := s.findInSource(ctx, name); err != nil {
+				return err
+			}
+			continue
+		}
+
+		definitions := groupmembers.ListDefinitions(s.finder.Directory, s.tr.Storage, name)
+		for i, def := range definitions {
+			if def.Dynamic == nil {
+				continue
+			}
+			members, undecided, err := s.tr.evaluateGroup(ctx, def.Dynamic, s.machines)
+			if err != nil {
+				return err
+			}
+			definitions[i].Members = members
+			s.undecided[name] = append(s.undecided[name], undecided...)
+		}
+		s.definitions[name] = definitions
+	}
+	return nil
+}
+
+func (s *selector) findInSource(ctx context.Context, name string) error {
+	members, err := s.tr.findOwnMembers(ctx, name, nil)
+	isMissing := errors.Is(err, groupsource.ErrNoGroup)
+	switch {
+	case err == nil, isMissing && s.needsSourceAbove(name):
+		s.definitions[name] = []groupmembers.Definition{{Members: members}}
+	case !isMissing:
+		return err
+	case s.Index == nil:
+		return errNoSourceGroup(err)
+	}
+	return nil
+}
+
+// needsSourceAbove reports whether a program of an overlord above lists a group. Its members do not come down.
+func (s *selector) needsSourceAbove(name string) bool {
+	source, _, isSourced := target.Source(name)
+	return isSourced && slices.ContainsFunc(s.finder.Directory.Copy.ListLevels(), func(l *directory.Level) bool {
+		return slices.Contains(l.Sources, source)
+	})
+}
+
+// joinDefinitions returns the members that the definitions of a group have by this overlord's data.
+func (s *selector) joinDefinitions(name string) (members []string, exists bool) {
+	definitions := s.definitions[name]
+	if len(definitions) == 1 {
+		return definitions[0].Members, true
+	}
+	for _, def := range definitions {
+		members = append(members, def.Members...)
+	}
+	return members, len(definitions) > 0
 }

@@ -149,11 +149,6 @@ func (g *inquiry) ask(ctx context.Context, hops []string, args session.GroupsArg
 // take merges the answer of the overlord at a path of the map, and the answers from below it. room is the
 // number of names that they may still add.
 func (g *inquiry) take(asked []string, at delegation.Path, r session.GroupsResult, room *int) {
-	if g.tr.Records.HasLost(at.String()) {
-		g.mute[at[len(at)-1]] = true
-		return
-	}
-
 	g.versions[at.String()] = r.Version
 	err := g.takeOwn(asked, at, r, room)
 	if err == nil {

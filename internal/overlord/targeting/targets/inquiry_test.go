@@ -13,6 +13,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/wire/session"
@@ -23,7 +24,7 @@ func opened(t *testing.T) *Resolver {
 	t.Helper()
 	co := coretest.Open(t)
 	co.Config.Groups.Dir = t.TempDir()
-	return New(co, nil)
+	return New(co, access.New(co, nil))
 }
 
 func TestGroupsBelowRefuses(t *testing.T) {

@@ -29,7 +29,8 @@ type Verdicts struct {
 }
 
 // Judge evaluates a condition for names, which is sorted. members holds the groups that the condition names.
-// above has the labels from the overlords above, which win over those that were set here.
+// above has the labels from the overlords above, which win over those that were set here. Nil stands for those of the
+// copy.
 func (tr *Resolver) Judge(
 	ctx context.Context, cond *where.Expr, names []string, members map[string][]string, above map[string]label.Set,
 ) (Verdicts, error) {
@@ -39,6 +40,9 @@ func (tr *Resolver) Judge(
 	groups, err := tr.groupsByMachine(ctx, cond, names, members)
 	if err != nil {
 		return Verdicts{}, err
+	}
+	if above == nil {
+		above = tr.findLabelsAbove(cond, names)
 	}
 	v := Verdicts{Packages: make(where.SeenPackages), Doubts: make(where.Doubts)}
 	packages, err := tr.readPackages(ctx, cond, names, v.Packages)
@@ -137,7 +141,7 @@ func (tr *Resolver) groupsByMachine(
 	ctx context.Context, cond *where.Expr, names []string, members map[string][]string,
 ) (map[string][]string, error) {
 	if _, all := cond.Groups(); all {
-		groups, err := tr.AllGroups(ctx, names)
+		groups, err := tr.ListOwnGroups(ctx, names)
 		if err != nil {
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/label"
 	"dominion/internal/machine/where"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/wire/session"
 	"dominion/target"
 )
@@ -48,6 +49,32 @@ func (tr *Resolver) FoldLabels(cond *where.Expr, above map[string]label.Set) (se
 	return out, nil
 }
 
+// findLabelsAbove returns the labels that the copy has for some machines, if a condition reads any.
+func (tr *Resolver) findLabelsAbove(cond *where.Expr, names []string) map[string]label.Set {
+	d := tr.Directory.Last()
+	if d.Copy == nil || !cond.ReadsLabels() {
+		return nil
+	}
+	above := make(map[string]label.Set)
+	for _, name := range names {
+		if labels := d.FindLabelsAbove(name); labels != nil {
+			above[name] = labels
+		}
+	}
+	return above
+}
+
+// isLabelForeign reports whether one of some machines has a label from above, or as an aside.
+func isLabelForeign(d *directory.Directory, machines []string, u where.LabelUse) bool {
+	has := func(m session.Marks) bool {
+		return m.Labels[u.Key] != "" && (u.Value == "" || m.Labels[u.Key] == u.Value)
+	}
+	return d.HasForeignMarks() && slices.ContainsFunc(machines, func(name string) bool {
+		record, _ := d.FindAbove(name)
+		return slices.ContainsFunc(record.Above, has) || slices.ContainsFunc(d.ListAsides(name), has)
+	})
+}
+
 // UnfoldLabels reads the labels from the parent, by machine.
 func UnfoldLabels(in session.Labels) (map[string]label.Set, error) {
 	out, room := make(map[string]label.Set), call.MaxMachines
@@ -83,10 +110,11 @@ func (tr *Resolver) listKnownLabels(cond *where.Expr) (known []string) {
 	return known
 }
 
-// isLabelRecorded reports whether a sub-overlord has a label, by its last records.
+// isLabelRecorded reports whether another overlord has a label, by its last records.
 func (tr *Resolver) isLabelRecorded(u where.LabelUse) bool {
 	d := tr.Directory.Last()
-	return slices.ContainsFunc(d.ListSites(), func(via string) bool { return d.FindRecords(via).HasLabel(u.Key, u.Value) })
+	isAtSite := func(via string) bool { return d.FindRecords(via).HasLabel(u.Key, u.Value) }
+	return slices.ContainsFunc(d.ListSites(), isAtSite) || isLabelForeign(d, d.Names.List(), u)
 }
 
 // membersBelow returns the members of a group for the parent. A group by labels also has machines further down.
@@ -95,6 +123,5 @@ func (tr *Resolver) membersBelow(ctx context.Context, group string) ([]string, e
 	if live := tr.Storage.LiveGroup(group); live != nil && live.ByLabels() {
 		among = slices.Concat(among, tr.Directory.OmitRetired(tr.Storage.Labels.Machines()))
 	}
-	members, _, err := tr.FindMembers(ctx, group, among)
-	return members, err
+	return tr.findOwnMembers(ctx, group, among)
 }

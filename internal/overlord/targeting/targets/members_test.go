@@ -130,7 +130,7 @@ func TestKeptMembersEqualAPlainRecomputation(t *testing.T) {
 	for step := range night.Or(1000, 20_000) {
 		var reader sync.WaitGroup // It publishes members from the middle of a change.
 		if step%3 == 0 {
-			reader.Go(func() { s.AllGroups(t.Context(), names) })
+			reader.Go(func() { s.ListOwnGroups(t.Context(), names) })
 		}
 		s.changeAtRandom(random, names)
 		reader.Wait()
@@ -138,7 +138,7 @@ func TestKeptMembersEqualAPlainRecomputation(t *testing.T) {
 		for range 3 {
 			g := s.Storage.LiveGroup(fmt.Sprint("g", random.IntN(len(conditions))))
 			among := [][]string{names, s.Fleet.Names(), s.Directory.Now().Names.List()}[random.IntN(3)]
-			members, undecided, err := s.FindMembers(t.Context(), g.Name, among)
+			members, undecided, err := s.evaluateGroup(t.Context(), g, among)
 			got, want := fmt.Sprint(members, undecided), fmt.Sprint(s.recomputeGroup(g, among))
 			if got != want || err != nil {
 				t.Fatalf("step %d: %q among %q has %s, %v; want %s", step, g.Where, among, got, err, want)

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"dominion/api/apipb"
-	"dominion/internal/machine/partial"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
@@ -53,23 +52,18 @@ func (tr *Resolver) divideTarget(
 			return err
 		}
 	}
-	found, err := tr.LookupInTree(ctx, e.Groups())
+	found, err := tr.FindGroups(ctx, GroupQuery{Names: e.Groups(), Freshness: ByAsking})
 	if err != nil {
 		return err
-	}
-	groups := make(map[string]partial.Group)
-	for _, name := range e.Groups() {
-		members, exists := found.Get(name)
-		if !exists {
-			return nil // The command reports that.
-		}
-		groups[name] = partial.Group{Members: members, Unknown: found.unknown[name]}
 	}
 
 	d := tr.Directory.Now()
 	view := caller.ViewOf(ctx)
 	below := view.Select(policy.Names, slices.DeleteFunc(nameset.Subtract(d.Names.List(), own), d.IsOwn))
-	matched, _ := partial.Resolve(e, below, groups) // All its groups exist.
+	matched, missing := found.Resolve(e, below)
+	if missing != nil {
+		return nil //nolint:nilerr // The command reports the missing group.
+	}
 	out.Undecided = matched.Unknown.String()
 	here, _ := e.Resolve(target.Env{Known: view.Select(policy.Names, own), Group: found.Get})
 	if matched.In.Len() == 0 {

@@ -26,6 +26,9 @@ func (tr *Resolver) GroupsBelow(ctx context.Context, args []byte) (session.Group
 			"overlords; the limits are %d groups and %d overlords",
 			len(in.Names), in.Hops, session.MaxGroups, call.MaxHops)
 	}
+	if err := tr.Records.TakeBackIfLost(ctx); err != nil {
+		return session.GroupsResult{}, err
+	}
 	out, size := session.GroupsResult{Groups: make(map[string]string)}, 0
 	for _, asked := range in.Names {
 		name, err := target.GroupRef(asked)

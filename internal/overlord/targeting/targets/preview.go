@@ -73,7 +73,7 @@ func (p GroupPreview) tryLiveGroup(ctx context.Context, g *storage.LiveGroup) ([
 	if err != nil {
 		return nil, err
 	} else if len(nodes) > 0 {
-		return nil, errPrimaryGroup(g.Name, nodes[0])
+		return nil, storage.ErrPrimaryGroup(g.Name, nodes[0])
 	}
 	return p.listVisibleMembers(ctx, g)
 }

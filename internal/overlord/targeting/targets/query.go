@@ -3,12 +3,10 @@ package targets
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"dominion/call"
-	"dominion/internal/machine/partial"
 	"dominion/internal/machine/where"
 	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/permissions/access"
@@ -156,61 +154,15 @@ func checkReadable(ctx context.Context, cond *where.Expr, machines []string) err
 	return nil
 }
 
-// Groups holds the groups that Lookup has found.
-type Groups struct {
-	members map[string][]string
-	unknown map[string][]string // unknown has the machines that may be members too.
-	view    *policy.View
-}
+// missingSourceGroup is an error for a user that is also groupsource.ErrNoGroup.
+type missingSourceGroup struct{ error }
 
-// Get returns the members of a group, and whether the group exists, as the caller of Lookup may know them.
-func (g Groups) Get(name string) ([]string, bool) { return g.view.Groups(g.getWhole)(name) }
-
-// ResolvePossible is e.Resolve, but Names also has the machines that may match.
-func (g Groups) ResolvePossible(e *target.Expr, known []string) (target.Result, error) {
-	found, err := e.Resolve(target.Env{Known: known, Group: g.Get})
-	if err != nil || len(g.unknown) == 0 {
-		return found, err
-	}
-
-	groups := make(map[string]partial.Group)
-	for _, name := range e.Groups() {
-		members, _ := g.Get(name)
-		groups[name] = partial.Group{Members: members, Unknown: g.view.Select(policy.Names, g.unknown[name])}
-	}
-	result, err := partial.Resolve(e, known, groups)
-	found.Names = result.ListPossible().List()
-	return found, err
-}
-
-func (g Groups) getWhole(name string) ([]string, bool) {
-	members, ok := g.members[name]
-	return members, ok
-}
-
-// Lookup finds the members of the named groups. A missing group is an error only if it is that of a source.
-func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) {
-	return tr.lookupAmong(ctx, names, tr.Fleet.Names())
-}
-
-func (tr *Resolver) lookupAmong(ctx context.Context, names, machines []string) (Groups, error) {
-	out := Groups{members: make(map[string][]string), view: caller.ViewOf(ctx)}
-	for _, name := range names {
-		members, _, err := tr.FindMembers(ctx, name, machines)
-		switch _, _, isSourced := target.Source(name); {
-		case err == nil:
-			out.members[name] = members
-		case !errors.Is(err, groupsource.ErrNoGroup):
-			return out, err
-		case isSourced:
-			return out, errNoSourceGroup(err)
-		}
-	}
-	return out, nil
-}
+// Unwrap serves errors.Is and errors.As.
+func (e missingSourceGroup) Unwrap() []error { return []error{e.error, groupsource.ErrNoGroup} }
 
 func errNoSourceGroup(err error) error {
-	return call.Errorf(call.Invalid, "%v; to list the groups from sources: dominion group list --sources", err)
+	const format = "%v; to list the groups from sources: dominion group list --sources"
+	return missingSourceGroup{call.Errorf(call.Invalid, format, err)}
 }
 
 // GroupRefs maps the text of each group in a condition to its canonical name.
@@ -225,33 +177,4 @@ func GroupRefs(cond *where.Expr) (map[string]string, error) {
 		out[text] = ref
 	}
 	return out, nil
-}
-
-// Members is FindMembers among this overlord's own machines.
-func (tr *Resolver) Members(ctx context.Context, ref string) ([]string, error) {
-	members, _, err := tr.FindMembers(ctx, ref, tr.Fleet.Names())
-	return members, err
-}
-
-// FindMembers returns the members of a group of any kind, which the caller must not change. among and undecided apply
-// only to a live group; see evaluateGroup. For an unknown group the error wraps groupsource.ErrNoGroup.
-func (tr *Resolver) FindMembers(
-	ctx context.Context, ref string, among []string,
-) (members, undecided []string, err error) {
-	if source, group, ok := target.Source(ref); ok {
-		members, err = tr.sources.Members(ctx, source, group)
-		if err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
-			err = call.Errorf(call.Failed, "%v", err)
-		}
-		return members, nil, err
-	}
-	if g := tr.Storage.LiveGroup(ref); g != nil {
-		return tr.evaluateGroup(ctx, g, among)
-	}
-
-	members, ok := tr.Storage.Group(ref)
-	if !ok {
-		err = groupsource.ErrNoGroup
-	}
-	return members, nil, err
 }

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/machine/where"
 	"dominion/internal/overlord/shared/groupmembers"
 	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
 	"dominion/target"
 )
@@ -99,6 +100,10 @@ func (tr *Resolver) SelectIn(ctx context.Context, q query, scope Scope) (Selecti
 		return Selection{}, err
 	}
 
+	disputed := partial.ListDisputed(e, q.limitNames(env.Known), s.groups, result)
+	hosts := s.findHostsAboveSpared(e, q.limitNames(env.Known), result)
+	result.In = result.In.Without(hosts)
+
 	conflicts := s.findConflicts(e, result.ListPossible())
 	out.Conflicts = conflicts.List()
 	out.Unknown = nameset.Subtract(out.Unknown, out.Conflicts)
@@ -114,13 +119,27 @@ func (tr *Resolver) SelectIn(ctx context.Context, q query, scope Scope) (Selecti
 		out.Unjudged = judged.lacking.With(out.Conflicts...).List() // No overlord judges a name in conflict.
 		out.Conflicts = nil
 		result = result.Intersect(judged.result)
+		disputed = disputed.With(judged.disputed.List()...)
 	}
+	out.Advice.Hints = AddLeftOut(out.Advice.Hints,
+		"of a label or group from another route, site or name, or from before a restore", disputed,
+		"the top can drop it with: dominion label remove, group remove or group set")
+	out.Advice.Hints = AddLeftOut(out.Advice.Hints, "they control machines that the target excludes", hosts,
+		"to include a sub-overlord, name it")
 
 	out.Names = result.In.List()
 	out.Undecided = result.Unknown.List()
 	out.Silent = s.main.silent()
 	out.Advice.Add(groupAdvice)
 	return out, nil
+}
+
+// AddLeftOut appends the hint for some machines that a command leaves out, if there are any.
+func AddLeftOut(hints []string, why string, names nameset.Set, next string) []string {
+	if names.Len() == 0 {
+		return hints
+	}
+	return append(hints, "left out, because "+why+": "+phrase.ReadableNames(names.List())+"; "+next)
 }
 
 // limitNames returns those of some sorted names that the query may match.
@@ -135,15 +154,14 @@ func (q query) limitNames(names []string) []string {
 // matchTarget evaluates an expression with the word of all overlords. plain is its result for the members that they
 // have named.
 func (s *selector) matchTarget(ctx context.Context, e *target.Expr, known, plain []string) (partial.Result, error) {
-	if len(s.finder.Routes) == 0 || !e.UsesGroups() {
+	if s.isPlain() || !e.UsesGroups() {
 		return partial.Result{In: nameset.Of(plain...)}, nil
 	}
 
-	groups := make(map[string]partial.Group)
 	for _, name := range e.Groups() {
-		groups[name] = s.findGroup(ctx, name)
+		s.groups[name] = s.findGroup(ctx, name)
 	}
-	result, err := partial.Resolve(e, known, groups)
+	result, err := partial.Resolve(e, known, s.groups)
 	if err != nil {
 		return result, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -152,8 +170,14 @@ func (s *selector) matchTarget(ctx context.Context, e *target.Expr, known, plain
 
 // findGroup returns a group with the word of all overlords.
 func (s *selector) findGroup(ctx context.Context, name string) partial.Group {
-	group := s.finder.CompleteOwnGroup(ctx, s.tr.Storage.LiveGroup(name), s.own[name])
-	group.Add(s.findGroupOfSites(ctx, name))
+	group := s.finder.CompleteGroup(ctx, name, s.definitions[name], s.findGroupOfSites(ctx, name))
+	switch {
+	case !s.needsSourceAbove(name):
+	case len(group.Members) > 0: // This site has that source too, which may not know all.
+		group.Unconfirmed = s.machines
+	default:
+		group.Unknown = s.machines
+	}
 	return group
 }
 
@@ -185,9 +209,10 @@ func (s *selector) findConflicts(e *target.Expr, matched nameset.Set) nameset.Se
 
 // judgement is the result of a condition.
 type judgement struct {
-	result  partial.Result
-	lacking nameset.Set
-	advice  where.Advice
+	result   partial.Result
+	lacking  nameset.Set
+	disputed nameset.Set // disputed has the machines that an aside has taken out.
+	advice   where.Advice
 }
 
 // matchCondition evaluates a condition for some machines.
@@ -208,16 +233,17 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 	for text, g := range groups {
 		members[text] = s.view.Select(policy.Names, g.Members)
 	}
+	prepared := s.prepareCondition(ctx, cond, groups, members)
 	own := machines.Without(s.finder.ListBelow())
-	here, err := s.tr.Judge(ctx, cond, own.List(), members, nil)
+	doubtful := s.finder.ListDoubtful(prepared, own.List())
+	here, err := s.tr.Judge(ctx, cond, nameset.Subtract(own.List(), doubtful), members, nil)
 	if err != nil {
 		return judgement{}, err
 	}
 
 	routes := s.listRoutesTo(machines)
-	prepared := s.prepareCondition(ctx, cond, groups, members)
 	all := groupmembers.Outcome{Fit: here.Fit, Lacking: here.Unjudged}
-	for _, r := range routes {
+	for _, r := range append(slices.Clip(routes), groupmembers.Route{Machines: doubtful}) {
 		out := s.finder.Judge(ctx, prepared, r)
 		all.Fit = append(all.Fit, out.Fit...)
 		all.Lacking = append(all.Lacking, out.Lacking...)
@@ -225,20 +251,30 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 	}
 	vetoed := s.finder.ListVetoed(ctx, prepared)
 
+	if cond.HasExclusion() {
+		other := s.finder.JudgeAsides(ctx, prepared, all.Fit)
+		vetoed = vetoed.With(other.Unfit...)
+		all.Fit = nameset.Subtract(all.Fit, other.Undecided)
+		all.Unknown = append(all.Unknown, other.Undecided...)
+	}
 	advice.Add(s.adviseOnCondition(cond, routes, here))
 	return judgement{
 		result: partial.Result{
 			In: nameset.Of(all.Fit...).Without(vetoed), Unknown: nameset.Of(all.Unknown...).Without(vetoed),
 		},
-		lacking: nameset.Of(all.Lacking...), advice: advice,
+		lacking: nameset.Of(all.Lacking...), disputed: vetoed.Intersect(nameset.Of(all.Fit...)), advice: advice,
 	}, nil
 }
 
 // findGroupsOf returns the groups that a condition reads, by their text in it.
 func (s *selector) findGroupsOf(ctx context.Context, cond *where.Expr) (map[string]partial.Group, error) {
 	groups := make(map[string]partial.Group)
-	if _, readsAll := cond.Groups(); readsAll && len(s.finder.Routes) > 0 {
-		for _, name := range s.listAllGroups() {
+	if _, readsAll := cond.Groups(); readsAll && !s.isPlain() {
+		all := s.listAllGroups()
+		if err := s.findDefinitions(ctx, all); err != nil {
+			return nil, err
+		}
+		for _, name := range all {
 			groups[name] = s.findGroup(ctx, name)
 		}
 	}
@@ -260,7 +296,7 @@ func (s *selector) prepareCondition(
 	ctx context.Context, cond *where.Expr, groups map[string]partial.Group, members map[string][]string,
 ) groupmembers.Condition {
 	c := groupmembers.Condition{Expr: cond, Verdicts: s.main.listVerdicts()}
-	if len(s.finder.Routes) == 0 {
+	if s.isPlain() {
 		return c
 	}
 
@@ -292,9 +328,10 @@ func (s *selector) listRoutesTo(machines nameset.Set) (routes []groupmembers.Rou
 	return routes
 }
 
-// mayKnowLabel reports whether a sub-overlord has a label. One that is silent may have any key.
+// mayKnowLabel reports whether another overlord has a label. One that is silent may have any key.
 func (s *selector) mayKnowLabel(u where.LabelUse) bool {
-	if s.IsRest || s.main.labelsBelow[u.String()] {
+	d := s.finder.Directory
+	if s.IsRest || s.main.labelsBelow[u.String()] || isLabelForeign(d, s.machines, u) {
 		return true
 	}
 	return len(s.main.mute) > 0 && (u.Value == "" || s.tr.isLabelRecorded(u))

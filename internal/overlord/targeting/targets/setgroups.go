@@ -30,6 +30,7 @@ func (tr *Resolver) SetGroups(ctx context.Context, r *apipb.SetGroupsRequest) (*
 		return nil, err
 	}
 
+	tr.Records.ConfirmChange(ctx, nil)
 	out := new(apipb.SetGroupsResponse)
 	for _, g := range changes {
 		out.Groups = append(out.Groups, &apipb.SetGroupResponse{

@@ -20,6 +20,7 @@ import (
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/mapchoice"
+	"dominion/internal/wire/session"
 	"dominion/target"
 )
 
@@ -27,6 +28,7 @@ import (
 type Leftovers struct {
 	// sentences has one for each entry and site, by the site's level. Each ends with the command that removes it there.
 	sentences map[int][]string
+	above     []string // above has the same for the overlords above.
 	directory *directory.Directory
 	machines  []string // machines has those that the caller may know.
 	unheard   []string // unheard has the sites whose present records are unknown.
@@ -51,11 +53,29 @@ func (tr *Resolver) askSites(ctx context.Context, paths []string) *Leftovers {
 // Find adds the sites whose record of one of some machines has an entry. The command that removes it consists of verb,
 // the machines and more.
 func (l *Leftovers) Find(
-	machines []string, hasEntry func(directory.Record) bool, subject, verb string, more ...string,
+	machines []string, hasEntry func(session.Marks) bool, subject, verb string, more ...string,
 ) {
 	visible := nameset.Of(machines...).Intersect(nameset.Of(l.machines...))
 	table := l.directory.FindEntries(visible.List(), hasEntry)
+	l.addAbove(visible.List(), hasEntry, subject, owners.SpellWith(verb, more...))
 	l.add(table, subject, owners.SpellWith(verb, more...))
+}
+
+// addAbove adds the entries that only an overlord above can remove. That is the top for one from off the route.
+func (l *Leftovers) addAbove(machines []string, hasEntry func(session.Marks) bool, subject string, spell owners.Spell) {
+	table := make(owners.Table)
+	for _, name := range machines {
+		record, _ := l.directory.FindAbove(name)
+		for _, m := range record.Above {
+			if hasEntry(m) {
+				table.Add(m.Author, name)
+			}
+		}
+		if slices.ContainsFunc(record.Aside, hasEntry) {
+			table.Add(l.directory.Copy.Levels[0].Name, name)
+		}
+	}
+	l.above = append(l.above, table.Describe(subject, spell)...)
 }
 
 func (l *Leftovers) add(table owners.Table, subject string, spell owners.Spell) {
@@ -81,7 +101,7 @@ func (l *Leftovers) listSentences(isDryRun bool) (all []string) {
 			all = append(all, sentence)
 		}
 	}
-	return all
+	return append(all, l.above...)
 }
 
 // Judge returns an error if an entry stays in force, or may do so at a site that did not answer.
@@ -102,9 +122,14 @@ func (l *Leftovers) Judge(isDryRun bool) error {
 	return owners.Refuse(append([]string{outcome}, sentences...)...)
 }
 
+// IsInATree reports whether another overlord's marks can count here.
+func (tr *Resolver) IsInATree() bool {
+	return len(tr.Fleet.Subs()) > 0 || tr.Directory.Last().HasForeignMarks()
+}
+
 // ignoresSites reports whether the groups of sub-overlords are no concern of a request. Func's programs know none.
 func (tr *Resolver) ignoresSites(request http.Header) bool {
-	return len(tr.Fleet.Subs()) == 0 || request.Get(mapchoice.Header) == mapchoice.File
+	return !tr.IsInATree() || request.Get(mapchoice.Header) == mapchoice.File
 }
 
 // checkMembersAtSites returns an error if a sub-overlord's group has a member that a request removes.
@@ -120,6 +145,9 @@ func (tr *Resolver) checkMembersAtSites(
 
 	named, _ := req.members.Resolve(target.Env{Known: tr.Directory.Now().Names.List()}) // It names no group.
 	l := tr.AskForLeftovers(ctx, named.Names)
+	if _, err := tr.dropKeptMembers(ctx, req.Name, "", req.Named, isDryRun); err != nil {
+		return nil, err
+	}
 	l.findStaticMembers(req.Name, l.machines)
 
 	for _, via := range l.directory.ListSites() {
@@ -140,17 +168,30 @@ func (tr *Resolver) checkMembersAtSites(
 	return nil, l.Judge(isDryRun)
 }
 
+// dropKeptMembers removes some machines from the group that a former site has had them in. An empty author stands for
+// any.
+func (tr *Resolver) dropKeptMembers(
+	ctx context.Context, group, author string, machines []string, isDryRun bool,
+) ([]string, error) {
+	pick := func(_ string, m session.Marks) (picked session.Marks) {
+		if isMeant := author == "" || m.Author == author; isMeant && nameset.Contains(m.Groups, group) {
+			picked.Groups = []string{group}
+		}
+		return picked
+	}
+	return tr.Directory.DropKept(ctx, caller.From(ctx).Actor(), machines, isDryRun, pick)
+}
+
 func (l *Leftovers) findStaticMembers(group string, machines []string) {
-	isMember := func(r directory.Record) bool { return nameset.Contains(r.Groups, group) }
+	isMember := func(r session.Marks) bool { return nameset.Contains(r.Groups, group) }
 	l.Find(machines, isMember, "the group membership", "group remove "+group)
 }
 
 // askForMembersAtSites returns those of some machines that the sites' groups of a name have, or may have.
 func (tr *Resolver) askForMembersAtSites(ctx context.Context, name string, among nameset.Set) ([]string, error) {
-	s, err := tr.newTreeSelector(ctx, among.List(), nil)
-	if err == nil {
-		err = s.gather(ctx, []string{name}, nil)
-	}
+	s, _, err := tr.gatherGroups(ctx, GroupQuery{
+		Names: []string{name}, Among: append([]string{}, among.List()...), Freshness: ByAsking,
+	})
 	if err != nil {
 		return nil, err
 	}

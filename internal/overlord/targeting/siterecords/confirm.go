@@ -1,0 +1,209 @@
+package siterecords
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"path"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/internal/store"
+	"dominion/internal/store/meta"
+	"dominion/internal/sys/await"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
+	"dominion/internal/wire/session"
+	"dominion/target"
+)
+
+const (
+	// confirmTime is how long a command waits for the sites.
+	confirmTime = 3 * time.Second
+	// noticeTime is how long a site may lack its copy before the status names it.
+	noticeTime = 5 * time.Second
+)
+
+// metaConfirmed has a row for each direct sub-overlord that takes copies.
+var metaConfirmed = meta.NewFamily[confirmation]("site_confirmed/", meta.JSON, meta.Warn)
+
+// confirmation is the last word of a direct sub-overlord that had its copy.
+type confirmation struct {
+	Site        string    `json:"site"`
+	Version     string    `json:"version"`
+	Revocations uint64    `json:"revocations"`
+	Unconfirmed string    `json:"unconfirmed,omitempty"` // Unconfirmed has the folded sites below it that lack theirs.
+	At          time.Time `json:"at"`
+}
+
+// isBehind reports whether a site that takes copies lacks something of an offer.
+func (c confirmation) isBehind(o *offer) bool {
+	want := o.branches[c.Site]
+	return want != nil && (c.Version != want.version || c.Revocations < o.revocations)
+}
+
+func (k *Keeper) findConfirmation(sub string) confirmation {
+	k.copies.mu.Lock()
+	defer k.copies.mu.Unlock()
+	return k.copies.confirmed[sub]
+}
+
+func (k *Keeper) noteConfirmation(sub string, got session.LimitsResult) {
+	k.copies.mu.Lock()
+	defer k.copies.mu.Unlock()
+	k.copies.confirmed[sub] = confirmation{
+		Site: sub, Version: got.Version, Revocations: got.Revocations, At: time.Now(),
+		Unconfirmed: target.Fold(selectValidNames(got.Unconfirmed)),
+	}
+}
+
+func (k *Keeper) loadConfirmations(ctx context.Context) error {
+	rows, err := metaConfirmed.All(ctx, k.Storage.DB)
+	c := &k.copies
+	for _, row := range rows {
+		c.confirmed[row.Site] = row
+	}
+	c.stored = maps.Clone(c.confirmed)
+	return err
+}
+
+// tendConfirmations notes which sites are behind, and stores the confirmations.
+func (k *Keeper) tendConfirmations(ctx context.Context) error {
+	c := &k.copies
+	if len(c.stored) == 0 && len(k.Fleet.Subs()) == 0 { // Only this task changes stored.
+		return nil
+	}
+
+	o := k.readOffer()
+	c.mu.Lock()
+	maps.DeleteFunc(c.confirmed, func(sub string, _ confirmation) bool { return !k.Fleet.IsSub(sub) })
+	rows, behind := maps.Clone(c.confirmed), make(map[string]time.Time)
+	for sub, row := range rows {
+		if since := c.behind[sub]; row.isBehind(o) && since.After(row.At) {
+			behind[sub] = since
+		} else if row.isBehind(o) {
+			behind[sub] = time.Now()
+		}
+	}
+	c.behind = behind
+	c.mu.Unlock()
+	if maps.Equal(rows, c.stored) || k.Storage.Held() {
+		return nil
+	}
+
+	err := k.Storage.DB.Update(ctx, func(tx *store.Tx) (err error) {
+		for sub := range c.stored {
+			if _, stays := rows[sub]; !stays {
+				err = errors.Join(err, metaConfirmed.At(sub).Delete(ctx, tx))
+			}
+		}
+		for sub, row := range rows {
+			if row != c.stored[sub] {
+				err = errors.Join(err, metaConfirmed.At(sub).Set(ctx, tx, row))
+			}
+		}
+		return err
+	})
+	if err == nil {
+		c.stored = rows
+	}
+	return err
+}
+
+func (k *Keeper) listUnconfirmedNotices() []*apipb.Notice {
+	k.copies.mu.Lock()
+	defer k.copies.mu.Unlock()
+
+	var sites []string
+	for sub, since := range k.copies.behind {
+		if time.Since(since) >= noticeTime || k.Fleet.Session(sub) == nil {
+			sites = append(sites, sub)
+		}
+	}
+	if len(sites) == 0 {
+		return nil
+	}
+	text := "the latest policy, labels, groups, maintenances or revocations are not confirmed by " +
+		phrase.ReadableNames(nameset.Sort(sites)) + ", so orders that are given or wait at or below it follow the " +
+		"earlier ones"
+	return []*apipb.Notice{{Subject: "sites", Level: apipb.NoticeWarning, Text: text}}
+}
+
+// ConfirmChange follows an operator's change that may take a right away or spare some machines. Nil stands for all
+// machines. It names the sites that have not confirmed the change in the header of the request's answer.
+func (k *Keeper) ConfirmChange(ctx context.Context, machines []string) {
+	if k.Parent == nil && len(k.Fleet.Subs()) == 0 {
+		return
+	}
+	if d := k.Directory.Now(); machines == nil {
+		k.ConfirmAt(ctx, d.ListSites())
+	} else {
+		k.ConfirmAt(ctx, d.ListSitesOf(machines))
+	}
+}
+
+// ConfirmAt is ConfirmChange for the sites at some paths.
+func (k *Keeper) ConfirmAt(ctx context.Context, paths []string) {
+	sites := k.AwaitConfirmation(ctx, paths)
+	if request, ok := connect.CallInfoForHandlerContext(ctx); ok && len(sites) > 0 {
+		request.ResponseHeader().Set(apipb.UnconfirmedHeader, phrase.ReadableNames(sites))
+	}
+}
+
+// AwaitConfirmation is ConfirmAt, but returns the sites that have not confirmed.
+func (k *Keeper) AwaitConfirmation(ctx context.Context, paths []string) (unconfirmed []string) {
+	var reviewing sync.WaitGroup
+	var elsewhere []string
+	reviewing.Go(func() { elsewhere, _ = k.askForReview(ctx, "") }) // Without a link, the top counts this site as silent.
+	below := k.awaitSites(ctx, confirmTime, paths)
+	reviewing.Wait()
+	return nameset.Sort(append(below, elsewhere...))
+}
+
+// awaitSites sends the copies, and waits for the sites at some paths. It returns the names of those that lack theirs.
+func (k *Keeper) awaitSites(ctx context.Context, wait time.Duration, paths []string) (unconfirmed []string) {
+	if len(paths) == 0 {
+		return nil
+	}
+	began, o := time.Now(), k.readOffer()
+	for _, sub := range k.Fleet.Subs() {
+		if c := k.findConfirmation(sub); c.Unconfirmed != "" || c.Revocations < o.revocations {
+			k.copies.sender.Repeat(sub)
+		}
+	}
+	k.SendCopiesSoon()
+
+	ctx, stop := context.WithTimeout(ctx, wait)
+	defer stop()
+	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+		unconfirmed, mayChange := k.listUnconfirmed(paths, began)
+		if !mayChange || await.Sleep(ctx, pause) != nil {
+			return unconfirmed
+		}
+	}
+}
+
+// listUnconfirmed returns the sites among some paths that lack their copies, and whether one is worth waiting for.
+func (k *Keeper) listUnconfirmed(paths []string, since time.Time) (unconfirmed []string, mayChange bool) {
+	o := k.readOffer()
+	for _, via := range paths {
+		sub, _, _ := strings.Cut(via, "/")
+		c := k.findConfirmation(sub)
+		isWithheld := c.Site != "" && !o.isReady
+		isBehind := c.isBehind(o) || isWithheld
+		if !isBehind && !target.Contains(c.Unconfirmed, path.Base(via)) {
+			continue
+		}
+
+		unconfirmed = append(unconfirmed, path.Base(via))
+		mayAnswer := o.isReady && (k.Fleet.Session(sub) != nil || time.Since(k.Started) < confirmTime)
+		if isAnswerDue := isBehind || c.At.Before(since); mayAnswer && isAnswerDue {
+			mayChange = true
+		}
+	}
+	return unconfirmed, mayChange
+}
