@@ -21,12 +21,8 @@ import (
 	"dominion/target"
 )
 
-const (
-	// confirmTime is how long a command waits for the sites.
-	confirmTime = 3 * time.Second
-	// noticeTime is how long a site may lack its copy before the status names it.
-	noticeTime = 5 * time.Second
-)
+// confirmTime is how long a command waits for the sites.
+const confirmTime = 3 * time.Second
 
 // metaConfirmed has a row for each direct sub-overlord that takes copies.
 var metaConfirmed = meta.NewFamily[confirmation]("site_confirmed/", meta.JSON, meta.Warn)
@@ -38,6 +34,9 @@ type confirmation struct {
 	Revocations uint64    `json:"revocations"`
 	Unconfirmed string    `json:"unconfirmed,omitempty"` // Unconfirmed has the folded sites below it that lack theirs.
 	At          time.Time `json:"at"`
+	// IsMissed reports whether a change has waited for the site in vain since. Machines that come and go also change
+	// its copy, but are no reason for an alert.
+	IsMissed bool `json:"missed,omitempty"`
 }
 
 // isBehind reports whether a site that takes copies lacks something of an offer.
@@ -71,25 +70,29 @@ func (k *Keeper) loadConfirmations(ctx context.Context) error {
 	return err
 }
 
-// tendConfirmations notes which sites are behind, and stores the confirmations.
-func (k *Keeper) tendConfirmations(ctx context.Context) error {
+// noteMissed marks the direct sub-overlords that lead to some paths, and lack their copies.
+func (k *Keeper) noteMissed(paths []string) {
+	o := k.readOffer()
+	k.copies.mu.Lock()
+	defer k.copies.mu.Unlock()
+	for _, via := range paths {
+		sub, _, _ := strings.Cut(via, "/")
+		if c := k.copies.confirmed[sub]; c.isBehind(o) {
+			c.IsMissed = true
+			k.copies.confirmed[sub] = c
+		}
+	}
+}
+
+func (k *Keeper) storeConfirmations(ctx context.Context) error {
 	c := &k.copies
 	if len(c.stored) == 0 && len(k.Fleet.Subs()) == 0 { // Only this task changes stored.
 		return nil
 	}
 
-	o := k.readOffer()
 	c.mu.Lock()
 	maps.DeleteFunc(c.confirmed, func(sub string, _ confirmation) bool { return !k.Fleet.IsSub(sub) })
-	rows, behind := maps.Clone(c.confirmed), make(map[string]time.Time)
-	for sub, row := range rows {
-		if since := c.behind[sub]; row.isBehind(o) && since.After(row.At) {
-			behind[sub] = since
-		} else if row.isBehind(o) {
-			behind[sub] = time.Now()
-		}
-	}
-	c.behind = behind
+	rows := maps.Clone(c.confirmed)
 	c.mu.Unlock()
 	if maps.Equal(rows, c.stored) || k.Storage.Held() {
 		return nil
@@ -119,8 +122,8 @@ func (k *Keeper) listUnconfirmedNotices() []*apipb.Notice {
 	defer k.copies.mu.Unlock()
 
 	var sites []string
-	for sub, since := range k.copies.behind {
-		if time.Since(since) >= noticeTime || k.Fleet.Session(sub) == nil {
+	for sub, c := range k.copies.confirmed {
+		if c.IsMissed {
 			sites = append(sites, sub)
 		}
 	}
@@ -182,6 +185,9 @@ func (k *Keeper) awaitSites(ctx context.Context, wait time.Duration, paths []str
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
 		unconfirmed, mayChange := k.listUnconfirmed(paths, began)
 		if !mayChange || await.Sleep(ctx, pause) != nil {
+			if len(unconfirmed) > 0 {
+				k.noteMissed(paths)
+			}
 			return unconfirmed
 		}
 	}

@@ -88,7 +88,7 @@ func (k *Keeper) Part() core.Part {
 		},
 		Tasks: []core.Task{
 			core.Every(time.Second, "read the keys and the group sources", k.noteOwnState),
-			core.Every(time.Second, "store what sub-overlords have confirmed", k.tendConfirmations),
+			core.Every(time.Second, "store what sub-overlords have confirmed", k.storeConfirmations),
 			core.Every(time.Second, "take back this site's labels, groups and policy", k.TakeBackUnlessHeld),
 			core.EveryDo(time.Second, "ask machines at which sites they are", k.askForVouchers),
 		},

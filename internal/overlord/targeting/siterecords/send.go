@@ -26,7 +26,6 @@ type copies struct {
 	mu        sync.Mutex
 	confirmed map[string]confirmation // The key is a direct sub-overlord.
 	stored    map[string]confirmation
-	behind    map[string]time.Time // behind says since when a sub-overlord lacks its copy.
 	merges    map[string]mergeState
 }
 
