@@ -107,7 +107,7 @@ func memory(t *testing.T) string {
 // others are called in turn beside write. chmod and chown give nothing away.
 var others = []step{
 	{"append", `{"path":"$D/his/d/g","content":"added"}`, "", ""},
-	{"append", `{"path":"$D/his/d/g","content":"added","in_place":true}`, "", ""},
+	{"append", `{"path":"$D/his/d/g","content":"added","once":true}`, "", ""},
 	{"block", `{"path":"$D/his/d/g","content":"line"}`, "", ""},
 	{"chmod", `{"path":"$D/his/d/g","mode":"0666"}`, "", ""},
 	{"chown", `{"path":"$D/his/d/g","owner":"65534"}`, "", ""},

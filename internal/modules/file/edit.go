@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -27,7 +28,7 @@ type Result struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
 	Created bool   `json:"created,omitempty" doc:"the file did not exist before"`
 	Size    int64  `json:"size" doc:"the file's new size in bytes"`
-	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; missing for append with in_place"`
+	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; append omits it if the file exceeds 4 MiB, or grew meanwhile"`
 	Diff    string `json:"diff,omitempty" doc:"unified diff of a text file up to 4 MiB; with dry_run or diff only, and not in a private order"`
 	DiffCut uint64 `json:"diff_cut,omitempty" doc:"number of bytes omitted from the diff"`
 	NoDiff  string `json:"no_diff,omitempty" doc:"why a dry run has no diff: some user of the machine cannot read the file"`
@@ -60,7 +61,7 @@ func (c Creation) chooseMode(ctx context.Context, e *edit, d resolvedAccess) (re
 	return d, nil
 }
 
-// edit is a file about to be replaced.
+// edit is a file about to be changed.
 type edit struct {
 	place  *place.Place
 	old    *os.File    // nil: the file does not exist
@@ -70,7 +71,7 @@ type edit struct {
 	hasClosedSource bool
 }
 
-// begin locks a file, and opens it for replacement. The caller closes the edit.
+// begin locks a file, and opens it for reading. The caller closes the edit.
 func begin(ctx context.Context, path string) (*edit, error) {
 	if strings.HasSuffix(path, "/") {
 		return nil, call.Errorf(call.Invalid, "%s names a directory; add the name of the file", path)
@@ -142,12 +143,8 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	out.Changed = out.Created || other || d.differs(e.info)
 	out.Warning = e.warnOfLinks(out.Changed)
 	isClosed := e.noteClosed(ctx, d)
-	hasDiff := other && !large && !textdiff.IsPrivate(ctx)
-	switch wantsDiff := hasDiff && (show.Diff || show.DryRun); {
-	case wantsDiff && isClosed && !show.Diff:
-		out.NoDiff = "not every user can read the file; to see the diff, add diff=true"
-	case wantsDiff:
-		out.Diff, out.DiffCut = textdiff.Unified(e.place.Path(), old, content)
+	if other && !large {
+		e.addDiff(ctx, &out, old, content, show, isClosed)
 	}
 	if !out.Changed || show.DryRun {
 		return out, nil
@@ -160,6 +157,16 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 		return Result{}, err
 	}
 	return out, nil
+}
+
+// addDiff gives a result the diff that show asks for, or the reason why it has none.
+func (e *edit) addDiff(ctx context.Context, out *Result, old, content []byte, show Show, isClosed bool) {
+	switch wantsDiff := (show.Diff || show.DryRun) && !textdiff.IsPrivate(ctx); {
+	case wantsDiff && isClosed && !show.Diff:
+		out.NoDiff = "not every user can read the file; to see the diff, add diff=true"
+	case wantsDiff:
+		out.Diff, out.DiffCut = textdiff.Unified(e.place.Path(), old, content)
+	}
 }
 
 // noteClosed marks the result, which has the file's digest, if the file or its source is closed, or becomes so. It
@@ -274,108 +281,85 @@ type appendIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Content module.Bytes `json:"content" doc:"the content to append; without once, no newline is added" required:"true" secret:"true"`
 	Once    bool         `json:"once" doc:"makes the call idempotent: append content as complete lines, unless the file already has these lines in this order. The lines get the file's line endings (LF or CRLF)"`
-	InPlace bool         `json:"in_place" doc:"write into the existing file instead of replacing it, for a file that a program holds open. This is not atomic: readers may see a partial write, and a power cut may leave one"`
+	InPlace bool         `json:"in_place" doc:"has no effect: the content is always appended in place"`
 	Show
 	Creation
 }
 
 func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
-	if in.InPlace && in.Once {
-		return Result{}, call.Errorf(call.Invalid, "specify either once or in_place, not both")
-	}
 	e, err := begin(ctx, in.Path)
 	if err != nil {
 		return Result{}, err
 	}
 	defer e.close()
-	switch {
-	case in.InPlace:
-		nextstart.NoteEdit(ctx, e.place.Path(), place.As{}, func(old []byte) ([]byte, error) {
-			return append(old, in.Content...), nil
-		})
-		return e.inPlace(in)
-	case !in.Once && e.info != nil && e.info.Size() > maxText:
-		return e.copyAndAdd(ctx, in)
-	}
-	old, err := e.text(ctx)
+	d, err := in.chooseMode(ctx, e, resolvedAccess{})
 	if err != nil {
+		return Result{}, err
+	}
+
+	old, err := e.text(ctx)
+	skipsOld := errors.Is(err, errLarge) && !in.Once
+	if err != nil && !skipsOld {
 		return Result{}, err
 	}
 	content := slices.Concat(old, in.Content)
 	if in.Once {
 		content = withLines(old, in.Content)
 	}
-	d, err := in.chooseMode(ctx, e, resolvedAccess{})
-	if err != nil {
-		return Result{}, err
+	if e.old == nil { // The call fails rather than replace a file that another program creates meanwhile.
+		return e.replace(ctx, content, d, true, in.Show)
 	}
-	return e.replace(ctx, content, d, false, in.Show)
-}
 
-// copyAndAdd appends to a file that is too large to edit in memory.
-func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
-	if e.info.Size() > maxCopy {
-		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; appending to a file larger than %d bytes "+
-			"requires in_place=true", e.place.Path(), e.info.Size(), maxCopy)
+	added := content[len(old):]
+	nextstart.NoteEdit(ctx, e.place.Path(), place.As{}, func(old []byte) ([]byte, error) {
+		return append(old, added...), nil
+	})
+	out := Result{Changed: len(added) > 0, Size: e.info.Size() + int64(len(added))}
+	isClosed := e.noteClosed(ctx, d)
+	if out.Changed && !skipsOld {
+		e.addDiff(ctx, &out, old, content, in.Show, isClosed)
 	}
-	e.noteClosed(ctx, resolvedAccess{})
-	out := Result{Changed: len(in.Content) > 0}
-	out.Warning = e.warnOfLinks(out.Changed)
-	h := sha256.New()
-	fill := func(to io.Writer) error {
-		r := place.Reading(ctx, e.old)
-		defer r.Stop()
-		n, err := io.Copy(io.MultiWriter(to, h), io.LimitReader(r, maxCopy))
-		if err != nil {
-			return err
-		}
-		h.Write(in.Content)
-		out.Size = n + int64(len(in.Content))
-		_, err = to.Write(in.Content)
-		return err
-	}
-	var err error
-	if out.Changed && !in.DryRun {
-		err = e.commit(resolvedAccess{}, false, fill)
-	} else {
-		err = fill(io.Discard)
-	}
-	if err != nil {
+	if err := checkHardLinks(e.place, e.info); err != nil && out.Changed {
 		return Result{}, err
 	}
-	out.SHA256 = hex.EncodeToString(h.Sum(nil))
+	if out.Changed && !in.DryRun {
+		if out.Size, err = appendInPlace(e.place, added); err != nil {
+			return Result{}, err
+		}
+	}
+
+	if out.Size == int64(len(content)) { // Otherwise the file has bytes that we have not read.
+		sum := sha256.Sum256(content)
+		out.SHA256 = hex.EncodeToString(sum[:])
+	}
 	return out, nil
 }
 
-// inPlace appends to the file itself, with a single O_APPEND write.
-func (e *edit) inPlace(in appendIn) (Result, error) {
-	if e.old == nil {
-		return Result{}, call.Errorf(call.Failed, "%s does not exist; in_place needs an existing file", e.place.Path())
-	}
-	if err := checkHardLinks(e.place, e.info); err != nil {
-		return Result{}, err
-	}
-	out := Result{Changed: len(in.Content) > 0, Size: e.info.Size() + int64(len(in.Content))}
-	if in.DryRun || !out.Changed {
-		return out, nil
-	}
-	f, info, err := e.place.File(os.O_WRONLY | os.O_APPEND)
+// appendInPlace adds to a file with a single O_APPEND write, so that other writers lose nothing. It returns the
+// file's new size.
+func appendInPlace(p *place.Place, added []byte) (int64, error) {
+	f, before, err := p.File(os.O_WRONLY | os.O_APPEND)
 	if err != nil {
-		return Result{}, err
+		return 0, err
 	}
 	defer f.Close()
-	if err := checkHardLinks(e.place, info); err != nil {
-		return Result{}, err
+	if err := checkHardLinks(p, before); err != nil {
+		return 0, err
 	}
-	n, err := f.Write(in.Content)
-	if err == nil {
-		err = f.Sync()
-	}
+
+	n, writeErr := f.Write(added)
+	after, err := f.Stat()
 	if err != nil {
-		return Result{}, fmt.Errorf("append to %s: %d of %d bytes written: %w", e.place.Path(), n, len(in.Content), err)
+		return 0, err
 	}
-	if info, err = f.Stat(); err == nil {
-		out.Size = info.Size()
+	// A full disk must not leave half a line, but the bytes of another writer have to stay.
+	isOnlyWriter := after.Size() == before.Size()+int64(n)
+	if writeErr != nil && isOnlyWriter && f.Truncate(before.Size()) == nil {
+		n = 0
 	}
-	return out, nil
+	syncErr := f.Sync()
+	if err := cmp.Or(writeErr, syncErr); err != nil {
+		return 0, fmt.Errorf("append to %s: %d of %d bytes written: %w", p.Path(), n, len(added), err)
+	}
+	return after.Size(), nil
 }

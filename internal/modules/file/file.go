@@ -2,7 +2,7 @@
 //
 // Package place opens every path. It follows no symbolic link that another user could have planted, and
 // opens only regular files and directories. A write replaces the file atomically. The exceptions are
-// append with in_place, for files that a program holds open, and a file that is a mount point.
+// append, since a program may hold the file open, and a file that is a mount point.
 package file
 
 import (
@@ -25,7 +25,6 @@ import (
 const (
 	maxAnswer = 700 << 10 // file data in one answer, in bytes of JSON
 	maxText   = 4 << 20   // bytes of a file that is compared or edited in memory
-	maxCopy   = 256 << 20 // bytes of a file that append copies
 )
 
 // Module is the module's method table.
@@ -33,9 +32,10 @@ var Module = module.Module{
 	Name: "file",
 	Doc: "Manages files and directories. A symbolic link is followed only if the link and all directories above it " +
 		"belong to root or the agent's user, and nobody else can write to them. Devices, FIFOs and sockets are " +
-		"never opened. A file is replaced atomically. The new file keeps the owner, group and mode of the old " +
-		"one, except for the setuid and setgid bits. It also keeps the extended attributes, if the file system " +
-		"allows that. Other hard links still point to the old file, and the result's `warning` says so.",
+		"never opened. `file.append` writes into the existing file. The other methods replace a file atomically. " +
+		"The new file keeps the owner, group and mode of the old one, except for the setuid and setgid bits. It " +
+		"also keeps the extended attributes, if the file system allows that. Other hard links still point to the " +
+		"old file, and the result's `warning` says so.",
 	Methods: []module.Method{
 		module.Func("stat", "Shows the metadata of a file, directory or link.", module.Read, stat, module.MethodOptions{}),
 		module.Func("list", "Lists a directory.", module.Read, list, module.MethodOptions{}),
@@ -45,7 +45,7 @@ var Module = module.Module{
 			nextstart.Guard(write), module.MethodOptions{}),
 		module.Func("download", "Downloads a file and writes it atomically. It uses the proxies of the agent's environment (https_proxy, http_proxy, no_proxy).", module.Change,
 			nextstart.Guard(internet.download), downloadTime),
-		module.Func("append", "Appends to a file.", module.Change,
+		module.Func("append", "Appends to a file in place, as >> does in a shell. A missing file is created.", module.Change,
 			nextstart.Guard(appendTo), module.MethodOptions{}),
 		module.Func("block", "Keeps a block of lines between two markers in a text file.", module.Change,
 			nextstart.Guard(block), module.MethodOptions{}),

@@ -237,11 +237,11 @@ func TestAppend(t *testing.T) {
 		step{"append", `{"path":"$D/f","content":"tw","once":true}`, `"changed":true,"size":11`, ""},
 		step{"append", `{"path":"$D/f","content":"two\ntw\n","once":true}`, `"changed":false,"size":11`, ""},
 		step{"append", `{"path":"$D/f","content":""}`, `"changed":false`, ""},
-		step{"append", `{"path":"$D/f","content":"!","in_place":true}`, `{"changed":true,"size":12}`, ""},
-		step{"append", `{"path":"$D/f","content":"!","in_place":true,"dry_run":true}`, `{"changed":true,"size":13}`, ""},
-		step{"append", `{"path":"$D/none","content":"!","in_place":true}`, "", "does not exist"},
-		step{"append", `{"path":"$D/f","content":"!","in_place":true,"once":true}`, "", "not both"},
-		step{"append", `{"path":"$D/big","content":"yz"}`, `"changed":true,"size":4194307,"sha256":"`, ""},
+		step{"append", `{"path":"$D/f","content":"!","in_place":true}`, `{"changed":true,"size":12,"sha256":"`, ""},
+		step{"append", `{"path":"$D/f","content":"!","in_place":true,"dry_run":true}`, `+!!\n`, ""},
+		step{"append", `{"path":"$D/none","content":"!","in_place":true}`, `"created":true`, ""},
+		step{"append", `{"path":"$D/f","content":"!","in_place":true,"once":true}`, `"changed":false`, ""},
+		step{"append", `{"path":"$D/big","content":"yz"}`, `{"changed":true,"size":4194307}`, ""},
 		step{"append", `{"path":"$D/big","content":"yz","once":true}`, "", "too large"},
 	)
 	if got := get(t, dir+"/f"); got != "one\ntwo\ntw\n!" {
@@ -249,19 +249,6 @@ func TestAppend(t *testing.T) {
 	}
 	if got := get(t, dir+"/big"); len(got) != maxText+3 || !strings.HasSuffix(got, "xyz") {
 		t.Errorf("%d bytes ending in %q", len(got), got[len(got)-4:])
-	}
-}
-
-func TestInPlaceKeepsTheFile(t *testing.T) {
-	dir := tree(t)
-	put(t, dir+"/log", "a\n")
-	f, err := os.Open(dir + "/log")
-	must(t, err)
-	defer f.Close()
-	steps(t, dir, step{"append", `{"path":"$D/log","content":"b\n","in_place":true}`, `"changed":true`, ""})
-	b := make([]byte, 10)
-	if n, _ := f.Read(b); string(b[:n]) != "a\nb\n" {
-		t.Errorf("who holds the file reads %q", b[:n])
 	}
 }
 
@@ -416,9 +403,10 @@ func TestForeignHardLinks(t *testing.T) {
 	steps(t, dir,
 		step{"chmod", `{"path":"$D/open/f","mode":"0666"}`, "", "denied"},
 		step{"chown", `{"path":"$D/open/f","owner":"1"}`, "", "denied"},
-		step{"append", `{"path":"$D/open/f","content":"x","in_place":true}`, "", "denied"},
-		step{"append", `{"path":"$D/open/f","content":"x"}`, `"changed":true`, ""},
-		step{"link", `{"path":"$D/l","target":"$D/open/f","hard":true}`, `"changed":true`, ""},
+		step{"append", `{"path":"$D/open/f","content":"x"}`, "", "denied"},
+		step{"append", `{"path":"$D/open/f","content":"x","dry_run":true}`, "", "denied"},
+		step{"append", `{"path":"$D/open/f","content":"secret","once":true}`, `"changed":false`, ""},
+		step{"link", `{"path":"$D/l","target":"$D/open/f","hard":true}`, "", "denied"},
 	)
 	if got := get(t, dir+"/shadow"); got != "secret" {
 		t.Errorf("content %q", got)

@@ -130,7 +130,7 @@ func fileContentRows() []row {
 		{
 			name:    "an open log",
 			given:   `printf old >f`,
-			call:    `file.append /opt/row/f new in_place=true`,
+			call:    `file.append /opt/row/f new`,
 			want:    action,
 			witness: `has oldnew f`,
 			keeps:   `stat -c %i f`,

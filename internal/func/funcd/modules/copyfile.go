@@ -5,11 +5,13 @@ import (
 	"crypto/sha1" //nolint:gosec // what Func's programs compare with
 	"encoding/hex"
 	"fmt"
+	"os"
 	"path"
 	"strconv"
 	"strings"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/func/funcd"
 	"dominion/internal/sys/place"
 	"dominion/module"
@@ -107,7 +109,11 @@ func openFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 
 func appendFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
-	err := env.Call(ctx, "file.append", map[string]any{"path": a.Text(0, ""), "content": module.Bytes(a.Bytes(1)), "in_place": true}, nil)
+	name := a.Text(0, "")
+	if _, err := os.Stat(name); err != nil { // Func does not create the file.
+		return failureValue(env, call.Errorf(call.Failed, "%v", err), -1)
+	}
+	err := env.Call(ctx, "file.append", map[string]any{"path": name, "content": module.Bytes(a.Bytes(1))}, nil)
 	if err != nil {
 		return failureValue(env, err, -1)
 	}
