@@ -30,7 +30,7 @@ type EventsRequest struct {
 	Level   uint32                 `protobuf:"varint,3,opt,name=level,proto3" json:"level,omitempty"`                    // only events of at least this level: 1 warning, 2 unknown, 3 critical
 	SinceMs int64                  `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // only events that arrived at or after this time; 0 means all stored events
 	Open    bool                   `protobuf:"varint,5,opt,name=open,proto3" json:"open,omitempty"`                      // only open events: the newest event of each rule, unless its level is ok
-	// the maximum number of past events; the newest are sent. 0 or a number above 10,000 means 10,000
+	// the maximum number of past events; the newest are sent. 0 or a number above 10,000 means all
 	Limit         uint64 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	Follow        bool   `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"` // then keep sending new events; open does not filter these
 	After         uint64 `protobuf:"varint,8,opt,name=after,proto3" json:"after,omitempty"`   // only events with a higher id

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"dominion/api/apipb"
 	"dominion/call"
@@ -63,7 +64,7 @@ func readHistory(ctx context.Context, c *session, in historyArguments) (any, err
 }
 
 func buildInventoryRequest(in historyArguments) (*apipb.InventoryRequest, error) {
-	ask := &apipb.InventoryRequest{Pattern: in.Pattern, Limit: maxListed}
+	ask := &apipb.InventoryRequest{Pattern: in.Pattern, Limit: document.MaxChanges}
 	if in.Since != "" && !in.Changes {
 		return nil, call.Errorf(call.Invalid, "\"since\" requires \"changes\": true; for a past inventory, use "+
 			"\"until\"")
@@ -78,7 +79,13 @@ func buildInventoryRequest(in historyArguments) (*apipb.InventoryRequest, error)
 	var badSince, badUntil error
 	ask.SinceMs, badSince = parsePastTime("since", in.Since)
 	ask.UntilMs, badUntil = parsePastTime("until", in.Until)
-	return ask, cmp.Or(badSince, badUntil)
+	if err := cmp.Or(badSince, badUntil); err != nil {
+		return nil, err
+	}
+	if ask.SinceMs > cmp.Or(ask.UntilMs, time.Now().UnixMilli()) {
+		return nil, call.Errorf(call.Invalid, "\"since\" must be before \"until\", which is now by default")
+	}
+	return ask, nil
 }
 
 func (c *session) fillInventory(
@@ -109,7 +116,7 @@ func (c *session) fillChanges(
 
 	doc := document.ChangesOf(resp)
 	if doc.More {
-		c.Tell("only the newest %d changes are counted; for older ones, use \"until\"", maxListed)
+		c.Tell("only the newest %d changes are counted; for older ones, use \"until\"", document.MaxChanges)
 	}
 	c.addGaps(answer, doc.InventoryGaps)
 	slices.Reverse(doc.Changes)

@@ -197,15 +197,9 @@ func (c *session) listOpenEvents(ctx context.Context, s Selection, names []strin
 			events = append(events, document.EventOf(e))
 		}
 	}
-	if len(events) >= maxListed {
-		c.Tell("only the newest %d open events are counted; narrow the target", maxListed)
-	}
 	slices.SortStableFunc(events, func(a, b document.Event) int { return cmp.Compare(b.Level, a.Level) })
 	return events, stream.Err()
 }
-
-// maxListed is the most events or changes that an overlord sends.
-const maxListed = 10_000
 
 type eventRow struct {
 	nameList

@@ -3,6 +3,7 @@ package eventstore
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -21,7 +22,7 @@ import (
 
 const (
 	eventPage  = 500    // rows per query and per message
-	eventsMost = 10_000 // events in the initial listing
+	eventsMost = 10_000 // events that a listing holds in memory
 )
 
 // Events implements EventServiceHandler.
@@ -29,7 +30,7 @@ func (ek *Keeper) Events(ctx context.Context, m *apipb.EventsRequest, out *conne
 	if m.Level > uint32(event.Critical) {
 		return call.Errorf(call.Invalid, "event level %d is out of range; the highest is %d", m.Level, event.Critical)
 	}
-	q := store.EventQuery{Level: int(m.Level), Open: m.Open}
+	q := store.EventQuery{Level: int(m.Level), Open: m.Open, Limit: eventPage}
 	if m.SinceMs > 0 {
 		q.Since = time.UnixMilli(m.SinceMs)
 	}
@@ -38,14 +39,14 @@ func (ek *Keeper) Events(ctx context.Context, m *apipb.EventsRequest, out *conne
 		return err
 	}
 	last, newer := ek.Newest()
-	rows, err := ek.newestEvents(ctx, q, last, names, m.After, m.Limit)
+	if m.Limit == 0 || m.Limit > eventsMost {
+		q.After = int64(min(m.After, uint64(last)))
+		err = ek.sendAfter(ctx, &q, last, names, out)
+	} else {
+		err = ek.sendNewest(ctx, q, last, names, m, out)
+	}
 	if err != nil {
 		return err
-	}
-	for page := range slices.Chunk(rows, eventPage) {
-		if err := out.Send(eventsPB(page)); err != nil {
-			return err
-		}
 	}
 	if err := out.Send(&apipb.EventsResponse{Unknown: unknown, Listed: true}); err != nil || !m.Follow {
 		return err
@@ -66,7 +67,7 @@ func (ek *Keeper) Events(ctx context.Context, m *apipb.EventsRequest, out *conne
 		case <-newer:
 			_, newer = ek.Newest()
 			if names, _, err = ek.names(ctx, m); err == nil {
-				err = ek.follow(ctx, &q, names, out)
+				err = ek.sendAfter(ctx, &q, math.MaxInt64, names, out)
 			}
 			if err != nil {
 				return err
@@ -75,10 +76,14 @@ func (ek *Keeper) Events(ctx context.Context, m *apipb.EventsRequest, out *conne
 	}
 }
 
-// follow sends the events after q.After, and advances it.
-func (ek *Keeper) follow(ctx context.Context, q *store.EventQuery, names map[string]bool, out *connect.ServerStream[apipb.EventsResponse]) error {
+// sendAfter sends the events after q.After up to id last, page by page, and advances q.After.
+func (ek *Keeper) sendAfter(
+	ctx context.Context, q *store.EventQuery, last int64, names map[string]bool,
+	out *connect.ServerStream[apipb.EventsResponse],
+) error {
 	for {
 		rows, err := ek.Storage.DB.Events(ctx, *q)
+		rows = slices.DeleteFunc(rows, func(e store.Event) bool { return e.ID > last })
 		if err != nil || len(rows) == 0 {
 			return err
 		}
@@ -92,33 +97,39 @@ func (ek *Keeper) follow(ctx context.Context, q *store.EventQuery, names map[str
 	}
 }
 
-// newestEvents returns the newest events up to id last, oldest first.
-func (ek *Keeper) newestEvents(ctx context.Context, q store.EventQuery, last int64, names map[string]bool, after, limit uint64) ([]store.Event, error) {
-	if limit == 0 || limit > eventsMost {
-		limit = eventsMost
-	}
-	var out []store.Event
-	q.Until, q.Limit = last+1, eventPage
-	for uint64(len(out)) < limit {
+// sendNewest sends the newest m.Limit events up to id last, oldest first.
+func (ek *Keeper) sendNewest(
+	ctx context.Context, q store.EventQuery, last int64, names map[string]bool, m *apipb.EventsRequest,
+	out *connect.ServerStream[apipb.EventsResponse],
+) error {
+	var found []store.Event
+	q.Until = last + 1
+	for uint64(len(found)) < m.Limit {
 		rows, err := ek.Storage.DB.Events(ctx, q)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if len(rows) > 0 {
 			q.Until = rows[len(rows)-1].ID
 		}
 		full := len(rows) == q.Limit
-		if at := slices.IndexFunc(rows, func(e store.Event) bool { return uint64(e.ID) <= after }); at >= 0 {
+		if at := slices.IndexFunc(rows, func(e store.Event) bool { return uint64(e.ID) <= m.After }); at >= 0 {
 			rows, full = rows[:at], false
 		}
-		out = append(out, among(ek.selectVisible(ctx, rows), names)...)
+		found = append(found, among(ek.selectVisible(ctx, rows), names)...)
 		if !full {
 			break
 		}
 	}
-	out = out[:min(uint64(len(out)), limit)]
-	slices.Reverse(out)
-	return out, nil
+	found = found[:min(uint64(len(found)), m.Limit)]
+	slices.Reverse(found)
+
+	for page := range slices.Chunk(found, eventPage) {
+		if err := out.Send(eventsPB(page)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // names returns the machines that a request selects, including those below sub-overlords; nil means all.

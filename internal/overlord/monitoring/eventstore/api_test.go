@@ -111,6 +111,23 @@ func TestListingSelectsEventsAndRefusesBadRequests(t *testing.T) {
 	})
 }
 
+func TestListingWithoutALimitSendsAllEventsInPages(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t)
+		events := make([]store.Event, eventsMost+1)
+		for i := range events {
+			events[i] = fault(fmt.Sprint("m", i), "disk", 0)
+		}
+		s.raise(events...)
+		got, err := s.watch(&apipb.EventsRequest{}, 0)
+		isWhole := strings.HasPrefix(got, "[1 2 ") && strings.HasSuffix(got, "10000], [10001], listed")
+		if pages := strings.Count(got, "["); err != nil || !isWhole || pages != eventsMost/eventPage+1 {
+			t.Errorf("Events sent %d pages, %.20q, %v; want all events", pages, got, err)
+		}
+	})
+}
+
 func TestFollowerGetsNewEventsOfItsMachinesUntilASendFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
