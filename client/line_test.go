@@ -437,6 +437,28 @@ func TestWatch(t *testing.T) {
 	}
 }
 
+func TestJobsAreFetchedPageByPage(t *testing.T) {
+	ids := make([]string, 2100)
+	for i := range ids {
+		ids[i] = call.NewJobID(time.Now()).String()
+	}
+	f := newFake(t)
+	f.jobs = func(req *apipb.JobsRequest) (page []*apipb.Job, _ error) {
+		rest := ids[slices.Index(ids, req.GetBefore())+1:]
+		for _, id := range rest[:min(len(rest), int(req.GetLimit()), 1000)] {
+			page = append(page, &apipb.Job{Job: id, Operator: "alice", Method: "test.ping"})
+		}
+		return page, nil
+	}
+	conn := impatient(t, f.state(t), ages, ages, ages)
+	for limit, want := range map[int]int{0: 2100, 5: 5, 1500: 1500, 3000: 2100} {
+		got, err := conn.Jobs(t.Context(), client.JobFilter{Limit: limit})
+		if err != nil || len(got) != want || got[want-1].ID.String() != ids[want-1] {
+			t.Errorf("Jobs with the limit %d = %d jobs, %v; want the newest %d", limit, len(got), err, want)
+		}
+	}
+}
+
 func TestJobs(t *testing.T) {
 	f := newFake(t)
 	id := call.NewJobID(time.Now())

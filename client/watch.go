@@ -1,32 +1,61 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/call"
 )
 
-// JobFilter selects the jobs to list. The zero value selects the newest 100.
+// JobFilter selects the jobs to list. The zero value selects all.
 type JobFilter struct {
 	Before   call.JobID    // the last job of the previous page; zero: start at the newest
-	Limit    int           // page size, at most 1,000; zero: 100
+	Limit    int           // page size; zero: all
 	Open     bool          // only open jobs
 	Operator string        // only this operator's jobs; empty: all
 	Search   *apipb.Search // by machine, method, text or time; nil: all
 }
 
-// Jobs lists jobs, the newest first.
+// maxJobPage is the most jobs that an overlord sends in one response.
+const maxJobPage = 1000
+
+// Jobs lists jobs, the newest first. Fewer than f.Limit jobs mean that the list is complete. After a full page, set
+// f.Before to get the next.
 func (c *Conn) Jobs(ctx context.Context, f JobFilter) ([]JobInfo, error) {
+	return c.JobsFunc(ctx, f, func(JobInfo) bool { return true })
+}
+
+// JobsFunc is like Jobs, but returns and counts only the jobs for which keep returns true.
+func (c *Conn) JobsFunc(ctx context.Context, f JobFilter, keep func(JobInfo) bool) ([]JobInfo, error) {
 	if f.Limit < 0 {
 		return nil, call.Errorf(call.Invalid, "the limit on the number of jobs cannot be negative: %d", f.Limit)
 	}
-	req := &apipb.JobsRequest{Limit: uint64(f.Limit), Open: f.Open, Operator: f.Operator, Search: f.Search}
+	req := &apipb.JobsRequest{Open: f.Open, Operator: f.Operator, Search: f.Search}
 	if !f.Before.IsZero() {
 		req.Before = f.Before.String()
 	}
-	return c.jobs(ctx, req)
+
+	var out []JobInfo
+	want := cmp.Or(f.Limit, math.MaxInt)
+	for size := min(want, maxJobPage); ; size = maxJobPage {
+		req.Limit = uint64(size)
+		page, err := c.jobs(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		for _, job := range page {
+			if len(out) < want && keep(job) {
+				out = append(out, job)
+			}
+			req.Before = job.ID.String()
+		}
+		if len(page) < size || len(out) == want {
+			return out, nil
+		}
+	}
 }
 
 func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, error) {

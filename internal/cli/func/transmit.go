@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
@@ -224,17 +225,18 @@ func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 
 // openJobs returns status codes by job id, for open jobs and for those created in the last hour.
 func (t *funcTool) openJobs(ctx context.Context) (any, error) {
-	jobs, err := t.conn.Jobs(ctx, client.JobFilter{Limit: 1000})
-	if err != nil {
-		return nil, err
-	}
+	lastHour := &apipb.Search{SinceMs: time.Now().Add(-time.Hour).UnixMilli()}
 	out := make(map[string]any)
-	for _, j := range jobs {
-		switch {
-		case j.Open():
-			out[j.ID.String()] = funccall.Partial
-		case time.Since(j.Created) < time.Hour:
+	for _, filter := range []client.JobFilter{{Open: true}, {Search: lastHour}} {
+		jobs, err := t.conn.Jobs(ctx, filter)
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range jobs {
 			out[j.ID.String()] = funccall.Finished
+			if j.Open() {
+				out[j.ID.String()] = funccall.Partial
+			}
 		}
 	}
 	return out, nil
