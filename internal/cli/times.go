@@ -106,7 +106,11 @@ func ParseAt(text string, now time.Time) (t time.Time, err error) {
 
 // ParseSince reads the value of --since.
 func ParseSince(text string, now time.Time) (time.Time, error) {
-	return parsePast("--since", text, now)
+	t, err := parsePast("--since", text, now)
+	if err == nil && t.Sub(now) > time.Minute { // A script may have the time from a machine whose clock is ahead.
+		return t, Usagef("--since %s is in the future; it is now %s", text, phrase.LocalStamp(now))
+	}
+	return t, err
 }
 
 // parsePast reads a time, or a duration before now.

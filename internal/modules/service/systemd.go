@@ -18,6 +18,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/bus"
+	"dominion/internal/text/input"
 	"dominion/internal/text/truncate"
 )
 
@@ -289,5 +290,27 @@ func (s *systemd) list(ctx context.Context, in ListIn) (Units, error) {
 		u.Description = truncate.Bytes(u.Description, 160)
 		out.Units = append(out.Units, u)
 	}
+	if len(out.Units) == 0 { // A state that a unit has is valid, even if only a later systemd knows it.
+		return out, checkState(in.State)
+	}
 	return out, nil
+}
+
+// unitStates has the states of systemctl --state=help, except for those with a hyphen, which change between versions.
+const unitStates = `active inactive failed activating deactivating reloading refreshing maintenance
+	loaded stub error merged masked enabled disabled static linked alias indirect generated transient bad
+	running exited dead condition start stop reload cleaning waiting listening elapsed deferred
+	mounted mounting remounting unmounting plugged tentative abandoned`
+
+// checkState refuses a filter that names no state of a unit.
+func checkState(state string) error {
+	known := strings.Fields(unitStates)
+	if state == "" || strings.Contains(state, "-") || slices.Contains(known, state) {
+		return nil
+	}
+	advice := "to list the states, run: systemctl --state=help"
+	if near := input.Nearest(state, known); len(near) > 0 {
+		advice = "did you mean " + near[0] + "?"
+	}
+	return call.Errorf(call.Invalid, "unknown state %q; %s", state, advice)
 }

@@ -69,6 +69,9 @@ func (a *Service) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	if err != nil {
 		return err
 	}
+	if err := a.checkFilter(ctx, m); err != nil {
+		return err
+	}
 	size := a.Storage.LogSize()
 	switch {
 	case !m.Follow:
