@@ -232,9 +232,18 @@ class Client:
         return dict(self._ask(["inventory", *program.flags(as_of=as_of)], target, section, pattern, partly=True))
 
     def changes(
-        self, target: str = "*", section: str = "", pattern: str = "", *, since: str | None = None, limit: int = 1000
+        self,
+        target: str = "*",
+        section: str = "",
+        pattern: str = "",
+        *,
+        since: str | None = None,
+        limit: int | None = None,
     ) -> dict[str, Any]:
-        """Return the newest "changes", whether there are "more", and the machines that are "unknown" or "stale"."""
+        """Return the newest "changes", whether there are "more", and the machines that are "unknown" or "stale".
+
+        A limit of 0 means all. The default is 1000, or all with since.
+        """
         command = ["changes", *program.flags(since=since, limit=limit)]
         return dict(self._ask(command, target, section, pattern, partly=True))
 

@@ -68,11 +68,13 @@ record of the log.`,
   # Feed a log collector
   dominion audit list --follow --cursor /var/lib/audit.cursor -o jsonl
   # Export the whole log
-  dominion audit list --from 0 --limit 0 -o jsonl > audit.jsonl`,
+  dominion audit list --from 0 -o jsonl > audit.jsonl`,
 		Args: cli.Args(0, 0, "flags only"),
 	}
+	limit := a.NewListLimit(cmd, "record", 50)
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		req.Newest = !cmd.Flags().Changed("from")
+		req.Limit = uint64(limit.RowsToAsk())
 		if req.Search, err = search.Search(); err != nil {
 			return err
 		}
@@ -80,7 +82,7 @@ record of the log.`,
 		if req.Follow && search.Until != "" {
 			return cli.Usagef("--follow and --until cannot be used together")
 		} else if req.Follow {
-			return a.auditFollow(ctx, req, cursor, sites)
+			return a.auditFollow(ctx, req, limit, cursor, sites)
 		} else if cursor != "" {
 			return cli.Usagef("--cursor needs --follow")
 		}
@@ -90,14 +92,13 @@ record of the log.`,
 		}
 		defer conn.Close()
 		completeSubject(ctx, conn, req)
-		if err := a.auditList(ctx, conn, req); err != nil {
+		if err := a.auditList(ctx, conn, req, limit); err != nil {
 			return err
 		}
 		return a.NoteOmittedSites(ctx, conn, sites)
 	})
 	f := cmd.Flags()
 	f.Uint64Var(&req.From, "from", 0, "start at the record with this `INDEX` (default: show the newest)")
-	f.Uint64Var(&req.Limit, "limit", 50, "show at most `N` records; 0 means no limit")
 	f.StringVar(&req.Action, "action", "", "only this `ACTION`, such as order, results, denied, enrolled")
 	f.StringVar(&req.Actor, "actor", "", "only records of this `ACTOR`, such as operator/alice")
 	f.StringVar(&req.Subject, "subject", "", "only records about this `SUBJECT`: a job, a machine or a token")
@@ -111,14 +112,18 @@ record of the log.`,
 }
 
 // auditList prints records as they arrive, since there may be many. Only -o json buffers them.
-func (a *app) auditList(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest) error {
+func (a *app) auditList(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest, limit *cli.ListLimit) error {
 	stream, err := conn.Audit.List(ctx, req)
 	if err != nil {
 		return err
 	}
 	defer stream.Close() //nolint:errcheck // the stream is finished or abandoned
 	var docs []document.Record
-	for stream.Receive() {
+	for rows := 1; stream.Receive(); rows++ {
+		if limit.Cuts(rows) {
+			defer limit.NoteCut()
+			break
+		}
 		doc := document.RecordOf(stream.Msg())
 		switch a.Output {
 		case cli.OutJSON:

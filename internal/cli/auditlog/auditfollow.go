@@ -21,17 +21,18 @@ type auditFollower struct {
 	order.Follower
 	a      *app
 	req    *apipb.AuditListRequest
+	limit  *cli.ListLimit
 	sites  cli.SiteCheck
 	cursor *os.File // nil without --cursor
 }
 
 func (a *app) auditFollow(
-	ctx context.Context, req *apipb.AuditListRequest, cursor string, sites cli.SiteCheck,
+	ctx context.Context, req *apipb.AuditListRequest, limit *cli.ListLimit, cursor string, sites cli.SiteCheck,
 ) (err error) {
 	if a.Output == cli.OutJSON {
 		return cli.Usagef("--follow cannot be used with -o json; use -o jsonl")
 	}
-	f := &auditFollower{Follower: a.NewFollower("dominion audit list"), a: a, req: req, sites: sites}
+	f := &auditFollower{Follower: a.NewFollower("dominion audit list"), a: a, req: req, limit: limit, sites: sites}
 	if cursor != "" {
 		if f.cursor, err = os.OpenFile(cursor, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 			return err
@@ -60,12 +61,9 @@ func (f *auditFollower) read(ctx context.Context) error {
 	defer conn.Close()
 	completeSubject(ctx, conn, f.req)
 	if f.req.Newest && f.req.Limit > 0 { // like tail -f, it begins with the last few
-		f.req.Follow = false
-		var oldest uint64
-		if err := f.stream(ctx, conn, func(d document.Record) error { oldest = d.Index; return nil }); err != nil {
+		if f.req.From, err = f.findStart(ctx, conn); err != nil {
 			return err
 		}
-		f.req.From = oldest
 	}
 	if !f.Listed {
 		_ = f.a.NoteOmittedSites(ctx, conn, f.sites) // The stream reports a failure, and has no exit status.
@@ -73,6 +71,22 @@ func (f *auditFollower) read(ctx context.Context) error {
 	f.Listed, f.req.Follow, f.req.Newest, f.req.Limit = true, true, false, 0
 	f.TellBack()
 	return cmp.Or[error](f.stream(ctx, conn, f.print), call.Errorf(call.Unavailable, "the overlord closed the stream"))
+}
+
+// findStart returns the index of the oldest record within the limit.
+func (f *auditFollower) findStart(ctx context.Context, conn *client.Conn) (oldest uint64, err error) {
+	f.req.Follow = false
+	rows := 0
+	err = f.stream(ctx, conn, func(d document.Record) error {
+		rows++
+		if f.limit.Cuts(rows) {
+			f.limit.NoteCut()
+		} else {
+			oldest = d.Index
+		}
+		return nil
+	})
+	return oldest, err
 }
 
 func (f *auditFollower) stream(ctx context.Context, conn *client.Conn, take func(document.Record) error) error {

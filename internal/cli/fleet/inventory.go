@@ -151,6 +151,7 @@ except updates, security, lists, sources and unfinished.
 		Args: cli.Args(0, 3, "at most a target, a section and a pattern"), SuggestFor: []string{"drift"},
 		ValidArgsFunction: a.completeSection,
 	}
+	limit := a.NewListLimit(cmd, "change", 1000)
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		search, err := span.Search()
 		if err != nil {
@@ -158,11 +159,16 @@ except updates, security, lists, sources and unfinished.
 		}
 		r.SinceMs, r.UntilMs = search.GetSinceMs(), search.GetUntilMs()
 		return a.askInventory(ctx, cmd, &which, words, r, func(conn *client.Conn) (none document.InventoryGaps, _ error) {
-			resp, err := conn.Inventory.Changes(ctx, r)
+			doc, err := document.ReadChanges(ctx, conn.Inventory.Changes, r, limit.Rows())
 			if err != nil {
 				return none, err
 			}
-			doc := document.ChangesOf(resp)
+			if doc.More && len(doc.Changes) != limit.Rows() {
+				defer a.Note("dominion changes: too many changes were found at one moment, so older ones are not " +
+					"shown; specify fewer machines, a section or a pattern")
+			} else if doc.More {
+				defer limit.NoteCut()
+			}
 			return doc.InventoryGaps, a.showChanges(doc)
 		})
 	})
@@ -171,16 +177,12 @@ except updates, security, lists, sources and unfinished.
 	f.StringVar(&span.Until, "until", "",
 		"only changes before `TIME`; a time without a date means today, or the first such time after --since")
 	f.BoolVar(&r.Outside, "outside", false, "only changes that were made outside Dominion, while no job ran")
-	f.Uint32Var(&r.Limit, "limit", 1000, "show the newest `N` changes, at most 10000")
 	which.TargetFlags.Register(cmd)
 	registerTreeFlag(cmd)
 	return cmd
 }
 
 func (a *app) showChanges(doc document.Changes) error {
-	if doc.More {
-		defer a.Note("dominion changes: older changes are not shown; increase --limit, or use --until")
-	}
 	if a.Output == cli.OutJSON && !a.CSV {
 		return a.Document(doc)
 	}

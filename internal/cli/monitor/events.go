@@ -44,6 +44,7 @@ Machines below sub-overlords appear as SUB-OVERLORD/MACHINE.`,
 		Args:              cli.Args(0, 1, "at most one target"),
 		ValidArgsFunction: a.CompleteTarget,
 	}
+	limit := a.NewListLimit(cmd, "event", 100)
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if len(words) == 1 {
 			req.Target = words[0]
@@ -65,14 +66,14 @@ Machines below sub-overlords appear as SUB-OVERLORD/MACHINE.`,
 		if a.Output == cli.OutJSON && req.Follow {
 			return cli.Usagef("--follow cannot be used with -o json; use -o jsonl")
 		}
-		return a.events(ctx, &req)
+		req.Limit = uint64(limit.RowsToAsk())
+		return a.events(ctx, &req, limit)
 	})
 	f := cmd.Flags()
 	f.StringVar(&level, "level", "", "only events of at least this `LEVEL`: warning, unknown or critical")
 	f.StringVar(&since, "since", "0", "only events since `TIME`: 2h, 7d, 04:00, 2027-01-05 (default: all that are kept)")
 	f.BoolVar(&req.Open, "open", false, "only problems that still exist")
 	f.BoolVarP(&req.Follow, "follow", "f", false, "print new events as they come, until Ctrl-C")
-	f.Uint64Var(&req.Limit, "limit", 100, "show the newest `N` events, at most 10000")
 	cli.ExcludeFlag(f, &req.Exclude, "machines")
 	if err := cmd.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(event.Levels()[1:], cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err) // a bug: the flag does not exist
@@ -95,8 +96,8 @@ func eventCells(d document.Event, w phrase.Wording) []string {
 }
 
 // events lists the events. With --follow it goes on, and reconnects if the overlord goes away.
-func (a *app) events(ctx context.Context, req *apipb.EventsRequest) error {
-	v := eventView{Follower: a.NewFollower("dominion events"), a: a, req: req}
+func (a *app) events(ctx context.Context, req *apipb.EventsRequest, limit *cli.ListLimit) error {
+	v := eventView{Follower: a.NewFollower("dominion events"), a: a, req: req, limit: limit}
 	if !req.Follow {
 		return v.read(ctx)
 	}
@@ -106,9 +107,10 @@ func (a *app) events(ctx context.Context, req *apipb.EventsRequest) error {
 // eventView shows events as they come.
 type eventView struct {
 	order.Follower
-	a    *app
-	req  *apipb.EventsRequest
-	docs []document.Event // buffered until the initial list is complete
+	a     *app
+	req   *apipb.EventsRequest
+	limit *cli.ListLimit
+	docs  []document.Event // buffered until the initial list is complete
 }
 
 func (v *eventView) read(ctx context.Context) error {
@@ -157,6 +159,10 @@ func (v *eventView) take(m *apipb.EventsResponse) error {
 		v.req.SinceMs, v.req.Open, v.req.Limit = 0, false, 0 // after a reconnect, ask for all missed events
 		docs := v.docs
 		v.docs = nil
+		if v.limit.Cuts(len(docs)) {
+			docs = docs[len(docs)-v.limit.Rows():]
+			defer v.limit.NoteCut()
+		}
 		if !v.req.Follow {
 			if len(docs) == 0 && v.a.Output == cli.OutText {
 				v.a.Note("no events")

@@ -1,11 +1,9 @@
 package orders
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -21,8 +19,6 @@ import (
 	"dominion/internal/text/input"
 	"dominion/internal/text/phrase"
 )
-
-const recentJobs = 1000 // jobs per page of a list
 
 func (a *app) jobCmd() *cobra.Command {
 	return cli.ParentCommand("job", "List, follow and cancel jobs",
@@ -79,17 +75,20 @@ exit status is 3 if TARGET has one of their machines by name or by a group.
 
 		ValidArgsFunction: a.CompleteTarget,
 	}
+	limit := a.NewListLimit(cmd, "job", 50)
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) (err error) {
 		search.Machines = append(search.Machines, words...)
 		if f.Search, err = search.Search(); err != nil {
 			return err
 		}
-		if f.Limit < 0 {
-			return cli.Usagef("--limit %d: expected a number of jobs, or 0 for all", f.Limit)
-		}
-		jobs, err := listJobs(ctx, conn, f, hideOKRuns)
+		f.Limit = limit.RowsToAsk()
+		jobs, err := conn.JobsFunc(ctx, f, func(j client.JobInfo) bool { return !hideOKRuns || !document.IsOKRun(j) })
 		if err != nil {
 			return err
+		}
+		if limit.Cuts(len(jobs)) {
+			jobs = jobs[:limit.Rows()]
+			defer limit.NoteCut()
 		}
 		_, err = input.Name(f.Search.GetMachine())
 		if err := a.printJobs(jobs, err == nil); err != nil {
@@ -104,7 +103,6 @@ exit status is 3 if TARGET has one of their machines by name or by a group.
 	fl.BoolVar(&hideOKRuns, "hide-ok-runs", false,
 		"hide scheduled runs that succeeded; if TARGET is one machine, those that succeeded on it")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
-	fl.IntVar(&f.Limit, "limit", 50, "show at most `N` jobs; 0: all")
 	cli.RefuseRepeats(fl, "operator")
 	a.CompleteFlag(cmd, "operator", cli.OperatorNames)
 	search.Register(a.App, cmd)
@@ -130,27 +128,6 @@ func (a *app) printJobs(jobs []client.JobInfo, isOneMachine bool) error {
 			ui.Commented(r.Arguments(), r.Comment), a.Wording().State(r.Outcome),
 		}[:len(head)]
 	})
-}
-
-// listJobs fetches up to f.Limit jobs, page by page. A limit of 0 means all.
-func listJobs(ctx context.Context, conn *client.Conn, f client.JobFilter, hideOKRuns bool) ([]client.JobInfo, error) {
-	var out []client.JobInfo
-	want := cmp.Or(f.Limit, math.MaxInt)
-	for f.Limit = min(want, recentJobs); ; f.Limit = recentJobs {
-		page, err := conn.Jobs(ctx, f)
-		if err != nil {
-			return nil, err
-		}
-		for _, job := range page {
-			if isHidden := hideOKRuns && document.IsOKRun(job); !isHidden && len(out) < want {
-				out = append(out, job)
-			}
-			f.Before = job.ID
-		}
-		if len(page) < f.Limit || len(out) == want {
-			return out, nil
-		}
-	}
 }
 
 func (a *app) jobShowCmd() *cobra.Command {

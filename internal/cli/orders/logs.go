@@ -11,6 +11,9 @@ import (
 	"dominion/internal/cli"
 )
 
+// maxLogLines is the most lines that the log methods accept.
+const maxLogLines = 100_000
+
 // logFlags choose the lines of dominion logs.
 type logFlags struct {
 	lines                       int
@@ -55,7 +58,8 @@ so you need the right to call that method.
 	f.flags.Register(cmd, "give up on a machine after `DURATION` (default: no limit)")
 	f.how.RegisterForReading(cmd)
 	fl := cmd.Flags()
-	fl.IntVarP(&own.lines, "lines", "n", 100, "show the newest `N` lines of each machine, at most 100000")
+	fl.IntVarP(&own.lines, "lines", "n", 100,
+		"show the newest `N` lines of each machine, at most 100000, which is the default with --since")
 	fl.BoolVarP(&f.follow, "follow", "f", false, "print new lines as they come, until Ctrl-C or for at most 24h")
 	fl.StringVarP(&own.unit, "unit", "u", "", "only journal entries of `UNIT`, as in journalctl")
 	fl.StringVar(&own.since, "since", "", "only journal entries since `TIME`: 2h, today, 04:00 (default: any time)")
@@ -67,6 +71,9 @@ so you need the right to call that method.
 
 // buildCall returns the method and the arguments that read a unit, a file, or with "" the whole journal.
 func (f *logFlags) buildCall(cmd *cobra.Command, source string, now time.Time) ([]string, error) {
+	if f.since != "" && !cmd.Flags().Changed("lines") {
+		f.lines = maxLogLines
+	}
 	lines := "lines=" + strconv.Itoa(f.lines)
 	if strings.HasPrefix(source, "/") {
 		for _, name := range []string{"unit", "since", "grep", "priority", "boot"} {
@@ -97,9 +104,6 @@ func (f *logFlags) buildCall(cmd *cobra.Command, source string, now time.Time) (
 	since, err := cli.ParseSince(f.since, now)
 	if err != nil {
 		return nil, err
-	}
-	if since.After(now) {
-		return nil, cli.Usagef("--since %s is in the future", f.since)
 	}
 	age := max(now.Sub(since).Round(time.Second), time.Second) // The method reads 0 as no limit.
 	return append(words, "since="+age.String()), nil

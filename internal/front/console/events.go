@@ -12,6 +12,9 @@ import (
 
 const eventsPerPage = 50
 
+// seeAllAdvice ends the note on a page whose list is cut.
+const seeAllAdvice = "to see all, run the command below with --limit 0"
+
 // listEvents returns events, the newest first.
 func listEvents(ctx context.Context, conn *client.Conn, ask *apipb.EventsRequest) (events []document.Event, err error) {
 	stream, err := conn.Events.Events(ctx, ask)
@@ -37,6 +40,7 @@ func describeEvent(e document.Event) document.Event {
 type eventsPage struct {
 	All    bool
 	Events []document.Event
+	Cut    string // Cut is empty if the list is complete.
 	Pager  pager
 }
 
@@ -44,8 +48,12 @@ func (c *Console) showEvents(ctx context.Context, r *request) (v view, err error
 	v = view{template: "events", title: "Events", section: "events"}
 	d := eventsPage{All: r.query.Has("all"), Events: r.pulse.events}
 	if err = r.pulse.lack; d.All {
-		d.Events, err = listEvents(ctx, c.conn, &apipb.EventsRequest{Limit: maxOpenEvents})
+		d.Events, err = listEvents(ctx, c.conn, &apipb.EventsRequest{Limit: maxOpenEvents + 1})
 		v.every = slowPages
+	}
+	if len(d.Events) > maxOpenEvents {
+		d.Events = d.Events[:maxOpenEvents]
+		d.Cut = phrase.CutList(maxOpenEvents, "event", seeAllAdvice)
 	}
 	d.Events, d.Pager = cutPage(r.query, d.Events, eventsPerPage)
 	v.data = d

@@ -144,7 +144,7 @@ func (f *fleet) takePulse(ctx context.Context, old *pulse) *pulse {
 func (f *fleet) addOpenWork(ctx context.Context, p *pulse) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		p.events, p.lack = listEvents(ctx, f.conn, &apipb.EventsRequest{Open: true, Limit: maxOpenEvents})
+		p.events, p.lack = listEvents(ctx, f.conn, &apipb.EventsRequest{Open: true, Limit: maxOpenEvents + 1})
 		slices.SortStableFunc(p.events, func(a, b document.Event) int { return cmp.Compare(b.Level, a.Level) })
 	})
 	jobs, err := f.conn.Jobs(ctx, client.JobFilter{Open: true})

@@ -147,7 +147,7 @@ func (h *healthReader) findHidden() (facts, jobs error) {
 
 // findEventDoubt says why the list of open events may be incomplete.
 func findEventDoubt(p *pulse) error {
-	if len(p.events) == maxOpenEvents {
+	if len(p.events) > maxOpenEvents {
 		return errors.New("the fleet has too many open events")
 	}
 	return p.lack

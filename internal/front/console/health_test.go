@@ -102,7 +102,7 @@ func TestHealthIsFineOnlyIfThatIsKnown(t *testing.T) {
 			"events unknown, maintenance unknown",
 		},
 		"events are cut": {
-			func(s *healthScene) { s.pulse.events = make([]document.Event, maxOpenEvents) },
+			func(s *healthScene) { s.pulse.events = make([]document.Event, maxOpenEvents+1) },
 			"events unknown, maintenance unknown",
 		},
 		"an event of several machines": {func(s *healthScene) { s.pulse.events[0].Machines = "m[1-2]" }, "events 1 open"},

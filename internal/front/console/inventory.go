@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/inventory"
+	"dominion/internal/text/phrase"
 	"dominion/target"
 )
 
@@ -102,7 +103,7 @@ func (d *inventoryPage) takeResponse(r *apipb.InventoryResponse) {
 	if d.History {
 		doc := document.ChangesOf(r)
 		if d.Gaps = doc.Describe(); doc.More {
-			d.Gaps = append(d.Gaps, "older changes are not shown")
+			d.Gaps = slices.Insert(d.Gaps, 0, phrase.CutList(len(doc.Changes), "change", seeAllAdvice))
 		}
 		slices.Reverse(doc.Changes)
 		d.Changes, d.Pager = cutPage(d.Query, doc.Changes, itemsPerPage)

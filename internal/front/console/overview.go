@@ -29,6 +29,7 @@ type overview struct {
 	MoreGroups       int
 	Events           []document.Event
 	OpenEvents       int
+	HasMoreEvents    bool
 	Jobs             []client.JobInfo
 	OpenJobs         int
 }
@@ -36,6 +37,7 @@ type overview struct {
 func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 	p := r.pulse
 	d := overview{Status: document.StatusOf(p.status), OpenEvents: len(p.events), OpenJobs: len(p.jobs)}
+	d.HasMoreEvents = len(p.events) > maxOpenEvents
 	d.Events = p.events[:min(len(p.events), maxRecents)]
 	var (
 		asking    sync.WaitGroup

@@ -16,6 +16,7 @@ import (
 	"dominion/call"
 	"dominion/internal/sys/names"
 	"dominion/internal/sys/place"
+	"dominion/internal/text/phrase"
 	"dominion/module"
 )
 
@@ -111,6 +112,7 @@ type Entry struct {
 type List struct {
 	Entries []Entry `json:"entries" doc:"the entries, by name"`
 	More    bool    `json:"more,omitempty" doc:"whether more entries follow the last one listed"`
+	Warning string  `json:"warning,omitempty" doc:"set if the list is cut"`
 }
 
 func list(ctx context.Context, env *module.Env, in listIn) (List, error) {
@@ -146,6 +148,9 @@ func list(ctx context.Context, env *module.Env, in listIn) (List, error) {
 			break
 		}
 		out.Entries = append(out.Entries, e)
+	}
+	if out.More {
+		out.Warning = phrase.CutList(len(out.Entries), "file", "to see the next, set after to the last name")
 	}
 	named(ctx, env, out.Entries)
 	return out, nil

@@ -14,6 +14,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/process"
+	"dominion/internal/text/phrase"
 	"dominion/module"
 )
 
@@ -33,7 +34,7 @@ var errFollowed = errors.New("the time limit for following the log has expired")
 // can give the oldest entries, and --grep can reverse the order or count entries that do not match.
 func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Text, error) {
 	now := time.Now()
-	cursor, err := m.firstCursor(ctx, env, in, now)
+	cursor, hasOlder, err := m.firstCursor(ctx, env, in, now)
 	if err != nil {
 		return Text{}, err
 	}
@@ -51,29 +52,37 @@ func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Te
 	if err == nil && o.lines == 0 {
 		err = m.checkJournalExists(ctx, env)
 	}
-	return o.text(), err
+
+	out := o.text()
+	if hasRange := in.Since > 0 || in.Boot; hasRange && hasOlder {
+		out.Warning = phrase.CutList(in.Lines, "line", "to see older ones, raise lines, or narrow the search")
+	}
+	return out.warnOfCut(in.Follow), err
 }
 
-// firstCursor returns the cursor of the oldest entry to show, or "" if there is none.
-func (m machine) firstCursor(ctx context.Context, env *module.Env, in JournalIn, now time.Time) (string, error) {
+// firstCursor returns the cursor of the oldest entry to show, or "" if there is none, and whether older ones match.
+func (m machine) firstCursor(
+	ctx context.Context, env *module.Env, in JournalIn, now time.Time,
+) (cursor string, hasOlder bool, _ error) {
 	if in.Lines == 0 {
-		return "", nil
+		return "", false, nil
 	}
-	args := []string{"--output=json", "--reverse", "--lines=" + strconv.Itoa(in.Lines)}
+	args := []string{"--output=json", "--reverse", "--lines=" + strconv.Itoa(in.Lines+1)}
 	if in.Since > 0 {
 		args = append(args, since(now.Add(-in.Since)))
 	}
 	var last lastLine
-	if err := m.journalctl(ctx, env, in, &last, 0, args...); err != nil || len(last.text) == 0 {
-		return "", err
+	shown := &firstEntries{to: &last, left: in.Lines}
+	if err := m.journalctl(ctx, env, in, shown, 0, args...); err != nil || len(last.text) == 0 {
+		return "", false, err
 	}
 	var entry struct {
 		Cursor string `json:"__CURSOR"`
 	}
 	if err := json.Unmarshal(last.text, &entry); err != nil || entry.Cursor == "" {
-		return "", call.Errorf(call.Failed, "journalctl printed an entry without a cursor: %.100q", last.text)
+		return "", false, call.Errorf(call.Failed, "journalctl printed an entry without a cursor: %.100q", last.text)
 	}
-	return entry.Cursor, nil
+	return entry.Cursor, shown.left < 0, nil
 }
 
 func since(t time.Time) string {
@@ -151,7 +160,7 @@ func (l *lastLine) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// firstEntries passes on a number of entries, and drops those that were logged after the first run.
+// firstEntries passes on a number of entries, and drops the rest, such as those logged after the first run.
 // journalctl indents the further lines of a message.
 type firstEntries struct {
 	to     io.Writer

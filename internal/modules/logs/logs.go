@@ -53,4 +53,6 @@ type Text struct {
 	Lines int          `json:"lines" doc:"number of lines"`
 	Text  module.Bytes `json:"text" doc:"the log lines, up to the first 512 KiB"`
 	Cut   uint64       `json:"cut,omitempty" doc:"number of bytes omitted from the lines"`
+
+	Warning string `json:"warning,omitempty" doc:"set if the text is cut, or if the range of since or boot has more entries than lines"`
 }

@@ -53,6 +53,9 @@ func TestFleetNewestEntries(t *testing.T) {
 			if err != nil || string(got.Text) != want {
 				t.Fatalf("journal(%+v) = %v\n%s\nwant\n%s", in, err, got.Text, want)
 			}
+			if isCut := (in.Since > 0 || in.Boot) && len(all) > in.Lines; isCut != (got.Warning != "") {
+				t.Errorf("journal(%+v) of %d entries has the warning %q", in, len(all), got.Warning)
+			}
 			if in.Identifier != "" {
 				follows(t, in, want)
 			}

@@ -55,6 +55,14 @@ func (o *output) text() Text {
 	return t
 }
 
+// warnOfCut adds a warning if the answer lacks the newest lines. A call that follows has shown them already.
+func (t Text) warnOfCut(follow time.Duration) Text {
+	if t.Cut > 0 && follow == 0 {
+		t.Warning = "the result has only the first 512 KiB of the lines; ask for fewer, or add --follow to see all"
+	}
+	return t
+}
+
 const tailTick = 200 * time.Millisecond // poll interval for new lines
 
 func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
@@ -67,7 +75,7 @@ func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 	o := newOutput(env)
 	at, err := copyLast(o, f, info, in.Lines)
 	if err != nil || in.Follow == 0 {
-		return o.text(), err
+		return o.text().warnOfCut(in.Follow), err
 	}
 	tick := time.NewTicker(tailTick)
 	defer tick.Stop()

@@ -9,6 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/names"
+	"dominion/internal/text/phrase"
 	"dominion/module"
 )
 
@@ -97,6 +98,9 @@ func answer(found []process, limit int) List {
 			break
 		}
 		out.Processes = append(out.Processes, p.Process)
+	}
+	if len(out.Processes) < out.Total {
+		out.Warning = phrase.CutList(len(out.Processes), "item", "to see others, raise limit, or narrow the search")
 	}
 	return out
 }

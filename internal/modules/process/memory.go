@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/text/phrase"
 	"dominion/module"
 )
 
@@ -28,6 +29,7 @@ type Memory struct {
 	Total      int       `json:"total" doc:"number of programs, including those omitted from the list"`
 	TotalBytes uint64    `json:"total_bytes" doc:"memory of all programs"`
 	Unread     int       `json:"unread,omitempty" doc:"number of processes whose memory usage the agent is not permitted to read"`
+	Warning    string    `json:"warning,omitempty" doc:"set if the list is cut"`
 }
 
 // Program sums up all processes that run one program.
@@ -89,6 +91,7 @@ func memory(ctx context.Context, _ *module.Env, in memoryIn) (Memory, error) {
 		return cmp.Or(cmp.Compare(b.TotalBytes, a.TotalBytes), cmp.Compare(a.Name, b.Name))
 	}) {
 		if size += 200 + jsonCost(p.Name); len(out.Programs) == in.Limit || size > maxAnswer {
+			out.Warning = phrase.CutList(len(out.Programs), "program", "to see more, raise limit")
 			break
 		}
 		out.Programs = append(out.Programs, *p)

@@ -55,6 +55,7 @@ type listIn struct {
 type List struct {
 	Processes []Process `json:"processes" doc:"the processes"`
 	Total     int       `json:"total" doc:"number of processes, including those omitted from the list"`
+	Warning   string    `json:"warning,omitempty" doc:"set if the list is cut"`
 }
 
 type treeIn struct {

@@ -37,7 +37,7 @@ func TestFleetChangesNameTheirOrders(t *testing.T) {
 			s.root.do("call m01 track.add", file)
 			s.login("alice").do("run m01 -- chmod 604", file)
 			s.root.do("call m01 agent.inventory")
-			s.root.do("changes m01 files --limit 1").prints("-> 0604", ", alice").tells("older changes")
+			s.root.do("changes m01 files --limit 1").prints("-> 0604", ", alice").tells("cut after 1 change")
 			before := time.Now().Format(time.RFC3339Nano)
 
 			s.overlord.kill()
