@@ -112,7 +112,9 @@ record of the log.`,
 }
 
 // auditList prints records as they arrive, since there may be many. Only -o json buffers them.
-func (a *app) auditList(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest, limit *cli.ListLimit) error {
+func (a *app) auditList(
+	ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest, limit *cli.ListLimit,
+) error {
 	stream, err := conn.Audit.List(ctx, req)
 	if err != nil {
 		return err

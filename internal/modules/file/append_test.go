@@ -14,7 +14,8 @@ import (
 func TestAppendLosesNoLineOfAnotherWriter(t *testing.T) {
 	dir := tree(t)
 	put(t, dir+"/log", "")
-	writer := exec.CommandContext(t.Context(), "sh", "-c", `while read -r line; do echo "$line"; done >>"$0"`, dir+"/log")
+	const script = `while read -r line; do echo "$line"; done >>"$0"`
+	writer := exec.CommandContext(t.Context(), "sh", "-c", script, dir+"/log")
 	feed, err := writer.StdinPipe()
 	must(t, err)
 	must(t, writer.Start())

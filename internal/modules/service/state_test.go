@@ -11,7 +11,8 @@ func TestListRefusesOnlyAStateThatNoUnitCanHave(t *testing.T) {
 			t.Errorf("checkState(%q) = %v; want no error", state, err)
 		}
 	}
-	for state, want := range map[string]string{"faild": "mean failed?", "Active": "mean active?", "xyz": "--state=help"} {
+	advice := map[string]string{"faild": "mean failed?", "Active": "mean active?", "xyz": "--state=help"}
+	for state, want := range advice {
 		if err := checkState(state); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("checkState(%q) = %v; want an error with %q", state, err, want)
 		}

@@ -45,12 +45,27 @@ func TestListOfEventsIsCompleteOrSaysThatItIsCut(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(1)
 		for _, name := range []string{"a", "b", "c"} {
-			s.root.do("rule set m01 " + name + " --when true")
+			s.root.do("rule set * " + name + " --when true")
 		}
 		s.bubble.Pass(5 * time.Minute)
 		s.root.wantRows("events --limit 2", 2, true)
 		for _, flags := range []string{"--limit 3", "--limit 0", "--limit 20000", "--since 1d", "--open"} {
 			s.root.wantRows("events "+flags, 3, false)
 		}
+	})
+}
+
+func TestFollowedAuditLogBeginsWithinItsLimit(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		s.root.do("call m01 test.echo first")
+		s.root.do("call m01 test.echo second")
+		cut := s.root.start("audit list --action order --follow --limit 1")
+		whole := s.root.start("audit list --action order --follow --since 1h")
+		s.bubble.Pass(time.Second)
+		s.root.do("call m01 test.echo third")
+		s.bubble.Pass(time.Second)
+		cut.prints("second", "third").lacks("first").tells("cut after 1 record")
+		whole.prints("first", "second", "third").neverTells("cut")
 	})
 }
