@@ -100,6 +100,7 @@ func TestFleetRestrictionsOfTheTopHoldAtEverySite(t *testing.T) {
 	t.Parallel()
 	for name, scene := range map[string]func(*ruledFleet){
 		"a right is removed while a site is offline":   (*ruledFleet).removeRightOfOfflineSite,
+		"a change cannot reach a site":                 (*ruledFleet).missSites,
 		"a site and the top are restored":              (*ruledFleet).restoreSiteAndTop,
 		"a machine has two routes, and loses one":      (*ruledFleet).moveFromLostSite,
 		"a site has its own administrator and policy":  (*ruledFleet).administerSite,
@@ -146,6 +147,21 @@ func (f *ruledFleet) removeRightOfOfflineSite() {
 	if runs := ran.lines(); len(runs) > 0 {
 		f.t.Errorf("the order of an operator without a right has run: %q", runs)
 	}
+}
+
+func (f *ruledFleet) missSites() {
+	f.enrol("web1", f.east, f.west)
+	f.east.root.do("maintenance set web1 --for 1h --reason disk")
+	f.west.root.sees("maintenance list", "disk")
+	f.root.do("label set web1 rack=1")
+
+	f.overlord.stop()
+	f.east.root.try("label set web1 env=prod").exits(3).tells("not confirmed")
+
+	f.east.overlord.stop()
+	f.write("policy.yaml", otherLines)
+	f.up()
+	f.root.sees("status", "not confirmed by east,")
 }
 
 func (f *ruledFleet) restoreSiteAndTop() {

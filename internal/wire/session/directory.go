@@ -100,8 +100,12 @@ type GroupCatalogue struct {
 	// Policies has the texts of the policies that must all allow a request. Going up, it has the stored one.
 	Policies [][]byte `json:"policies,omitempty"`
 
-	// Above is only in a copy, which has no other field. It has the overlords above, the highest first.
+	// A copy has only the following fields.
+
+	// Above has the overlords above, the highest first.
 	Above []Level `json:"above,omitempty"`
+	// SharesMachines reports whether a site of another branch may also reach some of the machines.
+	SharesMachines bool `json:"shares,omitempty"`
 }
 
 // Level is one of the overlords above a site.

@@ -23,6 +23,9 @@ type Copy struct {
 	asideGroups []string
 }
 
+// SharesMachines reports whether a site of another branch may also reach some machines of a copy, which may be nil.
+func (c *Copy) SharesMachines() bool { return c != nil && c.Catalogue.SharesMachines }
+
 // Level is one of the overlords above. It is a storage.Author.
 type Level struct {
 	session.Level

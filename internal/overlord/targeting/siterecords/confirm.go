@@ -24,14 +24,16 @@ import (
 // confirmTime is how long a command waits for the sites.
 const confirmTime = 3 * time.Second
 
-// metaConfirmed has a row for each direct sub-overlord that takes copies.
+// metaConfirmed has a row for each direct sub-overlord that has answered an offer.
 var metaConfirmed = meta.NewFamily[confirmation]("site_confirmed/", meta.JSON, meta.Warn)
 
-// confirmation is the last word of a direct sub-overlord that had its copy.
+// confirmation is the last word of a direct sub-overlord that had its copy, or that takes none.
 type confirmation struct {
 	Site        string    `json:"site"`
 	Version     string    `json:"version"`
 	Revocations uint64    `json:"revocations"`
+	Policy      string    `json:"policy,omitempty"` // Policy is the digest of this overlord's policy in that copy.
+	TakesNone   bool      `json:"takes_none,omitempty"`
 	Unconfirmed string    `json:"unconfirmed,omitempty"` // Unconfirmed has the folded sites below it that lack theirs.
 	At          time.Time `json:"at"`
 	// IsMissed reports whether a change has waited for the site in vain since. Machines that come and go also change
@@ -39,8 +41,14 @@ type confirmation struct {
 	IsMissed bool `json:"missed,omitempty"`
 }
 
-// isBehind reports whether a site that takes copies lacks something of an offer.
+// isBehind reports whether a site may lack something of an offer. One that has never answered does.
 func (c confirmation) isBehind(o *offer) bool {
+	if c.TakesNone || !o.sendsCopies {
+		return false
+	}
+	if !o.isReady {
+		return true
+	}
 	want := o.branches[c.Site]
 	return want != nil && (c.Version != want.version || c.Revocations < o.revocations)
 }
@@ -48,15 +56,17 @@ func (c confirmation) isBehind(o *offer) bool {
 func (k *Keeper) findConfirmation(sub string) confirmation {
 	k.copies.mu.Lock()
 	defer k.copies.mu.Unlock()
-	return k.copies.confirmed[sub]
+	c := k.copies.confirmed[sub]
+	c.Site = sub
+	return c
 }
 
-func (k *Keeper) noteConfirmation(sub string, got session.LimitsResult) {
+func (k *Keeper) noteConfirmation(sub, policy string, got session.LimitsResult) {
 	k.copies.mu.Lock()
 	defer k.copies.mu.Unlock()
 	k.copies.confirmed[sub] = confirmation{
 		Site: sub, Version: got.Version, Revocations: got.Revocations, At: time.Now(),
-		Unconfirmed: target.Fold(selectValidNames(got.Unconfirmed)),
+		Unconfirmed: target.Fold(selectValidNames(got.Unconfirmed)), Policy: policy, TakesNone: !got.TakesCopies,
 	}
 }
 
@@ -77,7 +87,9 @@ func (k *Keeper) noteMissed(paths []string) {
 	defer k.copies.mu.Unlock()
 	for _, via := range paths {
 		sub, _, _ := strings.Cut(via, "/")
-		if c := k.copies.confirmed[sub]; c.isBehind(o) {
+		c := k.copies.confirmed[sub]
+		c.Site = sub
+		if o.isReady && c.isBehind(o) {
 			c.IsMissed = true
 			k.copies.confirmed[sub] = c
 		}
@@ -121,9 +133,12 @@ func (k *Keeper) listUnconfirmedNotices() []*apipb.Notice {
 	k.copies.mu.Lock()
 	defer k.copies.mu.Unlock()
 
+	policy := k.access.OwnPolicy().Digest()
 	var sites []string
 	for sub, c := range k.copies.confirmed {
-		if c.IsMissed {
+		hasOldPolicy := !c.TakesNone && c.Policy != policy // A restart changes it without waiting for anybody.
+		isOffline := k.Fleet.Session(sub) == nil && time.Since(k.Started) > confirmTime
+		if c.IsMissed || hasOldPolicy && isOffline {
 			sites = append(sites, sub)
 		}
 	}
@@ -161,10 +176,20 @@ func (k *Keeper) ConfirmAt(ctx context.Context, paths []string) {
 func (k *Keeper) AwaitConfirmation(ctx context.Context, paths []string) (unconfirmed []string) {
 	var reviewing sync.WaitGroup
 	var elsewhere []string
-	reviewing.Go(func() { elsewhere, _ = k.askForReview(ctx, "") }) // Without a link, the top counts this site as silent.
+	reviewing.Go(func() { elsewhere = k.confirmElsewhere(ctx) })
 	below := k.awaitSites(ctx, confirmTime, paths)
 	reviewing.Wait()
 	return nameset.Sort(append(below, elsewhere...))
+}
+
+// confirmElsewhere returns the overlords outside this branch that lack a change of this site. Without a link, the top
+// counts this site as silent, so only the other routes of its machines miss the change.
+func (k *Keeper) confirmElsewhere(ctx context.Context) []string {
+	unconfirmed, err := k.askForReview(ctx, "")
+	if err != nil && k.Directory.Last().Copy.SharesMachines() {
+		return []string{k.Parent.Name}
+	}
+	return unconfirmed
 }
 
 // awaitSites sends the copies, and waits for the sites at some paths. It returns the names of those that lack theirs.
@@ -199,8 +224,7 @@ func (k *Keeper) listUnconfirmed(paths []string, since time.Time) (unconfirmed [
 	for _, via := range paths {
 		sub, _, _ := strings.Cut(via, "/")
 		c := k.findConfirmation(sub)
-		isWithheld := c.Site != "" && !o.isReady
-		isBehind := c.isBehind(o) || isWithheld
+		isBehind := c.isBehind(o)
 		if !isBehind && !target.Contains(c.Unconfirmed, path.Base(via)) {
 			continue
 		}

@@ -120,6 +120,7 @@ func (k *Keeper) collectCopies(now stamp, last map[string]*snapshot) map[string]
 			return record
 		})
 		next.catalogue = catalogue
+		next.catalogue.SharesMachines = d.Copy.SharesMachines() || len(d.ListSitesSharingWith(sub)) > 0
 		all[sub] = next.follow(last[sub], next.digestContent)
 	}
 	return all
@@ -147,6 +148,8 @@ type transfer struct {
 	sub  string
 	copy *snapshot // copy is nil if there is none to send.
 	args session.LimitsArgs
+	// policy is the digest of this overlord's policy in the copy.
+	policy string
 
 	text     []byte // text is nil until it is known what the sub-overlord lacks.
 	offset   int
@@ -154,7 +157,7 @@ type transfer struct {
 }
 
 func (k *Keeper) newTransfer(o *offer, sub string) *delivery.Message {
-	t := &transfer{k: k, sub: sub, copy: o.branches[sub]}
+	t := &transfer{k: k, sub: sub, copy: o.branches[sub], policy: o.policy.Digest()}
 	t.args = session.LimitsArgs{PolicyLimits: o.limits, SendsCopies: o.sendsCopies}
 	if t.copy != nil {
 		t.args.Version = t.copy.version
@@ -197,10 +200,13 @@ func (t *transfer) receiveAnswer(answer []byte) (delivery.Outcome, error) {
 
 	isInProgress := t.text != nil && got.Version == t.args.From && t.offset < len(t.text)
 	switch {
-	case t.copy == nil || !got.TakesCopies:
+	case !got.TakesCopies:
+		t.k.noteConfirmation(t.sub, "", got)
+		return delivery.Confirmed, nil
+	case t.copy == nil:
 		return delivery.Confirmed, nil
 	case got.Version == t.copy.version:
-		t.k.noteConfirmation(t.sub, got)
+		t.k.noteConfirmation(t.sub, t.policy, got)
 		if len(got.Unconfirmed) > 0 || got.Revocations < t.args.Revocations {
 			return delivery.Recheck, nil
 		}
