@@ -63,6 +63,7 @@ const (
 type Result struct {
 	Machine string
 	Code    Code
+	Cause   Cause
 	Detail  string        // for people; when Code is OK, a warning or empty
 	Output  []byte        // JSON, at most 1 MiB kept; nil when there is none
 	Cut     uint64        // bytes of output that were not kept

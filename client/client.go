@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,7 +16,6 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
-	"dominion/internal/work/mistake/calls"
 	"dominion/module"
 	"dominion/target"
 )
@@ -142,6 +142,7 @@ type Resolved struct {
 	Offline []string
 
 	plan          plan
+	rerun         *Rerun // rerun is nil without Options.Rerun.
 	needsApproval bool
 }
 
@@ -166,7 +167,7 @@ func (c *Client) ResolveFor(ctx context.Context, method string) (Resolved, error
 
 // resolveBy resolves the target against a plan.
 func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved, error) {
-	n, err := c.narrowed(ctx)
+	n, err := c.narrowed(ctx, method)
 	if err != nil {
 		return Resolved{}, err
 	}
@@ -181,7 +182,11 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	if err != nil {
 		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
 	}
-	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp), Hints: resp.GetHints(), plan: p}
+	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp), Hints: resp.GetHints(), plan: p, rerun: n.rerun}
+	waitsItself := c.opt.Wait > 0 || !c.opt.At.IsZero() // Its machines then put the orders in sequence.
+	if len(resp.GetWaitingJobs()) > 0 && !waitsItself && c.conn.mayChange(ctx, method) {
+		r.Hints = slices.Concat(r.Hints, resp.GetWaitingJobs())
+	}
 	r.LabelHints = c.checkWhere(ctx, resp)
 	for _, list := range []struct {
 		folded string
@@ -220,7 +225,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 		r.Names = c.opt.Sample.Of(r.Names)
 	}
 	if len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 && len(r.Offline) > 0 {
-		return Resolved{}, errAllOffline(c.asked(), r.Offline)
+		return Resolved{}, errAllOffline(c.asked(), r)
 	}
 	if len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 {
 		return Resolved{}, call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), c.explainNoMatch(r))
@@ -286,53 +291,15 @@ func (c *Client) check(names []string, n narrowing) error {
 // before the overlord has accepted the order, Call still returns the job, and reading its events resends
 // the same order.
 func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error) {
-	raw, err := encodeArgs(args)
+	p, err := c.Prepare(ctx, method, args)
 	if err != nil {
 		return nil, err
 	}
-	schema, err := c.conn.Schema(ctx, method)
-	if err != nil {
-		return nil, err
-	}
-	if raw, err = c.conn.plainArgs(ctx, method, raw); err != nil {
-		return nil, err // it names the method
-	}
-	schema, judged, err := c.conn.describeCall(ctx, schema, raw)
-	if err != nil {
-		return nil, err
-	}
-	ctx, c = c.reportByDefault(ctx)
-	c, err = c.withReach(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r, err := c.ResolveFor(ctx, judged)
-	c.conn.dropPrefetched()
-	if err != nil {
-		return nil, err
-	}
-
-	job := newJob(c.conn, r.Names, r.unreached())
-	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent
-	job.Maintenance, job.Offline = r.Maintenance, r.Offline
-	if len(r.Names) == 0 {
-		job.first = c.unreachableEvents(r)
-		job.counts.Unreachable = len(job.Unknown)
-		clear(job.awaited)
-		return job, nil
-	}
-	if err := c.checkStepConditions(ctx, method, raw, r.Names); err != nil {
-		return nil, err
-	}
-	return c.startJob(ctx, job, schema, raw, r)
+	return p.Send(ctx)
 }
 
 // startJob has an order confirmed, signed and approved, and sends it.
 func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, raw []byte, r Resolved) (*Job, error) {
-	calls.Report(ctx, schema.Name, raw, !c.opt.At.IsZero())
-	if err := refuseMistakes(ctx, schema, raw); err != nil {
-		return nil, err
-	}
 	method := schema.Name
 	cleared, err := c.clearOrder(ctx, method, raw, r.Names)
 	if err != nil {
@@ -353,6 +320,7 @@ func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, r
 		return nil, err
 	}
 	job.ID, job.Timeout = id, c.timeout(schema)
+	job.hasStages = c.opt.Rollout.On()
 	job.line = c.conn.newLine(ctx, id, c.opt.Reconnect, false)
 	job.line.recent, job.onScreen = c.opt.Recent || method == MethodSteps, c.opt.OnScreen
 	job.line.order = func() (eventStream, error) {
@@ -413,6 +381,9 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	req.Order, req.Signature, req.OperatorCert = signed.Order, signed.Signature, signed.Cert
 	req.Salt, req.Args, req.Target, req.Map = salt, args, c.described(), r.plan.text
 	req.Names, req.Unknown = target.Fold(r.Names), target.Fold(r.unreached())
+	if !c.opt.Sample.on() { // Otherwise a rerun would exceed the sample.
+		req.LeftOut = target.Fold(r.listMaintained())
+	}
 	return req, o.Job, nil
 }
 

@@ -115,7 +115,7 @@ func (c *Client) unreachableEvents(r Resolved) []Event {
 	var out []Event
 	for _, g := range []Group{
 		{Names: nameset.Subtract(r.Unknown, undecided), Detail: why},
-		{Names: undecided, Detail: errtext.Undecided},
+		{Names: undecided, Cause: call.Undecided, Detail: errtext.Undecided},
 		{Names: r.Conflicts, Detail: "machines with different keys share this name; see: dominion map show"},
 	} {
 		if len(g.Names) > 0 {

@@ -21,7 +21,7 @@
 //   - [Dial] connects to the overlord that the dominion command would use.
 //   - [Conn.OnNotice] receives warnings, such as the machines that an order leaves out. By default they are logged.
 //   - [Conn.Target] chooses the machines, and has the options of an order.
-//   - [Client.Call] gives the order to call one method.
+//   - [Client.Call] gives the order to call one method. [Client.Prepare] returns its plan first.
 //   - [Job.Results] yields each machine's result as it arrives.
 //   - [Job.ByMachine] waits for all results.
 //   - [Conn.Send] uploads the files for a copy. It has an example.

@@ -58,6 +58,8 @@ func (g *Group) key() [sha256.Size]byte {
 	if g.Withheld {
 		put(math.MaxUint64) // No detail has this length.
 	}
+	put(uint64(len(g.Cause)))
+	h.Write([]byte(g.Cause))
 	put(uint64(len(g.Detail)))
 	h.Write([]byte(g.Detail))
 	h.Write(g.Output)

@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/wire/answer"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -33,6 +34,7 @@ type Group struct {
 	Names  []string // sorted
 	Status call.Status
 	Code   call.Code
+	Cause  call.Cause
 	Detail string          // readable text; when Code is OK, a warning or empty
 	Output []byte          // JSON; nil when there is none
 	Cut    uint64          // bytes of output that were not kept
@@ -106,7 +108,8 @@ type Job struct {
 	awaited map[string]struct{}
 	first   []Event // already counted; delivered before the stream's events
 
-	stopHeartbeat func()        // nil: none is being sent
+	stopHeartbeat func() // nil: none is being sent
+	hasStages     bool
 	onScreen      bool          // Options.OnScreen
 	turns         atomic.Uint64 // This is odd while the reader has an event.
 
@@ -347,7 +350,7 @@ func (j *Job) ByMachine() (map[string]call.Result, error) {
 func (g *Group) Results() iter.Seq[call.Result] {
 	return func(yield func(call.Result) bool) {
 		for i, n := range g.Names {
-			r := call.Result{Machine: n, Code: g.Code, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
+			r := call.Result{Machine: n, Code: g.Code, Cause: g.Cause, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
 			if i < len(g.Took) {
 				r.Took = g.Took[i]
 			}
@@ -409,7 +412,7 @@ func groupOf(p *apipb.ResultGroup) (*Group, error) {
 	}
 	g := &Group{
 		Names: names, Status: statusOf(p.GetStatus(), p.GetCode()), Code: call.Code(p.GetCode()), Detail: p.GetDetail(),
-		Output: p.GetOutput(), Cut: p.GetCut(), Withheld: p.GetWithheld(),
+		Output: p.GetOutput(), Cut: p.GetCut(), Withheld: p.GetWithheld(), Cause: answer.FindCause(p),
 	}
 	if took := p.GetTookUs(); len(took) == len(names) {
 		g.Took = make([]time.Duration, len(took))

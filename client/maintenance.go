@@ -86,6 +86,13 @@ func (c *Client) leaveOutMaintained(ctx context.Context, r *Resolved, method str
 	return nil
 }
 
+func (r Resolved) listMaintained() (names []string) {
+	for _, m := range r.Maintenance {
+		names = append(names, m.Names...)
+	}
+	return nameset.Sort(names)
+}
+
 // listPlanned returns the planned maintenance of some machines that will have begun when a timed order starts.
 func (c *Client) listPlanned(ctx context.Context, names []string) ([]*apipb.Maintenance, error) {
 	if c.opt.At.IsZero() || len(names) == 0 {

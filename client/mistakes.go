@@ -2,13 +2,11 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 
 	"dominion/internal/machine/where"
 	"dominion/internal/work/mistake"
-	"dominion/module"
 	"dominion/rollout"
 )
 
@@ -30,24 +28,6 @@ func (c *Client) reportByDefault(ctx context.Context) (context.Context, *Client)
 		HowToForce:   "set Options.Force",
 		ListsInError: true,
 	}), &reporting
-}
-
-// refuseMistakes stops a change after a likely mistake. An order that only reads, and a dry run, show the
-// operator what the mistake does, so they go ahead.
-func refuseMistakes(ctx context.Context, schema module.Schema, args []byte) error {
-	if schema.Effect == module.Read {
-		return nil
-	}
-	refusal := mistake.Refuse(ctx)
-	if refusal == nil {
-		return nil
-	}
-
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(args, &fields) == nil && string(fields["dry_run"]) == "true" {
-		return nil
-	}
-	return refusal
 }
 
 // checkTarget warns of likely mistakes in a target and its exclusion.

@@ -7,10 +7,9 @@ import (
 	"strings"
 
 	"dominion/call"
-	"dominion/internal/text/errtext"
 	"dominion/internal/text/input"
-	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/module"
 	"dominion/target"
 )
 
@@ -45,10 +44,20 @@ type narrowing struct {
 	on     bool
 	names  []string // sorted and unique
 	folded string
+	rerun  *Rerun // rerun is nil without Options.Rerun.
+}
+
+// mayChange reports whether an order of a method may change a machine. The method is empty if nothing is ordered.
+func (c *Conn) mayChange(ctx context.Context, method string) bool {
+	if method == "" {
+		return false
+	}
+	schema, err := c.Schema(ctx, method)
+	return err != nil || schema.Effect != module.Read
 }
 
 // narrowed returns the restriction that Options.Among and Options.Rerun impose together.
-func (c *Client) narrowed(ctx context.Context) (narrowing, error) {
+func (c *Client) narrowed(ctx context.Context, method string) (narrowing, error) {
 	n := narrowing{on: c.opt.Narrow || c.opt.Rerun != ""}
 	if !n.on {
 		return n, nil
@@ -63,12 +72,16 @@ func (c *Client) narrowed(ctx context.Context) (narrowing, error) {
 		}
 	}
 	if c.opt.Rerun != "" {
-		left, unknown, err := c.conn.SelectRerun(ctx, c.opt.Rerun, c.opt.IncludeUnknown)
+		var err error
+		n.rerun, err = c.conn.PlanRerun(ctx, c.opt.Rerun, RerunOptions{
+			IncludeUnknown: c.opt.IncludeUnknown, Repeat: c.opt.Repeat, OnlyReads: !c.conn.mayChange(ctx, method),
+		})
 		if err != nil {
 			return n, err
 		}
-		if len(unknown) > 0 {
-			c.tellLeftOut.Do(func() { c.conn.notify("%s", phrase.LeftOutOfRerun(unknown)) })
+		left := n.rerun.Names
+		if text := n.rerun.DescribeLeftOut(); text != "" {
+			c.tellLeftOut.Do(func() { c.conn.notify("%s", text) })
 		}
 		if c.opt.Narrow {
 			n.names = slices.DeleteFunc(n.names, func(name string) bool { _, is := slices.BinarySearch(left, name); return !is })
@@ -117,6 +130,9 @@ func (c *Client) described() string {
 	if c.opt.Rerun != "" && c.opt.IncludeUnknown {
 		text += " --include-unknown"
 	}
+	if c.opt.Rerun != "" && c.opt.Repeat {
+		text += " --repeat"
+	}
 	if c.opt.Sample.on() {
 		text += fmt.Sprintf(" --sample %s --seed %d", c.opt.Sample, c.opt.Sample.Seed)
 	}
@@ -133,66 +149,14 @@ func quoted(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) +
 func (c *Client) explainNoMatch(r Resolved) (text string) {
 	lacked := phrase.ConditionData(c.opt.Where)
 	text = strings.Join(slices.Concat([]string{""}, r.LabelHints, r.Hints), "; ")
+	if r.rerun != nil && len(r.rerun.Ran) > 0 {
+		text += "; the call has succeeded on " + target.Fold(r.rerun.Ran) + ", and only --repeat runs it there again"
+	}
 	if len(r.Unjudged) > 0 {
 		text += fmt.Sprintf("; the condition needs %s, missing for %d of the machines: %s",
 			lacked, len(r.Unjudged), target.Fold(r.Unjudged))
 	}
 	return text
-}
-
-// Unanswered returns the machines of a closed job that failed, were unreachable or were skipped, sorted. It leaves out
-// those that may have run the job before a restore; see SelectRerun. word is the job's id, or a unique prefix or
-// suffix.
-func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
-	names, _, err := c.SelectRerun(ctx, word, false)
-	return names, err
-}
-
-// SelectRerun is Unanswered, and also returns the sorted machines that it leaves out because they may have run the job
-// before the overlord was restored. With includeUnknown it leaves out none.
-func (c *Conn) SelectRerun(ctx context.Context, word string, includeUnknown bool) (names, leftOut []string, _ error) {
-	info, err := c.FindJob(ctx, word)
-	if err != nil {
-		return nil, nil, err
-	}
-	if info.Open() {
-		return nil, nil, call.Errorf(call.Conflict, "job %s is still running; wait for it with: dominion job watch "+
-			"%[1]s, or cancel it with: dominion job cancel %[1]s", info.ID)
-	}
-	job, err := c.Watch(ctx, info.ID, WatchOptions{Now: true})
-	if err != nil {
-		return nil, nil, err
-	}
-	defer job.Close() // the job has ended
-
-	for e, err := range job.Events() {
-		if err != nil {
-			return nil, nil, err
-		}
-		g, ok := e.(*Group)
-		if !ok || g.Status == call.Answered {
-			continue
-		}
-		names = append(names, g.Names...)
-		mayHaveRun := info.ClosedBeforeRestore || errtext.IsBeforeRestore(g.Detail)
-		if mayHaveRun && !includeUnknown {
-			leftOut = append(leftOut, g.Names...)
-		}
-	}
-
-	late, err := c.LateResults(ctx, &info)
-	var answered, known []string
-	for _, g := range late {
-		if g.Status == call.Answered {
-			answered = append(answered, g.Names...)
-		}
-		isKnown := !info.ClosedBeforeRestore && !errtext.IsBeforeRestore(g.Detail)
-		if isKnown || g.Status == call.Answered {
-			known = append(known, g.Names...)
-		}
-	}
-	leftOut = nameset.Subtract(nameset.Sort(leftOut), nameset.Sort(known))
-	return nameset.Subtract(nameset.Sort(names), nameset.Sort(slices.Concat(answered, leftOut))), leftOut, err
 }
 
 const (

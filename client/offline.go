@@ -2,6 +2,7 @@ package client
 
 import (
 	"slices"
+	"strings"
 
 	"dominion/api/apipb"
 	"dominion/call"
@@ -35,7 +36,7 @@ func (c *Client) leaveOutOffline(r *Resolved, method string, resp *apipb.Resolve
 	return nil
 }
 
-func errAllOffline(asked string, offline []string) error {
-	return call.Errorf(call.NoMatch, "all machines that match %s are offline: %s; nothing was sent",
-		asked, phrase.FoldedNames(offline))
+func errAllOffline(asked string, r Resolved) error {
+	return call.Errorf(call.NoMatch, "all machines that match %s are offline: %s; %s",
+		asked, phrase.FoldedNames(r.Offline), strings.Join(append([]string{"nothing was sent"}, r.Hints...), "; "))
 }

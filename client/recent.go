@@ -45,9 +45,6 @@ func (j *Job) takeRecent(m *apipb.Recent) (Event, error) {
 
 // takeAccepted acts on what the overlord says about a stream that it has opened.
 func (j *Job) takeAccepted(m *apipb.Accepted) {
-	for _, warning := range m.GetWarnings() {
-		j.conn.notify("warning: %s", warning)
-	}
 	if ms := m.GetHeartbeatMs(); ms > 0 && j.stopHeartbeat == nil {
 		j.stopHeartbeat = j.line.heartbeat(time.Duration(min(max(ms, 1000), 60_000))*time.Millisecond, j.newPulse())
 	}

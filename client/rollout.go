@@ -32,6 +32,15 @@ func (c *Conn) PauseJob(ctx context.Context, id call.JobID) (rollout.Progress, e
 	return c.steer(ctx, &apipb.SteerRequest{Job: id.String(), Pause: true})
 }
 
+// Pause is Conn.PauseJob for an order of this client. Without stages it asks nobody.
+func (j *Job) Pause(ctx context.Context) error {
+	if !j.hasStages {
+		return call.Errorf(call.Invalid, "the job has no stages")
+	}
+	_, err := j.conn.PauseJob(ctx, j.ID)
+	return err
+}
+
 // ResumeJob resumes a job that is paused or awaits confirmation. stage is the stage to confirm; 0 means
 // whichever is next. The error has the code Conflict if the job is not waiting, or waits before another
 // stage.

@@ -263,7 +263,7 @@ func (c *Client) draftNewSchedule(
 	args := s.file.Encode()
 
 	mistake.Report(ctx, schedules.FindCronMistakes(cron)...)
-	calls.Report(ctx, MethodSteps, args, true)
+	calls.Report(ctx, MethodSteps, args)
 	return c.draftSchedule(ctx, name, times, args, nil)
 }
 

@@ -34,12 +34,15 @@ type Options struct {
 	// Among is reported if the target covers it, even by a glob.
 	Narrow bool
 	Among  []string
-	// Rerun restricts the target to the machines that did not answer a closed job. It is the job's id, or
+	// Rerun restricts the target to the machines on which a closed job did not run, or failed. It is the job's id, or
 	// a unique prefix or suffix. Empty: no restriction.
 	Rerun string
-	// IncludeUnknown lets Rerun keep the machines that may have run that job before the overlord was restored.
-	// Otherwise they are left out, and the function of Conn.OnNotice gets their names.
+	// IncludeUnknown lets Rerun keep the machines that may have run that job. Otherwise a change leaves them out, and
+	// the function of Conn.OnNotice gets their names.
 	IncludeUnknown bool
+	// Repeat lets Rerun keep the machines on which only the health check failed or was not made. Otherwise a change
+	// leaves them out, and is sent only if they pass that check now.
+	Repeat bool
 	// Connected leaves out the machines that are offline, also those that the target names.
 	Connected bool
 	// Sample picks some of the machines that pass the filters above. The zero value picks all.
@@ -144,6 +147,7 @@ type JobInfo struct {
 	Target    string // as the operator wrote it; in a list its first 1,000 characters
 	Names     string // folded; the order's machines; empty in a list
 	Unknown   string // folded; the target's unknown names; empty in a list
+	LeftOut   string // folded; the machines that a maintenance has kept out of the order; empty in a list
 	Created   time.Time
 	Expires   time.Time // no call starts after it
 	Closed    time.Time // zero: it is open
@@ -187,7 +191,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 	}
 	return JobInfo{
 		ID: id, Operator: j.GetOperator(), Method: j.GetMethod(), Record: j.GetRecord(),
-		Names: j.GetNames(), Unknown: j.GetUnknown(), Waiting: j.GetWaiting(), Held: j.GetHeld(),
+		Names: j.GetNames(), Unknown: j.GetUnknown(), Waiting: j.GetWaiting(), Held: j.GetHeld(), LeftOut: j.GetLeftOut(),
 		Created: timeOf(j.GetCreatedMs()), Starts: timeOf(j.GetStartsMs()), Expires: timeOf(j.GetExpiresMs()),
 		Closed: timeOf(j.GetClosedMs()), Cancelled: timeOf(j.GetCancelledMs()), Reason: j.GetReason(),
 		Counts: countsOf(j.GetCounts()), Late: int(j.GetLate()), Dropped: j.GetDropped(), Notes: j.GetNotes(),

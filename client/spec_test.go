@@ -44,7 +44,7 @@ func TestOptionsReachEveryFieldOfTheRequest(t *testing.T) {
 	t.Parallel()
 	var opt Options
 	fillFields(&opt)
-	setByCall := strings.Fields("Order Signature OperatorCert Salt Args Names Unknown TimeoutMs Target Map Evidence")
+	setByCall := strings.Fields("Order Signature OperatorCert Salt Args Names Unknown TimeoutMs Target Map Evidence LeftOut")
 	if got := emptyFields(opt.newCallRequest()); !slices.Equal(got, setByCall) {
 		t.Errorf("the options leave %v empty; want only %v", got, setByCall)
 	}

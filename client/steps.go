@@ -63,7 +63,6 @@ func (c *Conn) ParseSteps(ctx context.Context, path string, text io.Reader) (*St
 
 func (s *Steps) reportMistakes(ctx context.Context) {
 	mistake.Report(ctx, s.file.Mistakes...)
-	mistake.Note(ctx, s.file.Notes...)
 }
 
 // reportStepsByDefault is reportByDefault for a list. A front end has got the list's mistakes from ParseSteps.

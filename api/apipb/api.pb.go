@@ -1594,8 +1594,10 @@ type ResolveResponse struct {
 	Maintenance []*Maintenance `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`
 	// the ephemeral machines in names that are offline (folded, as in web[1-3]). A client should leave them out of an
 	// order, unless the operator has named them
-	Offline       string `protobuf:"bytes,17,opt,name=offline,proto3" json:"offline,omitempty"`
-	Connected     bool   `protobuf:"varint,18,opt,name=connected,proto3" json:"connected,omitempty"` // true if offline has all offline machines, as ResolveRequest.connected asks
+	Offline   string `protobuf:"bytes,17,opt,name=offline,proto3" json:"offline,omitempty"`
+	Connected bool   `protobuf:"varint,18,opt,name=connected,proto3" json:"connected,omitempty"` // true if offline has all offline machines, as ResolveRequest.connected asks
+	// with method: human-readable notes on older jobs that may run on the machines after an order that does not wait
+	WaitingJobs   []string `protobuf:"bytes,21,rep,name=waiting_jobs,json=waitingJobs,proto3" json:"waiting_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1761,6 +1763,13 @@ func (x *ResolveResponse) GetConnected() bool {
 		return x.Connected
 	}
 	return false
+}
+
+func (x *ResolveResponse) GetWaitingJobs() []string {
+	if x != nil {
+		return x.WaitingJobs
+	}
+	return nil
 }
 
 // Maintenance is a period in which machines get no orders that change something, and raise no alerts.
@@ -2860,6 +2869,7 @@ type CallRequest struct {
 	DuringMaintenance bool   `protobuf:"varint,15,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance get the call too
 	Evidence          []byte `protobuf:"bytes,16,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // for a fleet with a roster: the operator's personal signature, and the approvals
 	LargeOutput       bool   `protobuf:"varint,17,opt,name=large_output,json=largeOutput,proto3" json:"large_output,omitempty"`                   // with stream: the caller accepts up to 256 KiB of output in one event
+	LeftOut           string `protobuf:"bytes,18,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`                                // machines that the caller has left out for their maintenance (folded)
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3011,6 +3021,13 @@ func (x *CallRequest) GetLargeOutput() bool {
 		return x.LargeOutput
 	}
 	return false
+}
+
+func (x *CallRequest) GetLeftOut() string {
+	if x != nil {
+		return x.LeftOut
+	}
+	return ""
 }
 
 type RollOutRequest struct {
@@ -3312,7 +3329,9 @@ type Job struct {
 	ClosedBeforeRestore bool `protobuf:"varint,29,opt,name=closed_before_restore,json=closedBeforeRestore,proto3" json:"closed_before_restore,omitempty"`
 	// The job's outcome on one machine: ok, failed, unreachable, skipped, pending or unknown. It is set only in a list
 	// whose search.machine is a single name.
-	Outcome       string    `protobuf:"bytes,30,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Outcome string `protobuf:"bytes,30,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// machines that were left out for their maintenance (folded); only if the request named this job by its id
+	LeftOut       string    `protobuf:"bytes,31,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	Notes         *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3558,6 +3577,13 @@ func (x *Job) GetOutcome() string {
 	return ""
 }
 
+func (x *Job) GetLeftOut() string {
+	if x != nil {
+		return x.LeftOut
+	}
+	return ""
+}
+
 func (x *Job) GetNotes() *JobNotes {
 	if x != nil {
 		return x.Notes
@@ -3779,8 +3805,7 @@ type Accepted struct {
 	Counts      *Counts                `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
 	HeartbeatMs uint64                 `protobuf:"varint,3,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"` // how often the caller should call WatcherService.Heartbeat; 0 if it need not
 	// true if the request had WatchRequest.recent, and the overlord supports that field
-	Recent        bool     `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"`
-	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"` // human-readable warnings about the order; only in the answer to it
+	Recent        bool `protobuf:"varint,4,opt,name=recent,proto3" json:"recent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3841,13 +3866,6 @@ func (x *Accepted) GetRecent() bool {
 		return x.Recent
 	}
 	return false
-}
-
-func (x *Accepted) GetWarnings() []string {
-	if x != nil {
-		return x.Warnings
-	}
-	return nil
 }
 
 // Recent has recent output of a command that is still running, or the reason why that output is not available.
@@ -4008,7 +4026,9 @@ type ResultGroup struct {
 	TookUs []uint64               `protobuf:"varint,8,rep,packed,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"` // the duration of the call on each machine, in microseconds, in the order of names
 	// true if output is left out, because the order is private or the result shows a closed file; only the signer and root
 	// on the overlord's host get it
-	Withheld      bool `protobuf:"varint,9,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	Withheld      bool   `protobuf:"varint,9,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	Ran           string `protobuf:"bytes,10,opt,name=ran,proto3" json:"ran,omitempty"`     // whether the call ran: no, failed, yes or unknown
+	Cause         string `protobuf:"bytes,11,opt,name=cause,proto3" json:"cause,omitempty"` // a call.Cause, which says what the code leaves open; may be empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4104,6 +4124,20 @@ func (x *ResultGroup) GetWithheld() bool {
 		return x.Withheld
 	}
 	return false
+}
+
+func (x *ResultGroup) GetRan() string {
+	if x != nil {
+		return x.Ran
+	}
+	return ""
+}
+
+func (x *ResultGroup) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
 }
 
 type Progress struct {
@@ -9301,6 +9335,58 @@ func (x *LateResultsRequest) GetJob() string {
 	return ""
 }
 
+type RecheckRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Machines      string                 `protobuf:"bytes,2,opt,name=machines,proto3" json:"machines,omitempty"` // some machines of the job (folded, as in web[1-3])
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecheckRequest) Reset() {
+	*x = RecheckRequest{}
+	mi := &file_apipb_api_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecheckRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecheckRequest) ProtoMessage() {}
+
+func (x *RecheckRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecheckRequest.ProtoReflect.Descriptor instead.
+func (*RecheckRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *RecheckRequest) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *RecheckRequest) GetMachines() string {
+	if x != nil {
+		return x.Machines
+	}
+	return ""
+}
+
 type RedactRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        uint64                 `protobuf:"varint,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -9310,7 +9396,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[120]
+	mi := &file_apipb_api_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9322,7 +9408,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[120]
+	mi := &file_apipb_api_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9335,7 +9421,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{120}
+	return file_apipb_api_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -9361,7 +9447,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[121]
+	mi := &file_apipb_api_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9373,7 +9459,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[121]
+	mi := &file_apipb_api_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9386,7 +9472,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{121}
+	return file_apipb_api_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -9442,7 +9528,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[130]
+	mi := &file_apipb_api_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9454,7 +9540,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[130]
+	mi := &file_apipb_api_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9626,7 +9712,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05among\x18\b \x01(\tR\x05among\x12\x16\n" +
 	"\x06method\x18\t \x01(\tR\x06method\x12\x1c\n" +
 	"\tconnected\x18\n" +
-	" \x01(\bR\tconnected\"\xeb\x04\n" +
+	" \x01(\bR\tconnected\"\x8e\x05\n" +
 	"\x0fResolveResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -9649,7 +9735,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"labelHints\x12:\n" +
 	"\vmaintenance\x18\x10 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x12\x18\n" +
 	"\aoffline\x18\x11 \x01(\tR\aoffline\x12\x1c\n" +
-	"\tconnected\x18\x12 \x01(\bR\tconnected\"\xa7\x01\n" +
+	"\tconnected\x18\x12 \x01(\bR\tconnected\x12!\n" +
+	"\fwaiting_jobs\x18\x15 \x03(\tR\vwaitingJobs\"\xa7\x01\n" +
 	"\vMaintenance\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x19\n" +
@@ -9740,7 +9827,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12 \n" +
 	"\vunreachable\x18\x04 \x01(\x04R\vunreachable\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\x04R\askipped\"\xd7\x03\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\"\xf2\x03\n" +
 	"\vCallRequest\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -9760,7 +9847,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\acomment\x18\x0e \x01(\tR\acomment\x12-\n" +
 	"\x12during_maintenance\x18\x0f \x01(\bR\x11duringMaintenance\x12\x1a\n" +
 	"\bevidence\x18\x10 \x01(\fR\bevidence\x12!\n" +
-	"\flarge_output\x18\x11 \x01(\bR\vlargeOutput\"T\n" +
+	"\flarge_output\x18\x11 \x01(\bR\vlargeOutput\x12\x19\n" +
+	"\bleft_out\x18\x12 \x01(\tR\aleftOut\"T\n" +
 	"\x0eRollOutRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.dominion.v1.CallRequestR\x04call\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\"^\n" +
@@ -9777,7 +9865,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
 	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\x8b\a\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xa6\a\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -9813,7 +9901,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"argsDigest\x12-\n" +
 	"\x12during_maintenance\x18\x1c \x01(\bR\x11duringMaintenance\x122\n" +
 	"\x15closed_before_restore\x18\x1d \x01(\bR\x13closedBeforeRestore\x12\x18\n" +
-	"\aoutcome\x18\x1e \x01(\tR\aoutcome\x12+\n" +
+	"\aoutcome\x18\x1e \x01(\tR\aoutcome\x12\x19\n" +
+	"\bleft_out\x18\x1f \x01(\tR\aleftOut\x12+\n" +
 	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xf4\x02\n" +
 	"\bJobNotes\x126\n" +
 	"\x05waits\x18\x01 \x03(\v2 .dominion.v1.JobNotes.WaitsEntryR\x05waits\x12?\n" +
@@ -9836,13 +9925,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bprogress\x18\x04 \x01(\v2\x15.dominion.v1.ProgressH\x00R\bprogress\x12-\n" +
 	"\x06closed\x18\x05 \x01(\v2\x13.dominion.v1.ClosedH\x00R\x06closed\x12-\n" +
 	"\x06recent\x18\x06 \x01(\v2\x13.dominion.v1.RecentH\x00R\x06recentB\a\n" +
-	"\x05event\"\xa0\x01\n" +
+	"\x05event\"\x8a\x01\n" +
 	"\bAccepted\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12+\n" +
 	"\x06counts\x18\x02 \x01(\v2\x13.dominion.v1.CountsR\x06counts\x12!\n" +
 	"\fheartbeat_ms\x18\x03 \x01(\x04R\vheartbeatMs\x12\x16\n" +
-	"\x06recent\x18\x04 \x01(\bR\x06recent\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x82\x01\n" +
+	"\x06recent\x18\x04 \x01(\bR\x06recentJ\x04\b\x05\x10\x06\"\x82\x01\n" +
 	"\x06Recent\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x16\n" +
@@ -9853,7 +9941,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x16\n" +
 	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x18\n" +
-	"\adropped\x18\x04 \x01(\x04R\adropped\"\xdc\x01\n" +
+	"\adropped\x18\x04 \x01(\x04R\adropped\"\x84\x02\n" +
 	"\vResultGroup\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\rR\x06status\x12\x12\n" +
@@ -9863,7 +9951,10 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x03cut\x18\x06 \x01(\x04R\x03cut\x12\x14\n" +
 	"\x05count\x18\a \x01(\x04R\x05count\x12\x17\n" +
 	"\atook_us\x18\b \x03(\x04R\x06tookUs\x12\x1a\n" +
-	"\bwithheld\x18\t \x01(\bR\bwithheld\"\xc8\x01\n" +
+	"\bwithheld\x18\t \x01(\bR\bwithheld\x12\x10\n" +
+	"\x03ran\x18\n" +
+	" \x01(\tR\x03ran\x12\x14\n" +
+	"\x05cause\x18\v \x01(\tR\x05cause\"\xc8\x01\n" +
 	"\bProgress\x12+\n" +
 	"\x06counts\x18\x01 \x01(\v2\x13.dominion.v1.CountsR\x06counts\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\tR\awaiting\x12\x18\n" +
@@ -10283,7 +10374,10 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bsince_ms\x18\x05 \x01(\x03R\asinceMs\x12\x19\n" +
 	"\buntil_ms\x18\x06 \x01(\x03R\auntilMs\"&\n" +
 	"\x12LateResultsRequest\x12\x10\n" +
-	"\x03job\x18\x01 \x01(\tR\x03job\"'\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\">\n" +
+	"\x0eRecheckRequest\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
+	"\bmachines\x18\x02 \x01(\tR\bmachines\"'\n" +
 	"\rRedactRequest\x12\x16\n" +
 	"\x06record\x18\x01 \x01(\x04R\x06record\"\xac\x01\n" +
 	"\x0eRedactResponse\x12\x12\n" +
@@ -10349,9 +10443,10 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04List\x12\x1d.dominion.v1.AuditListRequest\x1a\x18.dominion.v1.AuditRecord\"\x03\x90\x02\x010\x01\x12O\n" +
 	"\x06Verify\x12\x1f.dominion.v1.AuditVerifyRequest\x1a\x1d.dominion.v1.AuditVerifyEvent\"\x03\x90\x02\x010\x01\x12J\n" +
 	"\x04Head\x12\x1d.dominion.v1.AuditHeadRequest\x1a\x1e.dominion.v1.AuditHeadResponse\"\x03\x90\x02\x01\x12N\n" +
-	"\aRecover\x12 .dominion.v1.AuditRecoverRequest\x1a!.dominion.v1.AuditRecoverResponse2\x9f\x01\n" +
+	"\aRecover\x12 .dominion.v1.AuditRecoverRequest\x1a!.dominion.v1.AuditRecoverResponse2\xe3\x01\n" +
 	"\x0eHistoryService\x12J\n" +
-	"\vLateResults\x12\x1f.dominion.v1.LateResultsRequest\x1a\x18.dominion.v1.ResultGroup0\x01\x12A\n" +
+	"\vLateResults\x12\x1f.dominion.v1.LateResultsRequest\x1a\x18.dominion.v1.ResultGroup0\x01\x12B\n" +
+	"\aRecheck\x12\x1b.dominion.v1.RecheckRequest\x1a\x18.dominion.v1.ResultGroup0\x01\x12A\n" +
 	"\x06Redact\x12\x1a.dominion.v1.RedactRequest\x1a\x1b.dominion.v1.RedactResponseB\x14Z\x12dominion/api/apipbb\x06proto3"
 
 var (
@@ -10367,7 +10462,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -10491,29 +10586,30 @@ var file_apipb_api_proto_goTypes = []any{
 	(*AuditRecoverResponse)(nil),         // 119: dominion.v1.AuditRecoverResponse
 	(*Search)(nil),                       // 120: dominion.v1.Search
 	(*LateResultsRequest)(nil),           // 121: dominion.v1.LateResultsRequest
-	(*RedactRequest)(nil),                // 122: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 123: dominion.v1.RedactResponse
-	nil,                                  // 124: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 125: dominion.v1.JobNotes.WaitsEntry
-	nil,                                  // 126: dominion.v1.JobNotes.WarningsEntry
-	nil,                                  // 127: dominion.v1.JobNotes.OfflineEntry
-	nil,                                  // 128: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 129: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 130: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 131: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 132: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 133: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 134: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 135: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 136: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 137: dominion.v1.SteerResponse
+	(*RecheckRequest)(nil),               // 122: dominion.v1.RecheckRequest
+	(*RedactRequest)(nil),                // 123: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 124: dominion.v1.RedactResponse
+	nil,                                  // 125: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 126: dominion.v1.JobNotes.WaitsEntry
+	nil,                                  // 127: dominion.v1.JobNotes.WarningsEntry
+	nil,                                  // 128: dominion.v1.JobNotes.OfflineEntry
+	nil,                                  // 129: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 130: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 131: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 132: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 133: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 134: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 135: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 136: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 137: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 138: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	7,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	14,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	133, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	134, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	13,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	12,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -10525,7 +10621,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	24,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
 	17,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
 	20,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	124, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	125, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
 	17,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
 	25,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
 	26,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
@@ -10535,11 +10631,11 @@ var file_apipb_api_proto_depIdxs = []int32{
 	120, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	134, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	135, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
-	125, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
-	126, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	127, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	126, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	127, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	128, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
 	39,  // 31: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
 	41,  // 32: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
 	42,  // 33: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
@@ -10548,7 +10644,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	40,  // 36: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
 	30,  // 37: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	30,  // 38: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	135, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	136, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	37,  // 40: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
 	30,  // 41: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	47,  // 42: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
@@ -10572,19 +10668,19 @@ var file_apipb_api_proto_depIdxs = []int32{
 	100, // 60: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
 	100, // 61: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
 	47,  // 62: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	128, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	129, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	129, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	130, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
 	97,  // 65: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
-	130, // 66: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	131, // 66: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
 	100, // 67: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	131, // 68: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	132, // 68: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
 	100, // 69: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
 	103, // 70: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
 	100, // 71: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
 	100, // 72: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
 	90,  // 73: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
 	120, // 74: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	132, // 75: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	133, // 75: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
 	2,   // 76: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
 	5,   // 77: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
 	15,  // 78: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
@@ -10594,7 +10690,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	27,  // 82: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
 	31,  // 83: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
 	32,  // 84: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	136, // 85: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	137, // 85: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
 	33,  // 86: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
 	34,  // 87: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
 	45,  // 88: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
@@ -10632,57 +10728,59 @@ var file_apipb_api_proto_depIdxs = []int32{
 	116, // 120: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
 	118, // 121: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
 	121, // 122: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	122, // 123: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 124: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 125: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 126: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 127: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 128: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 129: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 130: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	38,  // 131: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	38,  // 132: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	137, // 133: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	38,  // 134: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 135: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	46,  // 136: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	50,  // 137: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	54,  // 138: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	56,  // 139: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	60,  // 140: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	62,  // 141: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	58,  // 142: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
-	68,  // 143: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	76,  // 144: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	66,  // 145: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	66,  // 146: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	66,  // 147: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	66,  // 148: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	66,  // 149: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 150: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 151: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 152: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	83,  // 153: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	85,  // 154: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	66,  // 155: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	88,  // 156: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	92,  // 157: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	94,  // 158: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	96,  // 159: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	99,  // 160: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	102, // 161: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	105, // 162: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	107, // 163: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	109, // 164: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	111, // 165: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	113, // 166: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	115, // 167: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	117, // 168: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	119, // 169: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	42,  // 170: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	123, // 171: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	124, // [124:172] is the sub-list for method output_type
-	76,  // [76:124] is the sub-list for method input_type
+	122, // 123: dominion.v1.HistoryService.Recheck:input_type -> dominion.v1.RecheckRequest
+	123, // 124: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 125: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 126: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 127: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 128: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 129: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 130: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 131: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 132: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 133: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	138, // 134: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 135: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 136: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 137: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 138: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	54,  // 139: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	56,  // 140: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	60,  // 141: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	62,  // 142: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	58,  // 143: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
+	68,  // 144: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	76,  // 145: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	66,  // 146: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	66,  // 147: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	66,  // 148: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 149: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 150: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 151: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 152: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 153: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	83,  // 154: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	85,  // 155: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	66,  // 156: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	88,  // 157: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	92,  // 158: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	94,  // 159: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	96,  // 160: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	99,  // 161: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	102, // 162: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	105, // 163: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	107, // 164: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	109, // 165: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	111, // 166: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	113, // 167: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	115, // 168: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	117, // 169: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	119, // 170: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 171: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	42,  // 172: dominion.v1.HistoryService.Recheck:output_type -> dominion.v1.ResultGroup
+	124, // 173: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	125, // [125:174] is the sub-list for method output_type
+	76,  // [76:125] is the sub-list for method input_type
 	76,  // [76:76] is the sub-list for extension type_name
 	76,  // [76:76] is the sub-list for extension extendee
 	0,   // [0:76] is the sub-list for field type_name
@@ -10713,7 +10811,7 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   131,
+			NumMessages:   132,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

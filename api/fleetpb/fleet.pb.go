@@ -787,6 +787,8 @@ type Delegate struct {
 	Evidence          []byte                 `protobuf:"bytes,21,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // as in Call
 	AcceptedUs        int64                  `protobuf:"varint,22,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`                      // as in Call
 	ExtendsDeadline   bool                   `protobuf:"varint,23,opt,name=extends_deadline,json=extendsDeadline,proto3" json:"extends_deadline,omitempty"`       // as in Call
+	DueUs             int64                  `protobuf:"varint,24,opt,name=due_us,json=dueUs,proto3" json:"due_us,omitempty"`                                     // when an order of built-in changes was due, by the first overlord's clock
+	LeftOut           string                 `protobuf:"bytes,25,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`                                // only in a store: the machines that a maintenance kept out of the order, folded
 	Files             []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                                   // as in Call; never in a store
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -981,6 +983,20 @@ func (x *Delegate) GetExtendsDeadline() bool {
 		return x.ExtendsDeadline
 	}
 	return false
+}
+
+func (x *Delegate) GetDueUs() int64 {
+	if x != nil {
+		return x.DueUs
+	}
+	return 0
+}
+
+func (x *Delegate) GetLeftOut() string {
+	if x != nil {
+		return x.LeftOut
+	}
+	return ""
 }
 
 func (x *Delegate) GetFiles() []byte {
@@ -2215,7 +2231,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xc3\x05\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xf5\x05\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -2243,7 +2259,9 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\bevidence\x18\x15 \x01(\fR\bevidence\x12\x1f\n" +
 	"\vaccepted_us\x18\x16 \x01(\x03R\n" +
 	"acceptedUs\x12)\n" +
-	"\x10extends_deadline\x18\x17 \x01(\bR\x0fextendsDeadline\x12\x14\n" +
+	"\x10extends_deadline\x18\x17 \x01(\bR\x0fextendsDeadline\x12\x15\n" +
+	"\x06due_us\x18\x18 \x01(\x03R\x05dueUs\x12\x19\n" +
+	"\bleft_out\x18\x19 \x01(\tR\aleftOut\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\"k\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"dominion/call"
 	"dominion/internal/front/order"
@@ -18,7 +21,7 @@ import (
 
 // ParseWords turns the operator's words into the arguments of a method, and reads the file of
 // each name=@FILE. Package module does not read files, so that no daemon or library can.
-func ParseWords(stdin io.Reader, versions []module.Schema, words []string) ([]byte, error) {
+func ParseWords(ctx context.Context, stdin io.Reader, versions []module.Schema, words []string) ([]byte, error) {
 	words = slices.Clone(words)
 	stdinRead := false
 	var source fs.FileInfo
@@ -36,21 +39,55 @@ func ParseWords(stdin io.Reader, versions []module.Schema, words []string) ([]by
 			return nil, Usagef("field %q: only one field can read standard input", name)
 		}
 		stdinRead = stdinRead || file == "-"
+		if name == "content" {
+			source = statSource(stdin, file)
+		}
 		content, err := readField(stdin, field, file)
 		if err != nil {
 			return nil, err
 		}
-		words[i] = strings.TrimSuffix(word, value) + content
-		if name == "content" {
-			source = statSource(stdin, file)
+		if versions[0].Name != "file.append" && (name == "content" || name == "stdin") {
+			ReportEmptyInput(ctx, name, file, []byte(content))
 		}
+		words[i] = strings.TrimSuffix(word, value) + content
 	}
 
 	words, err := passModeOn(source, versions, words)
 	if err != nil {
 		return nil, err
 	}
-	return module.ParseArgsOf(versions, words)
+	args, err := module.ParseArgsOf(versions, words)
+	if err != nil {
+		return nil, err
+	}
+	return args, checkUnits(versions, words, args)
+}
+
+// checkUnits refuses a duration among the arguments that was typed as a bare number.
+func checkUnits(versions []module.Schema, words []string, args []byte) error {
+	var given map[string]any
+	_ = json.Unmarshal(args, &given) // Package module has just encoded them.
+	for _, schema := range versions {
+		for _, f := range schema.Fields {
+			text, _ := given[f.Name].(string)
+			value, err := time.ParseDuration(text)
+			if f.Type != "duration" || f.Name == "timeout" || err != nil {
+				continue
+			}
+
+			typed := words // Any plain value may be the field's.
+			if at := slices.IndexFunc(words, func(w string) bool { return strings.HasPrefix(w, f.Name+"=") }); at >= 0 {
+				typed = []string{words[at][len(f.Name)+1:]}
+			}
+			for _, word := range typed {
+				d, _ := input.Duration(word) // Another word gives zero.
+				if _, err := input.DurationWithUnit(word); err != nil && d == value && d != 0 {
+					return Usagef("field %q: %v", f.Name, err)
+				}
+			}
+		}
+	}
+	return nil
 }
 
 // statSource returns the file behind @file, or nil.

@@ -15,7 +15,7 @@ func TestPublicKeyIsReadFromFileAndPrivateKeyIsNot(t *testing.T) {
 		"ssh-ed25519 AAAA ann\r\n":                    `{"key":"ssh-ed25519 AAAA ann"}`,
 		"-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n": "",
 	} {
-		got, err := ParseWords(strings.NewReader(file), versions, []string{"key=@-"})
+		got, err := ParseWords(t.Context(), strings.NewReader(file), versions, []string{"key=@-"})
 		if string(got) != want || (err != nil) != (want == "") {
 			t.Errorf("ParseWords(%q) = %s, %v; want %q", file, got, err, want)
 		}
@@ -52,7 +52,7 @@ func TestFieldsFromFiles(t *testing.T) {
 		"password=@hunter2":   "cannot read the file named after the @: no such file or directory; use @@",
 		"data=@large":         "for larger files, use dominion copy",
 	} {
-		got, err := ParseWords(strings.NewReader("piped\n"), versions, strings.Fields(words))
+		got, err := ParseWords(t.Context(), strings.NewReader("piped\n"), versions, strings.Fields(words))
 		if err != nil && !strings.Contains(err.Error(), want) || err == nil && string(got) != want {
 			t.Errorf("parseWords(%s) = %s, %v; want %s", words, got, err, want)
 		}

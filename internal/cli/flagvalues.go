@@ -53,8 +53,10 @@ func plainForm(f *pflag.Flag) func(string) (string, error) {
 	switch {
 	case f.Name == "pin":
 		return func(s string) (string, error) { return input.Lower(s), nil }
-	case kind == "duration":
+	case kind == "duration" && strings.HasSuffix(f.Name, "timeout"): // Other tools take seconds for it too.
 		return func(s string) (string, error) { d, err := input.Duration(s); return d.String(), err }
+	case kind == "duration":
+		return func(s string) (string, error) { d, err := input.DurationWithUnit(s); return d.String(), err }
 	case kind == "bool":
 		return func(s string) (string, error) {
 			if s == "t" || s == "T" || s == "f" || s == "F" { // pflag's own short forms

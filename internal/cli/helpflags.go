@@ -16,7 +16,7 @@ import (
 var flagGroups = []struct{ name, title, flags string }{
 	{
 		"Machines", "Which machines (see: dominion help targets):",
-		"exclude where connected as-of hosts-from rerun include-unknown sample seed max-machines delegate map",
+		"exclude where connected as-of hosts-from rerun include-unknown repeat sample seed max-machines delegate map",
 	},
 	{
 		"Stages", "Stages (see: dominion help rollouts):",

@@ -1,17 +1,25 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
 	"strings"
 
+	"golang.org/x/term"
+
 	"dominion/internal/text/input"
+	"dominion/internal/work/mistake"
 )
 
-// ReadInput reads a file of at most n bytes. The name "-" means standard input.
+// ReadInput reads a file of at most n bytes. The name "-" means standard input. It closes that unless it is a
+// terminal, so that a second option cannot take it for empty, and no check takes it for unread.
 func ReadInput(in io.Reader, name string, n int) ([]byte, error) {
-	if name == "-" {
+	if name == "-" || name == "/dev/stdin" {
+		if f, ok := in.(*os.File); ok && !term.IsTerminal(int(f.Fd())) {
+			defer f.Close()
+		}
 		return ReadLimited(in, n)
 	}
 	f, err := os.Open(name)
@@ -20,6 +28,16 @@ func ReadInput(in io.Reader, name string, n int) ([]byte, error) {
 	}
 	defer f.Close()
 	return ReadLimited(f, n)
+}
+
+// ReportEmptyInput reports the content of a file or a pipe that is empty, as after a producer has failed.
+func ReportEmptyInput(ctx context.Context, option, name string, content []byte) {
+	if name == "-" {
+		name = "standard input"
+	}
+	if len(content) == 0 && name != os.DevNull {
+		mistake.Report(ctx, option+": "+name+" is empty; check the command that makes it, or name "+os.DevNull)
+	}
 }
 
 // ReadText is ReadInput for text that people write, with any byte-order mark and line ends.

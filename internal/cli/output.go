@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -185,7 +186,18 @@ func (a *App) ShowOutcome(cmd *cobra.Command, out admin.Outcome, err error) erro
 		return err
 	}
 	defer a.NoteWarnings(cmd, out.Warnings)
+	return cmp.Or(a.printOutcome(out), ExitIfMayRun(out.MayRun))
+}
 
+// ExitIfMayRun returns the exit status of a stop that has not reached every machine. Its output has named them.
+func ExitIfMayRun(mayRun bool) error {
+	if mayRun {
+		return QuietExit(ExitIncomplete)
+	}
+	return nil
+}
+
+func (a *App) printOutcome(out admin.Outcome) error {
 	if a.Output != OutText {
 		if out.Document == nil {
 			return nil

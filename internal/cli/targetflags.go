@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"dominion/call"
 	"dominion/client"
@@ -18,8 +19,11 @@ import (
 const TargetHelp = `TARGET is a name, a glob web*, a range web[01-20] or a @group. For more forms,
 see: dominion help targets`
 
-// IncludeUnknownHelp describes the flag --include-unknown.
-const IncludeUnknownHelp = "also rerun on machines where the job may have run before a restore"
+// RerunFlags adds the flags that widen a rerun.
+func RerunFlags(fl *pflag.FlagSet, o *client.RerunOptions) {
+	fl.BoolVar(&o.IncludeUnknown, "include-unknown", false, "also rerun on machines where the job may have run")
+	fl.BoolVar(&o.Repeat, "repeat", false, "also rerun on machines where only the health check failed")
+}
 
 const MaxHosts = 16 << 20 // bytes of --hosts-from
 
@@ -34,7 +38,7 @@ type TargetFlags struct {
 	seed      uint64
 	asOf      string
 
-	includeUnknown bool
+	widens client.RerunOptions
 
 	AsOfTime  time.Time // Set fills it in.
 	ShowsPast bool      // The command itself uses AsOfTime.
@@ -51,7 +55,7 @@ func (f *TargetFlags) Register(cmd *cobra.Command) {
 			"(default: now)")
 	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines listed in `FILE`; - is standard input")
 	fl.StringVar(&f.rerun, "rerun", "", "only machines that failed, were unreachable or were skipped in `JOB`")
-	fl.BoolVar(&f.includeUnknown, "include-unknown", false, IncludeUnknownHelp)
+	RerunFlags(fl, &f.widens)
 	fl.StringVar(&f.sample, "sample", "", "only `N` random machines, or a share such as 10%")
 	fl.Uint64Var(&f.seed, "seed", 0,
 		"random seed `N` for --sample, to pick the same machines again (default: a new seed, which is printed)")
@@ -62,7 +66,8 @@ func (f *TargetFlags) Register(cmd *cobra.Command) {
 func (f *TargetFlags) Set(cmd *cobra.Command, o *client.Options) error {
 	given := cmd.Flags().Changed
 	o.Exclude, o.Limit, o.Where, o.Rerun = f.Exclude, f.limit, f.where, f.rerun
-	o.IncludeUnknown = f.includeUnknown
+	o.IncludeUnknown = f.widens.IncludeUnknown
+	o.Repeat = f.widens.Repeat
 	switch {
 	case f.limit < 0 || f.limit == 0 && given("max-machines"):
 		return Usagef("--max-machines %d: expected a positive number of machines", f.limit)
@@ -70,8 +75,10 @@ func (f *TargetFlags) Set(cmd *cobra.Command, o *client.Options) error {
 		return Usagef(`--where: expected a condition, such as 'facts.os == "debian"'`)
 	case given("rerun") && f.rerun == "":
 		return Usagef("--rerun: expected a job id; list the jobs with: dominion job list")
-	case f.includeUnknown && f.rerun == "":
+	case o.IncludeUnknown && f.rerun == "":
 		return Usagef("--include-unknown requires --rerun JOB")
+	case o.Repeat && f.rerun == "":
+		return Usagef("--repeat requires --rerun JOB")
 	case given("seed") && f.sample == "":
 		return Usagef("--seed %d requires --sample", f.seed)
 	}

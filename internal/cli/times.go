@@ -93,7 +93,7 @@ func countDays(word string, now time.Time, step int) (days int, ok bool) {
 
 // ParseAt reads the value of --at.
 func ParseAt(text string, now time.Time) (t time.Time, err error) {
-	if d, notSpan := input.Duration(text); notSpan == nil && strings.HasPrefix(text, "+") {
+	if d, notSpan := input.DurationWithUnit(text); notSpan == nil && strings.HasPrefix(text, "+") {
 		t = now.Add(d)
 	} else if t, err = ParseMoment(text, now, 1); err != nil {
 		return t, fmt.Errorf("%w; a relative time such as +2h is also accepted", err)
@@ -115,7 +115,7 @@ func ParseSince(text string, now time.Time) (time.Time, error) {
 
 // parsePast reads a time, or a duration before now.
 func parsePast(flag, text string, now time.Time) (time.Time, error) {
-	if d, err := input.Duration(text); err == nil {
+	if d, err := input.DurationWithUnit(text); err == nil {
 		return now.Add(-d), nil
 	}
 	t, err := ParseMoment(text, now, -1)
@@ -128,7 +128,7 @@ func parsePast(flag, text string, now time.Time) (time.Time, error) {
 // parseUntil reads the value of --until. A bare time of day means its first occurrence after since, or today's if
 // since is zero. A duration counts back from now, unless it has a plus.
 func parseUntil(text string, since, now time.Time) (t time.Time, err error) {
-	switch d, notSpan := input.Duration(text); {
+	switch d, notSpan := input.DurationWithUnit(text); {
 	case notSpan == nil && strings.HasPrefix(text, "+"):
 		t = now.Add(d)
 	case notSpan == nil:

@@ -92,7 +92,7 @@ func TestRetentionLooksOften(t *testing.T) {
 	for results, want := range map[time.Duration]time.Duration{
 		0: time.Hour, 8760 * time.Hour: time.Hour, time.Hour: 6 * time.Minute, 3 * time.Second: time.Second,
 	} {
-		keep := settings.RetentionConfig{Results: new(settings.Duration(results))}
+		keep := settings.RetentionConfig{Results: new(settings.Period(results))}
 		if got := retention.PruneInterval(keep); got != want {
 			t.Errorf("every with results: %s = %s; want %s", results, got, want)
 		}

@@ -44,6 +44,7 @@ var notPassedOn = map[string]string{
 	"Like":      "it only lets the parts of an order share the tree of Names",
 	"Unknown":   "the operator's overlord reports these names",
 	"Clashing":  "it is a part of Unknown",
+	"LeftOut":   "a rerun begins at the operator's overlord",
 	"Undecided": "it is a part of Unknown",
 	"Refused":   "each overlord sends the refusals that hold when it passes the order on",
 	"Rollout":   "the operator's overlord sends one stage at a time",

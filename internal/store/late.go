@@ -44,7 +44,7 @@ func (tx *Tx) AddLate(ctx context.Context, jobID call.JobID, r call.Result, sent
 	}
 	g := job.Group{
 		Number: int(number), Folded: r.Machine, Count: 1, Status: r.Status(), Code: r.Code, Detail: r.Detail,
-		Output: r.Output, Cut: r.Cut, Sum: sent, Took: []time.Duration{r.Took},
+		Output: r.Output, Cut: r.Cut, Sum: sent, Took: []time.Duration{r.Took}, Cause: r.Cause,
 	}
 	if err := tx.addResults(ctx, jobID, []job.Group{g}, audit.ActionLate); err != nil {
 		return err

@@ -154,6 +154,9 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 		if end < to {
 			break // the next transaction removes the rest
 		}
+		if err := tx.dropSettings(ctx, j.id); err != nil {
+			return nil, 0, err
+		}
 		if err := MetaHealth.At(call.JobID(j.id).String()).Delete(ctx, tx); err != nil {
 			return nil, 0, err
 		}

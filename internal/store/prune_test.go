@@ -79,7 +79,7 @@ func TestVerifyMissesWhatWasNotPruned(t *testing.T) {
 		{"a record that is no more", "DELETE FROM records WHERE idx = 3", nil, 3, "record 3 is missing"},
 		{"the hash of a record without content", "UPDATE records SET hash = (SELECT hash FROM records WHERE idx = 1) WHERE idx = 2", nil, 0, "do not match"},
 		{"other content for an old record", "UPDATE records SET leaf = $1 WHERE idx = 2", []any{leaf}, 2, "record 2 was changed"},
-		{"the old job again", "INSERT INTO results SELECT id - 1048576, 2, machines, status, code, cut, dropped, sum, names, detail, took, output, late FROM results WHERE names = 'web2'", nil, -1, "have no record"},
+		{"the old job again", "INSERT INTO results SELECT id - 1048576, 2, machines, status, code, cut, dropped, sum, names, detail, took, output, late, cause FROM results WHERE names = 'web2'", nil, -1, "have no record"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			a := newAged(t)

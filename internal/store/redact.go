@@ -193,6 +193,9 @@ func (tx *Tx) redactJob(ctx context.Context, actor string, done *Redaction) erro
 		return err
 	}
 	done.Arguments = n > 0
+	if err := tx.dropSettings(ctx, done.Job[:]); err != nil {
+		return err
+	}
 	jobs, err := scan.All(ctx, tx, scanJobOutputs,
 		"SELECT num, output_bytes, id FROM jobs WHERE id = $1 AND "+droppable, done.Job[:])
 	if err != nil || len(jobs) == 0 {

@@ -15,13 +15,17 @@ import (
 	"dominion/internal/store/column"
 	"dominion/internal/store/engine"
 	"dominion/internal/store/scan"
+	"dominion/internal/text/errtext"
 	"dominion/internal/work/job"
 )
 
 // MaxGroups is how many groups of results one job may have.
 const MaxGroups = 1 << 20
 
-const resultColumns = "id, record, machines, status, code, cut, dropped, sum, names, detail, took, output"
+const resultColumns = "id, record, machines, status, code, cut, dropped, sum, names, detail, took, output, cause"
+
+// causeInDetail is the cause of the rows from before format 8.
+const causeInDetail = "?"
 
 // AddResults stores groups of results of a job, and appends for each the audit
 // record that vouches for it.
@@ -34,7 +38,7 @@ func (tx *Tx) addResults(ctx context.Context, jobID call.JobID, groups []job.Gro
 	if err != nil {
 		return err
 	}
-	rows := make([]any, 0, 12*len(groups))
+	rows := make([]any, 0, 13*len(groups))
 	size := int64(0)
 	for i := range groups {
 		g := &groups[i]
@@ -47,7 +51,7 @@ func (tx *Tx) addResults(ctx context.Context, jobID call.JobID, groups []job.Gro
 		}
 		size += int64(len(g.Output))
 		rows = append(rows, num<<20|int64(g.Number), g.Record, g.Count, int64(g.Status), int64(g.Code), int64(g.Cut), 0,
-			sum[:], g.Folded, g.Detail, packTook(g.Took), g.Output)
+			sum[:], g.Folded, g.Detail, packTook(g.Took), g.Output, string(g.Cause))
 	}
 	if err := tx.insert(ctx, engine.Into{Table: "results", Columns: resultColumns}, rows); err != nil || size == 0 {
 		return err
@@ -126,8 +130,12 @@ func scanResult(s scan.Row) (storedGroup, error) {
 	var g storedGroup
 	var id int64
 	var sum, took []byte
-	err := s.Scan(&id, &g.Record, &g.Count, &g.Status, &g.Code, &g.Cut, column.Flag(&g.Dropped), &sum, &g.Folded, &g.Detail, &took, &g.Output)
+	err := s.Scan(&id, &g.Record, &g.Count, &g.Status, &g.Code, &g.Cut, column.Flag(&g.Dropped), &sum, &g.Folded,
+		&g.Detail, &took, &g.Output, &g.Cause)
 	g.Number, g.sum, g.Took = int(id&(MaxGroups-1)), hashOf(sum), unpackTook(took)
+	if g.Cause == causeInDetail {
+		g.Cause = errtext.ReadCause(g.Result())
+	}
 	return g, err
 }
 

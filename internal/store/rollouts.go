@@ -8,6 +8,7 @@ import (
 	"dominion/internal/store/column"
 	"dominion/internal/store/meta"
 	"dominion/internal/store/scan"
+	"dominion/internal/text/errtext"
 	"dominion/internal/work/job"
 )
 
@@ -66,18 +67,27 @@ type Outcome struct {
 	Names  string // folded
 	Status call.Status
 	Code   call.Code
-	Detail string
+	Cause  call.Cause
 	IsLate bool
 }
 
 // Outcomes returns the outcomes of a job's machines so far.
-func (r *Reader) Outcomes(ctx context.Context, job call.JobID) ([]Outcome, error) {
-	num, err := jobNumber(ctx, r, job)
+func (r *Reader) Outcomes(ctx context.Context, id call.JobID) ([]Outcome, error) {
+	num, err := jobNumber(ctx, r, id)
 	if err != nil {
 		return nil, err
 	}
-	return scan.All(ctx, r.q, func(s scan.Row) (o Outcome, err error) {
-		err = s.Scan(&o.Names, &o.Status, &o.Code, &o.Detail)
+	scanOutcome := func(s scan.Row) (o Outcome, err error) {
+		var g job.Group
+		var took []byte
+		err = s.Scan(&o.Names, &o.Status, &g.Code, &o.Cause, &g.Detail, &took)
+		o.Code = g.Code
+		if g.Took = unpackTook(took); o.Cause == causeInDetail {
+			o.Cause = errtext.ReadCause(g.Result())
+		}
 		return o, err
-	}, "SELECT names, status, code, detail FROM results WHERE id >= $1 AND id < $2 AND late = 0 ORDER BY id", num<<20, (num+1)<<20)
+	}
+	const query = `SELECT names, status, code, cause, detail, took FROM results
+		WHERE id >= $1 AND id < $2 AND late = 0 ORDER BY id`
+	return scan.All(ctx, r.q, scanOutcome, query, num<<20, (num+1)<<20)
 }

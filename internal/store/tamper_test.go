@@ -178,7 +178,7 @@ func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
 			exec(t, path, "DELETE FROM jobs")
 		}, nil, 1, "or one of its results is missing"},
 		{"a stored result added", func(t *testing.T, path file) {
-			exec(t, path, "INSERT INTO results SELECT id + 10, record, machines, status, code, cut, dropped, sum, names, detail, took, output, late FROM results WHERE names = 'web04'")
+			exec(t, path, "INSERT INTO results SELECT id + 10, record, machines, status, code, cut, dropped, sum, names, detail, took, output, late, cause FROM results WHERE names = 'web04'")
 		}, nil, -1, "1 stored groups of results have no record"},
 		{"an output dropped in silence", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE results SET output = NULL, dropped = 1 WHERE names = 'web04'")

@@ -156,6 +156,8 @@ const (
 	// HistoryServiceLateResultsProcedure is the fully-qualified name of the HistoryService's
 	// LateResults RPC.
 	HistoryServiceLateResultsProcedure = "/dominion.v1.HistoryService/LateResults"
+	// HistoryServiceRecheckProcedure is the fully-qualified name of the HistoryService's Recheck RPC.
+	HistoryServiceRecheckProcedure = "/dominion.v1.HistoryService/Recheck"
 	// HistoryServiceRedactProcedure is the fully-qualified name of the HistoryService's Redact RPC.
 	HistoryServiceRedactProcedure = "/dominion.v1.HistoryService/Redact"
 )
@@ -1914,6 +1916,8 @@ func (UnimplementedAuditServiceHandler) Recover(context.Context, *apipb.AuditRec
 type HistoryServiceClient interface {
 	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
 	LateResults(context.Context, *apipb.LateResultsRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
+	// Recheck makes the health check of a closed rollout again, and returns the machines that fail it. It stores nothing.
+	Recheck(context.Context, *apipb.RecheckRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
 	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
 	// log records the redaction.
 	Redact(context.Context, *apipb.RedactRequest) (*apipb.RedactResponse, error)
@@ -1936,6 +1940,12 @@ func NewHistoryServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithSchema(historyServiceMethods.ByName("LateResults")),
 			connect.WithClientOptions(opts...),
 		),
+		recheck: connect.NewClient[apipb.RecheckRequest, apipb.ResultGroup](
+			httpClient,
+			baseURL+HistoryServiceRecheckProcedure,
+			connect.WithSchema(historyServiceMethods.ByName("Recheck")),
+			connect.WithClientOptions(opts...),
+		),
 		redact: connect.NewClient[apipb.RedactRequest, apipb.RedactResponse](
 			httpClient,
 			baseURL+HistoryServiceRedactProcedure,
@@ -1948,12 +1958,18 @@ func NewHistoryServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 // historyServiceClient implements HistoryServiceClient.
 type historyServiceClient struct {
 	lateResults *connect.Client[apipb.LateResultsRequest, apipb.ResultGroup]
+	recheck     *connect.Client[apipb.RecheckRequest, apipb.ResultGroup]
 	redact      *connect.Client[apipb.RedactRequest, apipb.RedactResponse]
 }
 
 // LateResults calls dominion.v1.HistoryService.LateResults.
 func (c *historyServiceClient) LateResults(ctx context.Context, req *apipb.LateResultsRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error) {
 	return c.lateResults.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// Recheck calls dominion.v1.HistoryService.Recheck.
+func (c *historyServiceClient) Recheck(ctx context.Context, req *apipb.RecheckRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error) {
+	return c.recheck.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Redact calls dominion.v1.HistoryService.Redact.
@@ -1969,6 +1985,8 @@ func (c *historyServiceClient) Redact(ctx context.Context, req *apipb.RedactRequ
 type HistoryServiceHandler interface {
 	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
 	LateResults(context.Context, *apipb.LateResultsRequest, *connect.ServerStream[apipb.ResultGroup]) error
+	// Recheck makes the health check of a closed rollout again, and returns the machines that fail it. It stores nothing.
+	Recheck(context.Context, *apipb.RecheckRequest, *connect.ServerStream[apipb.ResultGroup]) error
 	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
 	// log records the redaction.
 	Redact(context.Context, *apipb.RedactRequest) (*apipb.RedactResponse, error)
@@ -1987,6 +2005,12 @@ func NewHistoryServiceHandler(svc HistoryServiceHandler, opts ...connect.Handler
 		connect.WithSchema(historyServiceMethods.ByName("LateResults")),
 		connect.WithHandlerOptions(opts...),
 	)
+	historyServiceRecheckHandler := connect.NewServerStreamHandlerSimple(
+		HistoryServiceRecheckProcedure,
+		svc.Recheck,
+		connect.WithSchema(historyServiceMethods.ByName("Recheck")),
+		connect.WithHandlerOptions(opts...),
+	)
 	historyServiceRedactHandler := connect.NewUnaryHandlerSimple(
 		HistoryServiceRedactProcedure,
 		svc.Redact,
@@ -1997,6 +2021,8 @@ func NewHistoryServiceHandler(svc HistoryServiceHandler, opts ...connect.Handler
 		switch r.URL.Path {
 		case HistoryServiceLateResultsProcedure:
 			historyServiceLateResultsHandler.ServeHTTP(w, r)
+		case HistoryServiceRecheckProcedure:
+			historyServiceRecheckHandler.ServeHTTP(w, r)
 		case HistoryServiceRedactProcedure:
 			historyServiceRedactHandler.ServeHTTP(w, r)
 		default:
@@ -2010,6 +2036,10 @@ type UnimplementedHistoryServiceHandler struct{}
 
 func (UnimplementedHistoryServiceHandler) LateResults(context.Context, *apipb.LateResultsRequest, *connect.ServerStream[apipb.ResultGroup]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.LateResults is not implemented"))
+}
+
+func (UnimplementedHistoryServiceHandler) Recheck(context.Context, *apipb.RecheckRequest, *connect.ServerStream[apipb.ResultGroup]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.Recheck is not implemented"))
 }
 
 func (UnimplementedHistoryServiceHandler) Redact(context.Context, *apipb.RedactRequest) (*apipb.RedactResponse, error) {

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -132,14 +133,19 @@ func showRevocation(
 			"revocation when the host with the root key is reachable again", name)
 	}
 	if a.Output != cli.OutText {
-		return a.Document(describeRevocation(dry, m, skipped))
+		return cmp.Or(a.Document(describeRevocation(dry, m, skipped)), exitIfUnreached(dry, m))
 	}
 	if err := a.Text("%s\n", revocationHead(name, dry, m)); err != nil {
 		return err
 	}
 	serial, _ := conn.ServedRoster()
 	table := append(revocationTable(dry, serial > 0, m), admin.DescribeStoppedSteps(skipped)...)
-	return a.Write([]byte(a.FormatAdvice(table)))
+	return cmp.Or(a.Write([]byte(a.FormatAdvice(table))), exitIfUnreached(dry, m))
+}
+
+func exitIfUnreached(dry bool, m *apipb.RevokeCertResponse) error {
+	mayRun := len(m.GetUnreached()) > 0 || len(m.GetSchedulesMayRun()) > 0 || m.GetUntold() != ""
+	return cli.ExitIfMayRun(mayRun && !dry)
 }
 
 func describeRevocation(dry bool, m *apipb.RevokeCertResponse, skipped []document.StoppedSteps) document.Revocation {

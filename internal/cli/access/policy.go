@@ -219,7 +219,7 @@ overlord.policy, and must be allowed to read the facts of all machines.`,
 				return err
 			}
 			// Without any argument the question is about the method alone.
-			if req.Args, err = cli.ParseWords(a.Stdin, versions, words[3:]); err != nil && len(words) > 3 {
+			if req.Args, err = cli.ParseWords(ctx, a.Stdin, versions, words[3:]); err != nil && len(words) > 3 {
 				return err
 			}
 		}

@@ -64,10 +64,11 @@ func (m *maintaining) showChange(c admin.MaintenanceChange) error {
 	case m.end || m.cancel || m.here:
 		return cli.List(m.a.App, "maintenance", document.PeriodsOf(c.Periods), nil, nil)
 	}
-	return m.a.Document(document.MaintenanceBegun{
+	err := m.a.Document(document.MaintenanceBegun{
 		Maintenance: document.PeriodsOf(c.Periods), Jobs: append([]string{}, c.Jobs...),
 		MayRun: document.UnreachedOf(c.Unreached), Steps: c.Steps, Unreachable: m.which.Undecided,
 	})
+	return cmp.Or(err, cli.ExitIfMayRun(len(c.Unreached) > 0))
 }
 
 func (m *maintaining) describeChange(c admin.MaintenanceChange) admin.Outcome {

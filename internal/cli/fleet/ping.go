@@ -154,6 +154,7 @@ func (v *pingView) result(r call.Result, via string, c call.Counts) error {
 		v.folder.Add(&client.Group{Names: []string{r.Machine}, Status: status, Code: r.Code, Detail: r.Detail})
 	}
 	doc := document.ResultOf(r, status)
+	doc.Ran = "" // A ping is no call.
 	doc.Via = via
 	switch v.a.Output {
 	case cli.OutJSON:

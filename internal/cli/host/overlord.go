@@ -189,7 +189,7 @@ func (a *app) checkOverlordConfig(ctx context.Context, file string) error {
 	if err := cmp.Or(cfg.Check(), cli.CheckLoginFile("parent_proxy_login_file", cfg.ParentProxyLoginFile)); err != nil {
 		return cli.BadConfig(config.Locate(file, err))
 	}
-	for _, w := range append(cfg.Checks.Warnings(ctx), cfg.Retention.Warnings()...) {
+	for _, w := range cfg.Checks.Warnings(ctx) {
 		a.Note("%s: warning: %s", file, w)
 	}
 	if err := a.checkOverlordPolicy(ctx, file, cfg); err != nil {

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
@@ -19,8 +20,8 @@ import (
 )
 
 // Interrupts handles Ctrl-C while a job runs. The first cancels the job, which also stops the calls that
-// run, and lists these. The second exits at once. SIGTERM always exits at once, and so does Ctrl-C before
-// the job is ordered.
+// run, and lists these. The second exits at once. Ctrl-C before the job is ordered exits at once too. So
+// does SIGTERM, once it has paused a rollout.
 type Interrupts struct {
 	signals chan os.Signal
 	jobs    chan *client.Job
@@ -52,6 +53,9 @@ func (in *Interrupts) run(ctx context.Context) {
 			return
 		case job = <-in.jobs:
 		case s := <-in.signals:
+			if job != nil && !in.asked.Load() && s == syscall.SIGTERM {
+				in.pause(ctx, job)
+			}
 			if job == nil || in.asked.Load() || s == syscall.SIGTERM {
 				in.cancel(cli.ErrInterrupted)
 				continue
@@ -59,6 +63,21 @@ func (in *Interrupts) run(ctx context.Context) {
 			in.asked.Store(true)
 			in.wait.Go(func() { in.withdraw(ctx, job) })
 		}
+	}
+}
+
+// pause keeps a rollout from going on unwatched. SIGTERM may come from a shutdown, so the running calls may finish.
+func (in *Interrupts) pause(ctx context.Context, job *client.Job) {
+	const patience = 5 * time.Second // Whoever sends SIGTERM sends SIGKILL soon after.
+	ctx, stop := context.WithTimeout(ctx, patience)
+	defer stop()
+
+	switch err := job.Pause(ctx); call.CodeOf(err) {
+	case call.OK:
+		in.tell("paused the rollout; continue it with: dominion job resume %s", job.ID)
+	case call.Invalid, call.Conflict, call.NotFound: // No stage is left to hold back.
+	default:
+		in.tell("the rollout could not be paused, and continues: %v", err)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/front/ui"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/module"
 )
 
 // Ordering joins a command's order with the view of its job.
@@ -29,7 +30,7 @@ type Ordering struct {
 	HasFixedTimeout bool
 	// isEndless says that the user expects the job to run until she stops it.
 	isEndless bool
-	// InputFlag is how to send standard input to the job's command. It is empty if no advice is due.
+	// InputFlag is how to send standard input to the job's command. It is empty if there is no way.
 	InputFlag string
 	// Feed sends what the job's machines still need, while the job runs. It may be nil.
 	Feed func(context.Context) error
@@ -59,7 +60,20 @@ func (o *Ordering) Connect(ctx context.Context) (err error) {
 
 // Send sends the request as it stands.
 func (o *Ordering) Send(ctx context.Context) (order.Outcome, error) {
-	return o.Sender.Send(ctx, o.Request)
+	return o.Sender.Send(ctx, o.CheckedRequest(ctx))
+}
+
+// CheckedRequest returns the request, which also reports standard input that its arguments leave unread.
+func (o *Ordering) CheckedRequest(ctx context.Context) order.Request {
+	r, read := o.Request, o.Request.Arguments
+	r.Arguments = func(schema module.Schema) ([]byte, error) {
+		args, err := read(schema)
+		if err == nil && o.InputFlag != "" {
+			CheckInput(ctx, o.View.App, schema.Name, args, o.InputFlag)
+		}
+		return args, err
+	}
+	return r
 }
 
 // Follow connects, gives the order with start, and shows its job until it closes. Ctrl-C cancels the job.
@@ -92,8 +106,6 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 	in.quiet.Store(v.Live != nil || v.Aside != nil || v.Raw)
 	in.Follow(job)
 	o.tellStart(ctx, job, out.Undecided)
-	o.tellUnsentInput()
-	defer o.tellUnsentInput() // A slow writer has had more time by then.
 	if job.UsesGroups && v.App.ErrTerm && v.App.Output == cli.OutText && !v.App.Quiet {
 		v.Tell("%q matches %s", o.Request.Target, phrase.Plural(job.Targeted(), "machine"))
 	}

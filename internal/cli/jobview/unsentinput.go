@@ -1,39 +1,27 @@
 package jobview
 
 import (
-	"io"
-	"os"
-	"runtime"
+	"context"
+	"encoding/json"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"dominion/internal/cli"
+	"dominion/internal/sys/stdinput"
+	"dominion/internal/work/mistake"
+	"dominion/internal/work/mistake/calls"
 )
 
-// tellUnsentInput says once that a command on a machine does not get standard input, as it would with ssh. The input
-// may belong to a loop around this command, so it is neither read nor refused.
-func (o *Ordering) tellUnsentInput() {
-	if o.InputFlag == "" || !strings.HasPrefix(o.Request.Method, "command.") || !hasUnreadData(o.View.App.Stdin) {
+// CheckInput reports standard input that is meant for a command on a machine, which does not get it as it would with
+// ssh. flag is how to send it.
+func CheckInput(ctx context.Context, a *cli.App, method string, args []byte, flag string) {
+	var fields map[string]json.RawMessage
+	if !strings.HasPrefix(method, "command.") || json.Unmarshal(args, &fields) != nil || fields["stdin"] != nil {
 		return
 	}
-	o.View.Tell("the data on standard input is not sent to the machines; to send it, use %s; to hide this note, add "+
-		"</dev/null",
-		o.InputFlag)
-	o.InputFlag = ""
-}
 
-// hasUnreadData reports whether a pipe or a file has data for this process. It takes none, and does not wait.
-func hasUnreadData(f *os.File) bool {
-	info, err := f.Stat()
-	switch {
-	case err != nil:
-		return false
-	case info.Mode().IsRegular(): // If somebody has begun to read it, it is that reader's.
-		at, err := f.Seek(0, io.SeekCurrent)
-		return err == nil && at == 0 && info.Size() > 0
-	case info.Mode()&os.ModeNamedPipe == 0:
-		return false
-	case runtime.GOOS == "darwin": // There an empty, closed pipe counts as readable.
-		return info.Size() > 0
+	source := stdinput.Find(a.Stdin)
+	if source == stdinput.Given || source == stdinput.Shared && calls.NeedsInput(args) {
+		mistake.Report(ctx, "standard input is not sent to the machines, so the command would get none; send it with "+
+			flag+", or add </dev/null")
 	}
-	return pollFile(f, unix.POLLIN)&unix.POLLIN != 0
 }

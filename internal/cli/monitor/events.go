@@ -56,7 +56,7 @@ Machines below sub-overlords appear as SUB-OVERLORD/MACHINE.`,
 			}
 			req.Level = uint32(l)
 		}
-		if d, err := input.Duration(since); err != nil || d > 0 {
+		if d, err := input.DurationWithUnit(since); err != nil || d > 0 {
 			t, err := cli.ParseSince(since, time.Now())
 			if err != nil {
 				return err

@@ -44,7 +44,8 @@ breaks, the job continues and this command reconnects.
 
 -o jsonl prints {"machine", "status", "reason", "result"} for each machine.
 A successful result may also have "warning". Any other has "code", such as
-"no session": test that in scripts, because "reason" may be reworded.
+"no session": test that in scripts, because "reason" may be reworded. It also
+has "ran", which is no, failed, yes or unknown.
 -o json prints one document, {"job", "method", "counts", "results"}.
 For the statuses, see: dominion help statuses`
 
@@ -145,7 +146,7 @@ func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, 
 			if err != nil {
 				return nil, err
 			}
-			return cli.ParseWords(a.Stdin, versions, words[2:])
+			return cli.ParseWords(ctx, a.Stdin, versions, words[2:])
 		}
 		o.Request.Arguments = func(schema module.Schema) ([]byte, error) {
 			args, err := read(schema)

@@ -182,6 +182,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	}
 	add("machines", phrase.CountedNames(d.Machines))
 	add("unknown", phrase.CountedNames(d.Unknown))
+	add("in maintenance", phrase.CountedNames(d.LeftOut))
 	add("waiting for", d.Waiting)
 	for _, offline := range d.Offline {
 		until := a.Wording().State("awaited") + " until " + phrase.StampOf(&offline.Until)

@@ -1,6 +1,7 @@
 package orders
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/signal"
@@ -109,7 +110,8 @@ func (a *app) jobCancelCmd() *cobra.Command {
 		Long: `Cancel withdraws the calls that have not started, stops the running calls, and
 waits until the job has finished. A running call may still succeed before it is
 stopped; check with "dominion job results". If the cancellation could not be
-delivered to some machines, a line that begins with MAY RUN lists them.
+delivered to some machines, a line that begins with MAY RUN lists them, and the
+exit status is 3. They are told when they connect.
 
 You can also cancel a job that has finished. This stops its command on
 machines that lost their connection while the command was running.
@@ -150,11 +152,15 @@ func (a *app) awaitClosing(ctx context.Context, conn *client.Conn, cmd *cobra.Co
 
 	v := &jobview.View{App: a.App, Name: cmd.CommandPath(), Bar: a.Bar()}
 	defer v.Bar.Clear()
-	if err := v.ShowClosing(ctx, job, c.Starts); err != nil || a.Output == cli.OutText {
+	if err := v.ShowClosing(ctx, job, c.Starts); err != nil {
 		return err
 	}
+	mayRun := cli.ExitIfMayRun(len(c.Closing.Unreached) > 0 && job.Counts().Unreachable > 0)
+	if a.Output == cli.OutText {
+		return mayRun
+	}
 	c.Closing.Counts = new(job.Counts())
-	return a.Document(c.Closing.Document())
+	return cmp.Or(a.Document(c.Closing.Document()), mayRun)
 }
 
 func (a *app) jobPauseCmd() *cobra.Command {
@@ -173,8 +179,8 @@ func (a *app) jobResumeCmd() *cobra.Command {
 	cmd := a.steerCmd(&cobra.Command{
 		Use: "resume ID", Short: "Continue a paused rollout, or confirm its next stage",
 		Long: `Resume continues a rollout that was paused, or that waits for confirmation of
-its next stage (--confirm). If the rollout is a copy, the command warns of newer
-copies that the remaining stages may overwrite.`,
+its next stage (--confirm). The remaining stages skip each machine on which they
+would undo a newer change.`,
 		Example: `  # Continue a rollout
   dominion job resume 0c52a1
   # Confirm stage 2, and no other

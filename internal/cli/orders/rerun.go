@@ -31,9 +31,13 @@ func (a *app) jobRerunCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "rerun ID [VALUE | name=value]... [-- COMMAND...]", Short: "Repeat a job where it did not succeed",
-		Long: `Rerun repeats a finished job on the machines that failed, were unreachable or
-were skipped. It leaves out and names the machines that may have run the job
-before the overlord was restored, unless you give --include-unknown.
+		Long: `Rerun repeats a finished job on the machines where the call failed or did not
+run, also because of a maintenance. It leaves out and names the machines where
+the call may have run, unless you give --include-unknown.
+
+Where the call succeeded, but the health check failed or was not made, rerun
+makes that check first. It stops if the check fails, and runs the call there
+again only with --repeat.
 
 You must give the arguments again, because the overlord keeps those of a
 finished job only as text with secrets masked ("dominion job show" prints it).
@@ -70,7 +74,7 @@ it would skip, and asks for confirmation.`,
 		ValidArgsFunction: a.CompleteRerun,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		opt := client.Options{Timeout: timeout, IncludeUnknown: r.includeUnknown}
+		opt := client.Options{Timeout: timeout, IncludeUnknown: r.widens.IncludeUnknown, Repeat: r.widens.Repeat}
 		if err := how.Set(cmd, &opt); err != nil {
 			return err
 		}
@@ -90,8 +94,8 @@ it would skip, and asks for confirmation.`,
 		}
 		dash := cmd.ArgsLenAtDash()
 		r.words, r.command, r.mixed = words[1:], dash == 1, dash > 1
-		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{Options: opt, Arguments: r.arguments})
-		o.InputFlag = r.run.adviseInput()
+		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{Options: opt})
+		o.InputFlag = "--stdin -"
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) { return r.send(ctx, o, words[0]) })
 	})
 	cmd.Flags().DurationVarP(&timeout, "timeout", "t", 0,
@@ -112,7 +116,7 @@ it would skip, and asks for confirmation.`,
 		"send the arguments as given, even if the original job had more")
 	cmd.Flags().BoolVar(&r.terms.NoStages, "no-stages", false,
 		"run on all machines at once, even if the job had stages")
-	cmd.Flags().BoolVar(&r.includeUnknown, "include-unknown", false, cli.IncludeUnknownHelp)
+	cli.RerunFlags(cmd.Flags(), &r.widens)
 	cmd.Flags().StringVar(&r.raw, "args", "", "pass all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
@@ -131,7 +135,7 @@ type rerun struct {
 	terms   order.RerunOptions
 	cmd     *cobra.Command
 
-	includeUnknown bool
+	widens client.RerunOptions
 
 	steps      string
 	fromFailed bool
@@ -153,9 +157,10 @@ func (r *rerun) send(ctx context.Context, o *jobview.Ordering, word string) (out
 	} else if r.cmd.Flags().Changed("shell") && r.command {
 		o.Request.Method = "command.run"
 	}
+	o.Request.Arguments = func(s module.Schema) ([]byte, error) { return r.arguments(ctx, s) }
 	if r.steps != "" {
 		o.Request.Arguments = func(module.Schema) ([]byte, error) {
-			args, err := r.prepareSteps(ctx, &o.Sender)
+			args, err := r.prepareSteps(ctx, o)
 			if err == nil && r.isPersonal {
 				err = r.confirmStarts(ctx, o.View, args)
 			}
@@ -163,7 +168,7 @@ func (r *rerun) send(ctx context.Context, o *jobview.Ordering, word string) (out
 		}
 	}
 
-	out, err = o.Sender.Rerun(ctx, word, o.Request, r.terms)
+	out, err = o.Sender.Rerun(ctx, word, o.CheckedRequest(ctx), r.terms)
 	if missing, ok := errors.AsType[*order.MissingError](err); ok {
 		return out, r.explainMissing(missing)
 	}
@@ -252,17 +257,17 @@ func (r *rerun) explainMissing(e *order.MissingError) error {
 	return cli.Usagef(text, e, hint)
 }
 
-func (r *rerun) arguments(s module.Schema) ([]byte, error) {
+func (r *rerun) arguments(ctx context.Context, s module.Schema) ([]byte, error) {
 	switch {
 	case r.raw != "":
 		return r.app.readArgs(r.raw)
 	case r.command && isRunMethod(s.Name):
 		f := r.run
 		f.shell.isOn = s.Name == "command.shell"
-		_, b, err := f.arguments(r.app.Stdin, r.words)
+		_, b, err := f.arguments(ctx, r.app.Stdin, r.words)
 		return b, err
 	}
-	return cli.ParseWords(r.app.Stdin, []module.Schema{s}, r.words)
+	return cli.ParseWords(ctx, r.app.Stdin, []module.Schema{s}, r.words)
 }
 
 // transferCommands repeat the jobs whose arguments nobody can type.

@@ -22,6 +22,7 @@ import (
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/wire/stream"
+	"dominion/internal/work/mistake"
 	"dominion/module"
 )
 
@@ -54,7 +55,8 @@ characters are escaped, except with --raw.
 --follow prints each line at once, even into a pipe. The command then has no
 timeout, and is stopped when the pipe or terminal is closed.
 
-Unlike ssh, run does not send your standard input, unless you give --stdin -.
+Unlike ssh, run sends your standard input only with --stdin -. Without that
+flag, it refuses input from a pipeline or a file.
 
 Ctrl-C stops the command on the machines. If your connection to the overlord
 breaks, the command keeps running. For work that takes hours, give --async
@@ -195,11 +197,11 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 	if (opt.Stream || !opt.At.IsZero()) && opt.Timeout == 0 {
 		opt.Timeout = -1
 	}
-	method, arguments, err := f.arguments(a.Stdin, words[1:])
+	method, arguments, err := f.arguments(ctx, a.Stdin, words[1:])
 	if err != nil {
 		return err
 	}
-	o.Request.Method, o.Request.Options, o.InputFlag = method, opt, f.adviseInput()
+	o.Request.Method, o.Request.Options, o.InputFlag = method, opt, "--stdin -"
 	if f.follow {
 		if err := o.PrepareFollow(cmd); err != nil {
 			return err
@@ -217,10 +219,11 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 }
 
 // arguments returns the method and its arguments as JSON.
-func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, error) {
+func (f *runFlags) arguments(ctx context.Context, in io.Reader, command []string) (string, []byte, error) {
 	m := map[string]any{"argv": command}
 	method := "command.run"
 	if f.shell.isOn {
+		mistake.Report(ctx, mistake.FindLostQuotes(command)...)
 		method = "command.shell"
 		m = map[string]any{"script": strings.Join(command, " ")}
 	}
@@ -241,6 +244,7 @@ func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, er
 		if err != nil {
 			return "", nil, cli.Usagef("--stdin %s: %v", f.stdin, err)
 		}
+		cli.ReportEmptyInput(ctx, "--stdin", f.stdin, b)
 		m["stdin"] = inputBytes(b)
 	}
 	b, err := document.Marshal(m)
@@ -259,14 +263,6 @@ func inputBytes(b []byte) any {
 	return map[string][]byte{"base64": b}
 }
 
-// adviseInput returns the value for Ordering.InputFlag.
-func (f *runFlags) adviseInput() string {
-	if f.stdin != "" {
-		return ""
-	}
-	return "--stdin -"
-}
-
 // ttyFlags are the flags of dominion run -t.
 type ttyFlags struct{ on, record bool }
 
@@ -278,7 +274,7 @@ func (f *ttyFlags) register(cmd *cobra.Command) {
 
 // ttyCompatible lists the flags of dominion run that go with -t.
 const ttyCompatible = "tty record login shell dir user env timeout comment private delegate map " +
-	"exclude limit where hosts-from rerun include-unknown sample seed state overlord context output"
+	"exclude limit where hosts-from rerun include-unknown repeat force sample seed state overlord context output"
 
 // runOnTerminal is dominion run -t.
 func (a *app) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFlags, how *jobview.OrderFlags, f *runFlags, tty ttyFlags, words []string) error {
@@ -303,6 +299,7 @@ func (a *app) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobv
 	}
 	argv := words[1:]
 	if f.shell.isOn {
+		mistake.Report(ctx, mistake.FindLostQuotes(argv)...)
 		argv = []string{cmp.Or(f.shell.program, "/bin/sh"), "-c", strings.Join(argv, " ")}
 	}
 	return streams.OpenTerminal(ctx, a.App, cmd, o, f.process, argv, tty.record)

@@ -23,7 +23,7 @@ func TestRunArguments(t *testing.T) {
 		{"controls", runFlags{stdin: "-"}, "\x00\x01\x02\x03", "command.run", `{"argv":["echo","<a>"],"stdin":{"base64":"AAECAw=="}}`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			method, got, err := tt.f.arguments(strings.NewReader(tt.in), []string{"echo", "<a>"})
+			method, got, err := tt.f.arguments(t.Context(), strings.NewReader(tt.in), []string{"echo", "<a>"})
 			if err != nil || method != tt.method || string(got) != tt.want {
 				t.Errorf("arguments = %s %s, %v; want %s %s", method, got, err, tt.method, tt.want)
 			}

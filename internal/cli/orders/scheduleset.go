@@ -124,7 +124,7 @@ func (f *scheduleFlags) prepareSigning(a *app, cmd *cobra.Command) (v *jobview.V
 	f.options.Confirm = v.Confirm
 	number, inYears := strings.CutSuffix(f.until, "y")
 	years, noNumber := strconv.ParseUint(strings.TrimPrefix(number, "+"), 10, 8)
-	switch d, noSpan := input.Duration(f.until); {
+	switch d, noSpan := input.DurationWithUnit(f.until); {
 	case f.until == "":
 	case inYears && noNumber == nil:
 		f.times.Until = time.Now().AddDate(int(years), 0, 0)
@@ -256,10 +256,11 @@ func (f *scheduleFlags) readWork(
 	case f.file != "":
 		return a.readSteps(ctx, conn, f.file)
 	case dash == 2:
-		method, args, err := f.command.arguments(a.Stdin, words)
+		method, args, err := f.command.arguments(ctx, a.Stdin, words)
 		if err != nil {
 			return nil, err
 		}
+		jobview.CheckInput(ctx, a.App, method, args, "--stdin -")
 		return conn.OneStep(ctx, method, json.RawMessage(args), cmp.Or(f.timeout, time.Hour))
 	}
 	method := input.Lower(words[0])
@@ -267,7 +268,7 @@ func (f *scheduleFlags) readWork(
 	if err != nil {
 		return nil, cli.Usagef("%s; put -- before a command, and --steps before a file of steps", call.DetailOf(err))
 	}
-	args, err := cli.ParseWords(a.Stdin, versions, words[1:])
+	args, err := cli.ParseWords(ctx, a.Stdin, versions, words[1:])
 	if err != nil {
 		return nil, err
 	}

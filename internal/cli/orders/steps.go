@@ -32,8 +32,9 @@ example:
 
 A step may also have the keys "until" (a condition that its result must meet),
 "retry" (for how long to repeat a read-only step that fails) and "may_fail"
-(continue if the step fails). A command is stopped after 1 minute, unless its
-step sets another timeout.
+(continue if the step fails). A string after "run" stops at its first failing
+command, as with set -e, except in a cleanup step. A command is stopped after
+1 minute, unless its step sets another timeout.
 
 Ctrl-C cancels the job, but the cleanup steps still run. To stop them too,
 cancel the job again with "dominion job cancel".
@@ -103,7 +104,8 @@ func (a *app) readSteps(ctx context.Context, conn *client.Conn, file string) (*c
 }
 
 // prepareSteps returns the arguments for the rerun of a job with steps.
-func (r *rerun) prepareSteps(ctx context.Context, sender *order.Sender) ([]byte, error) {
+func (r *rerun) prepareSteps(ctx context.Context, o *jobview.Ordering) ([]byte, error) {
+	sender := &o.Sender
 	list, err := r.app.readSteps(ctx, sender.Conn, r.steps)
 	if err != nil {
 		return nil, err
@@ -111,7 +113,7 @@ func (r *rerun) prepareSteps(ctx context.Context, sender *order.Sender) ([]byte,
 	if args, err := sender.UploadSteps(ctx, list); err != nil || !r.fromFailed {
 		return args, err
 	}
-	if err := sender.StartAtFailures(ctx, r.job, list, r.includeUnknown); err != nil {
+	if err := sender.StartAtFailures(ctx, r.job, list, o.Request.Options); err != nil {
 		return nil, err
 	}
 	return sender.UploadSteps(ctx, list) // The overlord has the files by now.

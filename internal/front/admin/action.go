@@ -18,6 +18,8 @@ type Outcome struct {
 	Rows [][]string
 	// Warnings come last, on standard error. Warnings that precede the change go to the mistake.Collector.
 	Warnings []string
+	// MayRun reports whether a stop has not reached every machine. The command then exits with 3.
+	MayRun bool
 	// Document replaces the lines and rows in JSON. It is nil if the command builds its own.
 	Document any
 }

@@ -12,9 +12,7 @@ import (
 	"dominion/client"
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
-	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
-	"dominion/internal/work/mistake"
 	"dominion/rollout"
 )
 
@@ -68,6 +66,7 @@ func (a Actor) CancelJob(ctx context.Context, word string, follows bool) (Cancel
 			"the cleanup steps (always) still run; to stop them too, cancel the job again")
 	}
 	out.Closing = c
+	out.MayRun = false // A machine may still confirm before the job closes.
 	out.Document = nil
 	return out, nil
 }
@@ -108,7 +107,7 @@ func (a Actor) describeCancellation(c *order.Cancellation) Outcome {
 	for _, u := range c.Unreached {
 		lines = append(lines, "MAY RUN "+DescribeUnreached(u))
 	}
-	return Outcome{Lines: lines, Document: c.Document()}
+	return Outcome{Lines: lines, Document: c.Document(), MayRun: len(c.Unreached) > 0}
 }
 
 // DescribeUnreached says which machines may still run what.
@@ -136,17 +135,9 @@ func (a Actor) PauseJob(ctx context.Context, word string) (Outcome, error) {
 
 // ResumeJob continues a rollout. Unless stage is 0, it does so only if that stage is the next one.
 func (a Actor) ResumeJob(ctx context.Context, word string, stage int) (Outcome, error) {
-	found, err := order.FindToStop(ctx, a.Conn, word)
+	info, err := order.FindToStop(ctx, a.Conn, word)
 	if err != nil {
 		return Outcome{}, err
-	}
-	info, err := a.Conn.Job(ctx, found.ID)
-	if err != nil {
-		return Outcome{}, err
-	}
-
-	for _, warning := range order.WarnOfNewerCopies(ctx, a.Conn, &info) {
-		mistake.Note(ctx, "warning: "+ui.EscapeLine(warning))
 	}
 	now, err := a.Conn.ResumeJob(ctx, info.ID, stage)
 	return describeSteered(info.ID, &now), err

@@ -11,7 +11,7 @@ import (
 
 // DescribeBegun reports a maintenance that was begun or planned, and the work that it has stopped.
 func (c MaintenanceChange) DescribeBegun() Outcome {
-	out := Outcome{Rows: DescribeStoppedSteps(c.Steps), Warnings: c.Notes}
+	out := Outcome{Rows: DescribeStoppedSteps(c.Steps), Warnings: c.Notes, MayRun: len(c.Unreached) > 0}
 	for _, p := range c.Periods.ListPeriods() {
 		names := target.Readable(target.Fold(p.Machines))
 		out.Lines = append(out.Lines, fmt.Sprintf("%s: in maintenance %s", names, p.Period))

@@ -66,7 +66,7 @@ func describeWithdrawal(done string, s client.Schedule) Outcome {
 	if s.MayRun != "" {
 		lines = append(lines, "MAY RUN on "+s.MayRun+" (could not be notified) until "+phrase.LocalStamp(s.LeaseEnd))
 	}
-	return Outcome{Lines: lines, Document: document.ScheduleOf(s)}
+	return Outcome{Lines: lines, Document: document.ScheduleOf(s), MayRun: s.MayRun != ""}
 }
 
 // NoteSchedulesOfGroup names the schedules that a changed or deleted group has left with other machines than it has.

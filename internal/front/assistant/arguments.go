@@ -117,7 +117,7 @@ func parseDuration(name, text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
-	d, err := input.Duration(text)
+	d, err := input.DurationWithUnit(text)
 	if err != nil || d <= 0 {
 		return 0, call.Errorf(call.Invalid, "%s: got %.40q, expected a duration such as 30s, 10m or 7d", name, text)
 	}
@@ -129,7 +129,7 @@ func parsePastTime(name, text string) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}
-	if ago, err := input.Duration(text); err == nil && ago > 0 {
+	if ago, err := input.DurationWithUnit(text); err == nil && ago > 0 {
 		return time.Now().Add(-ago).UnixMilli(), nil
 	}
 	for _, layout := range []string{time.RFC3339, time.DateOnly} {

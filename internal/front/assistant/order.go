@@ -66,10 +66,11 @@ func (c *session) prepareOrder(
 		Target: s.Target, Method: method, Options: options, SkipHints: true,
 		Arguments: func(module.Schema) ([]byte, error) { return args, nil },
 	}}
-	found, err := c.newSender().Resolve(ctx, &o.request)
+	p, err := c.newSender().Prepare(ctx, o.request)
 	if err != nil {
 		return nil, err
 	}
+	found := p.Resolved
 	if err := checkAllReached(listed, found); err != nil {
 		return nil, err
 	}
@@ -78,7 +79,6 @@ func (c *session) prepareOrder(
 	if leftOut := append(nameset.Subtract(listed.Names, o.names), listed.Unjudged...); len(leftOut) > 0 {
 		o.leftOut = new(foldNames(leftOut))
 	}
-	order.TellFiltered(c.Tell, &options, found)
 	return o, nil
 }
 

@@ -31,7 +31,7 @@ func readSearchForm(q query) (*apipb.Search, []string, error) {
 		return nil, nil, nil
 	}
 	if get("since") != "" {
-		d, err := input.Duration(get("since"))
+		d, err := input.DurationWithUnit(get("since"))
 		if err != nil {
 			return nil, flags, call.Errorf(call.Invalid, "since: %v", err)
 		}

@@ -176,7 +176,7 @@ func (c *Console) approveNode(ctx context.Context, r *request) (outcome, error) 
 func (c *Console) makeInstallLine(ctx context.Context, r *request) (outcome, error) {
 	name := strings.TrimSpace(r.PostForm.Get("name"))
 	uses, usesErr := input.Whole(r.PostForm.Get("uses"))
-	life, lifeErr := input.Duration(r.PostForm.Get("ttl"))
+	life, lifeErr := input.DurationWithUnit(r.PostForm.Get("ttl"))
 	if name == "" || usesErr != nil || lifeErr != nil || uses < 1 || life < time.Second {
 		return outcome{}, call.Errorf(call.Invalid, "enter names, a number of machines, and a duration such as 24h")
 	}

@@ -35,7 +35,7 @@ func (c *Console) setLabel(ctx context.Context, r *request) (outcome, error) {
 
 func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, error) {
 	machines, text, reason := readPicked(r.PostForm), r.PostForm.Get("for"), r.PostForm.Get("reason")
-	length, err := input.Duration(text)
+	length, err := input.DurationWithUnit(text)
 	if err != nil {
 		return outcome{}, err
 	}

@@ -20,7 +20,6 @@ import (
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/mistake"
-	"dominion/internal/work/mistake/calls"
 	"dominion/module"
 )
 
@@ -67,9 +66,10 @@ type draft struct {
 	OnlyLooks      bool
 	Command        string
 
-	request order.Request
-	refusal error  // refusal is set with NeedsForce.
-	asked   string // It is the command line for the confirmation.
+	machines []string
+	request  order.Request
+	refusal  error  // refusal is set with NeedsForce.
+	asked    string // It is the command line for the confirmation.
 }
 
 func (c *Console) showOrder(ctx context.Context, r *request) (v view, err error) {
@@ -136,10 +136,9 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	}
 	ctx = d.collectMistakes(ctx)
 	if argsErr == nil {
-		calls.Report(ctx, method, args, false)
 		argsErr = c.checkRerun(ctx, d, args)
 	}
-	if err := cmp.Or(optErr, c.resolveDraft(ctx, l, d), argsErr); err != nil {
+	if err := cmp.Or(optErr, c.resolveDraft(ctx, l, d, argsErr == nil), argsErr); err != nil {
 		d.Problem = ui.Shorten(describeError(err), 1500)
 	}
 	if !dryRun && d.weighMistakes(ctx) {
@@ -167,19 +166,34 @@ func versionsOf(all client.Catalogue, s module.Schema) (versions []module.Schema
 	return versions
 }
 
+// prepareDraft checks the order and returns its machines. While its arguments are incomplete, it only does the latter.
+func (c *Console) prepareDraft(ctx context.Context, d *draft, hasArguments bool) (client.Resolved, error) {
+	s := order.Sender{Conn: c.conn, Face: &d.Notes}
+	if !hasArguments {
+		found, err := s.Resolve(ctx, &d.request)
+		s.TellMissed(found, &d.request.Options)
+		return found, err
+	}
+
+	p, err := s.Prepare(ctx, d.request)
+	if err != nil {
+		return client.Resolved{}, err
+	}
+	return p.Resolved, nil
+}
+
 // resolveDraft finds the machines that the order would reach.
-func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft) error {
+func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft, hasArguments bool) error {
 	if d.request.Target == "" {
 		return errors.New("enter a target: a name, web*, db[1,2] or @group")
 	}
-	s := order.Sender{Conn: c.conn, Face: &d.Notes}
-	found, err := s.Resolve(ctx, &d.request)
+	found, err := c.prepareDraft(ctx, d, hasArguments)
 	if d.ByMap && call.CodeOf(err) == call.NotFound && !strings.Contains(d.request.Target, "@") {
 		return fmt.Errorf("%w. Build the map on the Map page, or choose \"Only this overlord's machines\"", err)
 	} else if err != nil {
 		return err
 	}
-	s.TellMissed(found, &d.request.Options)
+	d.machines = found.Names
 	d.Count, d.Guarded = len(found.Names), found.Guards(d.Schema.Effect)
 	d.Names = ui.Shorten(phrase.ReadableNames(found.Names), 2000)
 	d.Unknown = ui.Shorten(phrase.ReadableNames(order.ListMissing(found)), 500)
@@ -264,6 +278,9 @@ func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) 
 		if err := c.confirm(ctx, q); err != nil {
 			return nil, err
 		}
+	}
+	if err := c.recheckHealth(ctx, d); err != nil {
+		return nil, err
 	}
 	d.request.Options.Confirmed, d.request.Options.Approval = d.Count, client.LeaveRequest
 	s := order.Sender{Conn: c.conn, Face: new(notes), Reconnect: 30 * time.Second}

@@ -161,7 +161,7 @@ func readOptions(form url.Values, dryRun bool) (o client.Options, flags []string
 		return o, append(flags, "--dry-run"), nil
 	}
 	if flags = appendFlags(flags, "--wait-for", get("wait-for")); get("wait-for") != "" {
-		if o.Wait, err = input.Duration(get("wait-for")); err != nil {
+		if o.Wait, err = input.DurationWithUnit(get("wait-for")); err != nil {
 			return o, flags, call.Errorf(call.Invalid, "wait for %q: enter a duration such as 24h", get("wait-for"))
 		}
 	}
@@ -182,8 +182,8 @@ func readStages(form url.Values) (r rollout.Rules, err error) {
 		{"canary", func(s string) { r.Canary, err = rollout.ParseStages(s) }},
 		{"batch", func(s string) { r.Batch, err = rollout.ParseBatch(s) }},
 		{"max-failures", func(s string) { r.MaxFailures, err = rollout.ParseFailures(s) }},
-		{"pause", func(s string) { r.Pause, err = input.Duration(s) }},
-		{"healthy-for", func(s string) { r.HealthyFor, err = input.Duration(s) }},
+		{"pause", func(s string) { r.Pause, err = input.DurationWithUnit(s) }},
+		{"healthy-for", func(s string) { r.HealthyFor, err = input.DurationWithUnit(s) }},
 		{"order-by", func(s string) { r.OrderBy = s }},
 	} {
 		if text := strings.TrimSpace(form.Get(f.key)); text != "" {

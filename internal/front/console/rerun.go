@@ -10,7 +10,9 @@ import (
 	"sync"
 
 	"dominion/call"
+	"dominion/client"
 	"dominion/internal/front/order"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/target"
 )
@@ -78,10 +80,11 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 	if err != nil {
 		return nil, nil, err
 	}
-	names, leftOut, err := order.ListRerunMachines(ctx, c.conn, &info, false)
+	left, err := order.PlanRerun(ctx, c.conn, &info, client.Options{})
 	if err != nil {
 		return nil, nil, err
 	}
+	names, leftOut := left.Names, left.Unknown
 	form := url.Values{
 		"target": {target.Fold(names)}, "method": {info.Method}, "comment": {info.Comment}, "rerun": {info.ID.String()},
 		"timeout": {phrase.Duration(info.Timeout)}, "way": {map[bool]string{true: "map", false: "direct"}[info.Delegate]},
@@ -99,11 +102,15 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		lacking, known = c.sent.fillIn(info.ID, form)
 	}
 	if len(leftOut) > 0 {
-		told.Tell("The target excludes %s, where that job may have run before the overlord was restored. "+
+		told.Tell("The target excludes %s, where that job may have run. "+
 			"Check there, and add a machine to the target only if the job may run again.", phrase.FoldedNames(leftOut))
 	}
+	if len(left.Ran) > 0 {
+		told.Tell("The target excludes %s, where the call succeeded, but the health check did not. The order is sent "+
+			"only if that check passes now, or if you add them to the target.", phrase.FoldedNames(left.Ran))
+	}
 	switch {
-	case len(names)+len(leftOut) == 0:
+	case len(names)+len(leftOut)+len(left.Ran) == 0:
 		told.Tell("That job succeeded on every machine.")
 	case len(lacking) > 0:
 		told.Tell("The console does not store secrets. Fill in again: %s.", strings.Join(lacking, ", "))
@@ -136,4 +143,17 @@ func (c *Console) checkRerun(ctx context.Context, d *draft, args []byte) error {
 		return fmt.Errorf("%w; fill that in, or tick \"Send only these arguments\"", err)
 	}
 	return nil
+}
+
+// recheckHealth makes the health check of a rerun's job again, on the machines that the order does not reach.
+func (c *Console) recheckHealth(ctx context.Context, d *draft) error {
+	if !d.Form.Has("rerun") || d.request.DryRun {
+		return nil
+	}
+	left, err := c.conn.PlanRerun(ctx, d.Form.Get("rerun"), client.RerunOptions{})
+	if err != nil {
+		return err
+	}
+	left.Ran = nameset.Subtract(left.Ran, d.machines)
+	return c.conn.Recheck(ctx, left, d.request.Options.Rollout.MaxFailures)
 }

@@ -92,6 +92,8 @@ type JobDetail struct {
 	Held     string   `json:"held,omitempty"` // machines that get the order only at its start time
 
 	DuringMaintenance bool `json:"during_maintenance,omitempty"`
+	// LeftOut has the machines that a maintenance has kept out of the order.
+	LeftOut string `json:"left_out,omitempty"`
 
 	// WaitsFor and Warnings have the folded machines of each text.
 	WaitsFor map[string]string `json:"waits_for,omitempty"`
@@ -121,7 +123,7 @@ func JobDetailOf(i *client.JobInfo) JobDetail {
 	d := JobDetail{
 		JobSummary: JobSummaryOf(i), Timeout: i.Timeout.String(), Machines: i.Names, Unknown: i.Unknown, Waiting: i.Waiting, Dropped: i.Dropped, Bare: i.Bare, Record: i.Record, Held: i.Held, Stages: RolloutOf(i.Rollout),
 		DuringMaintenance: i.DuringMaintenance, WaitsFor: i.Notes.GetWaits(), Warnings: i.Notes.GetWarnings(),
-		Offline: ListOffline(i.Notes),
+		Offline: ListOffline(i.Notes), LeftOut: i.LeftOut,
 	}
 	verb := "results"
 	switch {
@@ -129,7 +131,7 @@ func JobDetailOf(i *client.JobInfo) JobDetail {
 		verb = "resume"
 	case i.Open():
 		verb = "watch"
-	case i.Counts.Answered != i.Counts.Targeted:
+	case i.Counts.Answered != i.Counts.Targeted, i.LeftOut != "":
 		verb = "rerun"
 	}
 	d.Next = fmt.Sprintf("dominion job %s %s", verb, i.ID)

@@ -30,14 +30,22 @@ type Result struct {
 	Warning string `json:"warning,omitempty"` // all that ListWarnings returns
 
 	Code string `json:"code,omitempty"` // why the machine did not answer: a word of call.Code
+	// A result with a code also says whether the call ran, and may have a cause.
+	Ran   call.Ran   `json:"ran,omitempty"`
+	Cause call.Cause `json:"cause,omitempty"`
 }
 
 // ResultOf converts one machine's result.
 func ResultOf(r call.Result, status call.Status) Result {
-	return Result{
+	doc := Result{
 		Machine: r.Machine, Status: status.String(), Reason: phrase.Reason(r.Code, r.Detail), Result: Raw(r.Output),
 		Cut: r.Cut, Warning: strings.Join(ListWarnings(r.Code, r.Detail, r.Output), "; "), Code: NameCode(r.Code),
 	}
+	if r.Code != call.OK {
+		doc.Ran = r.Ran()
+		doc.Cause = r.Cause
+	}
+	return doc
 }
 
 // NameCode returns the value of the key code, which a success lacks.

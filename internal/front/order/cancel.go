@@ -40,7 +40,7 @@ func (c *Cancellation) Document() document.Cancellation {
 }
 
 // Cancel stops a job, and does not wait for its end. Of a closed job it stops the commands on the machines that the
-// overlord gave up on; if it reaches none, the error has the code NotFound.
+// overlord gave up on; if there are none, the error has the code NotFound.
 func Cancel(ctx context.Context, conn *client.Conn, info *client.JobInfo) (*Cancellation, error) {
 	if !info.Open() && info.Counts.Unreachable == 0 {
 		return nil, explainClosed(ctx, conn, info)
@@ -63,12 +63,6 @@ func Cancel(ctx context.Context, conn *client.Conn, info *client.JobInfo) (*Canc
 	for _, u := range c.Unreached {
 		isUnreached := func(name string) bool { return target.Contains(u.GetMachines(), name) }
 		c.Running = slices.DeleteFunc(c.Running, isUnreached)
-	}
-	if len(c.Running) == 0 {
-		const text = "job %s was closed at %s; it may still be running on %s, which could not be reached; a machine " +
-			"that reconnects within an hour will be told to stop it"
-		closed := phrase.Stamp(info.Closed.UnixMilli())
-		return nil, call.Errorf(call.NotFound, text, info.ID, closed, resp.GetRunning())
 	}
 	c.Counts = &info.Counts
 	return c, nil

@@ -7,7 +7,6 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/text/errtext"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
@@ -29,7 +28,7 @@ type RerunOptions struct {
 	ForReal bool
 }
 
-// Rerun orders the method of a closed job again, for the machines that did not answer it. word is the job's id, or a
+// Rerun orders the method of a closed job again, where it did not run or failed. word is the job's id, or a
 // unique part of it. The job gives r its target, and its method, way, timeout, stages and dry run unless r has them.
 // It gives no arguments: if r lacks one that the job had, the error is a *MissingError, and nothing is sent.
 func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOptions) (Outcome, error) {
@@ -41,27 +40,28 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		return Outcome{}, fmt.Errorf("job %s is still running; wait for it with: "+
 			"dominion job watch %[1]s, or stop it with: dominion job cancel %[1]s", info.ID)
 	}
-	if info.Counts.Answered == info.Counts.Targeted {
+	if info.Counts.Answered == info.Counts.Targeted && info.LeftOut == "" {
 		s.Face.Tell("job %s succeeded on every machine; nothing to rerun", info.ID)
 		return Outcome{}, nil
 	}
 	if err := opt.Check(&info); err != nil {
 		return Outcome{}, err
 	}
-	names, leftOut, err := ListRerunMachines(ctx, s.Conn, &info, r.Options.IncludeUnknown)
+	left, err := PlanRerun(ctx, s.Conn, &info, r.Options)
 	if err != nil {
 		return Outcome{}, err
 	}
-	if len(leftOut) > 0 {
-		s.Face.Tell("%s", phrase.LeftOutOfRerun(leftOut))
+	if text := left.DescribeLeftOut(); text != "" {
+		s.Face.Tell("%s", text)
 	}
-	switch {
-	case len(names) == 0 && len(leftOut) > 0:
-		return Outcome{}, NoMachineError("no machines remain; nothing to rerun")
-	case len(names) == 0:
-		s.Face.Tell("the remaining machines reported success for job %s after it had finished; nothing to rerun",
-			info.ID)
-		return Outcome{}, nil
+	if !opt.NoStages && !r.DryRun {
+		if err := s.Conn.Recheck(ctx, left, r.Options.Rollout.MaxFailures); err != nil {
+			return Outcome{}, err
+		}
+	}
+	names := left.Names
+	if len(names) == 0 {
+		return Outcome{}, s.explainEmptyRerun(left)
 	}
 
 	again := repetition{Sender: s, job: &info, earlier: TermsOf(&info), opt: opt}
@@ -97,6 +97,20 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 	return s.Send(ctx, r)
 }
 
+// explainEmptyRerun returns an error unless the job is done.
+func (s *Sender) explainEmptyRerun(left *client.Rerun) error {
+	switch {
+	case len(left.Unknown) > 0:
+		return NoMachineError("no machines remain; nothing to rerun")
+	case len(left.Ran) > 0:
+		s.Face.Tell("nothing to rerun; to run the call again on %s, add --repeat", phrase.FoldedNames(left.Ran))
+	default:
+		s.Face.Tell("the remaining machines reported success for job %s after it had finished; nothing to rerun",
+			left.Job.ID)
+	}
+	return nil
+}
+
 // needsStages reports whether the stages of a job still matter on some of its machines. A check of health matters even
 // on one.
 func needsStages(job *client.JobInfo, machines int) bool {
@@ -110,21 +124,19 @@ func needsStages(job *client.JobInfo, machines int) bool {
 
 var excludesGroup = lazyregexp.New(`(!|\^| -x ).*@`)
 
-// ListRerunMachines is Conn.SelectRerun. It fails if the job's target may exclude some of the machines, because their
+// PlanRerun is Conn.PlanRerun. It fails if the job's target may exclude some of the machines, because their
 // sub-overlord did not answer.
-func ListRerunMachines(
-	ctx context.Context, conn *client.Conn, job *client.JobInfo, includeUnknown bool,
-) (names, leftOut []string, _ error) {
+func PlanRerun(ctx context.Context, conn *client.Conn, job *client.JobInfo, o client.Options) (*client.Rerun, error) {
 	if job.Delegate && job.Unknown != "" && excludesGroup().MatchString(job.Target) {
-		return nil, nil, call.Errorf(call.Invalid, "%s may be in a group that the job excludes; repeat your command "+
+		return nil, call.Errorf(call.Invalid, "%s may be in a group that the job excludes; repeat your command "+
 			"with --rerun %s", job.Unknown, job.ID)
 	}
 	if job.Delegate && job.Unknown != "" {
 		if err := refuseUndecided(ctx, conn, job); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	return conn.SelectRerun(ctx, job.ID.String(), includeUnknown)
+	return conn.PlanRerun(ctx, job.ID.String(), client.RerunOptions{IncludeUnknown: o.IncludeUnknown, Repeat: o.Repeat})
 }
 
 // refuseUndecided fails if a job has results of machines that its target may not have included.
@@ -139,7 +151,7 @@ func refuseUndecided(ctx context.Context, conn *client.Conn, info *client.JobInf
 		if err != nil {
 			return err
 		}
-		if g, ok := e.(*client.Group); ok && g.Code == call.UnknownName && g.Detail == errtext.Undecided {
+		if g, ok := e.(*client.Group); ok && g.Cause == call.Undecided {
 			return call.Errorf(call.Invalid, "it is unknown whether the job's target includes %s; repeat your "+
 				"command with --rerun %s", phrase.ReadableNames(g.Names), info.ID)
 		}

@@ -142,10 +142,13 @@ func (p *repetition) compareSteps(ctx context.Context, r *Request) error {
 	prepare := r.Arguments
 	r.Arguments = func(schema module.Schema) ([]byte, error) {
 		args, err := prepare(schema)
-		if err == nil && !p.hasSameSteps(ctx, args) {
+		if err != nil {
+			return nil, err
+		}
+		if !p.hasSameSteps(ctx, args) {
 			p.tellEarlier()
 		}
-		return args, err
+		return args, p.reportForgottenStep(ctx, p.job, schema, args)
 	}
 	return nil
 }
@@ -158,11 +161,7 @@ func (p *repetition) hasSameSteps(ctx context.Context, args []byte) bool {
 	}
 	list.Continues, _ = steps.CutContinued(p.job.Line)
 	list.DryRun = p.earlier.DryRun
-	plan := steps.NewPlan(list, func(method string) []module.Schema {
-		versions, _ := p.Conn.Versions(ctx, method) // Without them the lines differ.
-		return versions
-	})
-	return plan.Line(nil) == p.job.Line
+	return p.planSteps(ctx, list).Line(nil) == p.job.Line
 }
 
 // tellEarlier shows the line of a job that the rerun differs from.

@@ -18,8 +18,9 @@ import (
 )
 
 // checkRerunFilter reports an order that repeats the job of its --rerun without that job's other arguments or stages.
-// Another command for the same machines, such as one that looks for the cause, only gets a note.
-func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.Schema, args []byte) error {
+// Another command for the same machines, such as one that repairs the cause, only gets a note, and also reaches the
+// machines that have failed their health check.
+func (s *Sender) checkRerunFilter(ctx context.Context, r *Request, schema module.Schema, args []byte) error {
 	if r.Options.Rerun == "" || schema.Effect == module.Read || !mistake.IsCollected(ctx) {
 		return nil
 	}
@@ -30,12 +31,15 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 
 	isCommand := func(method string) bool { return strings.HasPrefix(method, "command.") }
 	if job.Method != schema.Name && (!isCommand(job.Method) || !isCommand(schema.Name)) {
+		r.Options.Repeat = true
 		return nil
 	}
 	earlier, tell := TermsOf(&job), mistake.Report
-	if job.Method != schema.Name || earlier.isOtherWork(readTerms(schema.Name, schema.Line(nil, args))) {
+	isOtherWork := earlier.isOtherWork(readTerms(schema.Name, schema.Line(nil, args)))
+	if job.Method != schema.Name || isOtherWork {
 		tell = mistake.Note
 	}
+	r.Options.Repeat = r.Options.Repeat || isOtherWork && schema.Name != client.MethodSteps
 
 	if err := checkSpared(earlier, schema.Name, args); err != nil && !r.DryRun {
 		return call.Errorf(call.Invalid, "job %s %v", job.ID, err)
@@ -52,7 +56,10 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r Request, schema module.
 		tell(ctx, fmt.Sprintf("job %s had stages, but this order goes to all its remaining machines at once; "+
 			"specify the stages again, or confirm with --batch 100%%", job.ID))
 	}
-	tell(ctx, findEarlyStart(&job, r)...)
+	tell(ctx, findEarlyStart(&job, *r)...)
+	if err := s.reportForgottenStep(ctx, &job, schema, args); err != nil {
+		return err
+	}
 	if earlier.DryRun {
 		mistake.Note(ctx, fmt.Sprintf("job %s was a dry run, but this order is not", job.ID))
 	}

@@ -10,7 +10,6 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/roster"
-	"dominion/module"
 )
 
 // TellFiltered names the labels of --where that may be mistyped, the machines that it could not judge, and those in
@@ -92,25 +91,17 @@ func (r *Request) explainNoMatch(err error) error {
 	return err
 }
 
-// preview checks the arguments and the rights, and lists the machines that an order would reach.
-func (s *Sender) preview(
-	ctx context.Context, c *client.Client, schema module.Schema, args []byte, request Request,
-) (*document.Preview, error) {
-	if err := s.Conn.Validate(ctx, schema.Name, args); err != nil {
-		return nil, err
-	}
-	r, err := c.ResolveFor(ctx, schema.Name)
-	if err != nil {
-		return nil, err
-	}
+// preview checks the rights, and lists the machines that an order would reach.
+func (s *Sender) preview(ctx context.Context, p *Prepared) (*document.Preview, error) {
+	r, schema, request := p.Resolved, p.Schema, p.Request
 	d := &document.Preview{
 		Method: schema.Name, Effect: string(schema.Effect), Count: len(r.Names),
 		Names: slices.Concat([]string{}, r.Names), Unknown: slices.Concat([]string{}, ListMissing(r)),
-		Guarded: r.Guards(schema.Effect) && len(r.Names) > 0, Conflicts: r.Conflicts, Silent: r.Silent,
+		Guarded: p.NeedsConfirmation(), Conflicts: r.Conflicts, Silent: r.Silent,
 		Maintenance: document.MaintenanceOf(r.Maintenance), Offline: r.Offline, Unreachable: ListUndecided(r),
 	}
 	if d.Count > 0 {
-		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, args, r.Names, request.PreviewAt)
+		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, p.Args, r.Names, request.PreviewAt)
 		if err != nil {
 			return nil, err
 		}
@@ -120,13 +111,14 @@ func (s *Sender) preview(
 		})
 	}
 	if request.Options.Delegate {
-		ways, err := c.Routes(ctx, r.Names)
+		ways, err := p.client.Routes(ctx, r.Names)
 		if err == nil {
 			d.Ways = document.WaysOf(ways.Paths)
 		} else if call.CodeOf(err) != call.Denied { // A limited login may order by the map, but not read it.
 			return nil, err
 		}
 	}
+	var err error
 	if d.Cloned, err = s.listCloned(ctx, d, request.Options.Delegate); err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ func (s *Sender) RunSchedule(ctx context.Context, name string, r Request, mayOve
 
 // ListManualRuns returns the open jobs that RunSchedule has given, as far as the caller may see them.
 func ListManualRuns(ctx context.Context, conn *client.Conn, name string) ([]client.JobInfo, error) {
-	open, err := conn.Jobs(ctx, client.JobFilter{Open: true, Limit: 1000})
+	open, err := conn.Jobs(ctx, client.JobFilter{Open: true})
 	return slices.DeleteFunc(open, func(j client.JobInfo) bool {
 		return j.Method != client.MethodSteps || !strings.HasPrefix(j.Comment, schedules.DescribeManualRun(name))
 	}), err

@@ -35,7 +35,7 @@ type Sender struct {
 // Request is an order before it is resolved and signed.
 type Request struct {
 	Target, Method string
-	Options        client.Options // The sender sets Confirm, OnResolve and Reconnect.
+	Options        client.Options // The sender sets Confirm and Reconnect.
 	// DryRun asks the method to change nothing. If the method has no dry run, nothing is sent.
 	DryRun bool
 	// PreviewAt is the time for which a preview checks the rights. Zero means now.
@@ -62,50 +62,93 @@ type NoMachineError string
 
 func (e NoMachineError) Error() string { return string(e) }
 
-// Send resolves a request's target, has it confirmed if the guard demands that, and signs and sends the order. A
-// mistake in the request, such as an unknown method, is an error with the code Invalid.
-func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
-	r.Options.Confirm, r.Options.Reconnect = s.confirmer(r.DryRun), s.Reconnect
-	var undecided []string
-	r.Options.OnResolve = func(found client.Resolved) {
-		undecided = ListUndecided(found)
-		if r.SkipHints {
-			found.Hints = nil
-		}
-		s.TellMissed(found, &r.Options)
-	}
-	c, err := NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
+// Prepared is a request that is checked and resolved, and not yet signed.
+type Prepared struct {
+	*client.Plan
+	Request Request // It is the request as it will be carried out.
+	// IsDryRun reports whether the arguments ask for a dry run.
+	IsDryRun bool
+
+	client *client.Client
+}
+
+// Prepare resolves a request's target, checks the order, and tells of the machines that it will miss. A mistake in the
+// request, such as an unknown method, is an error with the code Invalid. The result is never nil.
+func (s *Sender) Prepare(ctx context.Context, r Request) (*Prepared, error) {
+	p := &Prepared{Request: r}
+	opt := &p.Request.Options
+	opt.Confirm, opt.Reconnect = s.confirmer(r.DryRun), s.Reconnect
+	c, err := NewClient(ctx, s.Conn, r.Target, r.Method, opt)
 	if err != nil {
-		return Outcome{}, err
+		return p, err
 	}
+	args, err := s.readArguments(ctx, p)
+	if err != nil {
+		return p, err
+	}
+	if opt.Repeat != r.Options.Repeat {
+		if c, err = s.Conn.Target(r.Target, *opt); err != nil {
+			return p, err
+		}
+	}
+
+	p.client = c
+	if p.Plan, err = c.Prepare(ctx, r.Method, json.RawMessage(args)); err != nil {
+		return p, p.Request.explainNoMatch(err)
+	}
+	found := p.Resolved
+	if r.SkipHints {
+		found.Hints = nil
+	}
+	s.TellMissed(found, opt)
+	return p, nil
+}
+
+// readArguments returns the arguments of a request, with those of its dry run.
+func (s *Sender) readArguments(ctx context.Context, p *Prepared) ([]byte, error) {
+	r := &p.Request
 	schema, err := s.Conn.Schema(ctx, r.Method)
 	if e, ok := errors.AsType[*call.Error](err); ok && e.Code == call.NotFound {
-		return Outcome{}, call.Errorf(call.Invalid, "%s", e.Detail)
+		return nil, call.Errorf(call.Invalid, "%s", e.Detail)
 	}
 	if err != nil {
-		return Outcome{}, err
+		return nil, err
 	}
 	args, err := r.Arguments(schema)
 	if err != nil {
-		return Outcome{}, err
+		return nil, err
 	}
 	if err := s.checkRerunFilter(ctx, r, schema, args); err != nil {
-		return Outcome{}, err
+		return nil, err
 	}
-	out := Outcome{Request: r}
-	if r.DryRun {
-		if !HasDryRun(schema) {
-			out.Preview, err = s.preview(ctx, c, schema, args, r)
-			return out, r.explainNoMatch(err)
-		}
-		if args, err = withDryRun(args); err != nil {
-			return Outcome{}, err
-		}
+
+	if r.DryRun && HasDryRun(schema) {
+		args, err = withDryRun(args)
 	}
-	out.IsDryRun = HasDryRun(schema) && asksDryRun(args)
-	out.Job, err = c.Call(ctx, r.Method, json.RawMessage(args))
-	out.Undecided = undecided
-	return out, r.explainNoMatch(err)
+	p.IsDryRun = HasDryRun(schema) && asksDryRun(args)
+	return args, err
+}
+
+// Send prepares a request, and sends it.
+func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
+	p, err := s.Prepare(ctx, r)
+	if err != nil {
+		return Outcome{Request: p.Request, IsDryRun: p.IsDryRun}, err
+	}
+	return s.SendPrepared(ctx, p)
+}
+
+// SendPrepared has an order confirmed if the guard demands that, and signs and sends it. The dry run of a method that
+// has none gives a preview instead.
+func (s *Sender) SendPrepared(ctx context.Context, p *Prepared) (out Outcome, err error) {
+	out = Outcome{Request: p.Request, IsDryRun: p.IsDryRun}
+	if p.Request.DryRun && !p.IsDryRun {
+		out.Preview, err = s.preview(ctx, p)
+		return out, err
+	}
+	out.Undecided = ListUndecided(p.Resolved)
+	out.Job, err = p.Send(ctx)
+	return out, err
 }
 
 // confirmer returns the function that confirms a guarded order. A dry run changes nothing, so nobody is asked.

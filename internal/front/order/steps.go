@@ -10,9 +10,10 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/text/errtext"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
+	"dominion/module"
 )
 
 // UploadSteps sends the large files of a list, shows the progress, and returns the order's arguments.
@@ -22,17 +23,15 @@ func (s *Sender) UploadSteps(ctx context.Context, list *client.Steps) ([]byte, e
 	return s.Conn.SendSteps(ctx, list, opt)
 }
 
-// StartAtFailures lets each machine begin at the step that failed in a closed job. includeUnknown is the option of
-// the rerun.
-func (s *Sender) StartAtFailures(
-	ctx context.Context, info *client.JobInfo, list *client.Steps, includeUnknown bool,
-) error {
-	names, _, err := s.Conn.SelectRerun(ctx, info.ID.String(), includeUnknown)
+// StartAtFailures lets each machine begin at the step that failed in a closed job. o has the options of the
+// rerun.
+func (s *Sender) StartAtFailures(ctx context.Context, info *client.JobInfo, list *client.Steps, o client.Options) error {
+	left, err := PlanRerun(ctx, s.Conn, info, o)
 	if err != nil {
 		return err
 	}
 	selected := make(map[string]bool)
-	for _, name := range names {
+	for _, name := range left.Names {
 		selected[name] = true
 	}
 
@@ -54,6 +53,36 @@ func (s *Sender) StartAtFailures(
 	return nil
 }
 
+// reportForgottenStep reports the rerun of a whole list that would skip a step which the job has left undone.
+func (s *Sender) reportForgottenStep(ctx context.Context, job *client.JobInfo, schema module.Schema, args []byte) error {
+	list, err := steps.Parse(args)
+	if schema.Name != client.MethodSteps || err != nil || list.Continues != "" {
+		return nil //nolint:nilerr // The order reports invalid arguments.
+	}
+	plan := s.planSteps(ctx, list)
+	if plan.Check() != nil {
+		return nil //nolint:nilerr // The order reports it too.
+	}
+
+	groups, err := s.foldUnanswered(ctx, job, nil)
+	for _, g := range groups {
+		if undone, changed := plan.FindForgottenStep(g.Output); undone > 0 {
+			const text = "step %d is still to be done on %s, but would be skipped, because step %d has already made " +
+				"its change; use: dominion job rerun %s --steps FILE --from-failed"
+			mistake.Report(ctx, fmt.Sprintf(text, undone, phrase.ReadableNames(g.Names), changed, job.ID))
+			break
+		}
+	}
+	return err
+}
+
+func (s *Sender) planSteps(ctx context.Context, list *steps.List) *steps.Plan {
+	return steps.NewPlan(list, func(method string) []module.Schema {
+		versions, _ := s.Conn.Versions(ctx, method) // The order reports a method that is not found.
+		return versions
+	})
+}
+
 // findProgress returns the results that say how far machines came. For those that a rerun has not reached, it looks at
 // the job before. It refuses to guess for a machine that may have run steps and has not said which.
 func (s *Sender) findProgress(
@@ -66,8 +95,9 @@ func (s *Sender) findProgress(
 	continued, line := steps.CutContinued(info.Line)
 	isForgotten, unreached := info.Dropped || !strings.HasPrefix(line, steps.Method+" "), make(map[string]bool)
 	for _, g := range groups {
-		mayHaveRun := g.Code.Unheard() || g.Code == call.Unknown || g.Code == call.Timeout || g.Cut > 0 || isForgotten
-		hasRun := strings.HasPrefix(g.Detail, errtext.RanBut)
+		ran := call.Result{Code: g.Code, Cause: g.Cause}.Ran()
+		hasRun := ran == call.RanWell
+		mayHaveRun := ran == call.RanUnknown || g.Code == call.Timeout || g.Cut > 0 || isForgotten
 		switch {
 		case g.Withheld:
 			return nil, call.Errorf(call.Denied, "only %s can see which step %s reached; omit --from-failed",

@@ -18,6 +18,8 @@ type Verdict struct {
 	HasBooted bool
 	// Blamed has the services behind Failure.
 	Blamed []string
+	// IsUnchecked reports whether Failure says that no check was made.
+	IsUnchecked bool
 	// Warning says what could not be checked on a machine that counts as healthy.
 	Warning string
 }
@@ -62,6 +64,19 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 		}
 	}
 	return Verdict{Failure: "then " + listNames(failed) + " failed", Blamed: failed}
+}
+
+// JudgeOnce is Judge for a caller that does not wait a second time. Its verdict is final.
+func JudgeOnce(before, after Report, wait time.Duration) Verdict {
+	v := Judge(before, after, wait)
+	switch {
+	case v.HasBooted:
+		return Verdict{Failure: "then the machine booted less than " + wait.String() + " ago"}
+	case len(v.Restarted) > 0:
+		failure := "then " + listNames(v.Restarted) + " was restarted less than " + wait.String() + " ago"
+		return Verdict{Failure: failure, Blamed: v.Restarted}
+	}
+	return v
 }
 
 // JudgeAgain is Judge for a report from one more wait after a verdict that is not final. Its own verdict is.

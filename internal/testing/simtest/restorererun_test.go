@@ -43,7 +43,7 @@ func TestRestoredRolloutAsksItsLaterStages(t *testing.T) {
 			"m04": "unreachable session lost",
 		})
 
-		s.root.do("job rerun "+job+" --", ran.Line).tells("skipping m04,", "again on 1 machine: m03")
+		s.root.do("job rerun "+job+" --", ran.Line).tells("left out m04,", "again on 1 machine: m03")
 		ran.once(4)
 	})
 }
@@ -66,14 +66,14 @@ func TestRerunLeavesOutWhatJournalsHaveForgotten(t *testing.T) {
 
 		for _, line := range []string{"job rerun " + job, "run m* --shell --rerun " + job} {
 			told := s.root.try(line+" --", ran.Line).exits(4).tells("--include-unknown").err.String()
-			if strings.Count(told, "skipping m01,") != 1 {
+			if strings.Count(told, "left out m01,") != 1 {
 				t.Errorf("%s tells %q; want m01 named once", line, told)
 			}
 		}
 		ran.once(1)
 
-		s.root.do("job rerun --include-unknown "+job+" --", ran.Line).neverTells("skipping")
-		s.root.do("run m* --shell --include-unknown --rerun "+job+" --", ran.Line).neverTells("skipping")
+		s.root.do("job rerun --include-unknown "+job+" --", ran.Line).neverTells("left out")
+		s.root.do("run m* --shell --include-unknown --rerun "+job+" --", ran.Line).neverTells("left out")
 		if len(ran.Runs()) != 3 {
 			t.Errorf("it ran on %q; want two more runs", ran.Runs())
 		}
@@ -97,7 +97,7 @@ func TestRerunThatARestoreHasLostIsNotRepeated(t *testing.T) {
 		s.restoreInPlace()
 		s.Await(2)
 		s.root.do("recover --confirm")
-		s.root.try("job rerun "+job+" --", ran.Line).exits(4).tells("skipping m02,", "--include-unknown")
+		s.root.try("job rerun "+job+" --", ran.Line).exits(4).tells("left out m02,", "--include-unknown")
 		ran.once(2)
 	})
 }
@@ -160,6 +160,6 @@ func TestRestoredSubOverlordDoesNotDenyALostOrder(t *testing.T) {
 		token := low.write("token", s.root.do("token create --role overlord --name low").word())
 		low.root.do("recover --confirm --force --token-file " + token)
 		s.checkReasons(job, map[string]string{"low-1": "failed unknown"})
-		s.root.try("job rerun "+job+" --", ran.Line).exits(4).tells("skipping low-1,")
+		s.root.try("job rerun "+job+" --", ran.Line).exits(4).tells("left out low-1,")
 	})
 }

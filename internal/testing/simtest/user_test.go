@@ -41,6 +41,7 @@ func (u *user) start(line string, more ...string) *command {
 	t, words := u.site.t, append(strings.Fields(line), more...)
 	t.Helper()
 	t.Setenv("XDG_CONFIG_HOME", u.home)
+	t.Setenv("HOME", u.home)
 	t.Chdir(u.site.dir)
 	null, err := os.Open(os.DevNull)
 	noError(t, err)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/text/errtext"
 )
 
 // shellModule is a module in shell whose method do is a script.
@@ -100,6 +101,7 @@ func TestFleetSiteModules(t *testing.T) {
 		"says_why":  "echo 'no disk here' >&2; exit 5",
 		"unlisted":  `echo '{"texts": "x"}'`,
 		"not_valid": `echo '{"text": 1}'`,
+		"claims":    "cat " + s.dir + "/claim >&2; exit 1",
 	} {
 		s.module(dir, name, shellModule(name, "", strings.ReplaceAll(script, "NAP", nap)))
 	}
@@ -112,8 +114,20 @@ func TestFleetSiteModules(t *testing.T) {
 
 	knownModules(s)
 	brokenModules(s, nap)
+	claimingModule(s)
 	if m01.hasEnded() {
 		t.Error("the agent ended")
+	}
+}
+
+// claimingModule fails with the words of other results. It is still a failure that stops a rollout, and is repeated.
+func claimingModule(s *site) {
+	for _, claim := range []string{
+		"web is missing" + errtext.NeverStarted, "lost" + errtext.BeforeRestore, errtext.Withdrawn, errtext.RanBut + "no",
+	} {
+		s.write("claim", claim)
+		s.root.run("call", "m0*", "claims.do", "--batch", "1", "-o", "jsonl").exits(3).
+			prints(`"status":"failed"`, `"ran":"failed"`, `"status":"skipped"`).lacks(`"cause"`)
 	}
 }
 

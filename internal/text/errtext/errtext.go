@@ -4,8 +4,6 @@
 package errtext
 
 import (
-	"strings"
-
 	"dominion/internal/text/lazyregexp"
 )
 
@@ -19,8 +17,8 @@ const (
 	EndStreamsAdvice = "--end-streams ends terminals and tunnels"
 )
 
-// Results, held requests, audit records and reports on schedules have no place for a kind. They are stored, or pass
-// through released sub-overlords, so today's programs write these words too.
+// Journals, held requests, audit records and reports on schedules have no place for a kind, and the last release reads
+// the cause of a result from its detail. So today's programs write these words too.
 const (
 	CancelledBefore = "cancelled before "         // the start for a cancelled call that never began
 	Withdrawn       = "withdrawn by the operator" // the end for a call withdrawn for whatever reason
@@ -37,13 +35,9 @@ const (
 
 	Undecided = "its sub-overlord did not say whether the target includes it" // a whole detail
 	RanBut    = "ran, but "                                                   // the start for bad health
-	OfService = ".service"                                                    // such a detail names one
 
 	BeforeRestore = "; it may have run before the overlord was restored" // the end; reruns leave it out
 )
-
-// IsBeforeRestore reports whether the detail of a result says that a restore may have lost its run.
-func IsBeforeRestore(detail string) bool { return strings.HasSuffix(detail, BeforeRestore) }
 
 // An overlord knows these two refusals of its parent by their whole text.
 const (

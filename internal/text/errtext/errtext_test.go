@@ -42,7 +42,6 @@ func TestWordsStayAsReleased(t *testing.T) {
 		{StillWaited, "it has not started, because it still waited for "},
 		{Undecided, "its sub-overlord did not say whether the target includes it"},
 		{RanBut, "ran, but "},
-		{OfService, ".service"},
 		{BeforeField, `field "`},
 	} {
 		if tt[0] != tt[1] {

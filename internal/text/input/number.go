@@ -6,6 +6,7 @@
 package input
 
 import (
+	"errors"
 	"math"
 	"math/big"
 	"strconv"
@@ -92,6 +93,15 @@ func Duration(s string) (time.Duration, error) {
 		return 0, refuse(s, "a duration under 292 years, such as 5min or 2d")
 	}
 	return time.Duration(ns), nil
+}
+
+// DurationWithUnit is Duration for what people type, where only 0 needs no unit. They mean hours or days by a bare
+// number as often as seconds.
+func DurationWithUnit(s string) (time.Duration, error) {
+	if n, err := Number(s); err == nil && n != 0 {
+		return 0, errors.New("a unit is required, as in 30s, 30min, 30h or 30d")
+	}
+	return Duration(s)
 }
 
 // Released programs know no years. Every duration that they must read, as in a roster, is shorter than a whole one.

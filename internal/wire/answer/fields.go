@@ -70,6 +70,7 @@ func declareFields() map[string]fields {
 			"label_hints": text,
 
 			"where_mistakes": text,
+			"waiting_jobs":   text,
 		},
 
 		// Machines. An agent chooses its own version, and must not be able to hide by it.
@@ -154,6 +155,7 @@ func declareFields() map[string]fields {
 			"line":     text,
 			"comment":  text,
 			"held":     omittable(folded),
+			"left_out": folded,
 			"outcome":  keyword,
 		},
 		"JobNotes": {
@@ -162,8 +164,7 @@ func declareFields() map[string]fields {
 			"offline":  mapOf(text, folded),
 		},
 		"Accepted": {
-			"job":      jobID,
-			"warnings": text,
+			"job": jobID,
 		},
 		"Recent": {
 			"machines": folded,
@@ -175,6 +176,8 @@ func declareFields() map[string]fields {
 			"stream":  keyword,
 		},
 		"ResultGroup": {
+			"ran":    keyword,
+			"cause":  text,
 			"names":  folded,
 			"detail": text,
 		},
@@ -588,10 +591,11 @@ func declareFields() map[string]fields {
 			"reason":   text,
 		},
 		"CallRequest": {
-			"names":   folded,
-			"unknown": folded,
-			"target":  text,
-			"comment": text,
+			"left_out": folded,
+			"names":    folded,
+			"unknown":  folded,
+			"target":   text,
+			"comment":  text,
 		},
 		"ListSchedulesResponse": {
 			"schedules": rows,

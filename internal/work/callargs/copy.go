@@ -1,11 +1,5 @@
 package callargs
 
-import (
-	"path"
-
-	"dominion/internal/sys/turn"
-)
-
 // MethodPut is the full name of the method that writes files.
 const MethodPut = "copy.put"
 
@@ -30,13 +24,4 @@ type PutIn struct {
 
 	// MaxDelete is a string, because the limit 0 differs from no limit.
 	MaxDelete string `json:"max_delete,omitempty" doc:"with delete: fail before anything is written if more than this number of files, directories and links would be deleted" pattern:"[0-9]{1,9}"`
-}
-
-// Conflicts reports whether it matters which of two copies comes last.
-func (in PutIn) Conflicts(other PutIn) bool {
-	a, b := path.Clean(in.Path), path.Clean(other.Path)
-	if in.DryRun || other.DryRun || a == b && in.Manifest == other.Manifest {
-		return false
-	}
-	return turn.IsWithin(a, b) || turn.IsWithin(b, a)
 }

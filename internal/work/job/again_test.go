@@ -1,6 +1,7 @@
 package job_test
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"testing"
@@ -72,5 +73,7 @@ func (f *forgetful) Ask(m string, number uint64, _ bool) error {
 	go f.run.DeliverAnswer(m, job.Answer{Number: number, State: job.None})
 	return nil
 }
-func (f *forgetful) Cancel(string)   {}
+func (f *forgetful) Cancel(string)                                {}
+func (*forgetful) SkipSuperseded(context.Context, []string) error { return nil }
+
 func (f *forgetful) Stored([]string) {}

@@ -8,7 +8,6 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/await"
-	"dominion/internal/text/errtext"
 )
 
 const (
@@ -27,7 +26,6 @@ const AskEvery = 10 * time.Second
 // Details of the results that the overlord gives in place of a machine.
 const (
 	detailLost       = "the connection closed before the result arrived; whether the call ran is not known"
-	detailNeverSent  = errtext.CancelledBefore + "it was sent"
 	detailMayHaveRun = "the call may have run through a route that failed; the second route reported: "
 )
 
@@ -214,7 +212,7 @@ func (d *driver) sendFirst(i int) {
 	p, name := d.r.Plan, d.r.name(i)
 	switch {
 	case await.Closed(d.r.cancelled):
-		d.r.finish(i, call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent})
+		d.r.finish(i, neverSent())
 	case time.Now().Before(d.r.expiry):
 		d.send(i, name, false)
 	default:
@@ -249,6 +247,11 @@ func (d *driver) send(i int, name string, again bool) {
 	if err == nil {
 		return
 	}
+	if refusal, ok := errors.AsType[RefusalError](err); ok {
+		r.finish(i, Refused(refusal.Why))
+		return
+	}
+
 	code, detail := call.CodeOf(err), call.DetailOf(err)
 	if code == call.NoSession && d.tryOtherRoute(i) {
 		return
@@ -283,7 +286,7 @@ func (d *driver) planAgain(i int, name string) bool {
 	}
 	select {
 	case <-d.r.cancelled: // Cancel may have skipped the call while it was marked as sent
-		d.r.finish(i, call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent})
+		d.r.finish(i, neverSent())
 		return false
 	case <-d.r.exceeded():
 		res := d.r.leftOut()

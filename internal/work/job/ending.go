@@ -38,14 +38,27 @@ func (b *batch) enforceDeadline(ctx context.Context, giveUp context.CancelCauseF
 // A machine cannot tell that from a cancellation, and gives the same result to every route.
 func (r *Run) NameTimeout(res call.Result) call.Result {
 	p := r.Plan
-	step, isWithdrawn := strings.CutSuffix(res.Detail, errtext.Withdrawn)
-	if !isWithdrawn || res.Code != call.Cancelled || r.Cancelled() || p.Timeout == 0 || p.Wait || p.Rollout != nil {
+	hasOneDeadline := p.Timeout > 0 && !p.Wait && p.Rollout == nil
+	if !IsWithdrawn(res) || r.Cancelled() || !hasOneDeadline {
 		return res
 	}
 
 	const hops = 2 // Each has a deadline that is earlier by the margin.
 	if time.Since(p.Order.IssuedAt) >= p.Nominal-hops*margin(p.Nominal) {
-		res.Code, res.Detail = call.Timeout, step+"not done within "+p.Nominal.String()
+		return AsTimeout(res, p.Nominal)
 	}
+	return res
+}
+
+// IsWithdrawn reports whether a machine has ended a call because it was told to.
+func IsWithdrawn(res call.Result) bool {
+	return res.Code == call.Cancelled && (res.Took > 0 || res.Cause == call.Withdrawn)
+}
+
+// AsTimeout returns the result of a call that a timeout has ended. The detail keeps the step that it names.
+func AsTimeout(res call.Result, timeout time.Duration) call.Result {
+	res.Code = call.Timeout
+	res.Cause = ""
+	res.Detail = strings.TrimSuffix(res.Detail, errtext.Withdrawn) + "not done within " + timeout.String()
 	return res
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/errtext"
 	"dominion/target"
 )
 
@@ -22,6 +23,7 @@ type Group struct {
 	Count  int      // machines
 	Status call.Status
 	Code   call.Code
+	Cause  call.Cause
 	Detail string
 	Output []byte            // JSON; nil when there is none, or it was not kept
 	Cut    uint64            // bytes of output that were not kept
@@ -30,6 +32,23 @@ type Group struct {
 
 	Record  int64 // index of its audit record; the store sets it
 	Dropped bool  // the store has removed the output to make room
+}
+
+// Result returns the result that the machines share, with the longest of their times.
+func (g *Group) Result() call.Result {
+	res := call.Result{Code: g.Code, Cause: g.Cause, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
+	if len(g.Took) > 0 {
+		res.Took = slices.Max(g.Took)
+	}
+	return res
+}
+
+// FromMachine returns a result that a machine has sent, with its cause. One of a method that has run has none.
+func FromMachine(res call.Result) call.Result {
+	if res.Took == 0 {
+		res.Cause = errtext.ReadCause(res)
+	}
+	return res
 }
 
 // folder folds equal results into groups. It identifies a machine by its place: its index in Plan.Machines
@@ -62,7 +81,8 @@ func (f *folder) places() int { return len(f.plan.Machines()) + len(f.plan.Unkno
 func (f *folder) add(at []int32, r call.Result, keep func(n int) bool) {
 	h := maphash.Bytes(f.seed, r.Output) ^ maphash.String(f.seed, r.Detail) ^ uint64(r.Code)
 	for _, g := range f.byHash[h] {
-		if g.Code == r.Code && g.Status == r.Status() && g.Detail == r.Detail && g.sameOutput(r) {
+		hasSameEnd := g.Code == r.Code && g.Cause == r.Cause && g.Status == r.Status()
+		if hasSameEnd && g.Detail == r.Detail && g.sameOutput(r) {
 			if n := len(g.at); n+len(at) > cap(g.at) { // one group usually ends up with all machines
 				g.at = slices.Grow(g.at, min(max(4*n, len(at)), f.places()))
 			}
@@ -70,7 +90,10 @@ func (f *folder) add(at []int32, r call.Result, keep func(n int) bool) {
 			return
 		}
 	}
-	g := &gathering{Group: Group{Status: r.Status(), Code: r.Code, Detail: r.Detail, Output: r.Output, Cut: r.Cut}, at: slices.Clip(at)}
+	g := &gathering{
+		Group: Group{Status: r.Status(), Code: r.Code, Cause: r.Cause, Detail: r.Detail, Output: r.Output, Cut: r.Cut},
+		at:    slices.Clip(at),
+	}
 	if len(r.Output) > 0 && !keep(len(r.Output)) {
 		g.Sum = sha256.Sum256(r.Output)
 		g.Output, g.Cut = nil, r.Cut+uint64(len(r.Output))

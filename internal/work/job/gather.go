@@ -20,8 +20,11 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 			continue
 		}
 		r.mu.Lock()
-		r.addLocked(len(r.Plan.Machines())+k, call.Result{Machine: name, Code: call.UnknownName, Detail: r.Plan.unknownWhy(name)})
+		r.addLocked(len(r.Plan.Machines())+k, r.Plan.explainUnknown(name))
 		r.mu.Unlock()
+	}
+	if r.Plan.mayBeOvertaken() && r.rolling == nil && !r.earlier.resumed {
+		_ = r.skipSuperseded(ctx, w, r.Plan.Machines()) // It fails only if ctx ends, and then nothing is sent.
 	}
 	var driving sync.WaitGroup
 	done := make(chan struct{})

@@ -15,7 +15,8 @@ import (
 
 // Health is what a rollout stores about the health of its machines.
 type Health struct {
-	// Before has the reports from before the latest stage, except the flawless ones.
+	// Before has the reports from before the latest stage, and those of the machines that have failed in earlier
+	// stages. It omits the flawless ones.
 	Before map[string]probe.Report `json:"before,omitempty"`
 	// CheckAt is when the machines of that stage are probed. Once it is set, each of them has a stored result, or has
 	// run the order with success.
@@ -77,7 +78,20 @@ func (r *Run) recordBefore(ctx context.Context, p prober, k keeper, stage int) e
 
 	r.shared.blames.dropExcuses(before)
 	maps.DeleteFunc(before, func(_ string, report probe.Report) bool { return report.IsFlawless() })
+	maps.Copy(before, r.selectBeforeFailures())
 	return r.keepHealth(ctx, k, func(h *Health) { *h = Health{Before: before, Lost: h.Lost} })
+}
+
+// selectBeforeFailures returns the reports that Recheck needs.
+func (r *Run) selectBeforeFailures() map[string]probe.Report {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	reports := maps.Clone(r.rolling.health.Before)
+	maps.DeleteFunc(reports, func(machine string, _ probe.Report) bool {
+		i, _ := r.Plan.index(machine)
+		return !slices.Contains(r.rolling.failed, int32(i))
+	})
+	return reports
 }
 
 // holdSuccessLocked keeps a success back until its machines are known to be healthy.
@@ -98,6 +112,7 @@ func (r *Run) recallSuccessLocked(at int32, res call.Result) call.Result {
 
 	res.Detail = errtext.RanBut + "the machine did not resend its result after the overlord restarted: " + res.Detail
 	res.Code = call.Failed
+	res.Cause = call.Unchecked
 	return res
 }
 
@@ -133,7 +148,8 @@ func (r *Run) watchStage(life context.Context, p prober, k keeper, stage int) {
 
 	if life.Err() == nil {
 		for _, machine := range r.listHeld() {
-			verdicts[machine] = probe.Verdict{Failure: "the job was cancelled before the machine's health check"}
+			const failure = "the job was cancelled before the machine's health check"
+			verdicts[machine] = probe.Verdict{Failure: failure, IsUnchecked: true}
 		}
 		r.releaseHeld(verdicts)
 	}
@@ -217,11 +233,23 @@ func (r *Run) releaseHeld(verdicts map[string]probe.Verdict) {
 	}
 }
 
+func findCause(failed probe.Verdict) call.Cause {
+	switch {
+	case failed.IsUnchecked:
+		return call.Unchecked
+	case len(failed.Blamed) > 0:
+		return call.ServiceFailed
+	}
+	return call.Unhealthy
+}
+
 // applyVerdict returns the final result for a success, whose output and warning it keeps.
 func applyVerdict(res call.Result, v probe.Verdict) call.Result {
 	finding := v.Warning
 	if v.Failure != "" {
-		res.Code, finding = call.Failed, errtext.RanBut+v.Failure
+		res.Code = call.Failed
+		res.Cause = findCause(v)
+		finding = errtext.RanBut + v.Failure
 	}
 
 	parts := slices.DeleteFunc([]string{finding, res.Detail}, func(s string) bool { return s == "" })

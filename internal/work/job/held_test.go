@@ -96,7 +96,9 @@ func BenchmarkKept(b *testing.B) {
 // patient is a wire to machines that answer when they like.
 type patient struct{ noHops }
 
-func (patient) Send(string, bool, []byte, []byte) error { return nil }
-func (patient) Cancel(string)                           {}
-func (patient) Ask(string, uint64, bool) error          { return nil }
-func (patient) Stored([]string)                         {}
+func (patient) Send(string, bool, []byte, []byte) error        { return nil }
+func (patient) Cancel(string)                                  {}
+func (patient) Ask(string, uint64, bool) error                 { return nil }
+func (patient) SkipSuperseded(context.Context, []string) error { return nil }
+
+func (patient) Stored([]string) {}

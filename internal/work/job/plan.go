@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -13,6 +14,7 @@ import (
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
+	"dominion/internal/work/setting"
 	"dominion/internal/work/steps"
 )
 
@@ -50,6 +52,8 @@ type Traits struct {
 	Restarts bool
 	// Steps is nil unless the order has a list of steps.
 	Steps *steps.Plan
+	// Settings has what the built-in changes of the order set.
+	Settings []setting.Setting
 	// MaskError removes secrets from the detail of a result. It may be nil.
 	MaskError func(string) string
 }
@@ -152,17 +156,44 @@ func (p *Plan) cleanupTime() time.Duration {
 	return p.Steps.Cleanup
 }
 
-// unknownWhy explains why a name is in Unknown.
-func (p *Plan) unknownWhy(name string) string {
+// explainUnknown returns the result for a name in Unknown.
+func (p *Plan) explainUnknown(name string) call.Result {
+	res := call.Result{Machine: name, Code: call.UnknownName, Detail: detailNoMap}
 	switch {
 	case p.ways == nil:
-		return detailNoName
+		res.Detail = detailNoName
 	case slices.Contains(p.Clashing, name):
-		return detailClash
+		res.Detail = detailClash
 	case p.Undecided.Has(name):
-		return errtext.Undecided
+		res.Cause = call.Undecided
+		res.Detail = errtext.Undecided
 	}
-	return detailNoMap
+	return res
+}
+
+// FindSettings sets Settings, and DueUs unless that is known. The caller has set Steps.
+func (p *Plan) FindSettings() {
+	calls := []policy.Call{{Method: p.Order.Method, Args: p.Args}}
+	if p.Steps != nil {
+		calls = p.Steps.ListCalls()
+	}
+	for i, c := range calls {
+		for _, s := range setting.List(c.Method, c.Args) {
+			s.Step = i
+			if call.Private(p.Salt) && strings.HasPrefix(s.Value, "sha256:") { // A digest gives a short secret away.
+				s.Value = p.ID.String()
+			}
+			p.Settings = append(p.Settings, s)
+		}
+	}
+
+	switch {
+	case len(p.Settings) == 0:
+	case p.Order.Timed(), p.Part && p.DueUs == 0:
+		p.DueUs = p.Order.NotBefore.UnixMicro()
+	case p.DueUs == 0:
+		p.DueUs = p.Created.UnixMicro()
+	}
 }
 
 // Call returns the body of the CALL frame for machine i of Machines. Its two parts concatenate to one

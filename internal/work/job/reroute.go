@@ -3,12 +3,10 @@ package job
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/call"
 	"dominion/internal/sys/await"
-	"dominion/internal/text/errtext"
 )
 
 // reroute moves machines to another route, direct or through a connected sub-overlord, and returns those
@@ -134,7 +132,7 @@ func neverBegan(res call.Result) bool {
 	case call.OK, call.Failed, call.Timeout, call.Internal, call.Unknown, call.SessionLost, call.NoAnswer, call.Repeated:
 		return false
 	case call.Cancelled:
-		return strings.HasPrefix(res.Detail, errtext.CancelledBefore)
+		return res.Cause == call.Unsent
 	}
 	return true
 }
@@ -189,11 +187,7 @@ func (d *driver) tryOtherRoute(i int) bool {
 // excludeRefusedLocked marks a machine whose stored result shows that its sub-overlord never took the order. The
 // resumed job leaves the machine out, so that its call does not begin after all.
 func (rt *Routes) excludeRefusedLocked(i int, g Group) {
-	if rt.ways == nil || !neverBegan(call.Result{Code: g.Code, Detail: g.Detail}) {
-		return
-	}
-	by := strings.TrimPrefix(g.Detail, errtext.Unreachable)
-	if !slices.ContainsFunc(rt.ways.hops, func(h hop) bool { return strings.HasPrefix(by, h.name+": ") }) {
+	if rt.ways == nil || g.Cause != call.NotDelegated {
 		return
 	}
 	if rt.spared == nil {

@@ -168,7 +168,8 @@ func TestDelegatedResumedSpares(t *testing.T) {
 		dc1.down()
 		dc2.down()
 		s := new(shelf)
-		kept := job.Group{Names: []string{"a1"}, Status: call.Unreachable, Code: call.NoSession, Detail: "unreachable behind dc1: dc1 is off", Took: make([]time.Duration, 1)}
+		kept := job.Group{Names: []string{"a1"}, Status: call.Unreachable, Code: call.NoSession, Took: make([]time.Duration, 1)}
+		kept.Cause = call.NotDelegated
 		s.groups = append(s.groups, kept)
 		r.Restore(kept)
 		r.Resume(false)

@@ -2,7 +2,6 @@ package job
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"dominion/call"
@@ -24,7 +23,7 @@ func (r *Run) MarkRestored() { r.restored = &restoredJob{vouched: make(map[int32
 // asUnknown replaces a result that a restore makes unprovable. An unreachable machine stays unreachable, so that it
 // still gets a cancellation, and can give a late result.
 func asUnknown(res call.Result) call.Result {
-	doubt := call.Result{Machine: res.Machine, Code: call.Unknown, Detail: ReasonOf(res.Detail)}
+	doubt := call.Result{Machine: res.Machine, Code: call.Unknown, Cause: call.Restored, Detail: ReasonOf(res.Detail)}
 	switch res.Status() {
 	case call.Skipped: // Its detail claims that the call never began.
 		doubt.Detail = res.Code.String()
@@ -58,7 +57,7 @@ func (p *Plan) mustRemember(birth time.Time) bool {
 func (r *Run) needsDoubtLocked(place int32, res call.Result) bool {
 	isUnknownName := int(place) >= len(r.Plan.Machines())
 	switch {
-	case isUnknownName, res.Took > 0, errtext.IsBeforeRestore(res.Detail):
+	case isUnknownName, res.Took > 0, res.Cause == call.Restored:
 		return false
 	case res.Code.Unheard():
 		return true
@@ -66,7 +65,7 @@ func (r *Run) needsDoubtLocked(place int32, res call.Result) bool {
 		return !r.restored.vouched[place]
 	}
 	// A journal keeps only the code of a result that an overlord has stored, so a killed call looks like a skipped one.
-	return res.Code == call.Cancelled && !strings.HasSuffix(res.Detail, errtext.Withdrawn)
+	return res.Code == call.Cancelled && res.Cause != call.Withdrawn
 }
 
 // addDoubtsLocked gives asUnknown(res) to the places that need it, and returns the others.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/text/errtext"
 	"dominion/internal/work/job"
 )
 
@@ -53,7 +52,7 @@ func TestRestoredJobBelievesOnlyAJournalThatMustRemember(t *testing.T) {
 				o.carryOut(t, func() {})
 
 				results := account(t, o.run, o.shelf)
-				if got := results["m"]; got.Code != tt.want || errtext.IsBeforeRestore(got.Detail) != tt.inDoubt {
+				if got := results["m"]; got.Code != tt.want || (got.Cause == call.Restored) != tt.inDoubt {
 					t.Errorf("it is %v: %s; want %v, in doubt: %v", got.Code, got.Detail, tt.want, tt.inDoubt)
 				}
 				if got := results["nobody"]; got.Code != call.UnknownName {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/text/errtext"
 	"dominion/internal/wire/stream"
 )
 
@@ -184,7 +183,7 @@ func (d *driver) handleUnknownCall(i int, l *retryState, birth time.Time) {
 			res = asUnknown(res)
 		}
 	case !d.cancelled.IsZero():
-		res.Code, res.Detail = call.Cancelled, errtext.CancelledBefore+"the machine received the call"
+		res = cancelledBefore("the machine received the call")
 	case !now.Before(d.r.expiry):
 		res.Code, res.Detail = call.Expired, d.expired(l)
 	case now.Sub(l.sent) < retryEvery:

@@ -110,11 +110,11 @@ func (b *batch) run(ctx context.Context) {
 			b.end(rest, call.NoAnswer, behind(b.name, "cancelled, but it did not confirm"))
 			return
 		case code == call.Cancelled && !b.r.Cancelled():
-			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" received the order: "+why)
+			b.r.Routes.finishAll(rest, cancelledBefore(b.name+" received the order: "+why), nil)
 			return
 		case code == call.Cancelled:
 			b.r.vouch(rest...)
-			b.end(rest, call.Cancelled, errtext.CancelledBefore+b.name+" received the order")
+			b.r.Routes.finishAll(rest, cancelledBefore(b.name+" received the order"), nil)
 			return
 		case code == call.NoAnswer:
 			b.end(rest, code, behind(b.name, why))
@@ -205,6 +205,7 @@ func (b *batch) withdrawn() {
 // request builds the message for the sub-overlord. The carrier adds Names and Via.
 func (b *batch) request() *fleetpb.Delegate {
 	d := b.r.Plan.ToDelegate()
+	d.LeftOut = ""
 	d.Reach, d.Seen, d.Cancel = b.reach, b.seen, !b.cancelled.IsZero()
 	d.TimeoutMs = uint64(b.r.remaining(b.findDeadline()).Milliseconds())
 	return d
@@ -226,7 +227,7 @@ func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, wh
 		b.lost = time.Now()
 	}
 	if !b.sent && !b.cancelled.IsZero() {
-		b.end(rest, call.Cancelled, detailNeverSent)
+		b.r.Routes.finishAll(rest, neverSent(), nil)
 		return false
 	}
 	var until time.Time // zero: as long as the deadline allows
@@ -271,7 +272,7 @@ func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, wh
 		switch {
 		case b.cancelled.IsZero():
 		case !b.sent:
-			b.end(rest, call.Cancelled, detailNeverSent)
+			b.r.Routes.finishAll(rest, neverSent(), nil)
 			return false
 		default:
 			until = b.r.awaitedUntil(b.lost, b.cancelled)
@@ -348,7 +349,11 @@ func (b *batch) late(rest []int32) {
 
 // end gives the machines a result on their behalf.
 func (b *batch) end(rest []int32, code call.Code, detail string) {
-	b.r.Routes.finishAll(rest, call.Result{Code: code, Detail: detail}, nil)
+	res := call.Result{Code: code, Detail: detail}
+	if neverBegan(res) {
+		res.Cause = call.NotDelegated
+	}
+	b.r.Routes.finishAll(rest, res, nil)
 }
 
 // take records a group from the sub-overlord. It drops and notes machines outside the batch.
@@ -361,7 +366,10 @@ func (b *batch) take(ctx context.Context, g HopResults) {
 	if len(others) > 0 || len(g.Took) != len(at) {
 		g.Took = nil
 	}
-	res := call.Result{Code: g.Code, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
+	res := call.Result{Code: g.Code, Cause: g.Cause, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
+	if res.Cause == call.NotDelegated { // This sub-overlord has taken the order.
+		res.Cause = ""
+	}
 	if len(g.Took) > 0 {
 		res.Took = Micros(slices.Max(g.Took)) // the status depends on whether the call ran
 	}

@@ -23,10 +23,12 @@ type hopsAtOnce struct {
 
 type noMachines struct{}
 
-func (noMachines) Send(string, bool, []byte, []byte) error { return nil }
-func (noMachines) Cancel(string)                           {}
-func (noMachines) Ask(string, uint64, bool) error          { return nil }
-func (noMachines) Stored([]string)                         {}
+func (noMachines) Send(string, bool, []byte, []byte) error        { return nil }
+func (noMachines) Cancel(string)                                  {}
+func (noMachines) Ask(string, uint64, bool) error                 { return nil }
+func (noMachines) SkipSuperseded(context.Context, []string) error { return nil }
+
+func (noMachines) Stored([]string) {}
 
 func (h *hopsAtOnce) Arrival(string) <-chan struct{} { return nil }
 

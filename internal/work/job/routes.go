@@ -60,6 +60,7 @@ type HopResults struct {
 	At     []int32  // positions in Plan.Machines, ascending
 	Others []string // names that are not in Plan.Machines
 	Code   call.Code
+	Cause  call.Cause
 	Detail string
 	Output []byte   // JSON
 	Cut    uint64   // bytes of output that were not kept

@@ -65,6 +65,9 @@ type wire interface {
 	Ask(machine string, number uint64, cancel bool) error
 	// Stored tells machines that they may discard their results.
 	Stored(machines []string)
+	// SkipSuperseded ends the planned calls of those of some machines on which they would undo a newer job.
+	// Unlike the other methods, it waits for the store.
+	SkipSuperseded(ctx context.Context, machines []string) error
 	carrier
 	prober
 }
@@ -261,7 +264,7 @@ func (r *Run) addFinalLocked(at []int32, res call.Result) {
 	}
 	r.fold.add(at, res, r.output.reserve)
 	r.counts.Add(res.Status(), len(at))
-	r.countFailuresLocked(at, res.Code, res.Detail, res.Status())
+	r.countFailuresLocked(at, res, res.Status())
 	r.countKnownLocked(at)
 	if r.counts.Done() == r.counts.Targeted {
 		close(r.complete)
@@ -310,7 +313,7 @@ func (r *Run) Cancel() (running, skipped []string) {
 	for i, name := range r.Plan.Machines() {
 		switch {
 		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)): // the sender will skip it
-			res := call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent}
+			res := neverSent()
 			if r.Routes.mayHaveBegunLocked(i) {
 				res = asMaybeBegun(res)
 			}

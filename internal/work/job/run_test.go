@@ -66,6 +66,8 @@ func (f *fleet) Ask(machine string, _ uint64, _ bool) error {
 	return call.Errorf(call.NoSession, "%s is not connected", machine)
 }
 
+func (*fleet) SkipSuperseded(context.Context, []string) error { return nil }
+
 func (f *fleet) Stored([]string) {}
 
 // shelf is a keeper in memory that can refuse.
@@ -255,7 +257,7 @@ func TestCallThatAnotherRouteStoppedForItsTimeoutIsNotCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRun(t, request(t, 10*time.Second, nil, "a"))
 		expect := func(when string, want call.Code) {
-			res := call.Result{Code: call.Cancelled, Detail: "withdrawn by the operator"}
+			res := call.Result{Code: call.Cancelled, Detail: "withdrawn by the operator", Took: time.Second}
 			if got := r.NameTimeout(res); got.Code != want {
 				t.Errorf("%s, the result is %v: %s; want %v", when, got.Code, got.Detail, want)
 			}
@@ -484,5 +486,7 @@ func (w *instant) Send(m string, _ bool, _, _ []byte) error {
 }
 func (w *instant) Cancel(string) {}
 
-func (w *instant) Ask(string, uint64, bool) error { return nil }
-func (w *instant) Stored([]string)                {}
+func (w *instant) Ask(string, uint64, bool) error               { return nil }
+func (*instant) SkipSuperseded(context.Context, []string) error { return nil }
+
+func (w *instant) Stored([]string) {}

@@ -91,6 +91,8 @@ func (s *script) Send(m string, _ bool, _, _ []byte) error {
 func (s *script) Ask(m string, _ uint64, _ bool) error { return record(s, s.asks, m, "ask "+m) }
 func (s *script) Cancel(m string)                      { record[error](s, nil, m, "cancel "+m) }
 
+func (*script) SkipSuperseded(context.Context, []string) error { return nil }
+
 func (s *script) Stored(machines []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

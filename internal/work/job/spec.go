@@ -10,6 +10,7 @@ import (
 	"dominion/internal/text/mask"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/roster"
+	"dominion/target"
 )
 
 // Spec describes a job: the signed order, and all that the operator sent with it except the machines.
@@ -36,6 +37,11 @@ type Spec struct {
 	// AcceptedUs is when the first overlord took an order that waits for machines, in Unix microseconds, or zero. A
 	// machine sorts late work by it.
 	AcceptedUs int64
+	// DueUs is an order's own time, or else when the first overlord got it or its request for an approval, in Unix
+	// microseconds. It is zero if the order has no Settings.
+	DueUs int64
+	// LeftOut has the folded machines that the operator has left out for their maintenance. A rerun includes them.
+	LeftOut string
 	// ExtendsDeadline reports whether this overlord and all above it give a call that waits one more timeout.
 	ExtendsDeadline bool
 	// DuringMaintenance gives machines in maintenance the call too.
@@ -58,7 +64,11 @@ func SpecFromClient(req *apipb.CallRequest) (Spec, error) {
 		return Spec{}, call.Errorf(call.Invalid, "the order's roster signatures are larger than %d bytes",
 			roster.MaxEvidence)
 	}
+	if _, err := target.Unfold(req.LeftOut); err != nil {
+		return Spec{}, call.Errorf(call.Invalid, "left_out: %v", err)
+	}
 	return Spec{
+		LeftOut: req.LeftOut,
 		Signed:  call.Signed{Order: req.Order, Signature: req.Signature, Cert: req.OperatorCert},
 		Salt:    req.Salt,
 		Args:    req.Args,
@@ -92,6 +102,8 @@ func (s *Spec) ToDelegate() *fleetpb.Delegate {
 		DuringMaintenance: s.DuringMaintenance,
 		Evidence:          s.Evidence,
 		AcceptedUs:        s.AcceptedUs,
+		DueUs:             s.DueUs,
+		LeftOut:           s.LeftOut,
 		ExtendsDeadline:   s.ExtendsDeadline,
 	}
 }
@@ -112,6 +124,8 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 		DuringMaintenance: d.DuringMaintenance,
 		Evidence:          d.Evidence,
 		AcceptedUs:        d.AcceptedUs,
+		DueUs:             d.DueUs,
+		LeftOut:           d.LeftOut,
 		ExtendsDeadline:   d.ExtendsDeadline,
 	}
 }
@@ -119,6 +133,7 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 // SpecFromParent reads a parent's order, and bounds the fields that no signature covers.
 func SpecFromParent(d *fleetpb.Delegate) Spec {
 	s := SpecFromDelegate(d)
+	s.LeftOut = ""
 	s.Target, s.Comment = truncate.Bytes(s.Target, maxTarget), cleanComment(s.Comment)
 	s.Evidence = s.Evidence[:min(len(s.Evidence), roster.MaxEvidence)]
 	s.Timeout, s.Nominal = min(s.Timeout, call.MaxLife), min(s.Nominal, call.MaxLife)
@@ -150,6 +165,7 @@ func (s *Spec) ToSummary() *apipb.Job {
 		Comment:   s.Comment,
 		TimeoutMs: uint64(s.Timeout.Milliseconds()),
 		Wait:      s.Wait,
+		LeftOut:   s.LeftOut,
 
 		DuringMaintenance: s.DuringMaintenance,
 	}

@@ -23,11 +23,12 @@ type Rollout struct {
 
 // IsFailure reports whether a result counts against the tolerated failures. With HealthyFor, so does each machine that
 // went silent during its call, because the order may be the cause.
-func (ro *Rollout) IsFailure(code call.Code, detail string, status call.Status) bool {
+// A refusal says nothing about the order, so it never counts.
+func (ro *Rollout) IsFailure(code call.Code, cause call.Cause, status call.Status) bool {
 	if ro.Rules.HealthyFor > 0 && code.Unheard() {
 		return true
 	}
-	return ro.Rules.Fails(status) && !IsRefused(code, detail)
+	return ro.Rules.Fails(status) && cause != call.Refused
 }
 
 // divide maps the stages' machines to their positions in the plan.
@@ -104,15 +105,15 @@ func (r *Run) exceeded() <-chan struct{} {
 }
 
 // countFailuresLocked counts a result against the rollout's tolerance for failures.
-func (r *Run) countFailuresLocked(at []int32, code call.Code, detail string, status call.Status) {
+func (r *Run) countFailuresLocked(at []int32, res call.Result, status call.Status) {
 	ro := r.rolling
 	if ro == nil {
 		return
 	}
-	if code == call.Stopped {
-		ro.leftWhy = detail
+	if res.Code == call.Stopped && res.Cause != call.Superseded {
+		ro.leftWhy = res.Detail
 	}
-	if r.Plan.Rollout.IsFailure(code, detail, status) {
+	if r.Plan.Rollout.IsFailure(res.Code, res.Cause, status) {
 		r.addFailuresLocked(at)
 	}
 }
@@ -145,7 +146,7 @@ func (r *Run) countStoredLocked(g Group) {
 	if ro == nil {
 		return
 	}
-	if r.Plan.Rollout.IsFailure(g.Code, g.Detail, g.Status) {
+	if r.Plan.Rollout.IsFailure(g.Code, g.Cause, g.Status) {
 		ro.failures += len(g.Names)
 	}
 	await.Notify(ro.reported)
@@ -157,7 +158,7 @@ func (r *Run) countStoredLocked(g Group) {
 			continue
 		}
 		k := int(r.Plan.stageOf[i])
-		if k == 0 && g.Status != call.Unreachable {
+		if k == 0 && g.Status != call.Unreachable && g.Cause != call.Superseded {
 			ro.hasTested = true
 		}
 		if isRestarted {
@@ -182,7 +183,7 @@ func (r *Run) restoreLocked(g Group) {
 			at = append(at, int32(len(r.Plan.Machines())+i))
 		}
 	}
-	r.countFailuresLocked(at, g.Code, g.Detail, g.Status)
+	r.countFailuresLocked(at, g.Result(), g.Status)
 	r.countKnownLocked(at)
 	r.countStoredLocked(g)
 	r.noteCleanup(g)
@@ -254,7 +255,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		case now.Step == rollout.Done:
 			return
 		case await.Closed(r.cancelled) && r.restored == nil:
-			r.leaveOut(call.Result{Code: call.Cancelled, Detail: detailNeverSent})
+			r.leaveOut(neverSent())
 			return
 		case now.Stage == 1 && r.lacksCanary():
 			r.leaveOut(call.Result{Code: call.Stopped, Detail: detailNoCanary})
@@ -276,7 +277,10 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			if time.Now().Before(until) && !r.awaitStageSessions(ctx, w, until) {
 				continue
 			}
-			if r.probeBeforeStage(ctx, w, k, now.Stage) && r.begin(ctx, k) != nil {
+			if !r.probeBeforeStage(ctx, w, k, now.Stage) {
+				continue
+			}
+			if r.skipSuperseded(ctx, w, r.Plan.Rollout.Stages[now.Stage].Names) != nil || r.begin(ctx, k) != nil {
 				return
 			}
 		}

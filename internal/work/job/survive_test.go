@@ -1,6 +1,7 @@
 package job_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -417,7 +418,9 @@ func (l *liar) Ask(m string, number uint64, _ bool) error {
 	}()
 	return nil
 }
-func (l *liar) Cancel(string)   {}
+func (l *liar) Cancel(string)                                {}
+func (*liar) SkipSuperseded(context.Context, []string) error { return nil }
+
 func (l *liar) Stored([]string) {}
 
 // Machines that come, go, refuse and lose what they are sent, in every order:

@@ -154,7 +154,7 @@ func told(p *job.Plan, g job.Group) job.HopResults {
 	if err != nil {
 		panic(err)
 	}
-	t := job.HopResults{At: at, Others: others, Code: g.Code, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
+	t := job.HopResults{At: at, Others: others, Code: g.Code, Cause: g.Cause, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
 	if len(g.Took) == len(at) && len(others) == 0 {
 		t.Took = micros(g.Took)
 	}

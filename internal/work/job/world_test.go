@@ -138,6 +138,8 @@ func (w *machines) Ask(name string, number uint64, cancel bool) error {
 }
 
 // Stored implements the run's wire.
+func (*machines) SkipSuperseded(context.Context, []string) error { return nil }
+
 func (w *machines) Stored(names []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

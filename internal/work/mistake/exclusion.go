@@ -8,6 +8,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/text/input"
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/phrase"
 	"dominion/target"
 )
@@ -38,7 +39,7 @@ func CheckTarget(ctx context.Context, expr, exclude string, lookups ...Lookup) (
 }
 
 // checkExclusions reports each part of exclude, and each part of expr after a "!", that matches no machine. A name is a
-// likely mistake. A pattern only gets a note, because it may be meant for machines that come later.
+// likely mistake. A pattern may be meant for machines that come later, so it is one only if it looks like a typo.
 // It asks the lookups in turn, until all parts have matched.
 func checkExclusions(ctx context.Context, expr, exclude string, lookups []Lookup) (idle []string, _ error) {
 	c := findCollector(ctx)
@@ -102,10 +103,13 @@ func (c *Collector) takeUnchecked(terms []term) []term {
 func explainIdle(ctx context.Context, terms []term, candidates []string, lookup Lookup) {
 	var names, patterns []string
 	for _, t := range terms {
-		if strings.ContainsAny(t.text, "*?") {
-			patterns = append(patterns, t.text)
-		} else {
+		if !strings.ContainsAny(t.text, "*?") {
 			names = append(names, t.text)
+		} else if meant := findNearMatch(strings.ToLower(t.text), candidates); meant != "" {
+			Report(ctx, fmt.Sprintf("no machine matches %q, so that excludes nothing; did you mean machines such as %s?",
+				t.text, meant))
+		} else {
+			patterns = append(patterns, t.text)
 		}
 	}
 
@@ -123,6 +127,34 @@ func explainIdle(ctx context.Context, terms []term, candidates []string, lookup 
 	if len(patterns) > 0 {
 		Note(ctx, fmt.Sprintf("no machine matches %.200q, so that excludes nothing", strings.Join(patterns, ",")))
 	}
+}
+
+// patternWord matches the letters of a pattern, and its ranges, whose letters must stay.
+var patternWord = lazyregexp.New(`\[[^\]]*\]|[a-z]+`)
+
+// findNearMatch returns a machine that a pattern would match without one slip in its letters, or "". Short words and
+// last letters differ on purpose, as in db and lb or prod and proxy, so only a swap counts there.
+func findNearMatch(pattern string, candidates []string) string {
+	const longWord = 4
+	var variants []string
+	for _, span := range patternWord().FindAllStringIndex(pattern, maxExplained) {
+		for i := span[0]; i+1 < span[1] && pattern[span[0]] != '['; i++ {
+			before, letter, next, after := pattern[:i], pattern[i:i+1], pattern[i+1:i+2], pattern[i+2:]
+			variants = append(variants, before+next+letter+after)
+			if span[1]-span[0] >= longWord && i > span[0] {
+				variants = append(variants, before+next+after, before+"?"+next+after, before+"?"+letter+next+after)
+			}
+		}
+	}
+
+	for _, variant := range variants {
+		if glob, err := target.Glob(variant); err == nil {
+			if at := slices.IndexFunc(candidates, glob.Match); at >= 0 {
+				return candidates[at]
+			}
+		}
+	}
+	return ""
 }
 
 // guessMeant returns the group or machine that an unknown name probably stands for, or "".

@@ -94,6 +94,14 @@ func (c *Collector) List() []string {
 	return slices.Clone(c.found)
 }
 
+// List returns the mistakes that were reported in a context.
+func List(ctx context.Context) []string {
+	if c := findCollector(ctx); c != nil {
+		return c.List()
+	}
+	return nil
+}
+
 // Refuse returns an error with the code Invalid if a mistake was reported, unless the operator insists.
 func Refuse(ctx context.Context) error {
 	c := findCollector(ctx)

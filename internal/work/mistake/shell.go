@@ -106,6 +106,16 @@ func findArgumentSyntax(argv []string, at int) string {
 	return strings.Join(match[1:], "")
 }
 
+// FindLostQuotes returns the likely mistakes of words that are joined with blanks, and then read by a shell.
+func FindLostQuotes(words []string) []string {
+	isSplit := func(word string) bool { return word == "" || strings.ContainsAny(word, " \t\n'\"") }
+	if len(words) < 2 || !slices.ContainsFunc(words, isSplit) {
+		return nil
+	}
+	return []string{"--shell joins the words without their quotes, so the machine's shell splits them again; " +
+		"put the whole command into one pair of quotes, or omit --shell"}
+}
+
 // FindCrontabEscapes returns the likely mistakes of a script that was copied from a crontab.
 func FindCrontabEscapes(script string) []string {
 	if !quotedPercent().MatchString(script) {

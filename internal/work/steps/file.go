@@ -29,8 +29,6 @@ type File struct {
 	Uploads []Upload
 	// Mistakes are the likely mistakes, each with its file and line; see package mistake.
 	Mistakes []string
-	// Notes are like Mistakes, for input that has a common honest use.
-	Notes []string
 }
 
 // fileReader reads one file.
@@ -97,15 +95,9 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 		if key, err := p.checkStep(i); err != nil {
 			return nil, entries[i].mistakeAt(n, key, err)
 		}
-		for _, text := range slices.Concat(p.findMistakes(i), entries[i].findSplitArguments()) {
+		m := entries[i]
+		for _, text := range slices.Concat(p.findMistakes(i), m.findSplitArguments(), r.findUnexpanded(m)) {
 			f.Mistakes = append(f.Mistakes, fmt.Sprintf("%s:%d: %s", r.path, n.Line, text))
-		}
-
-		args, _ := r.list.Steps[i].readCommand() // Another method has none.
-		if line := findIgnoredFailure(args.findShellText()); line > 0 {
-			f.Notes = append(f.Notes, fmt.Sprintf("%s:%d: if line %d of this command fails, the next lines still run, "+
-				"and the step can succeed; begin with the line set -e, or with set +e if you mean that",
-				r.path, n.Line, line))
 		}
 	}
 	return f, nil
@@ -236,6 +228,9 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 	own, err := r.readKind(&s, given[0], m)
 	if err != nil {
 		return mistakeAt(m[given[0]], given[0], err)
+	}
+	if given[0] == "run" && own["script"] != nil && !s.Always && m.hasPlainShell() {
+		own["script"][0] = stopAtFailure(own["script"][0])
 	}
 	if s.With, err = r.readArguments(n, m["with"], s.Call, own); err != nil {
 		return err

@@ -3,6 +3,8 @@ package steps
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
+	"os"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -92,18 +94,61 @@ func (l *List) findMistakes(i int) (mistakes []string) {
 	return mistakes
 }
 
-// findSplitArguments returns the likely mistakes in a step's lists of arguments for a program.
-func (m mapping) findSplitArguments() (mistakes []string) {
-	lists := []*yaml.Node{m["run"]}
+// listArguments returns the names and values below the key with.
+func (m mapping) listArguments() mapping {
+	args := make(mapping)
 	if m["with"] != nil {
 		for pair := range slices.Chunk(m["with"].Content, 2) {
-			if pair[0].Value == "argv" || pair[0].Value == "args" {
-				lists = append(lists, pair[1])
-			}
+			args[pair[0].Value] = resolveAlias(pair[1])
+		}
+	}
+	return args
+}
+
+// hasPlainShell reports whether the text of run goes to a shell that has set -e.
+func (m mapping) hasPlainShell() bool {
+	shell := m.listArguments()["shell"]
+	return shell == nil || isShell(shell.Value)
+}
+
+// placeholder matches a variable of Jinja. One of a Go template, as for docker --format, begins with a dot.
+var placeholder = lazyregexp.New(`\{\{ +([A-Za-z_][\w.]*)(?:\[[^\]{}]*\])* *(?:\|[^{}]*)? \}\}`)
+
+// findUnexpanded returns the likely mistakes of a step whose values look as if something would be put in their place.
+func (r *fileReader) findUnexpanded(m mapping) (mistakes []string) {
+	values := []*yaml.Node{m["run"], m["to"]}
+	args := m.listArguments()
+	for _, name := range slices.Sorted(maps.Keys(args)) {
+		values = append(values, args[name])
+		file, isNamed := strings.CutPrefix(args[name].Value, "@")
+		if info, err := os.Stat(r.locate(file)); isNamed && err == nil && !info.IsDir() {
+			mistakes = append(mistakes, fmt.Sprintf("%s names a local file, but a step does not read it, so the "+
+				"machines get the name as text; use {copy: FILE, to: PATH}, or write the value itself", name))
 		}
 	}
 
-	for _, list := range lists {
+	if slices.ContainsFunc(values, hasPlaceholder) {
+		mistakes = append(mistakes, "steps have no templates, so the machines get {{ … }} as text; write the value "+
+			"itself, or compute it in a command")
+	}
+	return mistakes
+}
+
+// hasPlaceholder looks at a value, which may be nil, and at the items of a list or mapping.
+func hasPlaceholder(value *yaml.Node) bool {
+	if value == nil {
+		return false
+	}
+	isVariable := func(match []string) bool { return match[1] != "end" && match[1] != "else" }
+	return slices.ContainsFunc(append([]*yaml.Node{value}, value.Content...), func(n *yaml.Node) bool {
+		return slices.ContainsFunc(placeholder().FindAllStringSubmatch(resolveAlias(n).Value, -1), isVariable)
+	})
+}
+
+// findSplitArguments returns the likely mistakes in a step's lists of arguments for a program.
+func (m mapping) findSplitArguments() (mistakes []string) {
+	args := m.listArguments()
+	for _, list := range []*yaml.Node{m["run"], args["argv"], args["args"]} {
 		for _, word := range findCommaWords(list) {
 			mistakes = append(mistakes, fmt.Sprintf("YAML splits %s into several arguments; "+
 				"put a space after each comma if you mean that, or use %[1]q", word))

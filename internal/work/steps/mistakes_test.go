@@ -7,7 +7,7 @@ import (
 )
 
 func TestLikelyMistakesInStepsAreNamed(t *testing.T) {
-	const reboot, unchecked = "use {call: reboot.now, with: {wait: true}}", "if line 1 of this command fails"
+	const reboot, template = "use {call: reboot.now, with: {wait: true}}", "steps have no templates"
 	const isUp = `, until: 'result.stdout == "up"'}`
 	for step, want := range map[string]string{
 		"{run: [systemctl, reboot]}":                      reboot,
@@ -19,20 +19,14 @@ func TestLikelyMistakesInStepsAreNamed(t *testing.T) {
 		"{run: 'last reboot; ssh a reboot; echo reboot'}": "",
 		"{run: [shutdown, -r, '03:00']}":                  "",
 
-		`{run: "cd /a\nrm b\n"}`:                      unchecked,
-		`{run: "cd /a\nset -e\nrm b"}`:                unchecked,
-		`{run: "d=$(mktemp -d)\nrm $d/b"}`:            unchecked,
-		`{run: [sh, -c, "cd /a\nrm b"]}`:              unchecked,
-		`{run: "#!/bin/sh -e\ncd /a\nrm b"}`:          "if line 2",
-		`{run: "if a; then\n cd /a\n rm b\nfi"}`:      "if line 2",
-		`{run: "set -o pipefail\ncd /a\nrm b"}`:       "if line 2",
-		`{run: "set -e\ncd /a\nrm b"}`:                "",
-		`{run: "set +e\ncd /a\nrm b"}`:                "",
-		`{run: "A=1\nset -xeu\ncd /a\nrm b"}`:         "",
-		`{run: "cd /a || exit\necho go\nb &&\n c\n"}`: "",
-		`{run: "cat <<E >a\nb\nreboot\nE\n"}`:         "",
-		`{run: "a\ntest $? = 3"}`:                     "",
-		`{run: "a\nb", with: {shell: python3}}`:       "",
+		`{run: "mkdir {{ app }}"}`:                              template,
+		`{run: [mkdir, "{{ item['a'] | lower }}"]}`:             template,
+		`{call: file.mkdir, with: {path: "/{{ facts.name }}"}}`: template,
+		`{run: "docker ps --format '{{.ID}} {{ .Names }}'"}`:    "",
+		`{run: "awk '{{ print $1 }}'"}`:                         "",
+
+		`{call: file.write, with: {path: /a, content: "@mistakes.go"}}`: "content names a local file",
+		`{call: file.write, with: {path: /a, content: "@reboot"}}`:      "",
 
 		"{run: [mount, -o, remount,ro,ä,x, /]}":        `use "remount,ro,ä,x"`,
 		"{call: command.run, with: {argv: [ps, a,b]}}": `use "a,b"`,
@@ -50,16 +44,33 @@ func TestLikelyMistakesInStepsAreNamed(t *testing.T) {
 		`{run: a, if: version(facts.version) >= version("12")}`: "",
 		`{run: a, if: steps.first.stderr != "x"}`:               `s.yaml:2: steps.first.stderr != "x" does not`,
 	} {
-		f := read(t, "- {run: a, id: first}\n- "+step)
-		got, others := f.Mistakes, f.Notes
-		if strings.HasPrefix(want, "if line") {
-			got, others = others, got
-		}
-		if len(others) > 0 {
-			t.Errorf("%s has the mistakes %q and the notes %q", step, f.Mistakes, f.Notes)
-		}
+		got := read(t, "- {run: a, id: first}\n- "+step).Mistakes
 		if len(got) != min(len(want), 1) || !strings.Contains(fmt.Sprint(got), want) {
 			t.Errorf("%s has the mistakes %q; want %q", step, got, want)
+		}
+	}
+}
+
+func TestRunStopsAtItsFirstFailingCommand(t *testing.T) {
+	for step, stops := range map[string]bool{
+		`{run: "cd /a; rm b"}`:                   true,
+		`{run: "#!/bin/sh\ncd /a\nrm b"}`:        true,
+		`{run: "if a; then\n cd /a\n rm b\nfi"}`: true,
+		`{run: "for d in a b; do rm $d; done"}`:  true,
+		`{run: "set -x\na\nb"}`:                  true,
+		`{run: "a; b", with: {shell: bash}}`:     true,
+
+		`{run: "a && b | c"}`:                          false,
+		`{run: "set +e\na\nb"}`:                        false,
+		`{run: "set -eu\na\nb"}`:                       false,
+		`{run: "a; b", always: true}`:                  false,
+		`{run: "a; b", with: {shell: python3}}`:        false,
+		`{run: [sh, -c, "a; b"]}`:                      false,
+		`{call: command.shell, with: {script: "a;b"}}`: false,
+	} {
+		signed := string(read(t, "- "+step).Steps[0].With)
+		if strings.Contains(signed, `"set -e; `) != stops {
+			t.Errorf("%s is signed as %s", step, signed)
 		}
 	}
 }

@@ -31,6 +31,35 @@ func (p *Plan) sumOf(line string, salt []byte) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(line)))
 }
 
+// isSame reports whether a step has the method and the arguments of an earlier outcome.
+func (p *Plan) isSame(i int, o Outcome) bool {
+	private := call.NewSalt(true)
+	return o.Sum == p.sumOf(p.StepLine(i, nil), nil) || o.Sum == p.sumOf(p.StepLine(i, private), private)
+}
+
+// FindForgottenStep returns the numbers of a step that a machine's earlier output has left undone, and of the step
+// whose change it waits for. That change is made, so the whole list would skip the step. They are 0 if there is none.
+// The plan must have passed Check.
+func (p *Plan) FindForgottenStep(output []byte) (undone, changed int) {
+	earlier := ParseResult(output)
+	if earlier.DryRun {
+		return 0, 0
+	}
+	outcomes := earlier.Steps[:min(len(earlier.Steps), len(p.Steps))]
+	for i, o := range outcomes {
+		if o.Status != NotRun && !p.Steps[i].fails(o) {
+			continue
+		}
+		for k, before := range outcomes[:i] {
+			isMade := before.Status == OK && before.Changed() && p.isSame(k, before)
+			if isMade && p.calls[i].when.reads("steps", before.ID, "changed") && p.Steps[k].Call != "service.restart" {
+				return i + 1, k + 1
+			}
+		}
+	}
+	return 0, 0
+}
+
 // StartAtFailure lets machines begin at the step that failed in their earlier output, and returns that step's index.
 // The plan must have passed Check.
 func (p *Plan) StartAtFailure(machines []string, output []byte) (int, error) {
@@ -49,8 +78,7 @@ func (p *Plan) StartAtFailure(machines []string, output []byte) (int, error) {
 		if o.Status == NotRun || p.Steps[from].fails(o) {
 			break
 		}
-		isSame := func(salt []byte) bool { return o.Sum == p.sumOf(p.StepLine(from, salt), salt) }
-		if !isSame(nil) && !isSame(call.NewSalt(true)) {
+		if !p.isSame(from, o) {
 			return 0, call.Errorf(call.Invalid, changed, from+1, o.Line)
 		}
 		members := membersOf(o.Result)

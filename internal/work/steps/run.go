@@ -346,6 +346,16 @@ func (p *Plan) Calls() (calls []policy.Call) {
 	return calls
 }
 
+// ListCalls returns one call for each step, with the arguments that its method would get.
+func (p *Plan) ListCalls() []policy.Call {
+	calls := make([]policy.Call, len(p.Steps))
+	for i, s := range p.Steps {
+		calls[i].Method = s.Call
+		calls[i].Args, _ = p.argumentsOf(i) // A step that a dry run leaves out still asks for one.
+	}
+	return calls
+}
+
 // HasDryRun reports whether a dry run can try a method.
 func (p *Plan) HasDryRun(method string) bool {
 	return slices.ContainsFunc(p.find(method), func(s module.Schema) bool {

@@ -101,34 +101,29 @@ func isReboot(argv []string) bool {
 	return isShell(argv[0]) && first > 0 && strings.HasSuffix(args[first-1], "c") && hasReboot(args[first])
 }
 
-// choosesErrexit matches the commands by which an author decides whether a failure stops the script.
-var choosesErrexit = lazyregexp.New(`^set (.* )?([-+][a-zA-Z]*e|errexit)|^trap .* ERR\b`)
+// setsErrexit matches a script whose author has begun it with set -e or set +e.
+var setsErrexit = lazyregexp.New(`^\s*set [-+][a-zA-Z]*e`)
 
-// findIgnoredFailure returns the first line of a script whose failure would not stop a later line, or 0.
-func findIgnoredFailure(script string) (line uint) {
-	var chosenAt uint
+// stopAtFailure returns a script that stops at its first failing command. It keeps the numbers of the lines.
+func stopAtFailure(script string) string {
+	isParsed, hasSequence := false, false
 	walkShell(script, func(n syntax.Node) {
-		if chosenAt == 0 && choosesErrexit().MatchString(strings.Join(listWords(n), " ")) {
-			chosenAt = n.Pos().Line()
-		}
-
-		body := listBody(n)
-		for i := 1; i < len(body); i++ {
-			this, next := body[i-1], body[i]
-			isIgnored := next.Pos().Line() > this.End().Line() && canFail(this) && !readsStatus(next)
-			if isIgnored && (line == 0 || this.Pos().Line() < line) {
-				line = this.Pos().Line()
-			}
+		isParsed = true
+		switch n.(type) {
+		case *syntax.ForClause, *syntax.WhileClause:
+			hasSequence = true
+		default:
+			hasSequence = hasSequence || len(listBody(n)) > 1
 		}
 	})
 
-	if chosenAt != 0 && chosenAt <= line {
-		return 0
+	if isParsed && !hasSequence || setsErrexit().MatchString(script) {
+		return script
 	}
-	return line
+	return "set -e; " + script
 }
 
-// listBody returns the statements that a node runs one after the other.
+// listBody returns the statements that a node, except a loop, runs one after the other.
 func listBody(n syntax.Node) []*syntax.Stmt {
 	switch n := n.(type) {
 	case *syntax.File:
@@ -139,52 +134,8 @@ func listBody(n syntax.Node) []*syntax.Stmt {
 		return n.Stmts
 	case *syntax.IfClause:
 		return n.Then
-	case *syntax.ForClause:
-		return n.Do
-	case *syntax.WhileClause:
-		return n.Do
 	case *syntax.CaseItem:
 		return n.Stmts
 	}
 	return nil
-}
-
-// canFail reports whether a statement does work whose failure it does not handle.
-func canFail(s *syntax.Stmt) bool {
-	if s.Background {
-		return false
-	}
-
-	switch command := s.Cmd.(type) {
-	case *syntax.FuncDecl, *syntax.DeclClause:
-		return false
-	case *syntax.BinaryCmd:
-		return command.Op != syntax.OrStmt && canFail(command.Y)
-	case *syntax.CallExpr:
-		if len(command.Args) == 0 {
-			return containsNode(s, func(*syntax.CmdSubst) bool { return true })
-		}
-		harmless := []string{":", "true", "echo", "printf", "set", "unset", "umask", "trap", "sleep", "exit"}
-		opensFile := slices.ContainsFunc(s.Redirs, func(r *syntax.Redirect) bool { return r.Op != syntax.DplOut })
-		return opensFile || !slices.Contains(harmless, command.Args[0].Lit())
-	case *syntax.IfClause:
-		return command.Else != nil || slices.ContainsFunc(command.Then, canFail)
-	case *syntax.WhileClause, *syntax.ForClause:
-		return slices.ContainsFunc(listBody(command), canFail)
-	}
-	return true
-}
-
-func readsStatus(s *syntax.Stmt) bool {
-	return containsNode(s, func(p *syntax.ParamExp) bool { return p.Param != nil && p.Param.Value == "?" })
-}
-
-func containsNode[T syntax.Node](s *syntax.Stmt, test func(T) bool) (found bool) {
-	syntax.Walk(s, func(n syntax.Node) bool {
-		if typed, ok := n.(T); ok && test(typed) {
-			found = true
-		}
-		return !found
-	})
-	return found
 }

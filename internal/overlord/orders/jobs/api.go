@@ -76,7 +76,6 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 		open.Release() // Table counts the order from now on
 	}
 	accepted := &apipb.Accepted{Job: p.ID.String(), Counts: CountsPB(run.Run.Watch(0).Counts)}
-	accepted.Warnings = jm.warnOfOlderRollouts(ctx, p)
 	var watcher eventSender = out
 	if p.Stream && !stream.Opens(p.Order.Method) { // The bytes of a terminal or tunnel take another way.
 		watcher, done = jm.watchLive(run, out)
@@ -255,7 +254,7 @@ func sendGroup(ctx context.Context, g job.Group, out eventSender) error {
 func groupPB(g job.Group) *apipb.ResultGroup {
 	return &apipb.ResultGroup{
 		Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
-		Count: uint64(g.Count), TookUs: tookPB(g.Took),
+		Count: uint64(g.Count), TookUs: tookPB(g.Took), Ran: string(g.Result().Ran()), Cause: string(g.Cause),
 	}
 }
 

@@ -211,12 +211,12 @@ func (a *question) answer(doc []byte, err error) job.Answer {
 		}
 	case err == nil && p.State == session.JobFinished:
 		out.State = job.Finished
-		out.Result = a.r.Run.NameTimeout(call.Result{
+		out.Result = a.r.Run.NameTimeout(job.FromMachine(call.Result{
 			Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Took: job.Micros(p.TookUs),
-		})
+		}))
 	default:
 		out.Err, out.State = nil, job.Finished
-		out.Result = call.Result{Code: call.Internal, Detail: "it sent a result that cannot be read"}
+		out.Result = newUnreadable(a.machine)
 	}
 	return out
 }

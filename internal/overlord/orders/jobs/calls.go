@@ -128,13 +128,13 @@ func (r *Running) Result(s *session.Session, id uint64, body []byte) {
 	machine := s.Peer().Name
 	p, err := session.DecodeResult(body)
 	if err != nil {
-		r.Run.Deliver(call.Result{Machine: machine, Code: call.Internal, Detail: "it sent a result that cannot be read"})
+		r.Run.Deliver(newUnreadable(machine))
 		s.Close(call.Invalid, err.Error())
 		return
 	}
-	res := call.Result{
+	res := job.FromMachine(call.Result{
 		Machine: machine, Code: call.Code(p.Code), Detail: p.Detail, Output: p.Output, Took: job.Micros(p.TookUs),
-	}
+	})
 	r.jm.AllParts.NoteAnswer(s, res.Code)
 	res = r.Run.NameTimeout(res)
 	if p.OutputStream == 0 {
@@ -142,6 +142,11 @@ func (r *Running) Result(s *session.Session, id uint64, body []byte) {
 		return
 	}
 	go r.awaitOutput(s, id, p.OutputStream, res) // one per call; ends with the session at the latest
+}
+
+func newUnreadable(machine string) call.Result {
+	const detail = "it sent a result that cannot be read"
+	return call.Result{Machine: machine, Code: call.Internal, Cause: call.Unreadable, Detail: detail}
 }
 
 // Lost implements session.Waiter.
@@ -156,6 +161,7 @@ func (r *Running) awaitOutput(s *session.Session, id, stream uint64, res call.Re
 	switch {
 	case errors.Is(err, errTooLong):
 		res.Code, res.Detail = call.Internal, "its output was rejected: "+err.Error()
+		res.Cause = call.Unreadable
 	case err != nil:
 		r.jm.Log.Debug("the machine's output was incomplete", "machine", res.Machine, "error", err)
 		r.Run.Lost(res.Machine)

@@ -89,7 +89,7 @@ func (jm *Manager) tellGivenUp(j store.Job, machines []string) error {
 	}
 	w := &recheck.Work{Kind: kindOf(o, false, j.Wait), Operator: j.Operator}
 	cancelled := recheck.Refusal{Machines: machines, Why: recheck.ErrCancelled}
-	news := jm.stops.add(newStopHead(j.ID, o, w, IsFromParent(nil, j)), cancelled, holders)
+	news := jm.stops.add(newStopHead(j.ID, o, j.Timeout, w, IsFromParent(nil, j)), cancelled, holders)
 	if jm.Table.job(j.ID) == nil && !j.Closed.IsZero() {
 		jm.stops.markClosed(j.ID)
 	}

@@ -13,6 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/truncate"
+	"dominion/internal/wire/answer"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
 )
@@ -158,6 +159,7 @@ func toldOfPB(scope *job.Scope, p *apipb.ResultGroup) (job.HopResults, error) {
 			errEvent, names, len(p.Output), p.Cut)
 	}
 	g := job.HopResults{At: at, Others: others, Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Cut: p.Cut}
+	g.Cause = answer.FindCause(p)
 	if len(p.TookUs) == len(at) && len(others) == 0 {
 		g.Took = p.TookUs
 	}

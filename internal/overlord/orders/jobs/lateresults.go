@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/api/fleetpb"
@@ -16,7 +15,6 @@ import (
 	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/store"
 	"dominion/internal/sys/retry"
-	"dominion/internal/text/errtext"
 	"dominion/internal/text/mask"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
@@ -116,7 +114,7 @@ func (jm *Manager) keepLate(ctx context.Context, id call.JobID, machine string, 
 	if n := len(r.Output); n > maxResult || 2*int64(n) > jm.spareForOutputs() {
 		r.Output, r.Cut = nil, uint64(n)
 	}
-	r, err := jm.explainTimeout(ctx, id, r)
+	r, err := jm.explainTimeout(ctx, id, job.FromMachine(r))
 	if err != nil {
 		return err
 	}
@@ -131,8 +129,7 @@ func (jm *Manager) keepLate(ctx context.Context, id call.JobID, machine string, 
 // explainTimeout names the job's timeout in a late result that the timeout has caused. A machine that began late is
 // told to stop before its own limit ends, and cannot tell that from an operator's cancellation.
 func (jm *Manager) explainTimeout(ctx context.Context, id call.JobID, r call.Result) (call.Result, error) {
-	step, withdrawn := strings.CutSuffix(r.Detail, errtext.Withdrawn)
-	withdrawn = withdrawn && r.Code == call.Cancelled
+	withdrawn := job.IsWithdrawn(r)
 	if !withdrawn && (r.Code != call.Timeout || r.Detail != "") {
 		return r, nil
 	}
@@ -144,8 +141,7 @@ func (jm *Manager) explainTimeout(ctx context.Context, id call.JobID, r call.Res
 		return r, nil
 	}
 	ways, _ := j.Routes() // Without them, the stored timeout is near enough.
-	r.Code, r.Detail = call.Timeout, step+"not done within "+cmp.Or(j.Spec(ways).Nominal, j.Timeout).String()
-	return r, nil
+	return job.AsTimeout(r, cmp.Or(j.Spec(ways).Nominal, j.Timeout)), nil
 }
 
 // collectBelow asks sub-overlords for late results of the machines that a job gave up on.

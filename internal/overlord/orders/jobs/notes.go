@@ -48,6 +48,12 @@ func (t *waitTable) set(machine, text string, via *hopCall) {
 	t.byMachine[machine] = wait{truncate.Line(text, maxNote), via}
 }
 
+func (t *waitTable) has(machine string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byMachine[machine].text != ""
+}
+
 // forget removes what a sub-overlord has said in one call.
 func (t *waitTable) forget(via *hopCall) {
 	t.mu.Lock()

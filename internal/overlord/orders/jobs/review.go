@@ -226,7 +226,7 @@ func (r *Running) whyNot(machine string) error {
 	if why == nil {
 		return nil
 	}
-	return &call.Error{Code: why.Code, Detail: job.Refused(why).Detail}
+	return job.RefusalError{Why: why}
 }
 
 // refuse ends the calls that nobody else has, and has the other machines told. The job's remaining machines go on.
@@ -273,7 +273,7 @@ func (r *Running) refuse(f recheck.Refusal) {
 
 func (r *Running) newStop() stopHead {
 	p := r.Run.Plan
-	return newStopHead(p.ID, p.Order, r.work, p.Part)
+	return newStopHead(p.ID, p.Order, p.Timeout, r.work, p.Part)
 }
 
 // reviewClosed asks the judge about a machine that still holds the order of a closed job, and has it told.
@@ -298,7 +298,7 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 		Yields: !spec.DuringMaintenance && maintenance.Stops(o.Method, known && m.Effect() == module.Read),
 	}
 	for _, refusal := range jm.judge.Now().Refusals(w, w.Machines) {
-		jm.stops.add(newStopHead(j.ID, o, w, fromParent), refusal, map[string]string{machine: machine})
+		jm.stops.add(newStopHead(j.ID, o, j.Timeout, w, fromParent), refusal, map[string]string{machine: machine})
 		if jm.Table.job(j.ID) == nil {
 			jm.stops.markClosed(j.ID)
 		}

@@ -17,7 +17,6 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/wire/stream"
-	"dominion/internal/work/job"
 )
 
 const (
@@ -368,7 +367,7 @@ func TestParentThatGivesUpEndsTheCallsThatHaveNotStarted(t *testing.T) {
 		r := g.start(order{to: "m1", wait: true, fromParent: true})
 		r.RefuseUnstarted("top")
 		got := g.wantResult(r.Run.Plan.ID, "m1", call.Denied, "overlord/top has abandoned")
-		if !job.IsRefused(got.Code, got.Detail) {
+		if got.Cause != call.Refused {
 			t.Errorf("%q does not count as a refusal", got.Detail)
 		}
 	})

@@ -283,7 +283,7 @@ func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, 
 		for _, n := range names {
 			status[n] = g.Status
 		}
-		if ro.IsFailure(g.Code, g.Detail, g.Status) {
+		if ro.IsFailure(g.Code, g.Cause, g.Status) {
 			failures += len(names)
 		}
 	}

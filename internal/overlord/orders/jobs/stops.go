@@ -39,12 +39,24 @@ type stopHead struct {
 	Starts     time.Time    `json:"starts,omitzero"` // Starts is zero unless the order is timed.
 	Until      time.Time    `json:"until"`           // No machine starts the order after Until.
 	FromParent bool         `json:"from_parent"`
+
+	Timeout     time.Duration `json:"timeout_ns,omitempty"` // Timeout is zero if the call has none.
+	IsCancelled bool          `json:"cancelled,omitempty"`  // IsCancelled reports whether a running call must end too.
 }
 
-func newStopHead(id call.JobID, o *call.Order, w *recheck.Work, fromParent bool) stopHead {
+// isOver reports whether a machine that has not heard of the stop can no longer start or run the order.
+func (h stopHead) isOver(now time.Time) bool {
+	if !h.IsCancelled || h.Kind.Interactive() {
+		return now.After(h.Until)
+	}
+	const timeouts = 2 // A call may wait for as long as it may run.
+	return h.Timeout > 0 && now.After(h.Until.Add(timeouts*h.Timeout))
+}
+
+func newStopHead(id call.JobID, o *call.Order, timeout time.Duration, w *recheck.Work, fromParent bool) stopHead {
 	return stopHead{
 		Job: id.String(), Order: o.Job.String(), Kind: w.Kind, Operator: w.Operator, Method: o.Method,
-		Starts: startOf(o), Until: o.Expiry.Add(call.Tolerance), FromParent: fromParent,
+		Starts: startOf(o), Until: o.Expiry.Add(call.Tolerance), FromParent: fromParent, Timeout: timeout,
 	}
 }
 
@@ -137,6 +149,7 @@ func (t *stopTable) add(head stopHead, f recheck.Refusal, holders map[string]str
 			news.peers[peer] = append(news.peers[peer], m)
 		}
 	}
+	st.IsCancelled = st.IsCancelled || cancel
 	if until := now.Add(runningTime); cancel && len(news.peers) > 0 && until.After(st.Until) {
 		st.Until = until
 	}
@@ -295,13 +308,13 @@ func (jm *Manager) LoadStops(ctx context.Context) error {
 }
 
 // takeChanges drops the stops that are over, and returns the rows to write by job. A nil row is deleted.
-func (t *stopTable) takeChanges(now time.Time, sure bool) map[*stop]*storedStop {
+func (t *stopTable) takeChanges(now time.Time, sure bool, mayReturn func(machine, peer string) bool) map[*stop]*storedStop {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	rows := make(map[*stop]*storedStop)
 	for id, st := range t.byJob {
 		if sure && st.closed && now.After(st.Until) {
-			clear(st.open)
+			maps.DeleteFunc(st.open, func(m, peer string) bool { return st.isOver(now) || !mayReturn(m, peer) })
 		}
 		switch keep := st.worthKeeping(); {
 		case keep && (st.dirty || !st.stored):
@@ -330,7 +343,9 @@ func (jm *Manager) keepStops() {
 func (jm *Manager) saveStops() {
 	jm.stops.saving.Lock()
 	defer jm.stops.saving.Unlock()
-	rows := jm.stops.takeChanges(jm.TrustedTime())
+	now, sure := jm.TrustedTime()
+	known := jm.Directory.Last().Names
+	rows := jm.stops.takeChanges(now, sure, func(m, peer string) bool { return known.Has(m) && peer != formerPeer })
 	if len(rows) == 0 {
 		return
 	}

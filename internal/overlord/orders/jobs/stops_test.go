@@ -78,7 +78,7 @@ func TestStopIsStoredUntilNoMachineCanStart(t *testing.T) {
 		st := table.add(head, recheck.Refusal{Machines: []string{"web1"}, Why: tt.why},
 			map[string]string{"web1": "web1"}).stop
 		now := time.Now()
-		if table.takeChanges(now, true)[st] == nil {
+		if table.takeChanges(now, true, func(_, _ string) bool { return true })[st] == nil {
 			t.Errorf("%s: the new stop is not written", tt.name)
 		}
 		if st.stored = true; tt.closed {
@@ -91,7 +91,7 @@ func TestStopIsStoredUntilNoMachineCanStart(t *testing.T) {
 			now = st.Until.Add(time.Second)
 		}
 		got := untouched
-		if row, changed := table.takeChanges(now, tt.sure)[st]; row != nil {
+		if row, changed := table.takeChanges(now, tt.sure, func(_, _ string) bool { return true })[st]; row != nil {
 			got = written
 		} else if changed {
 			got = deleted
@@ -100,7 +100,7 @@ func TestStopIsStoredUntilNoMachineCanStart(t *testing.T) {
 			t.Errorf("%s: its row is %s; want it %s", tt.name, got, tt.want)
 		}
 		st.stored = got != deleted
-		table.takeChanges(now, tt.sure)
+		table.takeChanges(now, tt.sure, func(_, _ string) bool { return true })
 		if forgotten := table.reasonFor(id, "web1") == nil; forgotten != (tt.closed && tt.want == deleted) {
 			t.Errorf("%s: forgotten is %t", tt.name, forgotten)
 		}
@@ -132,5 +132,27 @@ func TestStopOutlastsTheProcess(t *testing.T) {
 	jm.stops.confirm(id, "web1", "web2")
 	if st := restart(); st != nil {
 		t.Errorf("after all have confirmed, the next process has %+v", st)
+	}
+}
+
+func TestCancellationIsKeptWhileItsCallMayRun(t *testing.T) {
+	for name, tt := range map[string]struct {
+		timeout, later    time.Duration
+		isRemoved, isKept bool
+	}{
+		"no timeout":        {later: 90 * 24 * time.Hour, isKept: true},
+		"a long timeout":    {timeout: 48 * time.Hour, later: 24 * time.Hour, isKept: true},
+		"a past timeout":    {timeout: time.Minute, later: 24 * time.Hour},
+		"a removed machine": {later: 24 * time.Hour, isRemoved: true},
+	} {
+		var table stopTable
+		id, head := newStop()
+		head.Timeout = tt.timeout
+		table.add(head, recheck.Refusal{Machines: []string{"web1"}, Why: whyCancelled}, map[string]string{"web1": "web1"})
+		table.markClosed(id)
+		table.takeChanges(time.Now().Add(tt.later), true, func(_, _ string) bool { return !tt.isRemoved })
+		if isKept := table.reasonFor(id, "web1") != nil; isKept != tt.isKept {
+			t.Errorf("%s: the cancellation is kept: %t", name, isKept)
+		}
 	}
 }

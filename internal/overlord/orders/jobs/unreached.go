@@ -58,7 +58,7 @@ func (jm *Manager) StopForMaintenance(ctx context.Context, machines []string) (j
 func (jm *Manager) describe(news []stopNews) (out []*apipb.Unreached) {
 	for _, n := range news {
 		h, machines := jm.stops.headOf(n.stop), jm.Directory.OmitRetired(n.machines())
-		if !h.Kind.Interactive() && time.Now().Before(h.Until) && len(machines) > 0 {
+		if !h.Kind.Interactive() && !h.isOver(time.Now()) && len(machines) > 0 {
 			out = append(out, &apipb.Unreached{
 				Job: h.Job, Kind: string(h.Kind), Operator: h.Operator, Method: h.Method,
 				Machines: target.Fold(machines), StartsMs: apipb.Millis(h.Starts), UntilMs: apipb.Millis(h.Until),

@@ -151,6 +151,7 @@ func (jm *Manager) narrowJob(ctx context.Context, j store.Job, out *apipb.Job) e
 		return nil
 	}
 	out.Names, out.Reason = target.Fold(v.machines), v.narrowReason(out.Reason)
+	out.LeftOut = ""
 	if out.Target = out.Names; !v.mixed { // Even then the target may name the machines that it leaves out.
 		return nil
 	}

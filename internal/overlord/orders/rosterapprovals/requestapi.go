@@ -282,8 +282,21 @@ func (k *Keeper) AdmitOrder(ctx context.Context, p *job.Plan) error {
 	}
 	if err != nil {
 		k.Access.AuditDenied(ctx, caller.From(ctx), p.Order.Method, p.Order.Job.String(), call.DetailOf(err))
-	} else if verdict.IsEmergency {
-		err = k.raiseEmergency(ctx, p, claim)
+		return err
 	}
-	return err
+	k.backdate(p, claim.Evidence)
+	if verdict.IsEmergency {
+		return k.raiseEmergency(ctx, p, claim)
+	}
+	return nil
+}
+
+// backdate makes an order that has waited for its approval as old as its request. e may be nil.
+func (k *Keeper) backdate(p *job.Plan, e *roster.Evidence) {
+	if e == nil || p.Order.Timed() {
+		return
+	}
+	if createdMs, isKnown := k.requests.created.Load(e.ID()); isKnown {
+		p.DueUs = min(p.DueUs, time.UnixMilli(createdMs.(int64)).UnixMicro())
+	}
 }

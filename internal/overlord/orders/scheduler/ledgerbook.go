@@ -87,9 +87,9 @@ type summary struct {
 }
 
 func resultOf(r schedules.Run) call.Result {
-	return call.Result{
+	return job.FromMachine(call.Result{
 		Machine: r.Machine, Code: r.Code, Detail: r.Detail, Output: r.Output, Cut: r.Cut, Took: job.Micros(r.TookUs),
-	}
+	})
 }
 
 // isMissed reports whether a machine has not run a slot, and had no maintenance to excuse that.

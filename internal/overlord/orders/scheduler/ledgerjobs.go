@@ -142,7 +142,7 @@ func foldResults(results []schedules.Run) (groups []job.Group, names []string, c
 		if _, known := numbers[key]; !known {
 			numbers[key], groups = len(groups), append(groups, job.Group{
 				Number: len(groups), Status: result.Status(), Code: r.Code, Detail: r.Detail, Output: r.Output, Cut: r.Cut,
-				Sum: sum,
+				Sum: sum, Cause: result.Cause,
 			})
 		}
 		g := &groups[numbers[key]]
@@ -168,7 +168,7 @@ func (l *ledger) addLate(ctx context.Context, e *entry, all []schedules.Run) err
 		if err != nil {
 			return err
 		}
-		isStandIn := g.Code == call.NoAnswer || g.Code == call.Stopped || errtext.IsBeforeRestore(g.Detail)
+		isStandIn := g.Code == call.NoAnswer || g.Code == call.Stopped || g.Cause == call.Restored
 		fresh = slices.DeleteFunc(fresh, func(r schedules.Run) bool {
 			return target.Contains(g.Folded, r.Machine) && (g.Code == r.Code || !isStandIn)
 		})

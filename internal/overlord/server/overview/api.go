@@ -42,6 +42,7 @@ func (a *API) Resolve(ctx context.Context, r *apipb.ResolveRequest) (*apipb.Reso
 	if call.CheckMethod(r.Method) == nil {
 		out.Modules, _ = a.Jobs.Methods.Modules(r.Method) // on an error the client calls Modules, which reports it
 		out.Delegate = a.Reporter.DelegatesByDefault(caller.Header(ctx))
+		out.WaitingJobs = a.Jobs.DescribeWaiting(ctx, r.Method, out.Names)
 	}
 	return out, nil
 }

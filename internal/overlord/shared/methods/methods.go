@@ -134,8 +134,10 @@ func (c *Catalogue) NewPlan(req job.Request) (*job.Plan, error) {
 		}
 		p.Steps = steps.NewPlan(list, c.Versions)
 		p.Restarts = p.Steps.Restarts
+		p.FindSettings()
 		return p, nil
 	}
+	p.FindSettings()
 	p.MaskError = c.errorMaskOf(p)
 	if m, ok := c.Lookup(p.Order.Method); ok {
 		p.Read = m.Effect() == module.Read

@@ -4,20 +4,25 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"dominion/internal/text/config"
+	"dominion/internal/text/input"
 )
 
 // RetentionConfig is the key retention of overlord.yaml. Data beyond an age or size limit are removed.
 type RetentionConfig struct {
 	// How long closed jobs, their results and the history of inventory changes are kept; 0 keeps them for ever.
 	// Default: `365d`. Example: `90d`.
-	Results *Duration `yaml:"results"`
+	Results *Period `yaml:"results"`
 	// Maximum total size of the outputs of all jobs. Above it, the overlord deletes old outputs.
 	// Default: `2G`. Example: `20G`.
 	Outputs Bytes `yaml:"outputs"`
 	// How long the content of audit records is kept; afterwards only their hashes remain. It must be at least as long
 	// as `results`.
 	// Default: `0`, for ever. Example: `730d`.
-	Audit Duration `yaml:"audit"`
+	Audit Period `yaml:"audit"`
 	// Maximum total size of those audit records that are older than the period in `results`.
 	// Default: `0`, no limit. Example: `10G`.
 	AuditSize Bytes `yaml:"audit_size"`
@@ -31,14 +36,18 @@ func (c *RetentionConfig) ResultsFor() time.Duration {
 	return time.Duration(*c.Results)
 }
 
-// Warnings describes a period that is so short that its unit was probably forgotten.
-func (c *RetentionConfig) Warnings() []string {
-	results := c.ResultsFor()
-	if results == 0 || results >= time.Hour {
-		return nil
+// Period is a Duration after which data is deleted.
+type Period time.Duration
+
+// UnmarshalYAML implements yaml.Unmarshaler. A number without a unit means seconds, and was most likely meant as days.
+func (p *Period) UnmarshalYAML(n *yaml.Node) error {
+	if err := (*Duration)(p).UnmarshalYAML(n); err != nil {
+		return err
 	}
-	return []string{fmt.Sprintf("retention: results are deleted after %s; a number without a unit means seconds, "+
-		"and days are written as 90d", results)}
+	if _, err := input.DurationWithUnit(n.Value); err != nil && time.Duration(*p) < time.Hour {
+		return config.Wrong(n, err)
+	}
+	return nil
 }
 
 func (c *RetentionConfig) check() error {

@@ -119,7 +119,10 @@ func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record
 			}
 		}
 		row.Record = index
-		return tx.AddJob(ctx, row)
+		if err := tx.AddJob(ctx, row); err != nil || len(p.Settings) == 0 {
+			return err
+		}
+		return tx.AddSettings(ctx, p.ID, time.UnixMicro(p.DueUs), p.Settings)
 	})
 }
 

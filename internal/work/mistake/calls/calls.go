@@ -5,19 +5,20 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
 )
 
-// Report checks a call, or each of its steps. runsLater is for work that nobody watches when it fails. Other checks
-// refuse arguments that cannot be read.
-func Report(ctx context.Context, method string, args []byte, runsLater bool) {
+// Report checks a call, or each of its steps. Other checks refuse arguments that cannot be read.
+func Report(ctx context.Context, method string, args []byte) {
 	if !mistake.IsCollected(ctx) {
 		return
 	}
 	if method != steps.Method {
-		reportOne(ctx, "", method, args, runsLater)
+		reportOne(ctx, "", method, args)
 		return
 	}
 
@@ -30,16 +31,14 @@ func Report(ctx context.Context, method string, args []byte, runsLater bool) {
 		if len(list.Steps) > 1 {
 			prefix = fmt.Sprintf("step %d: ", i+1)
 		}
-		reportOne(ctx, prefix, step.Call, step.With, runsLater)
+		reportOne(ctx, prefix, step.Call, step.With)
 	}
 }
 
-func reportOne(ctx context.Context, prefix, method string, args []byte, runsLater bool) {
+func reportOne(ctx context.Context, prefix, method string, args []byte) {
 	texts, notes := findArgumentMistakes(method, args, isLocalFile)
 	texts = append(texts, findUncheckedRestart(method, args)...)
-	if runsLater {
-		texts = append(texts, findShellMistakes(method, args)...)
-	}
+	texts = append(texts, findShellMistakes(method, args)...)
 
 	for _, text := range texts {
 		mistake.Report(ctx, prefix+text)
@@ -58,4 +57,18 @@ func findShellMistakes(method string, args []byte) []string {
 		return nil
 	}
 	return append(mistake.FindShellSyntax(command.Argv), mistake.FindCrontabEscapes(command.Script)...)
+}
+
+// readsInput matches a command line that begins with a program which has no use without standard input.
+var readsInput = lazyregexp.New(`^(sudo( -\S+( [a-z]\S*)?)* )?(\S*/)?` +
+	`(tee |sponge |chpasswd|cat *>|dd( [^i]\S*)+$|crontab( -u \S+)? -$|` +
+	`(sh|bash|python3?|psql|mysql|mariadb)( -s| -| \w+)?$)`)
+
+// NeedsInput reports whether the arguments of a command say that it reads standard input.
+func NeedsInput(args []byte) bool {
+	var command struct {
+		Argv   []string `json:"argv"`
+		Script string   `json:"script"`
+	}
+	return json.Unmarshal(args, &command) == nil && readsInput().MatchString(command.Script+strings.Join(command.Argv, " "))
 }

@@ -1,0 +1,108 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+
+	"dominion/internal/work/mistake"
+	"dominion/internal/work/mistake/calls"
+	"dominion/module"
+)
+
+// Plan is an order that is checked and resolved, and not yet signed. A program can show it, and then send it.
+type Plan struct {
+	// Resolved has the machines. Send signs the order for exactly those.
+	Resolved
+	// Schema is that of the method. For steps, it has the gravest effect among them.
+	Schema module.Schema
+	// Args is the JSON object that is signed.
+	Args json.RawMessage
+	// Mistakes has the likely mistakes. Send refuses a change that has some, unless Options.Force is set.
+	Mistakes []string
+
+	client  *Client
+	refusal error // refusal is nil unless the mistakes stop the order.
+}
+
+// NeedsConfirmation reports whether Send needs Options.Confirmed or Options.Confirm.
+func (p *Plan) NeedsConfirmation() bool { return len(p.Names) > 0 && p.Guards(p.Schema.Effect) }
+
+// Refusal returns the error with which Send refuses the order for its likely mistakes, or nil.
+func (p *Plan) Refusal() error { return p.refusal }
+
+// Prepare is the first half of Call: it checks the arguments, resolves the target and looks for likely mistakes. It
+// signs and sends nothing.
+func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, error) {
+	raw, err := encodeArgs(args)
+	if err != nil {
+		return nil, err
+	}
+	schema, err := c.conn.Schema(ctx, method)
+	if err != nil {
+		return nil, err
+	}
+	if raw, err = c.conn.plainArgs(ctx, method, raw); err != nil {
+		return nil, err // It names the method.
+	}
+	schema, judged, err := c.conn.describeCall(ctx, schema, raw)
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, c = c.reportByDefault(ctx)
+	if c, err = c.withReach(ctx); err != nil {
+		return nil, err
+	}
+	p := &Plan{Schema: schema, Args: raw, client: c}
+	p.Resolved, err = c.ResolveFor(ctx, judged)
+	c.conn.dropPrefetched()
+	if err != nil {
+		return nil, err
+	}
+	if len(p.Names) == 0 {
+		return p, nil
+	}
+
+	if err := c.checkStepConditions(ctx, method, raw, p.Names); err != nil {
+		return nil, err
+	}
+	calls.Report(ctx, method, raw)
+	p.Mistakes = mistake.List(ctx)
+	if p.changesMachines() { // A read and a dry run show the operator what the mistake does.
+		p.refusal = mistake.Refuse(ctx)
+	}
+	return p, nil
+}
+
+func (p *Plan) changesMachines() bool {
+	var fields struct {
+		IsDryRun bool `json:"dry_run"`
+	}
+	_ = json.Unmarshal(p.Args, &fields) // A site's module may give the field another type.
+	return p.Schema.Effect != module.Read && !fields.IsDryRun
+}
+
+// Send is the second half of Call: it has the order confirmed, signed and approved, and sends it. Each use gives a new
+// order.
+func (p *Plan) Send(ctx context.Context) (*Job, error) {
+	c := p.client
+	job := newJob(c.conn, p.Names, p.unreached())
+	job.UsesGroups, job.live, job.Conflicts, job.Silent = p.UsesGroups, c.opt.Stream, p.Conflicts, p.Silent
+	job.Maintenance, job.Offline = p.Maintenance, p.Offline
+	if len(p.Names) == 0 {
+		job.first = c.unreachableEvents(p.Resolved)
+		job.counts.Unreachable = len(job.Unknown)
+		clear(job.awaited)
+		return job, nil
+	}
+
+	if p.refusal != nil {
+		return nil, p.refusal
+	}
+	if p.rerun != nil && p.changesMachines() {
+		if err := c.conn.Recheck(ctx, p.rerun, c.opt.Rollout.MaxFailures); err != nil {
+			return nil, err
+		}
+	}
+	return c.startJob(ctx, job, p.Schema, p.Args, p.Resolved)
+}

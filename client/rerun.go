@@ -1,0 +1,187 @@
+package client
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/sys/await"
+	"dominion/internal/text/phrase"
+	"dominion/module"
+	"dominion/rollout"
+	"dominion/target"
+)
+
+// Rerun divides the machines on which a closed job did not succeed. All lists are sorted.
+type Rerun struct {
+	Job JobInfo
+	// Names has the machines that get the call again: it did not run there, or failed.
+	Names []string
+	// Unknown has the machines that are left out, because the call may have run.
+	Unknown []string
+	// Ran has the machines that are left out, because the call succeeded, and only their health check failed or was
+	// not made. Recheck makes it again.
+	Ran []string
+
+	hasUnchecked bool
+}
+
+// RerunOptions add machines to a Rerun.
+type RerunOptions struct {
+	IncludeUnknown bool // IncludeUnknown adds those of Rerun.Unknown.
+	Repeat         bool // Repeat adds those of Rerun.Ran.
+	// OnlyReads says that the new order changes nothing, so that nothing can run twice. After a restore, the machines
+	// are left out all the same.
+	OnlyReads bool
+}
+
+// Unanswered returns the machines of a closed job that a rerun takes, sorted. word is the job's id, or a unique prefix
+// or suffix.
+func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
+	r, err := c.PlanRerun(ctx, word, RerunOptions{})
+	if err != nil {
+		return nil, err
+	}
+	return r.Names, nil
+}
+
+// PlanRerun is Unanswered with the machines that it leaves out. A machine that a maintenance has kept out of the job
+// counts as one on which the call did not run.
+func (c *Conn) PlanRerun(ctx context.Context, word string, opt RerunOptions) (*Rerun, error) {
+	info, err := c.FindJob(ctx, word)
+	if err != nil {
+		return nil, err
+	}
+	if info.Open() {
+		return nil, call.Errorf(call.Conflict, "job %s is still running; wait for it with: dominion job watch "+
+			"%[1]s, or cancel it with: dominion job cancel %[1]s", info.ID)
+	}
+	results, err := c.readFinalResults(ctx, &info)
+	if err != nil {
+		return nil, err
+	}
+	if schema, err := c.Schema(ctx, info.Method); err == nil && schema.Effect == module.Read {
+		opt.OnlyReads = true
+	}
+
+	r := &Rerun{Job: info}
+	for _, name := range slices.Sorted(maps.Keys(results)) {
+		res := results[name]
+		isRestored := info.ClosedBeforeRestore || res.Cause == call.Restored
+		mayHaveRun := isRestored || res.Ran() == call.RanUnknown && !opt.OnlyReads
+		switch {
+		case res.Code == call.OK:
+		case res.Ran() == call.RanWell && !opt.Repeat && !opt.OnlyReads:
+			r.Ran = append(r.Ran, name)
+			r.hasUnchecked = r.hasUnchecked || res.Cause == call.Unchecked
+		case mayHaveRun && !opt.IncludeUnknown:
+			r.Unknown = append(r.Unknown, name)
+		default:
+			r.Names = append(r.Names, name)
+		}
+	}
+	return r, nil
+}
+
+// readFinalResults returns the result of each machine of a closed job, without outputs. A late result counts.
+func (c *Conn) readFinalResults(ctx context.Context, info *JobInfo) (map[string]call.Result, error) {
+	job, err := c.Watch(ctx, info.ID, WatchOptions{Now: true})
+	if err != nil {
+		return nil, err
+	}
+	defer job.Close()
+
+	results := make(map[string]call.Result)
+	keep := func(res call.Result) {
+		res.Output = nil
+		results[res.Machine] = res
+	}
+	leftOut, err := expand(info.LeftOut)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range leftOut {
+		keep(call.Result{Machine: name, Code: call.Stopped})
+	}
+	for res, err := range job.Results() {
+		if err != nil {
+			return nil, err
+		}
+		keep(res)
+	}
+
+	late, err := c.LateResults(ctx, info)
+	for _, g := range late {
+		for res := range g.Results() {
+			keep(res)
+		}
+	}
+	return results, err
+}
+
+// DescribeLeftOut names the machines that a rerun leaves out because the call may have run. It may be empty.
+func (r *Rerun) DescribeLeftOut() string {
+	if len(r.Unknown) == 0 {
+		return ""
+	}
+	return "left out " + phrase.FoldedNames(r.Unknown) + ", where the job may have run; check those machines, and " +
+		"add --include-unknown only if it is safe to run the job again"
+}
+
+// Recheck makes the health check of the job again on the machines of Ran. It returns an error with the code Failed if
+// more of them fail than the job tolerated, or than tolerated does. A check that was not made waits for its time.
+func (c *Conn) Recheck(ctx context.Context, r *Rerun, tolerated rollout.Share) error {
+	if len(r.Ran) == 0 || r.Job.Rollout == nil {
+		return nil
+	}
+	rules, err := rollout.Parse(r.Job.Rollout.Rules)
+	if err != nil {
+		return err
+	}
+	if !tolerated.None() {
+		rules.MaxFailures = tolerated
+	}
+
+	names := phrase.FoldedNames(r.Ran)
+	if wait := min(time.Until(r.Job.Closed.Add(rules.HealthyFor)), rules.HealthyFor); r.hasUnchecked && wait > 0 {
+		c.notify("the call has succeeded on %s; checking there in %s", names, phrase.Duration(wait.Round(time.Second)))
+		if err := await.Sleep(ctx, wait); err != nil {
+			return err
+		}
+	}
+	failures, err := c.listUnhealthy(ctx, r)
+	switch {
+	case err != nil:
+		return err
+	case len(failures) == 0:
+		c.notify("the call has succeeded on %s before, and the health check passes now", names)
+		return nil
+	}
+
+	const shown = 5
+	text := strings.Join(failures[:min(len(failures), shown)], "; ")
+	text = phrase.Plural(len(failures), "machine") + " failed the health check again (" + text + ")"
+	if len(failures) <= rules.Tolerated(r.Job.Counts.Targeted) {
+		c.notify("%s", text)
+		return nil
+	}
+	return call.Errorf(call.Failed, "%s; nothing was sent; repair that, or add --repeat to run the call there again",
+		text)
+}
+
+func (c *Conn) listUnhealthy(ctx context.Context, r *Rerun) (failures []string, _ error) {
+	stream, err := c.History.Recheck(ctx, &apipb.RecheckRequest{Job: r.Job.ID.String(), Machines: target.Fold(r.Ran)})
+	if err != nil {
+		return nil, err
+	}
+	defer stream.Close() //nolint:errcheck // It is read to its end.
+
+	for len(failures) <= len(r.Ran) && stream.Receive() {
+		failures = append(failures, stream.Msg().GetNames()+": "+stream.Msg().GetDetail())
+	}
+	return failures, stream.Err()
+}

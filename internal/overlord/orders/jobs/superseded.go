@@ -1,0 +1,113 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/store"
+	"dominion/internal/text/nameset"
+	"dominion/internal/work/callargs"
+	"dominion/internal/work/job"
+	"dominion/internal/work/setting"
+	"dominion/internal/work/steps"
+	"dominion/target"
+)
+
+// An older order does not undo a newer one. Each overlord decides that for its own machines, since all their orders
+// pass through it. A call that a machine already has keeps its place in that machine's queue.
+
+// SkipSuperseded implements job's wire.
+func (r *Running) SkipSuperseded(ctx context.Context, machines []string) error {
+	p := r.Run.Plan
+	if len(p.Settings) == 0 {
+		return nil
+	}
+	newerJobs, err := r.jm.Storage.DB.ListSettings(ctx, time.UnixMicro(p.DueUs), time.Now())
+	if err != nil || len(newerJobs) == 0 {
+		return err
+	}
+
+	own := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return r.Run.NextHop(m) != m })
+	if own = nameset.Sort(own); len(own) == 0 {
+		return nil
+	}
+	signer := ""
+	manifests := make(map[string]*blob.Manifest)
+	older := setting.NewOlder(p.Settings, func(put *callargs.PutIn) *blob.Manifest {
+		if manifests[put.Manifest] == nil {
+			manifests[put.Manifest] = r.jm.files.FindManifest(ctx, p, put, signer)
+		}
+		return manifests[put.Manifest]
+	})
+
+	for _, newer := range newerJobs {
+		signer = newer.Operator
+		if !older.MayUndo(newer.Settings) {
+			continue
+		}
+		changed, err := r.jm.listUndone(ctx, older, newer, own)
+		if err != nil {
+			return err
+		}
+		const text = "it would undo the newer job %s of %s; a rerun carries it out all the same"
+		r.Run.Skip(changed, call.Result{
+			Code: call.Stopped, Cause: call.Superseded, Detail: fmt.Sprintf(text, newer.Job, newer.Operator),
+		})
+	}
+	return nil
+}
+
+// listUndone returns those of some machines on which an order would undo what a newer job has set, or may have set.
+func (jm *Manager) listUndone(
+	ctx context.Context, older *setting.Older, newer store.JobSettings, machines []string,
+) (undone []string, _ error) {
+	var underWay []string // It is read before the store, so that a result cannot slip between the two.
+	if r := jm.Table.job(newer.Job); r != nil {
+		underWay = slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !r.Run.HasReached(m) })
+	}
+
+	isUndone := make(map[string]bool) // The key is the steps that have run.
+	for g, err := range jm.Storage.DB.Results(ctx, newer.Job, 0) {
+		if err != nil {
+			return nil, err
+		}
+		names, _ := target.Unfold(g.Folded) // The store folded them.
+		names = nameset.Sort(names)
+		underWay = nameset.Subtract(underWay, names)
+
+		done, key := selectDone(newer.Settings, g)
+		if _, isKnown := isUndone[key]; !isKnown {
+			isUndone[key] = older.Undoes(done)
+		}
+		if isUndone[key] {
+			undone = append(undone, nameset.Subtract(names, nameset.Subtract(names, machines))...)
+		}
+	}
+
+	if len(underWay) > 0 && older.Undoes(newer.Settings) {
+		undone = append(undone, underWay...)
+	}
+	return undone, nil
+}
+
+// selectDone returns the settings that the machines of a group have made, or may have made, and their steps as text.
+func selectDone(all []setting.Setting, g job.Group) (done []setting.Setting, key string) {
+	outcomes := steps.ParseResult(g.Output).Steps
+	ran := g.Result().Ran()
+	for _, s := range all {
+		isDone := ran == call.RanWell || ran == call.RanUnknown
+		if s.Step < len(outcomes) {
+			o := outcomes[s.Step]
+			isDone = !o.Earlier && (o.Status == steps.OK || o.Status == steps.Unknown)
+		}
+		if isDone {
+			done = append(done, s)
+			key += fmt.Sprint(s.Step, ",")
+		}
+	}
+	return done, key
+}

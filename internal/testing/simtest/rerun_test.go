@@ -1,0 +1,125 @@
+package simtest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/internal/machine/probe"
+	"dominion/internal/testing/fleettest"
+	"dominion/internal/testing/fleettest/memnet"
+)
+
+func TestRerunChecksWhereTheCallHasSucceeded(t *testing.T) {
+	for _, line := range []string{"job rerun JOB", "run m* --batch 1 --healthy-for 20s --rerun JOB"} {
+		t.Run(line, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *site) {
+				canary := s.startAgents(3)[0]
+				c, change := s.root.startChange("run m* --batch 1 --healthy-for 20s")
+				job := s.findNewestJob()
+				s.root.do("job cancel " + job)
+				c.wait().exits(3)
+				s.root.try("job results -o jsonl "+job).prints(`"ran":"yes"`, `"cause":"unchecked"`)
+				rerun := func() *command { return s.root.try(strings.Replace(line, "JOB", job, 1)+" --shell --", change.Line) }
+
+				canary.failService("nginx.service")
+				s.restart()
+				s.Await(3)
+				rerun().exits(1).tells("m01: ran, but then nginx.service failed", "nothing was sent", "--repeat")
+				change.once(1)
+
+				s.root.do("call m01 file.mkdir " + s.path("repair") + " --rerun " + job) // Other work reaches the machine.
+				canary.Host.SetServices(func() probe.Report { return probe.Report{Outcome: probe.Checked} })
+				rerun().exits(0).tells("the health check passes now")
+				change.once(3)
+
+				s.root.do("job rerun --repeat "+job+" --shell --", change.Line)
+				if runs := change.Runs(); len(runs) != 6 {
+					t.Errorf("with --repeat, the change has run on %q", runs)
+				}
+			})
+		})
+	}
+}
+
+func TestRerunLeavesOutWhereTheCallMayHaveRun(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		agent := s.startAgents(1)[0]
+		change := s.heldLedger("change")
+		job := s.root.do("run m01 --async --shell --", change.Line).word()
+		s.Until("the change runs", func() bool { return len(change.Runs()) > 0 })
+		agent.Kill()
+		change.Release()
+		s.minion("m01")
+		s.root.try("job watch -o jsonl " + job).exits(3).prints(`"ran":"unknown"`)
+
+		s.root.try("job rerun "+job+" --shell --", change.Line).exits(4).tells("left out m01", "--include-unknown")
+		s.root.try("run m01 --rerun "+job+" --shell --", change.Line).exits(4).tells("left out m01")
+		change.once(1)
+		s.root.do("call m01 test.ping --rerun " + job).neverTells("left out")
+		s.root.do("job rerun "+job+" --include-unknown --shell --", change.Line)
+		if runs := change.Runs(); len(runs) != 2 {
+			t.Errorf("with --include-unknown, the change has run on %q", runs)
+		}
+	})
+}
+
+func TestRerunTakesTheMachinesThatAMaintenanceLeftOut(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(2)
+		change := s.ledger("change")
+		s.root.do("maintenance set m02 --for 1h")
+		s.root.do("run m* --shell --", change.Line)
+		job := s.findNewestJob()
+		s.root.do("job show "+job).prints("in maintenance", "m02", "job rerun")
+
+		s.root.try("job rerun "+job+" --shell --", change.Line).exits(4).tells("in maintenance")
+		s.root.do("maintenance end m02")
+		s.root.do("job rerun "+job+" --shell --", change.Line)
+		change.once(2)
+	})
+}
+
+func TestRerunDoesNotSkipTheStepThatIsStillToBeDone(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		const list = "- {id: new, copy: conf, to: %s}\n- {call: file.mkdir, with: {path: %s}, if: steps.new.changed}"
+		s.write("conf", "first")
+		file := s.write("list.yaml", fmt.Sprintf(list, s.path("deployed"), s.path("missing/reloaded")))
+		s.root.ends(3, "steps "+file+" m01")
+		job := s.findNewestJob()
+
+		const refusal = "step 2 is still to be done on m01, but would be skipped"
+		s.root.ends(2, "job rerun "+job+" --steps "+file).tells(refusal, "--from-failed")
+		s.root.ends(2, "steps "+file+" m01 --rerun "+job).tells(refusal)
+
+		s.write("conf", "second") // Now the first step changes something again.
+		s.root.ends(3, "job rerun "+job+" --steps "+file).neverTells(refusal)
+		job = s.findNewestJob()
+		s.makeDir("missing")
+		s.root.do("job rerun " + job + " --from-failed --steps " + file)
+		if !fleettest.Exists(s.path("missing/reloaded")) {
+			t.Error("the step that had failed has not run")
+		}
+	})
+}
+
+func TestCancellationIsKeptUntilItsMachineReturns(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		agent := s.startAgents(1)[0]
+		work := s.heldLedger("work")
+		job := s.root.do("run m01 --async --timeout 0 --shell --", work.Line).word()
+		s.Until("the work runs", func() bool { return len(work.Runs()) > 0 })
+		heal := agent.Host.Cut(memnet.Reset)
+		s.root.ends(3, "job cancel "+job).prints("MAY RUN")
+		s.root.ends(3, "job cancel -o json "+job).prints(`"may_run": [`, `"m01"`)
+
+		s.restart()
+		s.root.sees("status", "m01 may still run the stopped job")
+		heal()
+		s.bubble.Pass(2 * time.Minute)
+		s.root.try("job results -o jsonl "+job).prints(`"late"`, "cancelled")
+		s.root.try("status").lacks("may still run")
+	})
+}
