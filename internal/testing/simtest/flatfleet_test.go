@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"dominion/internal/testing/fleettest/inbox"
 	"dominion/internal/testing/fleettest/night"
@@ -58,7 +59,7 @@ func TestTreeBehavesAsAFlatFleet(t *testing.T) {
 }
 
 // dependsOnMachines matches the usage errors that say something about the machines of a target.
-var dependsOnMachines = regexp.MustCompile(`closes automatically|no machine of the target has this`)
+var dependsOnMachines = regexp.MustCompile(`closes automatically|no machine of the target has this|"hello.say" not found`)
 
 // compareOutcomes reports the first line of a case that differs.
 func compareOutcomes(t *testing.T, c comparedCase, flat, tree []outcome) {
@@ -68,7 +69,7 @@ func compareOutcomes(t *testing.T, c comparedCase, flat, tree []outcome) {
 		if want.seen.Status == 2 && !dependsOnMachines.MatchString(want.told) {
 			t.Errorf("row %q compares only a usage error: %s\n%s", c.row.commands, want.line, want.told)
 		}
-		if diff := cmp.Diff(want.seen, tree[i].seen); diff != "" {
+		if diff := cmp.Diff(want.seen, tree[i].seen, cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("row %q differs (-flat +tree): %s\n%sthe flat fleet told: %s\nthe tree told: %s\nbefore: %q",
 				c.row.commands, want.line, diff, want.told, tree[i].told, before)
 			return

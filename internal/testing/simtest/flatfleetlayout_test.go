@@ -224,7 +224,8 @@ func (l *layout) build(top *site, isTree bool) map[string]*site {
 		case g.where != "" && (isTree || g.at == topName):
 			root.do("group set --dynamic", g.name, "*", "--where", g.where)
 		case g.where != "":
-			root.do("group set --dynamic", g.name, members, "--where", g.where)
+			withLaterNames := strings.Join(g.members, "*,") + "*" // A rename adds a digit.
+			root.do("group set --dynamic", g.name, withLaterNames, "--where", g.where)
 		case has[g.name] && !isTree:
 			root.do("group add", g.name, members)
 		default:

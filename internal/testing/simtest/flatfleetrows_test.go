@@ -47,7 +47,7 @@ var comparisons = []comparison{
 	}},
 	{commands: "ssh-config", tries: 2, lines: []string{"names ssh-config $TARGET"}},
 	{commands: "module push, module list, module remove", lines: []string{
-		"module push $TARGET $FILTERS -x site* hello.sh -o json",
+		"module push $TARGET $FILTERS -x site* hello.sh --during-maintenance -o json",
 		"call $TARGET $FILTERS -x site* hello.say -o json",
 		"module list $TARGET $FILTERS -x site* -o json",
 		"module remove $TARGET $FILTERS -x site* hello --dry-run -o json",
@@ -107,8 +107,8 @@ var comparisons = []comparison{
 
 	// This row is the last, because the machine keeps its new name.
 	{commands: "machines rename", lines: []string{
-		"names machines rename $MACHINE web77", "wait",
-		"machines web77 --fields name,groups,labels -o json",
+		"names machines rename $MACHINE ${MACHINE}7", "wait",
+		"machines ${MACHINE}7 --fields name,groups,labels -o json",
 	}},
 }
 

@@ -257,7 +257,7 @@ func (r *ruledTree) admit(at, name string) {
 	s.bubble.Within(10*time.Minute, name+" is connected to "+at, func() bool {
 		time.Sleep(time.Second)
 		if strings.Contains(s.root.do("cert pending").out.String(), name) {
-			s.root.do("cert sign --replace " + name)
+			s.root.try("cert sign --replace " + name) // The overlord may have admitted it meanwhile.
 		}
 		return s.machine(name).GetConnected()
 	})
