@@ -23,6 +23,7 @@ type devicesIn struct {
 // Devices is the answer of devices.
 type Devices struct {
 	Devices []Device `json:"devices" doc:"disks, each before its partitions, by name"`
+	Cut     int      `json:"cut,omitempty" doc:"number of disks omitted from the list"`
 }
 
 // Device is a block device.
@@ -63,6 +64,7 @@ func scan(ctx context.Context, sys *os.Root, all bool, where map[string][]string
 	if err != nil {
 		return Devices{}, fmt.Errorf("read block devices: %w", err)
 	}
+	out.Cut = max(0, len(disks)-maxDevices)
 	for _, name := range disks[:min(len(disks), maxDevices)] {
 		if err := context.Cause(ctx); err != nil {
 			return Devices{}, err

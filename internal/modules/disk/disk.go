@@ -50,6 +50,7 @@ type usageIn struct {
 type Usage struct {
 	Filesystems []Filesystem `json:"filesystems" doc:"the file systems, sorted by mount point; one that is mounted several times appears once. At most 1000, or fewer if the result would be too large"`
 	Problems    []string     `json:"problems,omitempty" doc:"file systems that did not respond within 2 s, or returned an error"`
+	Cut         int          `json:"cut,omitempty" doc:"number of file systems that were not measured, because the list is full"`
 }
 
 // Filesystem is a mounted file system.
@@ -138,10 +139,14 @@ func measure(ctx context.Context, in usageIn, mounts []mountinfo.Mount, stat sta
 	seen := map[string]bool{}
 	size := 0
 	for _, m := range visible(mounts) {
-		if seen[m.Device] || len(out.Filesystems) == maxMounts || size > maxAnswer {
+		if seen[m.Device] {
 			continue
 		}
 		seen[m.Device] = true
+		if len(out.Filesystems) == maxMounts || size > maxAnswer {
+			out.Cut++
+			continue
+		}
 		s, err := ask(ctx, m.Point, stat, patience)
 		if ctx.Err() != nil {
 			return Usage{}, fmt.Errorf("measure %s: %w", m.Point, context.Cause(ctx))

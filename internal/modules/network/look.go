@@ -41,6 +41,7 @@ func addresses(_ context.Context, _ *module.Env, _ none) (Interfaces, error) {
 		if err != nil {
 			return Interfaces{}, fmt.Errorf("addresses of %s: %w", i.Name, err)
 		}
+		x.Cut = max(0, len(addrs)-maxAddresses)
 		for _, a := range addrs[:min(len(addrs), maxAddresses)] {
 			x.Addresses = append(x.Addresses, a.String())
 		}

@@ -46,6 +46,7 @@ type Interface struct {
 	MTU       int      `json:"mtu" doc:"size of the largest packet, in bytes"`
 	SpeedMbps int      `json:"speed_mbps,omitempty" doc:"speed of the link, where it has one"`
 	Addresses []string `json:"addresses,omitempty" doc:"addresses with their prefix lengths; at most 64"`
+	Cut       int      `json:"cut,omitempty" doc:"number of addresses omitted from the list"`
 	RxBytes   uint64   `json:"rx_bytes" doc:"bytes received"`
 	TxBytes   uint64   `json:"tx_bytes" doc:"bytes sent"`
 	RxErrors  uint64   `json:"rx_errors,omitempty" doc:"packets received with errors"`

@@ -207,6 +207,7 @@ func (c Changed) with(changes []Change, before []Package) Changed {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch), cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To))
 	})
 	c.Changed, c.Changes = len(changes) > 0, changes[:min(len(changes), maxChanges)]
+	c.Cut = len(changes) - len(c.Changes)
 	return c
 }
 

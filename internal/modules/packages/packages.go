@@ -175,6 +175,7 @@ type Changed struct {
 	Manager  string   `json:"manager" doc:"apt, dnf or zypper"`
 	Changed  bool     `json:"changed" doc:"whether anything was done, or would be"`
 	Changes  []Change `json:"changes,omitempty" doc:"the changes, by name; at most 6000"`
+	Cut      int      `json:"cut,omitempty" doc:"number of changes omitted from the list"`
 	Held     []string `json:"held,omitempty" doc:"packages that were not changed because they are on hold (release them with apt-mark unhold); at most 500"`
 	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased, pinned or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
 	Running  []Change `json:"running,omitempty" doc:"the changes that the package manager is still making after the call has timed out or was cancelled; at most 6000"`
