@@ -143,6 +143,7 @@ type Resolved struct {
 
 	plan          plan
 	rerun         *Rerun // rerun is nil without Options.Rerun.
+	continues     string
 	needsApproval bool
 }
 
@@ -381,6 +382,7 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	req.Order, req.Signature, req.OperatorCert = signed.Order, signed.Signature, signed.Cert
 	req.Salt, req.Args, req.Target, req.Map = salt, args, c.described(), r.plan.text
 	req.Names, req.Unknown = target.Fold(r.Names), target.Fold(r.unreached())
+	req.Continues = r.continues
 	if !c.opt.Sample.on() { // Otherwise a rerun would exceed the sample.
 		req.LeftOut = target.Fold(r.listMaintained())
 	}

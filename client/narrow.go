@@ -74,7 +74,8 @@ func (c *Client) narrowed(ctx context.Context, method string) (narrowing, error)
 	if c.opt.Rerun != "" {
 		var err error
 		n.rerun, err = c.conn.PlanRerun(ctx, c.opt.Rerun, RerunOptions{
-			IncludeUnknown: c.opt.IncludeUnknown, Repeat: c.opt.Repeat, OnlyReads: !c.conn.mayChange(ctx, method),
+			IncludeUnknown: c.opt.IncludeUnknown, Repeat: c.opt.Repeat,
+			IsOtherWork: c.opt.IsOtherWork || !c.conn.mayChange(ctx, method),
 		})
 		if err != nil {
 			return n, err

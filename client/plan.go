@@ -104,5 +104,21 @@ func (p *Plan) Send(ctx context.Context) (*Job, error) {
 			return nil, err
 		}
 	}
-	return c.startJob(ctx, job, p.Schema, p.Args, p.Resolved)
+	r := p.Resolved
+	r.continues = p.findContinued()
+	return c.startJob(ctx, job, p.Schema, p.Args, r)
+}
+
+// findContinued returns the id of the job whose change the order repeats, or "".
+func (p *Plan) findContinued() string {
+	opt := &p.client.opt
+	switch {
+	case !p.changesMachines(), opt.IsOtherWork:
+		return ""
+	case !opt.Continues.IsZero():
+		return opt.Continues.String()
+	case p.rerun != nil && p.rerun.Job.Method == p.Schema.Name:
+		return p.rerun.Job.ID.String()
+	}
+	return ""
 }

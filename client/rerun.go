@@ -26,6 +26,8 @@ type Rerun struct {
 	// Ran has the machines that are left out, because the call succeeded, and only their health check failed or was
 	// not made. Recheck makes it again.
 	Ran []string
+	// FailedAgain has the latest rerun of the job that has run on a machine without success.
+	FailedAgain map[string]call.JobID
 
 	hasUnchecked bool
 }
@@ -34,9 +36,9 @@ type Rerun struct {
 type RerunOptions struct {
 	IncludeUnknown bool // IncludeUnknown adds those of Rerun.Unknown.
 	Repeat         bool // Repeat adds those of Rerun.Ran.
-	// OnlyReads says that the new order changes nothing, so that nothing can run twice. After a restore, the machines
-	// are left out all the same.
-	OnlyReads bool
+	// IsOtherWork says that the new order does not repeat the job's change, so that nothing can run twice. After a
+	// restore, the machines are left out all the same.
+	IsOtherWork bool
 }
 
 // Unanswered returns the machines of a closed job that a rerun takes, sorted. word is the job's id, or a unique prefix
@@ -50,7 +52,7 @@ func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
 }
 
 // PlanRerun is Unanswered with the machines that it leaves out. A machine that a maintenance has kept out of the job
-// counts as one on which the call did not run.
+// counts as one on which the call did not run. If a rerun has reached a machine, its result counts.
 func (c *Conn) PlanRerun(ctx context.Context, word string, opt RerunOptions) (*Rerun, error) {
 	info, err := c.FindJob(ctx, word)
 	if err != nil {
@@ -65,17 +67,20 @@ func (c *Conn) PlanRerun(ctx context.Context, word string, opt RerunOptions) (*R
 		return nil, err
 	}
 	if schema, err := c.Schema(ctx, info.Method); err == nil && schema.Effect == module.Read {
-		opt.OnlyReads = true
+		opt.IsOtherWork = true
 	}
 
-	r := &Rerun{Job: info}
+	r := &Rerun{Job: info, FailedAgain: make(map[string]call.JobID)}
+	if err := c.addReruns(ctx, r, results); err != nil {
+		return nil, err
+	}
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		res := results[name]
 		isRestored := info.ClosedBeforeRestore || res.Cause == call.Restored
-		mayHaveRun := isRestored || res.Ran() == call.RanUnknown && !opt.OnlyReads
+		mayHaveRun := isRestored || res.Ran() == call.RanUnknown && !opt.IsOtherWork
 		switch {
 		case res.Code == call.OK:
-		case res.Ran() == call.RanWell && !opt.Repeat && !opt.OnlyReads:
+		case res.Ran() == call.RanWell && !opt.Repeat && !opt.IsOtherWork:
 			r.Ran = append(r.Ran, name)
 			r.hasUnchecked = r.hasUnchecked || res.Cause == call.Unchecked
 		case mayHaveRun && !opt.IncludeUnknown:
@@ -87,7 +92,35 @@ func (c *Conn) PlanRerun(ctx context.Context, word string, opt RerunOptions) (*R
 	return r, nil
 }
 
-// readFinalResults returns the result of each machine of a closed job, without outputs. A late result counts.
+// addReruns replaces the results of the machines that an earlier rerun has reached, or may still reach.
+func (c *Conn) addReruns(ctx context.Context, r *Rerun, results map[string]call.Result) error {
+	for _, id := range r.Job.Reruns {
+		info, err := c.FindJob(ctx, id)
+		if call.CodeOf(err) == call.NotFound { // It is hidden from this operator.
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		later, err := c.readFinalResults(ctx, &info)
+		if err != nil {
+			return err
+		}
+
+		for name, res := range later {
+			if earlier, isOfJob := results[name]; isOfJob && earlier.Code != call.OK && res.Ran() != call.RanNot {
+				results[name] = res
+				if res.Code != call.OK {
+					r.FailedAgain[name] = info.ID
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// readFinalResults returns the result of each machine of a job, without outputs. A late result counts, and one that is
+// still awaited is unknown.
 func (c *Conn) readFinalResults(ctx context.Context, info *JobInfo) (map[string]call.Result, error) {
 	job, err := c.Watch(ctx, info.ID, WatchOptions{Now: true})
 	if err != nil {
@@ -106,6 +139,9 @@ func (c *Conn) readFinalResults(ctx context.Context, info *JobInfo) (map[string]
 	}
 	for _, name := range leftOut {
 		keep(call.Result{Machine: name, Code: call.Stopped})
+	}
+	for _, name := range job.Names {
+		keep(call.Result{Machine: name, Code: call.Unknown})
 	}
 	for res, err := range job.Results() {
 		if err != nil {

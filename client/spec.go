@@ -43,6 +43,11 @@ type Options struct {
 	// Repeat lets Rerun keep the machines on which only the health check failed or was not made. Otherwise a change
 	// leaves them out, and is sent only if they pass that check now.
 	Repeat bool
+	// IsOtherWork says that the order does not repeat the call of Rerun's job, but repairs or examines its machines.
+	IsOtherWork bool
+	// Continues is the job whose call the order repeats, so that a further rerun of that job leaves out the machines
+	// on which this order succeeds. Zero: the job of Rerun, if any.
+	Continues call.JobID
 	// Connected leaves out the machines that are offline, also those that the target names.
 	Connected bool
 	// Sample picks some of the machines that pass the filters above. The zero value picks all.
@@ -174,6 +179,8 @@ type JobInfo struct {
 	// ClosedBeforeRestore reports whether the overlord was restored since the job closed, and may have lost a rerun.
 	ClosedBeforeRestore bool
 
+	Reruns []string // Reruns has the ids of the later jobs that have repeated its call. It is empty in a list.
+
 	Notes *apipb.JobNotes // Notes has what calls wait for, and the warnings of results. It may be nil.
 
 	// Outcome is the job's outcome on one machine: ok, failed, unreachable, skipped, pending or unknown. It is set only
@@ -198,6 +205,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Line: j.GetLine(), Digest: hex.EncodeToString(j.GetArgsDigest()), Bare: j.GetBare(),
 		Target: j.GetTarget(), Comment: j.GetComment(), Delegate: j.GetDelegate(), Rollout: rolloutOf(j.GetRollout()),
 		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(), Outcome: j.GetOutcome(),
+		Reruns:            j.GetReruns(),
 		DuringMaintenance: j.GetDuringMaintenance(), ClosedBeforeRestore: j.GetClosedBeforeRestore(),
 	}, nil
 }

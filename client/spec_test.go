@@ -44,7 +44,8 @@ func TestOptionsReachEveryFieldOfTheRequest(t *testing.T) {
 	t.Parallel()
 	var opt Options
 	fillFields(&opt)
-	setByCall := strings.Fields("Order Signature OperatorCert Salt Args Names Unknown TimeoutMs Target Map Evidence LeftOut")
+	setByCall := strings.Fields("Order Signature OperatorCert Salt Args Names Unknown TimeoutMs Target Map Evidence LeftOut " +
+		"Continues")
 	if got := emptyFields(opt.newCallRequest()); !slices.Equal(got, setByCall) {
 		t.Errorf("the options leave %v empty; want only %v", got, setByCall)
 	}

@@ -2870,6 +2870,7 @@ type CallRequest struct {
 	Evidence          []byte `protobuf:"bytes,16,opt,name=evidence,proto3" json:"evidence,omitempty"`                                             // for a fleet with a roster: the operator's personal signature, and the approvals
 	LargeOutput       bool   `protobuf:"varint,17,opt,name=large_output,json=largeOutput,proto3" json:"large_output,omitempty"`                   // with stream: the caller accepts up to 256 KiB of output in one event
 	LeftOut           string `protobuf:"bytes,18,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`                                // machines that the caller has left out for their maintenance (folded)
+	Continues         string `protobuf:"bytes,19,opt,name=continues,proto3" json:"continues,omitempty"`                                           // the id of the job whose call this order repeats; may be empty
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3026,6 +3027,13 @@ func (x *CallRequest) GetLargeOutput() bool {
 func (x *CallRequest) GetLeftOut() string {
 	if x != nil {
 		return x.LeftOut
+	}
+	return ""
+}
+
+func (x *CallRequest) GetContinues() string {
+	if x != nil {
+		return x.Continues
 	}
 	return ""
 }
@@ -3331,7 +3339,9 @@ type Job struct {
 	// whose search.machine is a single name.
 	Outcome string `protobuf:"bytes,30,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// machines that were left out for their maintenance (folded); only if the request named this job by its id
-	LeftOut       string    `protobuf:"bytes,31,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	LeftOut string `protobuf:"bytes,31,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	// the ids of the later jobs that have repeated its call, the oldest first; only if the request named this job by its id
+	Reruns        []string  `protobuf:"bytes,32,rep,name=reruns,proto3" json:"reruns,omitempty"`
 	Notes         *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3582,6 +3592,13 @@ func (x *Job) GetLeftOut() string {
 		return x.LeftOut
 	}
 	return ""
+}
+
+func (x *Job) GetReruns() []string {
+	if x != nil {
+		return x.Reruns
+	}
+	return nil
 }
 
 func (x *Job) GetNotes() *JobNotes {
@@ -9827,7 +9844,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12 \n" +
 	"\vunreachable\x18\x04 \x01(\x04R\vunreachable\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\x04R\askipped\"\xf2\x03\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\"\x90\x04\n" +
 	"\vCallRequest\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -9848,7 +9865,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x12during_maintenance\x18\x0f \x01(\bR\x11duringMaintenance\x12\x1a\n" +
 	"\bevidence\x18\x10 \x01(\fR\bevidence\x12!\n" +
 	"\flarge_output\x18\x11 \x01(\bR\vlargeOutput\x12\x19\n" +
-	"\bleft_out\x18\x12 \x01(\tR\aleftOut\"T\n" +
+	"\bleft_out\x18\x12 \x01(\tR\aleftOut\x12\x1c\n" +
+	"\tcontinues\x18\x13 \x01(\tR\tcontinues\"T\n" +
 	"\x0eRollOutRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.dominion.v1.CallRequestR\x04call\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\"^\n" +
@@ -9865,7 +9883,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
 	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xa6\a\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xbe\a\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -9902,7 +9920,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x12during_maintenance\x18\x1c \x01(\bR\x11duringMaintenance\x122\n" +
 	"\x15closed_before_restore\x18\x1d \x01(\bR\x13closedBeforeRestore\x12\x18\n" +
 	"\aoutcome\x18\x1e \x01(\tR\aoutcome\x12\x19\n" +
-	"\bleft_out\x18\x1f \x01(\tR\aleftOut\x12+\n" +
+	"\bleft_out\x18\x1f \x01(\tR\aleftOut\x12\x16\n" +
+	"\x06reruns\x18  \x03(\tR\x06reruns\x12+\n" +
 	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xf4\x02\n" +
 	"\bJobNotes\x126\n" +
 	"\x05waits\x18\x01 \x03(\v2 .dominion.v1.JobNotes.WaitsEntryR\x05waits\x12?\n" +

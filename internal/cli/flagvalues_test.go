@@ -93,7 +93,7 @@ func TestValuesAtEveryEntrance(t *testing.T) {
 		taken, refused []string
 		advice         string
 	}{
-		{"duration", values{Duration: config.Duration(90 * time.Second)}, []string{"90", "90s", "1m30s", "1 min 30 sec", "1.5 minutes"}, []string{"5M", "1 month", "-5s"}, " or 2d"},
+		{"duration", values{Duration: config.Duration(90 * time.Second)}, []string{"90s", "1m30s", "1 min 30 sec", "1.5 minutes"}, []string{"5M", "1 month", "-5s"}, " or 2d"},
 		{"duration", values{Duration: config.Duration(168 * time.Hour)}, []string{"7d", "1w", "1 week", "168h"}, []string{"7\u00a0d"}, "no-break space"},
 		{"size", values{Size: 3 << 29}, []string{"1.5G", "1.5 GB", "1.5gib", "1536M", "1610612736"}, []string{"20 Gbit", "1.000"}, "500M or 20G"},
 		{"whole", values{Whole: 10}, []string{"10", "010", "+10", "1_0", "0xa", "1e1"}, []string{"1.000", "1,000"}, "a whole number"},

@@ -26,7 +26,7 @@ func TestParseTimes(t *testing.T) {
 			t.Errorf("parseAt(%q) = %s, %v; want %s", text, got, err, want)
 		}
 	}
-	for text, want := range map[string]time.Duration{"90": 90 * time.Second, "1w": 168 * time.Hour, "11:00": time.Hour, "13:00": 23 * time.Hour, "2027-03-27": 12 * time.Hour, "yesterday": 36 * time.Hour} {
+	for text, want := range map[string]time.Duration{"90s": 90 * time.Second, "1w": 168 * time.Hour, "11:00": time.Hour, "13:00": 23 * time.Hour, "2027-03-27": 12 * time.Hour, "yesterday": 36 * time.Hour} {
 		if got, err := ParseSince(text, now); err != nil || now.Sub(got) != want {
 			t.Errorf("parseSince(%q) = %s, %v; want %s ago", text, got, err, want)
 		}

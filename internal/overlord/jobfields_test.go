@@ -31,6 +31,7 @@ var notKept = map[string]string{
 	"Like":      "it only saves building the tree of Names again",
 	"Clashing":  "it only words the results of unknown names, which are stored first",
 	"Undecided": "it only words the results of unknown names, which are stored first",
+	"Continues": "it is stored in a table of its own, which only reruns read",
 	"Refused":   "the refusals are stored as stops, which outlive the job",
 }
 
@@ -44,6 +45,7 @@ var notPassedOn = map[string]string{
 	"Like":      "it only lets the parts of an order share the tree of Names",
 	"Unknown":   "the operator's overlord reports these names",
 	"Clashing":  "it is a part of Unknown",
+	"Continues": "a rerun begins at the operator's overlord",
 	"LeftOut":   "a rerun begins at the operator's overlord",
 	"Undecided": "it is a part of Unknown",
 	"Refused":   "each overlord sends the refusals that hold when it passes the order on",
@@ -149,6 +151,7 @@ func fullRequest(t *testing.T, conn *client.Conn, delay time.Duration) (*apipb.C
 		}
 	}
 	req.Names, req.Salt, req.Args = "m1", call.NewSalt(false), []byte("{}")
+	req.LeftOut, req.Continues = "m2", ""
 	names, err := call.NewNames([]string{req.Names})
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -154,13 +153,15 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 		if end < to {
 			break // the next transaction removes the rest
 		}
-		if err := tx.dropSettings(ctx, j.id); err != nil {
-			return nil, 0, err
+		for _, table := range []string{"rollouts", "job_settings", "job_reruns"} {
+			if err := tx.exec(ctx, "DELETE FROM "+table+" WHERE job = $1", j.id); err != nil {
+				return nil, 0, err
+			}
 		}
 		if err := MetaHealth.At(call.JobID(j.id).String()).Delete(ctx, tx); err != nil {
 			return nil, 0, err
 		}
-		if err := errors.Join(tx.exec(ctx, "DELETE FROM rollouts WHERE job = $1", j.id), tx.exec(ctx, "DELETE FROM jobs WHERE num = $1", j.num)); err != nil {
+		if err := tx.exec(ctx, "DELETE FROM jobs WHERE num = $1", j.num); err != nil {
 			return nil, 0, err
 		}
 		clear(tx.w.jobs) // the cache may hold this job

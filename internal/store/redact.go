@@ -193,7 +193,7 @@ func (tx *Tx) redactJob(ctx context.Context, actor string, done *Redaction) erro
 		return err
 	}
 	done.Arguments = n > 0
-	if err := tx.dropSettings(ctx, done.Job[:]); err != nil {
+	if err := tx.redactSettings(ctx, done.Job); err != nil {
 		return err
 	}
 	jobs, err := scan.All(ctx, tx, scanJobOutputs,

@@ -12,16 +12,36 @@ import (
 
 // AddSettings stores what a job sets. They are sealed, because they have paths and digests of its arguments.
 func (tx *Tx) AddSettings(ctx context.Context, id call.JobID, due time.Time, list []setting.Setting) error {
-	plain, err := json.Marshal(list)
-	if err != nil {
-		return err
-	}
 	const insert = "INSERT INTO job_settings (job, due_us, settings) VALUES ($1, $2, $3)"
-	return tx.exec(ctx, insert, id[:], due.UnixMicro(), tx.w.db.sealKey.Seal(id[:], plain))
+	return tx.exec(ctx, insert, id[:], due.UnixMicro(), tx.w.db.sealSettings(id, list))
 }
 
-func (tx *Tx) dropSettings(ctx context.Context, id []byte) error {
-	return tx.exec(ctx, "DELETE FROM job_settings WHERE job = $1", id)
+func (db *DB) sealSettings(id call.JobID, list []setting.Setting) []byte {
+	plain, _ := json.Marshal(list) // Its fields cannot fail.
+	return db.sealKey.Seal(id[:], plain)
+}
+
+// openSettings returns none if they are sealed with another key, under which the job could not resume either.
+func (db *DB) openSettings(id call.JobID, sealed []byte) (list []setting.Setting) {
+	if plain, err := db.sealKey.Open(id[:], sealed); err == nil {
+		_ = json.Unmarshal(plain, &list) // The seal vouches for it.
+	}
+	return list
+}
+
+// redactSettings keeps what a job has set, so that no older order undoes it, and forgets the digests of the values.
+func (tx *Tx) redactSettings(ctx context.Context, id call.JobID) error {
+	scanSealed := func(s scan.Row) (sealed []byte, err error) {
+		err = s.Scan(&sealed)
+		return sealed, err
+	}
+	rows, err := scan.All(ctx, tx, scanSealed, "SELECT settings FROM job_settings WHERE job = $1", id[:])
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	list := tx.w.db.openSettings(id, rows[0])
+	setting.HideDigests(list, id.String())
+	return tx.exec(ctx, "UPDATE job_settings SET settings = $1 WHERE job = $2", tx.w.db.sealSettings(id, list), id[:])
 }
 
 // JobSettings is what one job sets.
@@ -39,9 +59,7 @@ func (db *DB) ListSettings(ctx context.Context, after, until time.Time) ([]JobSe
 			return j, err
 		}
 		copy(j.Job[:], id)
-		if plain, err := db.sealKey.Open(id, sealed); err == nil { // Under another key, the job cannot resume either.
-			_ = json.Unmarshal(plain, &j.Settings) // The seal vouches for it.
-		}
+		j.Settings = db.openSettings(j.Job, sealed)
 		return j, nil
 	}
 	const query = `SELECT s.job, j.operator, s.settings FROM job_settings s JOIN jobs j ON j.id = s.job

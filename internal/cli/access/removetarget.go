@@ -120,7 +120,7 @@ func (t *targetRemoval) run(ctx context.Context, _ *cobra.Command, words []strin
 	done, err := t.remover.Remove(ctx, plan)
 	shown := t.show(done, false)
 	t.tellRest(plan, done)
-	return cmp.Or(cli.InterruptedOr(ctx, err), shown, judgeRemoval(done))
+	return cmp.Or(cli.InterruptedOr(ctx, err), shown, judgeRemoval(done), exitIfUnreached(false, done.Effects))
 }
 
 // plan resolves the target, and asks the overlord which of its machines it would remove.

@@ -81,6 +81,7 @@ exit status is 3 if TARGET has one of their machines by name or by a group.
 		if f.Search, err = search.Search(); err != nil {
 			return err
 		}
+		f.Operator = strings.TrimPrefix(f.Operator, "operator/") // The audit log spells it so.
 		f.Limit = limit.RowsToAsk()
 		jobs, err := conn.JobsFunc(ctx, f, func(j client.JobInfo) bool { return !hideOKRuns || !document.IsOKRun(j) })
 		if err != nil {
@@ -146,7 +147,7 @@ func (a *app) jobShowCmd() *cobra.Command {
 			if a.Output != cli.OutText {
 				return a.Document(document.JobDetailOf(&info))
 			}
-			if err := a.Write([]byte(a.FormatPairs(a.jobTable(cmd, &info)))); err != nil {
+			if err := a.Write([]byte(a.FormatPairs(a.jobTable(cmd, &info, order.CanContinue(ctx, conn, &info))))); err != nil {
 				return err
 			}
 			if names, _ := order.MayStillRun(ctx, conn, &info); len(names) > 0 { // The job itself has been shown.
@@ -160,7 +161,8 @@ func (a *app) jobShowCmd() *cobra.Command {
 	return cmd
 }
 
-func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
+// jobTable suggests --from-failed if canContinue is set.
+func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo, canContinue bool) ui.Table {
 	d := document.JobDetailOf(i)
 	t := ui.Table{{"job", d.Job}}
 	add := func(name, value string) {
@@ -215,9 +217,13 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo) ui.Table {
 	if i.Dropped {
 		add("outputs", "removed to free space, or by audit redact")
 	}
+	add("reruns", strings.Join(d.Reruns, " "))
 	add("audit record", fmt.Sprint(i.Record))
 	if strings.Contains(d.Next, " rerun ") {
 		d.Next = newRerunHint(cmd, i).String()
+	}
+	if canContinue {
+		d.Next += " --from-failed"
 	}
 	if rest, ok := strings.CutPrefix(d.Next, "dominion "); ok && !strings.HasPrefix(rest, "-") {
 		d.Next = a.ProgramWords() + " " + rest

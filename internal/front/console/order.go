@@ -279,7 +279,7 @@ func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) 
 			return nil, err
 		}
 	}
-	if err := c.recheckHealth(ctx, d); err != nil {
+	if err := c.continueJob(ctx, d); err != nil {
 		return nil, err
 	}
 	d.request.Options.Confirmed, d.request.Options.Approval = d.Count, client.LeaveRequest

@@ -145,8 +145,9 @@ func (c *Console) checkRerun(ctx context.Context, d *draft, args []byte) error {
 	return nil
 }
 
-// recheckHealth makes the health check of a rerun's job again, on the machines that the order does not reach.
-func (c *Console) recheckHealth(ctx context.Context, d *draft) error {
+// continueJob makes an order the rerun of its form's job. It makes that job's health check again, on the machines that
+// the order does not reach.
+func (c *Console) continueJob(ctx context.Context, d *draft) error {
 	if !d.Form.Has("rerun") || d.request.DryRun {
 		return nil
 	}
@@ -154,6 +155,7 @@ func (c *Console) recheckHealth(ctx context.Context, d *draft) error {
 	if err != nil {
 		return err
 	}
+	d.request.Options.Continues = left.Job.ID
 	left.Ran = nameset.Subtract(left.Ran, d.machines)
 	return c.conn.Recheck(ctx, left, d.request.Options.Rollout.MaxFailures)
 }

@@ -93,7 +93,8 @@ type JobDetail struct {
 
 	DuringMaintenance bool `json:"during_maintenance,omitempty"`
 	// LeftOut has the machines that a maintenance has kept out of the order.
-	LeftOut string `json:"left_out,omitempty"`
+	LeftOut string   `json:"left_out,omitempty"`
+	Reruns  []string `json:"reruns,omitempty"`
 
 	// WaitsFor and Warnings have the folded machines of each text.
 	WaitsFor map[string]string `json:"waits_for,omitempty"`
@@ -123,7 +124,7 @@ func JobDetailOf(i *client.JobInfo) JobDetail {
 	d := JobDetail{
 		JobSummary: JobSummaryOf(i), Timeout: i.Timeout.String(), Machines: i.Names, Unknown: i.Unknown, Waiting: i.Waiting, Dropped: i.Dropped, Bare: i.Bare, Record: i.Record, Held: i.Held, Stages: RolloutOf(i.Rollout),
 		DuringMaintenance: i.DuringMaintenance, WaitsFor: i.Notes.GetWaits(), Warnings: i.Notes.GetWarnings(),
-		Offline: ListOffline(i.Notes), LeftOut: i.LeftOut,
+		Offline: ListOffline(i.Notes), LeftOut: i.LeftOut, Reruns: i.Reruns,
 	}
 	verb := "results"
 	switch {

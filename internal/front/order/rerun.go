@@ -66,6 +66,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 
 	again := repetition{Sender: s, job: &info, earlier: TermsOf(&info), opt: opt}
 	r.Target, r.Method = target.Fold(names), cmp.Or(r.Method, info.Method)
+	r.Options.Continues = info.ID
 	r.Options.Private = r.Options.Private || again.earlier.Private
 	takesTimeout := r.Options.Timeout == 0 && info.Method != client.MethodSteps // The file of steps has their timeouts.
 	if takesTimeout {
@@ -104,6 +105,8 @@ func (s *Sender) explainEmptyRerun(left *client.Rerun) error {
 		return NoMachineError("no machines remain; nothing to rerun")
 	case len(left.Ran) > 0:
 		s.Face.Tell("nothing to rerun; to run the call again on %s, add --repeat", phrase.FoldedNames(left.Ran))
+	case len(left.Job.Reruns) > 0:
+		s.Face.Tell("the reruns of job %s have succeeded on the remaining machines; nothing to rerun", left.Job.ID)
 	default:
 		s.Face.Tell("the remaining machines reported success for job %s after it had finished; nothing to rerun",
 			left.Job.ID)

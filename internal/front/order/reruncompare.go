@@ -148,7 +148,7 @@ func (p *repetition) compareSteps(ctx context.Context, r *Request) error {
 		if !p.hasSameSteps(ctx, args) {
 			p.tellEarlier()
 		}
-		return args, p.reportForgottenStep(ctx, p.job, schema, args)
+		return args, p.reportUndoneSteps(ctx, p.job, schema, args)
 	}
 	return nil
 }

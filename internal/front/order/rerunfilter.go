@@ -18,8 +18,8 @@ import (
 )
 
 // checkRerunFilter reports an order that repeats the job of its --rerun without that job's other arguments or stages.
-// Another command for the same machines, such as one that repairs the cause, only gets a note, and also reaches the
-// machines that have failed their health check.
+// Another command for the same machines, such as one that repairs the cause, only gets a note, and is marked as
+// other work.
 func (s *Sender) checkRerunFilter(ctx context.Context, r *Request, schema module.Schema, args []byte) error {
 	if r.Options.Rerun == "" || schema.Effect == module.Read || !mistake.IsCollected(ctx) {
 		return nil
@@ -31,7 +31,7 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r *Request, schema module
 
 	isCommand := func(method string) bool { return strings.HasPrefix(method, "command.") }
 	if job.Method != schema.Name && (!isCommand(job.Method) || !isCommand(schema.Name)) {
-		r.Options.Repeat = true
+		r.Options.IsOtherWork = true
 		return nil
 	}
 	earlier, tell := TermsOf(&job), mistake.Report
@@ -39,7 +39,7 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r *Request, schema module
 	if job.Method != schema.Name || isOtherWork {
 		tell = mistake.Note
 	}
-	r.Options.Repeat = r.Options.Repeat || isOtherWork && schema.Name != client.MethodSteps
+	r.Options.IsOtherWork = isOtherWork && schema.Name != client.MethodSteps
 
 	if err := checkSpared(earlier, schema.Name, args); err != nil && !r.DryRun {
 		return call.Errorf(call.Invalid, "job %s %v", job.ID, err)
@@ -57,7 +57,7 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r *Request, schema module
 			"specify the stages again, or confirm with --batch 100%%", job.ID))
 	}
 	tell(ctx, findEarlyStart(&job, *r)...)
-	if err := s.reportForgottenStep(ctx, &job, schema, args); err != nil {
+	if err := s.reportUndoneSteps(ctx, &job, schema, args); err != nil {
 		return err
 	}
 	if earlier.DryRun {

@@ -86,7 +86,7 @@ func (s *Sender) Prepare(ctx context.Context, r Request) (*Prepared, error) {
 	if err != nil {
 		return p, err
 	}
-	if opt.Repeat != r.Options.Repeat {
+	if opt.IsOtherWork {
 		if c, err = s.Conn.Target(r.Target, *opt); err != nil {
 			return p, err
 		}

@@ -32,6 +32,9 @@ func (s *Sender) StartAtFailures(ctx context.Context, info *client.JobInfo, list
 	}
 	selected := make(map[string]bool)
 	for _, name := range left.Names {
+		if later, wasRerun := left.FailedAgain[name]; wasRerun {
+			return call.Errorf(call.Invalid, "job %s has gone on from there on %s; rerun that job instead", later, name)
+		}
 		selected[name] = true
 	}
 
@@ -53,10 +56,10 @@ func (s *Sender) StartAtFailures(ctx context.Context, info *client.JobInfo, list
 	return nil
 }
 
-// reportForgottenStep reports the rerun of a whole list that would skip a step which the job has left undone.
-func (s *Sender) reportForgottenStep(ctx context.Context, job *client.JobInfo, schema module.Schema, args []byte) error {
+// reportUndoneSteps reports the rerun of a list that would skip a step whose work is still to be done.
+func (s *Sender) reportUndoneSteps(ctx context.Context, job *client.JobInfo, schema module.Schema, args []byte) error {
 	list, err := steps.Parse(args)
-	if schema.Name != client.MethodSteps || err != nil || list.Continues != "" {
+	if schema.Name != client.MethodSteps || err != nil {
 		return nil //nolint:nilerr // The order reports invalid arguments.
 	}
 	plan := s.planSteps(ctx, list)
@@ -66,14 +69,33 @@ func (s *Sender) reportForgottenStep(ctx context.Context, job *client.JobInfo, s
 
 	groups, err := s.foldUnanswered(ctx, job, nil)
 	for _, g := range groups {
-		if undone, changed := plan.FindForgottenStep(g.Output); undone > 0 {
+		names := phrase.ReadableNames(g.Names)
+		if rollback := plan.FindRollback(g.Output); rollback > 0 && len(list.Starts) > 0 {
+			const text = "step %d has run on %s because of the failure, and may have undone the steps that would be " +
+				"skipped; omit --from-failed"
+			mistake.Report(ctx, fmt.Sprintf(text, rollback, names))
+			break
+		}
+		if undone, changed := plan.FindForgottenStep(g.Output); undone > 0 && list.Continues == "" {
 			const text = "step %d is still to be done on %s, but would be skipped, because step %d has already made " +
 				"its change; use: dominion job rerun %s --steps FILE --from-failed"
-			mistake.Report(ctx, fmt.Sprintf(text, undone, phrase.ReadableNames(g.Names), changed, job.ID))
+			mistake.Report(ctx, fmt.Sprintf(text, undone, names, changed, job.ID))
 			break
 		}
 	}
 	return err
+}
+
+// CanContinue reports whether a closed job has steps that are done, which --from-failed would safely leave out. It is
+// false after a cleanup, which may have undone them.
+func CanContinue(ctx context.Context, conn *client.Conn, job *client.JobInfo) bool {
+	if job.Method != client.MethodSteps || job.Open() || job.Counts.Failed == 0 {
+		return false
+	}
+	groups, err := (&Sender{Conn: conn}).foldUnanswered(ctx, job, nil)
+	groups = slices.DeleteFunc(groups, func(g *client.Group) bool { return g.Status != call.DidFail })
+	mustRestart := func(g *client.Group) bool { return !steps.CanContinue(g.Output) }
+	return err == nil && len(groups) > 0 && !slices.ContainsFunc(groups, mustRestart)
 }
 
 func (s *Sender) planSteps(ctx context.Context, list *steps.List) *steps.Plan {

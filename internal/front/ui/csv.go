@@ -120,15 +120,17 @@ func (s *sheet) moveOptionalColumns(doc reflect.Type) {
 	})
 }
 
-// listCodeColumns returns the columns that the codes of results would get. They would move the columns after them.
+// listCodeColumns returns the columns that the codes and causes of results would get. They would move the columns after
+// them.
 func listCodeColumns(doc value) []string {
+	columns := []string{"code", "ran", "cause", "late.code", "late.ran", "late.cause"}
 	switch {
 	case !doc.member("results").list:
 		return []string{"results.code"} // of an audit record
 	case doc.member("method").scalar == steps.Method:
-		return []string{"code", "late.code", "result.code"}
+		return append(columns, "result.code")
 	}
-	return []string{"code", "late.code"}
+	return columns
 }
 
 // add appends a row for object. If part holds a list of objects, each of those gets its own row.

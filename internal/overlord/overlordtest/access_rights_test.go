@@ -131,7 +131,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	ClusterService/Show ClusterService/Instances AdminService/Certs AdminService/Tokens AdminService/Operators AdminService/RenewOperator
 	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes NodeControlService/Boots
 	WatcherService/Heartbeat TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping
-	RuleService/Rules HistoryService/LateResults RecoveryService/Recover
+	RuleService/Rules HistoryService/LateResults HistoryService/Recheck RecoveryService/Recover
 	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations LabelService/Labels
 	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule
 	SignOnService/Provider SignOnService/SignOn RosterService/ReadRoster RosterService/ForgetRoster

@@ -18,8 +18,8 @@ type Source int
 
 // The sources.
 const (
-	None   Source = iota // There is no data, as on a terminal, under cron or in an idle pipe.
-	Shared               // The data may belong to a loop or a script around this process.
+	None   Source = iota // No data can come, as from /dev/null, or it is a terminal.
+	Shared               // It is an idle pipe, or may belong to a loop or a script around this process.
 	Given                // Somebody has redirected it to this process.
 )
 
@@ -83,9 +83,7 @@ func judgePipe(pipe string, ancestors []ancestor, hasData bool) Source {
 	switch {
 	case isOfShell && ancestors[at].input != pipe:
 		return Given
-	case !hasData:
-		return None
-	case isOfShell:
+	case isOfShell, !hasData:
 		return Shared
 	}
 	return Given

@@ -10,12 +10,12 @@ func TestPipeBelongsToWhoeverMadeIt(t *testing.T) {
 	}{
 		"a pipeline":              {[]ancestor{{"/usr/bin/bash", other}}, Given, Given},
 		"behind sudo and timeout": {[]ancestor{{"timeout", pipe}, {"sudo", hidden}, {"zsh", other}}, Given, Given},
-		"a loop or a script":      {[]ancestor{{"/usr/bin/dash", pipe}, {"bash", other}}, None, Shared},
-		"sudo in a loop":          {[]ancestor{{"sudo", pipe}, {"/usr/bin/bash (deleted)", pipe}}, None, Shared},
-		"another user's shell":    {[]ancestor{{"sudo", hidden}, {"bash", hidden}}, None, Given},
-		"sshd":                    {[]ancestor{{"sshd", other}, {"bash", other}}, None, Given},
-		"a program in a pipeline": {[]ancestor{{"python3", pipe}, {"bash", other}}, None, Given},
-		"a system without /proc":  {nil, None, Given},
+		"a loop or a script":      {[]ancestor{{"/usr/bin/dash", pipe}, {"bash", other}}, Shared, Shared},
+		"sudo in a loop":          {[]ancestor{{"sudo", pipe}, {"/usr/bin/bash (deleted)", pipe}}, Shared, Shared},
+		"another user's shell":    {[]ancestor{{"sudo", hidden}, {"bash", hidden}}, Shared, Given},
+		"sshd":                    {[]ancestor{{"sshd", other}, {"bash", other}}, Shared, Given},
+		"a program in a pipeline": {[]ancestor{{"python3", pipe}, {"bash", other}}, Shared, Given},
+		"a system without /proc":  {nil, Shared, Given},
 	} {
 		idle, withData := judgePipe(pipe, tt.ancestors, false), judgePipe(pipe, tt.ancestors, true)
 		if idle != tt.idle || withData != tt.withData {

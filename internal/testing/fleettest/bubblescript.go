@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -95,7 +96,7 @@ func (s *Script) addEntry(list *[]string, h *Host) {
 func (b *Bubble) findScript(c process.Command) *Script {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.scripts[c.Args[len(c.Args)-1]]
+	return b.scripts[strings.TrimPrefix(c.Args[len(c.Args)-1], "set -e; ")]
 }
 
 var errKilled = errors.New("the test has killed this daemon")

@@ -28,7 +28,7 @@ var mayMatchErrorTexts = map[string]string{
 	"internal/modules/site/python.go":  "an error of Python",
 	"internal/text/config/syntax.go":   "errors of the YAML library",
 	"internal/text/input/text.go":      "errors of encoding/json",
-	"internal/text/errtext/errtext.go": "it pins the texts that stored results have",
+	"internal/text/errtext/cause.go":   "it translates the texts that stored results have",
 
 	"internal/deploy/install/ssh/invoker.go": "it only shortens a message",
 	"internal/text/phrase/phrase.go":         "it only avoids a repeated word",

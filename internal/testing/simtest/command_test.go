@@ -47,6 +47,15 @@ func (c *command) exits(status int) *command {
 	return c
 }
 
+// exitsAsStop waits for the end of a stop, and wants status 3 if it names work that may run, or else 0.
+func (c *command) exitsAsStop() *command {
+	c.t.Helper()
+	if strings.Contains(c.wait().out.String(), "MAY RUN") {
+		return c.exits(3)
+	}
+	return c.exits(0)
+}
+
 // within waits for the end, and wants it no later than a second after a timeout.
 func (c *command) within(timeout time.Duration) *command {
 	c.t.Helper()

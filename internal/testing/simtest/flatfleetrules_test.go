@@ -331,7 +331,7 @@ func (r *ruledTree) removeSite() {
 		r.life.restartAt(name, r.overlords[to])
 		r.admit(to, name)
 	}
-	r.root.do("machines remove --yes " + at)
+	r.root.try("machines remove --yes " + at).exitsAsStop()
 }
 
 func (r *ruledTree) checkCutLink() {

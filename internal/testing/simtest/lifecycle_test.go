@@ -100,7 +100,7 @@ func (l *life) enrolAnother() {
 
 func (l *life) remove() {
 	l.agent.stop()
-	l.at.root.do("machines remove x1")
+	l.at.root.try("machines remove x1").exitsAsStop()
 }
 
 func (l *life) rename() {
@@ -122,7 +122,7 @@ func TestLifeCycle(t *testing.T) {
 		{"offline", "x1", false, func(l *life) { l.agent.stop() }, allStates, allStates},
 		{"revoked", "x1", false, func(l *life) {
 			l.agent.stop()
-			l.at.root.do("cert revoke x1")
+			l.at.root.ends(3, "cert revoke x1").prints("MAY RUN")
 		}, "maintenance", kept + " named"},
 		{"removed", "x1", false, (*life).remove, "", kept + " named"},
 		{"removed at every level", "x1", false, func(l *life) {

@@ -48,7 +48,7 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 		}
 		s.root.sees("job show "+open, "2 unreachable")
 		low.root.try("job watch", lost).tells("session lost")
-		s.root.try("job cancel", away).exits(1).tells("may still be running on low-1,m02")
+		s.root.try("job cancel", away).exits(3).prints("MAY RUN", "on low-1,m02 (could not be notified)")
 		for _, heal := range heals {
 			heal()
 		}

@@ -34,8 +34,11 @@ func TestRerunChecksWhereTheCallHasSucceeded(t *testing.T) {
 				rerun().exits(0).tells("the health check passes now")
 				change.once(3)
 
+				rerun()
+				change.once(3)
+
 				s.root.do("job rerun --repeat "+job+" --shell --", change.Line)
-				if runs := change.Runs(); len(runs) != 6 {
+				if runs := change.Runs(); len(runs) != 4 {
 					t.Errorf("with --repeat, the change has run on %q", runs)
 				}
 			})
@@ -91,6 +94,7 @@ func TestRerunDoesNotSkipTheStepThatIsStillToBeDone(t *testing.T) {
 		job := s.findNewestJob()
 
 		const refusal = "step 2 is still to be done on m01, but would be skipped"
+		s.root.do("job show " + job).prints("--steps FILE --from-failed")
 		s.root.ends(2, "job rerun "+job+" --steps "+file).tells(refusal, "--from-failed")
 		s.root.ends(2, "steps "+file+" m01 --rerun "+job).tells(refusal)
 
@@ -102,6 +106,51 @@ func TestRerunDoesNotSkipTheStepThatIsStillToBeDone(t *testing.T) {
 		if !fleettest.Exists(s.path("missing/reloaded")) {
 			t.Error("the step that had failed has not run")
 		}
+	})
+}
+
+func TestRerunAfterARollbackBeginsAgain(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		const list = `
+- {id: new, call: file.write, with: {path: DIR/conf, content: new}}
+- {call: file.stat, with: {path: DIR/checked}, until: result.exists, if: steps.new.changed}
+- {call: file.write, with: {path: DIR/conf, content: old}, always: true, if: failed}`
+		file := s.write("list.yaml", strings.ReplaceAll(list, "DIR", s.dir))
+		s.root.ends(3, "steps "+file+" m01")
+		job := s.findNewestJob()
+		s.write("checked", "")
+
+		s.root.do("job show " + job).lacks("--from-failed")
+		s.root.ends(2, "job rerun "+job+" --from-failed --steps "+file).tells("may have undone", "omit --from-failed")
+		s.root.do("job rerun " + job + " --steps " + file)
+		s.wantFile("conf", "new")
+	})
+}
+
+func TestSecondRerunOfAJobLeavesOutWhatTheFirstHasDone(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		s.away("m02")
+		s.away("m03")
+		change := s.ledger("change")
+		s.root.try("run m* --shell --", change.Line).exits(3)
+		job := s.findNewestJob()
+		rerun := func(job string) *command { return s.root.try("job rerun "+job+" --shell --", change.Line) }
+
+		s.minion("m02")
+		s.Await(2)
+		s.root.ends(3, "call m* file.mkdir "+s.path("other")+" --rerun "+job) // Other work is no rerun.
+		rerun(job).exits(3)
+		first := s.findNewestJob()
+		s.minion("m03")
+		s.Await(3)
+		rerun(job).exits(0).tells("again on 1 machine: m03")
+
+		rerun(job).exits(0).tells("nothing to rerun")
+		rerun(first).exits(0).tells("nothing to rerun")
+		s.root.try("run m* --rerun "+job+" --shell --", change.Line).exits(4)
+		change.once(3)
 	})
 }
 

@@ -213,7 +213,7 @@ func (o *randomOrders) followAdvice(order randomOrder, shown *command) {
 }
 
 func isLeftOut(told, machine string) bool {
-	names := regexp.MustCompile(`skipping (\S+?)(?: \(\d+\))?, where`).FindStringSubmatch(told)
+	names := regexp.MustCompile(`left out (\S+?)(?: \(\d+\))?, where`).FindStringSubmatch(told)
 	return names != nil && target.Contains(names[1], machine)
 }
 

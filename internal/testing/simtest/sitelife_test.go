@@ -152,7 +152,7 @@ func TestMaintenanceDuringAMoveSaysThatSchedulesMayRun(t *testing.T) {
 		f.restartAt("web3", f.deep, f.west) // It can still be told.
 		f.move("web1", top, f.west)
 		f.move("web2", f.east, f.west)
-		top.root.do("maintenance set web[1-4] --for 1h").prints("any schedule on web[1,2]: not connected")
+		top.root.ends(3, "maintenance set web[1-4] --for 1h").prints("any schedule on web[1,2]: not connected")
 
 		top.root.do("machines remove web1")
 		f.east.root.do("machines remove web2")
@@ -168,7 +168,7 @@ func TestMaintenanceNamesTheRunOfAMachineThatItsSiteCannotReach(t *testing.T) {
 		f.wantSchedule("web1 web2 web3 web4")
 		f.agents["web3"].stop()
 		f.bubble.Pass(15 * time.Second) // The others have reported the next slot, so its run is open.
-		top.root.do("maintenance set web2,web3 --for 1h").prints("on web3 (could not be notified)")
+		top.root.ends(3, "maintenance set web2,web3 --for 1h").prints("on web3 (could not be notified)")
 	})
 }
 
@@ -266,7 +266,7 @@ func TestRemovingASiteNamesWhatItCannotReach(t *testing.T) {
 		top.login("alice").do("run web3 --at +10m --context alice --overlord "+f.deep.Address+" --shell --", local.Line)
 		f.bubble.Pass(newsTime)
 		f.east.silence(f.deep)
-		top.root.do("machines remove east").prints("MAY RUN", "on deep,web3 (could not be notified)")
+		top.root.ends(3, "machines remove east").prints("MAY RUN", "on deep,web3 (could not be notified)")
 		if got := f.listRunning(); got != "web1 web3 web4" {
 			t.Errorf("the schedule runs on %q; want it only on the machine that was named, and outside the branch", got)
 		}
@@ -294,7 +294,7 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		top.root.wantReach(reach{target: "web*", ran: "web1 web3 web4", unreachable: "web2 web5 web6 web7"})
 		top.root.ends(3, "ping web*").tells("it has not re-enrolled at east")
 		top.root.do("machines web2").prints("unreachable")
-		top.root.do("maintenance set web7 --for 1h")
+		top.root.ends(3, "maintenance set web7 --for 1h").prints("MAY RUN")
 		top.root.try("status").prints("4 machines have not enrolled again at their rebuilt sites: web[2,5-7]")
 		top.root.ends(1, "cert revoke web5").tells("dominion machines remove web5")
 		f.wantSchedule("web1 web3 web4")

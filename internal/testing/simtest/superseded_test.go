@@ -37,6 +37,10 @@ func TestResumedRolloutSkipsOnlyWhatANewerOrderHasSet(t *testing.T) {
 		older = pause("copy site m0*:" + to)
 		newer := s.root.do("call m02 file.write " + to + "/conf new --async").word()
 		s.bubble.Pass(time.Second)
+		record := decode[struct {
+			Index int `json:"audit_record"`
+		}](s.root.do("job show -o jsonl " + newer))[0].Index
+		s.root.do("audit redact --yes " + fmt.Sprint(record))
 		s.restart()
 		s.Await(2)
 		resume(older).exits(3).prints("undo the newer job "+newer, `"ran":"no"`, `"cause":"superseded"`)
@@ -56,6 +60,9 @@ func TestResumedRolloutSkipsOnlyWhatANewerOrderHasSet(t *testing.T) {
 
 func TestOrderNamesTheOlderJobThatStillWaitsForItsMachine(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
+		s.config.Policy = s.write("policy.yaml", `
+- {operators: "ann,eve", methods: file.mkdir, targets: '*'}
+- {operators: ann, read: jobs, targets: '*'}`)
 		s.start(1)
 		s.away("m02")
 		file := s.path("f")
@@ -63,6 +70,8 @@ func TestOrderNamesTheOlderJobThatStillWaitsForItsMachine(t *testing.T) {
 		note := "the older job " + older + " (file.write of root) still waits for m02"
 
 		s.root.ends(3, "call m0* file.remove "+file+" --yes-count 2").tells(note)
+		s.login("ann").ends(3, "call m02 file.mkdir "+file).tells(note)
+		s.login("eve").ends(3, "call m02 file.mkdir "+file).neverTells("older")
 		s.root.do("call m0* file.remove " + file + " --yes-count 1 --connected").tells(note)
 		s.root.ends(4, "call m02 file.remove "+file+" --connected").tells(note)
 		s.root.do("call m02 file.remove " + file + " --yes-count 1 --wait-for 1h --async").neverTells("older")
@@ -222,8 +231,7 @@ func (f *overtaking) rerun() {
 		f.bubble.Pass(time.Second)
 		f.serial++
 		c.serial = f.serial
-		c.job = f.bob.do(c.lineFor("*") + " --async --rerun " + c.job).word()
-		f.bob.do("job watch " + c.job)
+		f.bob.do(c.lineFor("*") + " --rerun " + c.job) // A further rerun of that job finds nothing to do.
 		f.expectRun(c)
 		f.done = append(f.done, c)
 	case len(f.done) > 0:

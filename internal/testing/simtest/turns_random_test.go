@@ -202,7 +202,7 @@ func (f *shuffle) describeOrder(choice int, machine, dir, flags string) []string
 	words := func(format string, args ...any) []string {
 		return strings.Fields(fmt.Sprintf(format, args...) + " " + flags)
 	}
-	script := fmt.Sprintf("cat %s >>%s; echo +%s >>%[2]s", conf, log, text)
+	script := fmt.Sprintf("cat %s >>%s || :; echo +%s >>%[2]s", conf, log, text)
 	switch choice {
 	case 0:
 		return words("call %s file.write %s %s", machine, conf, text)

@@ -121,39 +121,3 @@ func TestWaitIsShownAcrossOutagesUntilItIsOver(t *testing.T) {
 		s.root.do("job watch " + job)
 	})
 }
-
-func TestCopyWarnsOnlyOfRolloutsThatMayOverwriteIt(t *testing.T) {
-	simulate(t, func(t *testing.T, s *site) {
-		s.config.Policy = s.write("policy.yaml", `
-- {operators: "ann,bob,eve", methods: copy.put, targets: '*'}
-- {operators: ann, read: jobs, targets: '*'}
-- {operators: bob, read: jobs, targets: m02}`)
-		s.start(3)
-		old, next, to := s.write("old", "1"), s.write("next", "22"), s.path("file")
-		job := s.root.do("copy " + old + " m[01,02]:" + to + " --canary 1 --confirm --async").word()
-		s.root.sees("job show "+job, "dominion job resume")
-
-		const warning = "older rollout"
-		for _, harmless := range []string{
-			next + " m01:" + to, next + " m03:" + to, next + " m02:" + to + "2", old + " m02:" + to,
-			next + " m02:" + to + " --dry-run",
-		} {
-			s.root.do("copy " + harmless).neverTells(warning)
-		}
-		s.root.do("job resume " + job).neverTells("warning")
-		s.root.do("job watch " + job)
-
-		job = s.root.do("copy " + old + " m[01,02]:" + to + " --canary 1 --confirm --async").word()
-		s.root.sees("job show "+job, "dominion job resume")
-		hotfix := "copy " + next + " m*:" + to
-		s.login("ann").do(hotfix).tells(warning + " " + job + " by root has not yet reached m02,")
-		s.login("bob").do(hotfix).neverTells(warning)
-		s.login("eve").do(hotfix).neverTells(warning)
-		s.root.do("steps " + s.write("list.yaml", "- {copy: next, to: "+to+"}") + " m02").tells(warning)
-		s.root.do("job resume "+job).tells("may overwrite "+to, "of ann", "of bob", "of eve").neverTells("of root")
-		s.root.do("job watch " + job)
-
-		s.root.do("copy " + old + " m[01,02]:" + to + " --canary 1 --confirm --async --private")
-		s.root.do(hotfix).neverTells(warning)
-	})
-}

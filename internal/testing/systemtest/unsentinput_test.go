@@ -30,7 +30,7 @@ func TestFleetInputThatWouldBeDroppedIsRefused(t *testing.T) {
 		}
 		for _, line := range []string{
 			"echo new | MARK", "echo new | sudo MARK", "sleep 1 | MARK", "sleep 1 | sudo timeout 60 MARK", "true | MARK",
-			"MARK <lines", "sudo MARK <lines", "TEE <<END\nnew\nEND", "wrap() { TEE; }; echo new | { sleep 0.2; wrap; }",
+			"MARK <lines", "sudo MARK <lines", "TEE <<END\nnew\nEND", "wrap() { TEE; }; sleep 1 | wrap",
 			`echo new | ssh -F ssh_config host "sleep 0.5; exec MARK"`,
 		} {
 			run(line).exits(2).tells("--stdin -", "</dev/null")

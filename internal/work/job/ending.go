@@ -37,14 +37,14 @@ func (b *batch) enforceDeadline(ctx context.Context, giveUp context.CancelCauseF
 // NameTimeout corrects a cancelled result if an overlord on another route has stopped the call for the order's timeout.
 // A machine cannot tell that from a cancellation, and gives the same result to every route.
 func (r *Run) NameTimeout(res call.Result) call.Result {
-	p := r.Plan
-	hasOneDeadline := p.Timeout > 0 && !p.Wait && p.Rollout == nil
-	if !IsWithdrawn(res) || r.Cancelled() || !hasOneDeadline {
+	if !IsWithdrawn(res) || r.Cancelled() {
 		return res
 	}
 
 	const hops = 2 // Each has a deadline that is earlier by the margin.
-	if time.Since(p.Order.IssuedAt) >= p.Nominal-hops*margin(p.Nominal) {
+	p := r.Plan
+	hasOneDeadline := p.Timeout > 0 && !p.Wait && p.Rollout == nil
+	if hasOneDeadline && time.Since(p.Order.IssuedAt) >= p.Nominal-hops*margin(p.Nominal) {
 		return AsTimeout(res, p.Nominal)
 	}
 	return res

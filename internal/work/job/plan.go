@@ -3,7 +3,6 @@ package job
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -30,6 +29,8 @@ type Request struct {
 	Clashing []string
 	// Undecided has the names in Unknown that belong to machines, whose sub-overlord has not said whether they match.
 	Undecided nameset.Set
+	// Continues is the job whose call this one repeats, or zero.
+	Continues call.JobID
 	// Refused holds the machines that the parent no longer allows to run the order.
 	Refused []*fleetpb.Refusal
 	// Rollout divides the machines into stages; nil sends the order to all at once. It cannot be combined
@@ -180,11 +181,12 @@ func (p *Plan) FindSettings() {
 	for i, c := range calls {
 		for _, s := range setting.List(c.Method, c.Args) {
 			s.Step = i
-			if call.Private(p.Salt) && strings.HasPrefix(s.Value, "sha256:") { // A digest gives a short secret away.
-				s.Value = p.ID.String()
-			}
 			p.Settings = append(p.Settings, s)
 		}
+	}
+
+	if call.Private(p.Salt) {
+		setting.HideDigests(p.Settings, p.ID.String())
 	}
 
 	switch {

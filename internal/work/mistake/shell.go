@@ -100,6 +100,8 @@ func findArgumentSyntax(argv []string, at int) string {
 		argv[at-1] == "-c" && follows("sh bash dash su runuser flock"),
 		word == ";" && follows("find"),
 		len(word) == 1 && separatorOption().MatchString(argv[at-1]),
+		isAmong(argv[0], "ls") && (argv[at-1] == "-I" || strings.HasPrefix(word, "--")),
+		len(word) == 1 && isAmong(argv[at-1], "dport len sport"), // The filters of ss and tcpdump compare.
 		follows(takePatterns) && !followsFile:
 		return ""
 	}

@@ -88,6 +88,15 @@ func List(method string, args []byte) []Setting {
 	return l.list
 }
 
+// HideDigests puts a word that no other order has in place of each digest, which would give a short secret away.
+func HideDigests(list []Setting, unique string) {
+	for i, s := range list {
+		if strings.Contains(s.Value, "sha256:") {
+			list[i].Value = unique
+		}
+	}
+}
+
 // set ignores an empty value, which is an argument that was not given.
 func (l *lister) set(item, value string) {
 	if value != "" {

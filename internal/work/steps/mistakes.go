@@ -112,7 +112,10 @@ func (m mapping) hasPlainShell() bool {
 }
 
 // placeholder matches a variable of Jinja. One of a Go template, as for docker --format, begins with a dot.
-var placeholder = lazyregexp.New(`\{\{ +([A-Za-z_][\w.]*)(?:\[[^\]{}]*\])* *(?:\|[^{}]*)? \}\}`)
+var placeholder = lazyregexp.New(`\{\{-? *([A-Za-z_]\w*)(?:[.\[(]| *\|| *-?\}\})`)
+
+// templateWords stand alone in Go templates and in awk.
+var templateWords = []string{"else", "end", "print", "println"}
 
 // findUnexpanded returns the likely mistakes of a step whose values look as if something would be put in their place.
 func (r *fileReader) findUnexpanded(m mapping) (mistakes []string) {
@@ -139,7 +142,7 @@ func hasPlaceholder(value *yaml.Node) bool {
 	if value == nil {
 		return false
 	}
-	isVariable := func(match []string) bool { return match[1] != "end" && match[1] != "else" }
+	isVariable := func(match []string) bool { return !slices.Contains(templateWords, match[1]) }
 	return slices.ContainsFunc(append([]*yaml.Node{value}, value.Content...), func(n *yaml.Node) bool {
 		return slices.ContainsFunc(placeholder().FindAllStringSubmatch(resolveAlias(n).Value, -1), isVariable)
 	})

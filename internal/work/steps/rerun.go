@@ -33,8 +33,32 @@ func (p *Plan) sumOf(line string, salt []byte) string {
 
 // isSame reports whether a step has the method and the arguments of an earlier outcome.
 func (p *Plan) isSame(i int, o Outcome) bool {
-	private := call.NewSalt(true)
-	return o.Sum == p.sumOf(p.StepLine(i, nil), nil) || o.Sum == p.sumOf(p.StepLine(i, private), private)
+	line, private := p.StepLine(i, nil), call.NewSalt(true)
+	asInFile := strings.Replace(line, errexit, "", 1) // The lists of stored jobs may lack it.
+	return o.Sum == p.sumOf(line, nil) || o.Sum == p.sumOf(asInFile, nil) ||
+		o.Sum == p.sumOf(p.StepLine(i, private), private)
+}
+
+// FindRollback returns the number of a cleanup step that has run only because the list had failed, or 0. The plan must
+// have passed Check.
+func (p *Plan) FindRollback(output []byte) int {
+	for i, o := range ParseResult(output).Steps {
+		if i < len(p.Steps) && hasRun(o) && p.calls[i].when.reads("failed") {
+			return i + 1
+		}
+	}
+	return 0
+}
+
+// CanContinue reports whether a machine's output has steps that are done, and none that ran after the last failure.
+func CanContinue(output []byte) bool {
+	outcomes := ParseResult(output).Steps
+	for i, o := range slices.Backward(outcomes) {
+		if hasRun(o) {
+			return o.Status != OK && i > 0 || i+1 < len(outcomes) && outcomes[i+1].Status == NotRun
+		}
+	}
+	return false
 }
 
 // FindForgottenStep returns the numbers of a step that a machine's earlier output has left undone, and of the step
@@ -42,7 +66,7 @@ func (p *Plan) isSame(i int, o Outcome) bool {
 // The plan must have passed Check.
 func (p *Plan) FindForgottenStep(output []byte) (undone, changed int) {
 	earlier := ParseResult(output)
-	if earlier.DryRun {
+	if earlier.DryRun || p.FindRollback(output) > 0 {
 		return 0, 0
 	}
 	outcomes := earlier.Steps[:min(len(earlier.Steps), len(p.Steps))]

@@ -101,6 +101,8 @@ func isReboot(argv []string) bool {
 	return isShell(argv[0]) && first > 0 && strings.HasSuffix(args[first-1], "c") && hasReboot(args[first])
 }
 
+const errexit = "set -e; "
+
 // setsErrexit matches a script whose author has begun it with set -e or set +e.
 var setsErrexit = lazyregexp.New(`^\s*set [-+][a-zA-Z]*e`)
 
@@ -120,7 +122,7 @@ func stopAtFailure(script string) string {
 	if isParsed && !hasSequence || setsErrexit().MatchString(script) {
 		return script
 	}
-	return "set -e; " + script
+	return errexit + script
 }
 
 // listBody returns the statements that a node, except a loop, runs one after the other.

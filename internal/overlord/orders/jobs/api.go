@@ -376,6 +376,9 @@ func (jm *Manager) Jobs(ctx context.Context, r *apipb.JobsRequest) (*apipb.JobsR
 		if run := jm.Table.job(rows[0].ID); run != nil {
 			out.Jobs[0].Held = run.held()
 		}
+		if out.Jobs[0].Reruns, err = jm.Storage.DB.ListReruns(ctx, rows[0].ID); err != nil {
+			return nil, err
+		}
 		if out.Jobs[0].Notes, err = jm.readNotes(ctx, rows[0]); err != nil {
 			return nil, err
 		}

@@ -274,6 +274,9 @@ func (jm *Manager) readRequest(ctx context.Context, m *apipb.CallRequest, rules 
 	if req.Unknown, err = target.Unfold(m.Unknown); err != nil {
 		return req, call.Errorf(call.Invalid, "unknown: %v", err)
 	}
+	if req.Continues, err = call.ParseJobID(m.Continues); err != nil && m.Continues != "" {
+		return req, call.Errorf(call.Invalid, "continues: %v", err)
+	}
 	if req.Spec, err = job.SpecFromClient(m); err != nil {
 		return req, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/callargs"
@@ -17,8 +18,8 @@ import (
 	"dominion/target"
 )
 
-// An older order does not undo a newer one. Each overlord decides that for its own machines, since all their orders
-// pass through it. A call that a machine already has keeps its place in that machine's queue.
+// An older order does not undo a newer one. Each overlord on its way compares it with the jobs that it has, and the
+// machine's own has them all. A call that a machine already has keeps its place in that machine's queue.
 
 // SkipSuperseded implements job's wire.
 func (r *Running) SkipSuperseded(ctx context.Context, machines []string) error {
@@ -31,10 +32,7 @@ func (r *Running) SkipSuperseded(ctx context.Context, machines []string) error {
 		return err
 	}
 
-	own := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return r.Run.NextHop(m) != m })
-	if own = nameset.Sort(own); len(own) == 0 {
-		return nil
-	}
+	machines = nameset.Sort(slices.Clone(machines))
 	signer := ""
 	manifests := make(map[string]*blob.Manifest)
 	older := setting.NewOlder(p.Settings, func(put *callargs.PutIn) *blob.Manifest {
@@ -49,16 +47,27 @@ func (r *Running) SkipSuperseded(ctx context.Context, machines []string) error {
 		if !older.MayUndo(newer.Settings) {
 			continue
 		}
-		changed, err := r.jm.listUndone(ctx, older, newer, own)
+		changed, err := r.jm.listUndone(ctx, older, newer, machines)
 		if err != nil {
 			return err
 		}
 		const text = "it would undo the newer job %s of %s; a rerun carries it out all the same"
-		r.Run.Skip(changed, call.Result{
-			Code: call.Stopped, Cause: call.Superseded, Detail: fmt.Sprintf(text, newer.Job, newer.Operator),
-		})
+		r.skip(changed, fmt.Sprintf(text, newer.Job, newer.Operator))
 	}
 	return nil
+}
+
+// skip ends the planned calls of some machines. The order still names them, so their sub-overlords get a refusal.
+func (r *Running) skip(machines []string, why string) {
+	r.sending.Lock()
+	defer r.sending.Unlock()
+	r.Run.Skip(machines, call.Result{Code: call.Stopped, Cause: call.Superseded, Detail: why})
+
+	below := slices.DeleteFunc(machines, func(m string) bool { return r.Run.NextHop(m) == m })
+	if len(below) > 0 {
+		refusal := recheck.Refusal{Machines: nameset.Sort(below), Why: call.Errorf(call.Denied, "%s", why)}
+		r.jm.stops.add(r.newStop(), refusal, nil)
+	}
 }
 
 // listUndone returns those of some machines on which an order would undo what a newer job has set, or may have set.

@@ -119,11 +119,24 @@ func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record
 			}
 		}
 		row.Record = index
-		if err := tx.AddJob(ctx, row); err != nil || len(p.Settings) == 0 {
+		if err := tx.AddJob(ctx, row); err != nil {
 			return err
 		}
-		return tx.AddSettings(ctx, p.ID, time.UnixMicro(p.DueUs), p.Settings)
+		return addRelations(ctx, tx, p)
 	})
+}
+
+// addRelations stores what later orders must know of a job.
+func addRelations(ctx context.Context, tx *store.Tx, p *job.Plan) error {
+	if !p.Continues.IsZero() {
+		if err := tx.AddRerun(ctx, p.Continues, p.ID); err != nil {
+			return err
+		}
+	}
+	if len(p.Settings) == 0 {
+		return nil
+	}
+	return tx.AddSettings(ctx, p.ID, time.UnixMicro(p.DueUs), p.Settings)
 }
 
 // KeepResults implements job's keeper.

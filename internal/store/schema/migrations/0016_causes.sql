@@ -8,3 +8,10 @@ CREATE TABLE job_settings (
     settings BYTEA  NOT NULL
 );
 CREATE INDEX job_settings_due ON job_settings (due_us);
+
+-- origin is the job with which a series of reruns began.
+CREATE TABLE job_reruns (
+    job    BYTEA NOT NULL PRIMARY KEY,
+    origin BYTEA NOT NULL
+);
+CREATE INDEX job_reruns_origin ON job_reruns (origin);

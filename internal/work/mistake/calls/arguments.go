@@ -97,7 +97,9 @@ func (c *argumentCheck) checkEmpty(field, effect string) {
 // checkContent reports content that was meant to name a file or a field.
 func (c *argumentCheck) checkContent(isFile func(string) bool) {
 	content := c.getText("content")
-	if m := fileReference().FindStringSubmatch(content); m != nil && (m[1] == "-" || isFile(m[1])) {
+	if content == "-" {
+		c.add("the content is a dash, and not your standard input; use content=@-")
+	} else if m := fileReference().FindStringSubmatch(content); m != nil && (m[1] == "-" || isFile(m[1])) {
 		c.add("the content is the name of a local file, and that file is not read; " +
 			"pass content=@FILE as an argument of dominion call, or copy the file")
 	} else if m := misnamedContent().FindStringSubmatch(content); m != nil && c.method == "file.write" {

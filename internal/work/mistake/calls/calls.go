@@ -5,9 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strings"
 
-	"dominion/internal/text/lazyregexp"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
 )
@@ -57,18 +55,4 @@ func findShellMistakes(method string, args []byte) []string {
 		return nil
 	}
 	return append(mistake.FindShellSyntax(command.Argv), mistake.FindCrontabEscapes(command.Script)...)
-}
-
-// readsInput matches a command line that begins with a program which has no use without standard input.
-var readsInput = lazyregexp.New(`^(sudo( -\S+( [a-z]\S*)?)* )?(\S*/)?` +
-	`(tee |sponge |chpasswd|cat *>|dd( [^i]\S*)+$|crontab( -u \S+)? -$|` +
-	`(sh|bash|python3?|psql|mysql|mariadb)( -s| -| \w+)?$)`)
-
-// NeedsInput reports whether the arguments of a command say that it reads standard input.
-func NeedsInput(args []byte) bool {
-	var command struct {
-		Argv   []string `json:"argv"`
-		Script string   `json:"script"`
-	}
-	return json.Unmarshal(args, &command) == nil && readsInput().MatchString(command.Script+strings.Join(command.Argv, " "))
 }

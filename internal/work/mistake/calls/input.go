@@ -1,0 +1,96 @@
+package calls
+
+import (
+	"encoding/json"
+	"path"
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+
+	"dominion/internal/work/steps"
+)
+
+// Programs, by when they read standard input.
+const (
+	readAlways = "chpasswd sponge tee tr"
+	// These read it unless they get a file.
+	readWithoutFile = "base64 bash bunzip2 cat gunzip gzip head patch python3 sh sort tail uniq wc xz zcat zstd"
+	// These take an expression first.
+	readAfterExpression = "awk grep jq sed"
+	// These read it unless an option gives them statements.
+	readStatements = "mariadb mysql psql"
+)
+
+// NeedsInput reports whether the arguments of a command say that it reads standard input. It knows only common
+// programs.
+func NeedsInput(args []byte) bool {
+	var command struct {
+		Argv   []string `json:"argv"`
+		Script string   `json:"script"`
+	}
+	if json.Unmarshal(args, &command) != nil || len(command.Script) > steps.MaxInline { // The parser's stack stays small.
+		return false
+	}
+	file, err := syntax.NewParser().Parse(strings.NewReader(command.Script), "")
+	return readsInput(command.Argv) || err == nil && hasReader(file)
+}
+
+// hasReader reports whether a part of a script has a command that reads the script's own input.
+func hasReader(part syntax.Node) (found bool) {
+	syntax.Walk(part, func(n syntax.Node) bool {
+		switch n := n.(type) {
+		case *syntax.Stmt:
+			return !slices.ContainsFunc(n.Redirs, replacesInput)
+		case *syntax.BinaryCmd:
+			if n.Op == syntax.Pipe || n.Op == syntax.PipeAll {
+				found = found || hasReader(n.X)
+				return false
+			}
+		case *syntax.CallExpr:
+			var words []string
+			for _, word := range n.Args {
+				words = append(words, word.Lit())
+			}
+			found = found || readsInput(words)
+		}
+		return true
+	})
+	return found
+}
+
+func replacesInput(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") }
+
+func readsInput(argv []string) bool {
+	if len(argv) > 1 && argv[0] == "sudo" {
+		argv = argv[1:]
+	}
+	if len(argv) == 0 {
+		return false
+	}
+
+	program, args := path.Base(argv[0]), argv[1:]
+	isAmong := func(programs string) bool { return slices.Contains(strings.Fields(programs), program) }
+	hasPrefix := func(prefixes ...string) bool {
+		return slices.ContainsFunc(args, func(arg string) bool {
+			return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(arg, p) })
+		})
+	}
+	operands := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.HasPrefix(arg, "-") })
+
+	switch {
+	case isAmong(readAlways), slices.Contains(args, "/dev/stdin"):
+		return true
+	case hasPrefix("--version", "--help", "-V"):
+		return false
+	case isAmong(readWithoutFile):
+		return len(operands) == 0
+	case isAmong(readAfterExpression):
+		return len(operands) == 1 && !hasPrefix("-r", "-R", "-n", "--regexp", "--expression")
+	case isAmong(readStatements):
+		return !hasPrefix("-c", "-e", "-f", "-l", "--command", "--execute", "--file", "--list")
+	case program == "dd":
+		return !hasPrefix("if=")
+	}
+	return program == "crontab" && slices.Contains(args, "-")
+}

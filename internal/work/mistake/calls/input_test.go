@@ -1,0 +1,33 @@
+package calls
+
+import (
+	"encoding/json"
+	"testing"
+)
+
+func TestOnlyAFilterWithoutAFileNeedsInput(t *testing.T) {
+	for script, want := range map[string]bool{
+		"tee /etc/a":               true,
+		"cd /etc && cat >a":        true,
+		"base64 -d | tar x":        true,
+		"sudo sed 's/a/b/' >f":     true,
+		"cp /dev/stdin /etc/a":     true,
+		"dd of=/etc/a":             true,
+		"crontab -u ann -":         true,
+		"psql shop":                true,
+		"echo a | tee /etc/a":      false,
+		"cat >a <<E\nx\nE":         false,
+		"{ sort; uniq; } <a":       false,
+		`cat "$f"; tail -n 3 a`:    false,
+		"grep -c x /etc/a":         false,
+		"awk 'BEGIN {}' /dev/null": false,
+		"psql shop -c 'select 1'":  false,
+		"bash --version":           false,
+		"tar cf - /etc | wc -c":    false,
+	} {
+		args, _ := json.Marshal(map[string]string{"script": script})
+		if got := NeedsInput(args); got != want {
+			t.Errorf("NeedsInput(%q) = %t", script, got)
+		}
+	}
+}
