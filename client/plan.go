@@ -67,6 +67,11 @@ func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, e
 		return nil, err
 	}
 	calls.Report(ctx, method, raw)
+	if c.opt.Rollout.On() && p.changesMachines() {
+		if err := calls.CheckStaged(ctx, method, raw); err != nil {
+			return nil, err
+		}
+	}
 	p.Mistakes = mistake.List(ctx)
 	if p.changesMachines() { // A read and a dry run show the operator what the mistake does.
 		p.refusal = mistake.Refuse(ctx)
@@ -99,7 +104,7 @@ func (p *Plan) Send(ctx context.Context) (*Job, error) {
 	if p.refusal != nil {
 		return nil, p.refusal
 	}
-	if p.rerun != nil && p.changesMachines() {
+	if p.rerun != nil && p.changesMachines() && !c.opt.Rollout.NoHealthCheck {
 		if err := c.conn.Recheck(ctx, p.rerun, c.opt.Rollout.MaxFailures); err != nil {
 			return nil, err
 		}

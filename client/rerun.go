@@ -26,6 +26,8 @@ type Rerun struct {
 	// Ran has the machines that are left out, because the call succeeded, and only their health check failed or was
 	// not made. Recheck makes it again.
 	Ran []string
+	// Unchecked has the successes of the last stage of a rollout that ended before it checked them. Recheck does that.
+	Unchecked []string
 	// FailedAgain has the latest rerun of the job that has run on a machine without success.
 	FailedAgain map[string]call.JobID
 
@@ -87,6 +89,12 @@ func (c *Conn) PlanRerun(ctx context.Context, word string, opt RerunOptions) (*R
 			r.Unknown = append(r.Unknown, name)
 		default:
 			r.Names = append(r.Names, name)
+		}
+	}
+
+	for _, g := range info.Checks {
+		if g.Cause == call.Unchecked && len(r.Names) > 0 && !opt.IsOtherWork {
+			r.Unchecked = append(r.Unchecked, g.Names...)
 		}
 	}
 	return r, nil
@@ -151,7 +159,7 @@ func (c *Conn) readFinalResults(ctx context.Context, info *JobInfo) (map[string]
 	}
 
 	late, err := c.LateResults(ctx, info)
-	for _, g := range late {
+	for _, g := range slices.Concat(late, info.ListFailedChecks()) {
 		for res := range g.Results() {
 			keep(res)
 		}
@@ -168,10 +176,12 @@ func (r *Rerun) DescribeLeftOut() string {
 		"add --include-unknown only if it is safe to run the job again"
 }
 
-// Recheck makes the health check of the job again on the machines of Ran. It returns an error with the code Failed if
-// more of them fail than the job tolerated, or than tolerated does. A check that was not made waits for its time.
+// Recheck makes the health check of the job again on the machines of Ran and Unchecked. It returns an error with the
+// code Failed if more of them fail than the job tolerated, or than tolerated does. A check that was not made waits for
+// its time.
 func (c *Conn) Recheck(ctx context.Context, r *Rerun, tolerated rollout.Share) error {
-	if len(r.Ran) == 0 || r.Job.Rollout == nil {
+	machines := slices.Concat(r.Ran, r.Unchecked)
+	if len(machines) == 0 || r.Job.Rollout == nil {
 		return nil
 	}
 	rules, err := rollout.Parse(r.Job.Rollout.Rules)
@@ -182,14 +192,14 @@ func (c *Conn) Recheck(ctx context.Context, r *Rerun, tolerated rollout.Share) e
 		rules.MaxFailures = tolerated
 	}
 
-	names := phrase.FoldedNames(r.Ran)
+	names := phrase.FoldedNames(machines)
 	if wait := min(time.Until(r.Job.Closed.Add(rules.HealthyFor)), rules.HealthyFor); r.hasUnchecked && wait > 0 {
 		c.notify("the call has succeeded on %s; checking there in %s", names, phrase.Duration(wait.Round(time.Second)))
 		if err := await.Sleep(ctx, wait); err != nil {
 			return err
 		}
 	}
-	failures, err := c.listUnhealthy(ctx, r)
+	failures, err := c.listUnhealthy(ctx, r.Job.ID, machines)
 	switch {
 	case err != nil:
 		return err
@@ -205,18 +215,21 @@ func (c *Conn) Recheck(ctx context.Context, r *Rerun, tolerated rollout.Share) e
 		c.notify("%s", text)
 		return nil
 	}
-	return call.Errorf(call.Failed, "%s; nothing was sent; repair that, or add --repeat to run the call there again",
-		text)
+	advice := "--repeat to run the call there again"
+	if len(r.Ran) == 0 {
+		advice = "stages with --no-health-check"
+	}
+	return call.Errorf(call.Failed, "%s; nothing was sent; repair that, or add %s", text, advice)
 }
 
-func (c *Conn) listUnhealthy(ctx context.Context, r *Rerun) (failures []string, _ error) {
-	stream, err := c.History.Recheck(ctx, &apipb.RecheckRequest{Job: r.Job.ID.String(), Machines: target.Fold(r.Ran)})
+func (c *Conn) listUnhealthy(ctx context.Context, job call.JobID, machines []string) (failures []string, _ error) {
+	stream, err := c.History.Recheck(ctx, &apipb.RecheckRequest{Job: job.String(), Machines: target.Fold(machines)})
 	if err != nil {
 		return nil, err
 	}
 	defer stream.Close() //nolint:errcheck // It is read to its end.
 
-	for len(failures) <= len(r.Ran) && stream.Receive() {
+	for len(failures) <= len(machines) && stream.Receive() {
 		failures = append(failures, stream.Msg().GetNames()+": "+stream.Msg().GetDetail())
 	}
 	return failures, stream.Err()

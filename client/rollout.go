@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"dominion/api/apipb"
 	"dominion/call"
@@ -40,6 +41,14 @@ func (j *Job) Pause(ctx context.Context) error {
 	_, err := j.conn.PauseJob(ctx, j.ID)
 	return err
 }
+
+// ListFailedChecks returns those of Checks that were made.
+func (i *JobInfo) ListFailedChecks() []*Group {
+	return slices.DeleteFunc(slices.Clone(i.Checks), func(g *Group) bool { return g.Cause == call.Unchecked })
+}
+
+// Info asks the overlord for the job's present state.
+func (j *Job) Info(ctx context.Context) (JobInfo, error) { return j.conn.FindJob(ctx, j.ID.String()) }
 
 // ResumeJob resumes a job that is paused or awaits confirmation. stage is the stage to confirm; 0 means
 // whichever is next. The error has the code Conflict if the job is not waiting, or waits before another

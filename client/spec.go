@@ -167,12 +167,15 @@ type JobInfo struct {
 	Record    uint64        // index of its audit record
 	Delegate  bool          // it is routed by the map
 	Rollout   *Rollout      // nil: it has no stages; nil in a list
-	Line      string        // the order as readable text, secrets masked; empty if not kept
-	Comment   string
-	Digest    string    // of salt and arguments, in hex
-	Late      int       // results that arrived after the job gave up on their machines
-	Starts    time.Time // zero: at once
-	Held      string    // folded; machines that get the order only at Starts; empty in a list
+	// Checks has the machines of a rollout whose result is a success, but which have failed the health check before the
+	// next stage, or did not get it. It is nil in a list.
+	Checks  []*Group
+	Line    string // the order as readable text, secrets masked; empty if not kept
+	Comment string
+	Digest  string    // of salt and arguments, in hex
+	Late    int       // results that arrived after the job gave up on their machines
+	Starts  time.Time // zero: at once
+	Held    string    // folded; machines that get the order only at Starts; empty in a list
 
 	DuringMaintenance bool // It is as in Options, and false in a list.
 
@@ -196,6 +199,14 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 	if err != nil {
 		return JobInfo{}, call.Errorf(call.Internal, "the overlord sent a job that cannot be read: %v", err)
 	}
+	var checks []*Group
+	for _, m := range j.GetChecks() {
+		g, err := groupOf(m)
+		if err != nil {
+			return JobInfo{}, err
+		}
+		checks = append(checks, g)
+	}
 	return JobInfo{
 		ID: id, Operator: j.GetOperator(), Method: j.GetMethod(), Record: j.GetRecord(),
 		Names: j.GetNames(), Unknown: j.GetUnknown(), Waiting: j.GetWaiting(), Held: j.GetHeld(), LeftOut: j.GetLeftOut(),
@@ -205,7 +216,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Line: j.GetLine(), Digest: hex.EncodeToString(j.GetArgsDigest()), Bare: j.GetBare(),
 		Target: j.GetTarget(), Comment: j.GetComment(), Delegate: j.GetDelegate(), Rollout: rolloutOf(j.GetRollout()),
 		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(), Outcome: j.GetOutcome(),
-		Reruns:            j.GetReruns(),
+		Reruns: j.GetReruns(), Checks: checks,
 		DuringMaintenance: j.GetDuringMaintenance(), ClosedBeforeRestore: j.GetClosedBeforeRestore(),
 	}, nil
 }

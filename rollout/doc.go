@@ -12,6 +12,8 @@
 //     machines are not failures.
 //   - MaxFailures are tolerated: a share of all machines, rounded down, by default none. After one more,
 //     no further call starts, even in the running stage. Calls that have started are awaited.
+//   - Before a stage of a change, the overlord checks the machines of the previous one, unless NoHealthCheck is set.
+//     A machine that fails this check is a failure, and keeps its result.
 //   - With HealthyFor, a machine's success becomes its result only if the machine is healthy so long after
 //     its stage. Otherwise the machine has failed.
 //   - A stage begins once the previous one has all its results, Pause is over and, with Confirm, an

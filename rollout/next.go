@@ -45,6 +45,7 @@ type Position struct {
 	Coming   int // machines in the next stage; 0: there is none
 	Over     int // begun stages that have all their results
 	Failures int
+	Watched  int // so many of the first stages get CanaryTime
 }
 
 // Progress describes how far a rollout has come.
@@ -84,8 +85,17 @@ func (r *Rules) Next(p Position, s State, now time.Time) (next Step, until time.
 	case r.Confirm && s.Confirmed <= s.Begun:
 		return Ask, until
 	}
-	if until = s.Rested.Add(r.Pause); r.Pause > 0 && now.Before(until) {
+	pause := r.FindPause(s.Begun, p.Watched)
+	if until = s.Rested.Add(pause); pause > 0 && now.Before(until) {
 		return Rest, until
 	}
 	return Begin, time.Time{}
+}
+
+// FindPause returns the pause after a stage, which is counted from 1. watched is Position.Watched.
+func (r *Rules) FindPause(stage, watched int) time.Duration {
+	if stage <= watched {
+		return max(r.Pause, CanaryTime)
+	}
+	return r.Pause
 }

@@ -11,6 +11,8 @@ import (
 const (
 	// Life is how long after its creation a rollout's order may start on a machine.
 	Life = 24 * time.Hour
+	// CanaryTime is the least pause after a stage of canaries whose health is checked before the next stage.
+	CanaryTime = 10 * time.Second
 	// MaxStages limits a rollout's stages; more would not fit into Life.
 	MaxStages = 10_000
 
@@ -28,6 +30,7 @@ type Rules struct {
 	IgnoreUnreachable bool          // an unreachable machine does not count as a failure
 	Pause             time.Duration // between two stages
 	HealthyFor        time.Duration // a success is final only if the machine is healthy so long after its stage
+	NoHealthCheck     bool          // a stage does not first check the machines of the one before
 	Confirm           bool          // an operator has to confirm each stage after the first
 	NoTurn            bool          // no stage waits for another rollout that takes the same machines out of service
 }
@@ -58,6 +61,8 @@ func (r *Rules) Check() error {
 		return bad("--pause %s: expected a duration of at most %gh", r.Pause, Life.Hours())
 	case r.HealthyFor != 0 && (r.HealthyFor < time.Second || r.HealthyFor > Life):
 		return bad("--healthy-for %s: expected a duration from 1s to %gh", r.HealthyFor, Life.Hours())
+	case r.HealthyFor != 0 && r.NoHealthCheck:
+		return bad("--healthy-for and --no-health-check exclude each other")
 	case len(r.OrderBy) > maxWord || strings.ContainsAny(r.OrderBy, " \t\n"):
 		return bad("--order-by %.40q: expected group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
 	case r.OrderBy == "" || r.OrderBy == "group":
@@ -86,6 +91,9 @@ func (r *Rules) String() string {
 	add := func(name, value string) { words = append(words, "--"+name, value) }
 	if r.NoTurn { // It comes first, so that an overlord that does not know it says so, instead of missing a value.
 		words = append(words, "--no-turn")
+	}
+	if r.NoHealthCheck {
+		words = append(words, "--no-health-check")
 	}
 	if len(r.Canary) > 0 {
 		stages := make([]string, len(r.Canary))
@@ -134,6 +142,9 @@ func Parse(text string) (Rules, error) {
 			continue
 		case "--no-turn":
 			r.NoTurn = true
+			continue
+		case "--no-health-check":
+			r.NoHealthCheck = true
 			continue
 		case "--confirm":
 			r.Confirm = true

@@ -48,6 +48,23 @@ func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) 
 	return out, nil
 }
 
+// CountCanaryStages returns how many of the stages end at a value of Canary, or before its last one.
+func (r *Rules) CountCanaryStages(stages []Stage) (count int) {
+	machines := 0
+	for _, s := range stages {
+		machines += len(s.Names)
+	}
+
+	done := 0
+	for _, s := range stages {
+		if slices.ContainsFunc(r.Canary, func(c Share) bool { return c.Up(machines) > done }) {
+			count++
+		}
+		done += len(s.Names)
+	}
+	return count
+}
+
 // checkWaits refuses stages whose waits alone would outlast the order. It accepts any Pause without HealthyFor, as
 // released versions do.
 func (r *Rules) checkWaits(stages int) error {

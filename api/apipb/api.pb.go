@@ -3341,8 +3341,11 @@ type Job struct {
 	// machines that were left out for their maintenance (folded); only if the request named this job by its id
 	LeftOut string `protobuf:"bytes,31,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	// the ids of the later jobs that have repeated its call, the oldest first; only if the request named this job by its id
-	Reruns        []string  `protobuf:"bytes,32,rep,name=reruns,proto3" json:"reruns,omitempty"`
-	Notes         *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
+	Reruns []string `protobuf:"bytes,32,rep,name=reruns,proto3" json:"reruns,omitempty"`
+	// machines of a rollout that have a success as their result, but failed the health check before the next stage, or
+	// did not get it before the job closed; only if the request named this job by its id
+	Checks        []*ResultGroup `protobuf:"bytes,33,rep,name=checks,proto3" json:"checks,omitempty"`
+	Notes         *JobNotes      `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3597,6 +3600,13 @@ func (x *Job) GetLeftOut() string {
 func (x *Job) GetReruns() []string {
 	if x != nil {
 		return x.Reruns
+	}
+	return nil
+}
+
+func (x *Job) GetChecks() []*ResultGroup {
+	if x != nil {
+		return x.Checks
 	}
 	return nil
 }
@@ -9883,7 +9893,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
 	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xbe\a\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xf0\a\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -9921,7 +9931,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x15closed_before_restore\x18\x1d \x01(\bR\x13closedBeforeRestore\x12\x18\n" +
 	"\aoutcome\x18\x1e \x01(\tR\aoutcome\x12\x19\n" +
 	"\bleft_out\x18\x1f \x01(\tR\aleftOut\x12\x16\n" +
-	"\x06reruns\x18  \x03(\tR\x06reruns\x12+\n" +
+	"\x06reruns\x18  \x03(\tR\x06reruns\x120\n" +
+	"\x06checks\x18! \x03(\v2\x18.dominion.v1.ResultGroupR\x06checks\x12+\n" +
 	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xf4\x02\n" +
 	"\bJobNotes\x126\n" +
 	"\x05waits\x18\x01 \x03(\v2 .dominion.v1.JobNotes.WaitsEntryR\x05waits\x12?\n" +
@@ -10651,158 +10662,159 @@ var file_apipb_api_proto_depIdxs = []int32{
 	36,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	30,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
 	135, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
-	37,  // 27: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
-	126, // 28: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
-	127, // 29: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	128, // 30: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
-	39,  // 31: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	41,  // 32: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	42,  // 33: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	43,  // 34: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	44,  // 35: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	40,  // 36: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
-	30,  // 37: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	30,  // 38: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	136, // 39: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	37,  // 40: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
-	30,  // 41: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	47,  // 42: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
-	49,  // 43: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	52,  // 44: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	51,  // 45: dominion.v1.GroupsResponse.coverage:type_name -> dominion.v1.Coverage
-	1,   // 46: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	49,  // 47: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	63,  // 48: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	63,  // 49: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	64,  // 50: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	65,  // 51: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	64,  // 52: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	69,  // 53: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	70,  // 54: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	77,  // 55: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	78,  // 56: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	78,  // 57: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	89,  // 58: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	90,  // 59: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	100, // 60: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	100, // 61: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	47,  // 62: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	129, // 63: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	130, // 64: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	97,  // 65: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
-	131, // 66: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	100, // 67: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	132, // 68: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	100, // 69: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	103, // 70: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	100, // 71: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	100, // 72: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	90,  // 73: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	120, // 74: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	133, // 75: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 76: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 77: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	15,  // 78: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	18,  // 79: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	21,  // 80: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	23,  // 81: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	27,  // 82: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	31,  // 83: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	32,  // 84: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	137, // 85: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	33,  // 86: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	34,  // 87: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	45,  // 88: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	48,  // 89: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	53,  // 90: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	55,  // 91: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	59,  // 92: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	61,  // 93: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	57,  // 94: dominion.v1.MapService.ConfirmName:input_type -> dominion.v1.ConfirmNameRequest
-	67,  // 95: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	75,  // 96: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	71,  // 97: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	72,  // 98: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	73,  // 99: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	74,  // 100: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	79,  // 101: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	79,  // 102: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	80,  // 103: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	81,  // 104: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	82,  // 105: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	84,  // 106: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	86,  // 107: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	87,  // 108: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	91,  // 109: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	93,  // 110: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	95,  // 111: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	98,  // 112: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	101, // 113: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	104, // 114: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	106, // 115: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	108, // 116: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	110, // 117: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	112, // 118: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	114, // 119: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	116, // 120: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	118, // 121: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	121, // 122: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	122, // 123: dominion.v1.HistoryService.Recheck:input_type -> dominion.v1.RecheckRequest
-	123, // 124: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 125: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 126: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	16,  // 127: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	19,  // 128: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	22,  // 129: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	24,  // 130: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	28,  // 131: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	38,  // 132: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	38,  // 133: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	138, // 134: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	38,  // 135: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	35,  // 136: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	46,  // 137: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	50,  // 138: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	54,  // 139: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	56,  // 140: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	60,  // 141: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	62,  // 142: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	58,  // 143: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
-	68,  // 144: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	76,  // 145: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	66,  // 146: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	66,  // 147: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	66,  // 148: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	66,  // 149: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	66,  // 150: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 151: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 152: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	66,  // 153: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	83,  // 154: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	85,  // 155: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	66,  // 156: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	88,  // 157: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	92,  // 158: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	94,  // 159: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	96,  // 160: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	99,  // 161: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	102, // 162: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	105, // 163: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	107, // 164: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	109, // 165: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	111, // 166: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	113, // 167: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	115, // 168: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	117, // 169: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	119, // 170: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	42,  // 171: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	42,  // 172: dominion.v1.HistoryService.Recheck:output_type -> dominion.v1.ResultGroup
-	124, // 173: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	125, // [125:174] is the sub-list for method output_type
-	76,  // [76:125] is the sub-list for method input_type
-	76,  // [76:76] is the sub-list for extension type_name
-	76,  // [76:76] is the sub-list for extension extendee
-	0,   // [0:76] is the sub-list for field type_name
+	42,  // 27: dominion.v1.Job.checks:type_name -> dominion.v1.ResultGroup
+	37,  // 28: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
+	126, // 29: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	127, // 30: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	128, // 31: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	39,  // 32: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	41,  // 33: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	42,  // 34: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	43,  // 35: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	44,  // 36: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	40,  // 37: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
+	30,  // 38: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	30,  // 39: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	136, // 40: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	37,  // 41: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
+	30,  // 42: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	47,  // 43: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
+	49,  // 44: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	52,  // 45: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	51,  // 46: dominion.v1.GroupsResponse.coverage:type_name -> dominion.v1.Coverage
+	1,   // 47: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	49,  // 48: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	63,  // 49: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	63,  // 50: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	64,  // 51: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	65,  // 52: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	64,  // 53: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	69,  // 54: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	70,  // 55: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	77,  // 56: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	78,  // 57: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	78,  // 58: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	89,  // 59: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	90,  // 60: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	100, // 61: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	100, // 62: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	47,  // 63: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
+	129, // 64: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	130, // 65: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	97,  // 66: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
+	131, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	100, // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	132, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	100, // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	103, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	100, // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	100, // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	90,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	120, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	133, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 77: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 78: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	15,  // 79: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	18,  // 80: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	21,  // 81: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	23,  // 82: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	27,  // 83: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	31,  // 84: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	32,  // 85: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	137, // 86: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	33,  // 87: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	34,  // 88: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	45,  // 89: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	48,  // 90: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	53,  // 91: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	55,  // 92: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	59,  // 93: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	61,  // 94: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	57,  // 95: dominion.v1.MapService.ConfirmName:input_type -> dominion.v1.ConfirmNameRequest
+	67,  // 96: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	75,  // 97: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	71,  // 98: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	72,  // 99: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	73,  // 100: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	74,  // 101: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	79,  // 102: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	79,  // 103: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	80,  // 104: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	81,  // 105: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	82,  // 106: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	84,  // 107: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	86,  // 108: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	87,  // 109: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	91,  // 110: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	93,  // 111: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	95,  // 112: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	98,  // 113: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	101, // 114: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	104, // 115: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	106, // 116: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	108, // 117: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	110, // 118: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	112, // 119: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	114, // 120: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	116, // 121: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	118, // 122: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	121, // 123: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	122, // 124: dominion.v1.HistoryService.Recheck:input_type -> dominion.v1.RecheckRequest
+	123, // 125: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 126: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 127: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	16,  // 128: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	19,  // 129: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	22,  // 130: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	24,  // 131: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	28,  // 132: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	38,  // 133: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	38,  // 134: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	138, // 135: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	38,  // 136: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	35,  // 137: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	46,  // 138: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	50,  // 139: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	54,  // 140: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	56,  // 141: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	60,  // 142: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	62,  // 143: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	58,  // 144: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
+	68,  // 145: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	76,  // 146: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	66,  // 147: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	66,  // 148: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	66,  // 149: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 150: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	66,  // 151: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 152: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 153: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	66,  // 154: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	83,  // 155: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	85,  // 156: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	66,  // 157: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	88,  // 158: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	92,  // 159: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	94,  // 160: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	96,  // 161: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	99,  // 162: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	102, // 163: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	105, // 164: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	107, // 165: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	109, // 166: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	111, // 167: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	113, // 168: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	115, // 169: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	117, // 170: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	119, // 171: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	42,  // 172: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	42,  // 173: dominion.v1.HistoryService.Recheck:output_type -> dominion.v1.ResultGroup
+	124, // 174: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	126, // [126:175] is the sub-list for method output_type
+	77,  // [77:126] is the sub-list for method input_type
+	77,  // [77:77] is the sub-list for extension type_name
+	77,  // [77:77] is the sub-list for extension extendee
+	0,   // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }

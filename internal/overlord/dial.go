@@ -12,16 +12,36 @@ import (
 
 // dial connects to one minion and returns the function that serves the session.
 func (o *Overlord) dial(ctx context.Context, name, addr string) (serve func(), err error) {
-	conn, err := session.Dial(ctx, addr, session.ClientTLS(session.TLSOptions{
-		Certificate: func() (*tls.Certificate, error) { return o.Keys.Server.Load(), nil },
-		Verify:      func(cs tls.ConnectionState) error { return o.verifyDialled(cs, name) },
-	}))
+	conn, err := o.connect(ctx, name, addr)
 	if err != nil {
 		o.Fleet.SetUnreached(name, "dialling "+addr+": "+err.Error())
 		o.Log.Debug("cannot connect to the machine", "machine", name, "address", addr, "error", err)
 		return nil, err
 	}
 	return func() { o.serveSession(conn) }, nil
+}
+
+func (o *Overlord) connect(ctx context.Context, name, addr string) (*tls.Conn, error) {
+	return session.Dial(ctx, addr, session.ClientTLS(session.TLSOptions{
+		Certificate: func() (*tls.Certificate, error) { return o.Keys.Server.Load(), nil },
+		Verify:      func(cs tls.ConnectionState) error { return o.verifyDialled(cs, name) },
+	}))
+}
+
+// answerDialBack connects to the machine's own address, and begins no session.
+func (o *Overlord) answerDialBack(ctx context.Context, s *session.Session, _ []byte) (any, error) {
+	name := s.Peer().Name
+	m, _ := o.Fleet.State(name)
+	if m.DialAddress == "" {
+		return nil, call.Errorf(call.NotFound, "%s has no address to connect to", name)
+	}
+
+	conn, err := o.connect(ctx, name, m.DialAddress)
+	if err != nil {
+		return nil, call.Errorf(call.Unavailable, "%v", err)
+	}
+	conn.Close()
+	return struct{}{}, nil
 }
 
 func (o *Overlord) answerReconnect(ctx context.Context, s *session.Session, _ []byte) (any, error) {

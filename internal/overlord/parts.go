@@ -87,7 +87,10 @@ func (o *Overlord) listParts() []core.Part {
 		o.targets.Inventories.Part(),
 		o.status.Part(),
 		o.fleetAPI.Part(),
-		{FromMachines: []session.Route{session.Handle(session.MethodReconnect, o.answerReconnect)}},
+		{FromMachines: []session.Route{
+			session.Handle(session.MethodReconnect, o.answerReconnect),
+			session.Handle(session.MethodDialBack, o.answerDialBack),
+		}},
 		o.audit.Part(),
 		retention.New(o.Core, o.files, o.targets.Inventories).Part(),
 	}

@@ -142,13 +142,14 @@ class Client:
         batch: str | None = None,
         max_failures: int | None = None,
         healthy_for: float | None = None,
+        no_health_check: bool = False,
         yes_count: int | None = None,
         dry_run: bool = False,
     ) -> Answers:
         """Run steps as call runs a method. A result has "changed", and under "steps" the outcome of each."""
         flags = program.flags(exclude=exclude, where=where, yes_count=yes_count, dry_run=dry_run)
         flags += program.flags(canary=canary, batch=batch, max_failures=max_failures)
-        flags += program.flags(healthy_for=_duration(healthy_for)) + self._force
+        flags += program.flags(healthy_for=_duration(healthy_for), no_health_check=no_health_check) + self._force
         file, text = _read_steps(steps)
         return Answers(_follow(["steps", "--output=jsonl", *self._flags, *flags, "--", file, target], text))
 

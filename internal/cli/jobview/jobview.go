@@ -93,7 +93,17 @@ func (v *View) Read(ctx context.Context, job *client.Job) error {
 	case closed == nil:
 		return v.open(job) // the caller asked only for the results so far
 	}
-	return cmp.Or(v.end(job, closed.Reason, false), v.checkRawOutput())
+
+	reasons := []string{closed.Reason}
+	if closed.Reason != "" { // A failed check always gives one.
+		info, _ := job.Info(ctx) // Without it, the reason still names the machines.
+		reasons = append(reasons, DescribeFailedChecks(&info)...)
+	}
+	err = v.end(job, strings.Join(reasons[:min(len(reasons), 1+maxReasons)], "; "), false)
+	if err == nil && len(reasons) > 1 {
+		return cli.QuietExit(cli.ExitIncomplete)
+	}
+	return cmp.Or(err, v.checkRawOutput())
 }
 
 // explainBreak explains the error that ended a job's events: the user quit, or the connection was lost.

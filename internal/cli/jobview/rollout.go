@@ -37,7 +37,9 @@ func (f *RolloutFlags) Register(cmd *cobra.Command) {
 	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "do not count unreachable machines as failures")
 	fl.DurationVar(&f.rules.Pause, "pause", 0, "wait `DURATION` between stages (default: no pause)")
 	fl.DurationVar(&f.rules.HealthyFor, "healthy-for", 0,
-		"wait `DURATION` after each stage, then fail machines that do not respond or have a newly failed service (default: no check)")
+		"wait `DURATION` after each stage, then fail machines that do not respond or have a newly failed unit (default: check before the next stage)")
+	fl.BoolVar(&f.rules.NoHealthCheck, "no-health-check", false,
+		"do not check the machines of a stage before the next one, as when the order switches them off")
 	fl.BoolVar(&f.rules.Confirm, "confirm", false,
 		"ask before each stage after the first; without a terminal, the job waits until you resume it (dominion job "+
 			"resume)")
@@ -67,6 +69,7 @@ func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		{"ignore-unreachable", nil},
 		{"pause", nil},
 		{"healthy-for", nil},
+		{"no-health-check", nil},
 		{"confirm", nil},
 		{"no-turn", nil},
 	} {
@@ -153,6 +156,14 @@ func (v *View) answer(ctx context.Context, job *client.Job, stage int) error {
 		}
 		fmt.Fprint(v.App.Stderr, "Type yes or no: ")
 	}
+}
+
+// DescribeFailedChecks returns a line for each group of machines that have failed the check before the next stage.
+func DescribeFailedChecks(info *client.JobInfo) (lines []string) {
+	for _, g := range info.ListFailedChecks() {
+		lines = append(lines, phrase.ReadableNames(g.Names)+": "+g.Detail)
+	}
+	return lines
 }
 
 const maxStagesShown = 50

@@ -214,6 +214,9 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo, canContinue bool) 
 	if i.Rollout != nil {
 		t = append(t, jobview.StageRows(i.Rollout, a.Wording())...)
 	}
+	for _, line := range jobview.DescribeFailedChecks(i) {
+		add("unhealthy", line)
+	}
 	if i.Dropped {
 		add("outputs", "removed to free space, or by audit redact")
 	}

@@ -174,7 +174,8 @@ func readOptions(form url.Values, dryRun bool) (o client.Options, flags []string
 func readStages(form url.Values) (r rollout.Rules, err error) {
 	r.Confirm, r.IgnoreUnreachable = form.Has("confirm"), form.Has("ignore-unreachable")
 	r.NoTurn = form.Has("no-turn")
-	given := r.Confirm || r.IgnoreUnreachable || r.NoTurn
+	r.NoHealthCheck = form.Has("no-health-check")
+	given := r.Confirm || r.IgnoreUnreachable || r.NoTurn || r.NoHealthCheck
 	for _, f := range []struct {
 		key  string
 		read func(string)

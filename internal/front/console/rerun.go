@@ -61,7 +61,7 @@ func (s *sentOrders) fillIn(job call.JobID, form url.Values) (lacking []string, 
 func fillInStages(flags string, form url.Values) {
 	fields := []string{
 		"canary", "batch", "max-failures", "pause", "order-by", "confirm", "ignore-unreachable", "no-turn",
-		"healthy-for",
+		"healthy-for", "no-health-check",
 	}
 	key := ""
 	for word := range strings.FieldsSeq(flags) {

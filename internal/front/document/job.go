@@ -99,6 +99,8 @@ type JobDetail struct {
 	// WaitsFor and Warnings have the folded machines of each text.
 	WaitsFor map[string]string `json:"waits_for,omitempty"`
 	Warnings map[string]string `json:"warnings,omitempty"`
+	// Unhealthy has the folded machines of each reason for which the check before a rollout's next stage has failed.
+	Unhealthy map[string]string `json:"unhealthy,omitempty"`
 	// Offline has the machines that went offline during their calls.
 	Offline []Offline `json:"offline,omitempty" csv:"optional"`
 }
@@ -126,6 +128,12 @@ func JobDetailOf(i *client.JobInfo) JobDetail {
 		DuringMaintenance: i.DuringMaintenance, WaitsFor: i.Notes.GetWaits(), Warnings: i.Notes.GetWarnings(),
 		Offline: ListOffline(i.Notes), LeftOut: i.LeftOut, Reruns: i.Reruns,
 	}
+	d.Unhealthy = make(map[string]string)
+	for _, g := range i.ListFailedChecks() {
+		earlier, _ := target.Unfold(d.Unhealthy[g.Detail]) // Hidden units share one reason.
+		d.Unhealthy[g.Detail] = target.Fold(append(earlier, g.Names...))
+	}
+
 	verb := "results"
 	switch {
 	case i.Rollout != nil && i.Open() && (i.Rollout.Now.Step == rollout.Ask || i.Rollout.Now.Step == rollout.Paused):

@@ -178,7 +178,7 @@ func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 		if o.Rollout.String() != p.job.Rollout.Rules {
 			p.Face.Tell("these stages replace those of the job: %s", p.job.Rollout.Rules)
 		}
-		if o.Rollout.HealthyFor == 0 && rules.HealthyFor > 0 {
+		if o.Rollout.HealthyFor == 0 && rules.HealthyFor > 0 && !o.Rollout.NoHealthCheck {
 			o.Rollout.HealthyFor = rules.HealthyFor
 			p.Face.Tell("keeping the job's --healthy-for %s", rules.HealthyFor)
 		}

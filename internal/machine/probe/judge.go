@@ -32,6 +32,8 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	switch {
 	case after.Outcome == Silent:
 		return Verdict{Failure: "then the machine did not respond: " + after.Why}
+	case after.Blocked != "":
+		return Verdict{Failure: "then a new connection with its overlord failed: " + after.Blocked}
 	case after.Outcome == Unreadable && before.Outcome != Unreadable && before.Outcome != Pinged:
 		return Verdict{Failure: "then its services could not be read: " + after.Why}
 	case after.Outcome != Checked:
@@ -39,7 +41,7 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	}
 
 	var failed, restarted []string
-	for _, s := range after.Services {
+	for _, s := range after.ListUnits() {
 		switch {
 		case before.excuses(s, after.Boot, wait):
 		case s.IsFailed:
@@ -66,6 +68,11 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	return Verdict{Failure: "then " + listNames(failed) + " failed", Blamed: failed}
 }
 
+// JudgeAtOnce is Judge for the default check, which has no wait. Only a failed unit counts, and no incidental one.
+func JudgeAtOnce(before, after Report) Verdict {
+	return Judge(before, after.Without(Service.IsIncidental), 0)
+}
+
 // JudgeOnce is Judge for a caller that does not wait a second time. Its verdict is final.
 func JudgeOnce(before, after Report, wait time.Duration) Verdict {
 	v := Judge(before, after, wait)
@@ -82,9 +89,7 @@ func JudgeOnce(before, after Report, wait time.Duration) Verdict {
 // JudgeAgain is Judge for a report from one more wait after a verdict that is not final. Its own verdict is.
 func JudgeAgain(before, after Report, wait time.Duration, restarted []string) Verdict {
 	isSuspect := func(s Service) bool { return slices.Contains(restarted, s.Name) }
-	before.Services = slices.DeleteFunc(slices.Clone(before.Services), isSuspect)
-
-	v := Judge(before, after, wait)
+	v := Judge(before.Without(isSuspect), after, wait)
 	switch {
 	case v.HasBooted:
 		return Verdict{Failure: "then the machine kept rebooting"}
@@ -97,12 +102,13 @@ func JudgeAgain(before, after Report, wait time.Duration, restarted []string) Ve
 // excuses reports whether a service was in trouble before the change, and nobody has started it since. Thus a change
 // that is repeated after its failure is judged again.
 func (r Report) excuses(now Service, boot uint64, wait time.Duration) bool {
-	at := slices.IndexFunc(r.Services, func(s Service) bool { return s.Name == now.Name })
+	units := r.ListUnits()
+	at := slices.IndexFunc(units, func(s Service) bool { return s.Name == now.Name })
 	if at < 0 {
 		return false
 	}
 
-	old := r.Services[at]
+	old := units[at]
 	isSameBoot := boot == r.Boot
 	if old.IsFailed {
 		hasSameStart := now.IsFailed && now.Started == old.Started

@@ -27,6 +27,7 @@ func (k *Keeper) serveAcrossRenewals(accept, work context.Context, addr, overlor
 			over <- end{opened, err}
 		}()
 	}
+	k.addresses.Store(overlord, addr)
 	serve(conn)
 	var since time.Time // when the fresh certificate came
 	var backoff retry.Reconnect

@@ -186,13 +186,14 @@ func (s *Store) Identify(opt *agent.Options) {
 // Keeper keeps an agent enrolled and connected. Its methods of the module "agent" accept nil.
 type Keeper struct {
 	*Store
-	agent   *agent.Agent
-	former  string // former is the machine's name before Reset, or empty.
-	ask     asker
-	asked   sync.Map      // addresses whose enrolment request has been logged
-	dialled sync.Map      // overlords whose sessions connect serves now
-	wake    chan struct{} // capacity 1: a session has begun, so a renewal can be tried
-	refused atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
+	agent     *agent.Agent
+	former    string // former is the machine's name before Reset, or empty.
+	ask       asker
+	asked     sync.Map      // addresses whose enrolment request has been logged
+	dialled   sync.Map      // overlords whose sessions connect serves now
+	addresses sync.Map      // by overlord, the address of the latest session that this side has dialled
+	wake      chan struct{} // capacity 1: a session has begun, so a renewal can be tried
+	refused   atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
 }
 
 // Part declares the part. Its value is a *Keeper.
@@ -225,6 +226,8 @@ func listMethods(a *agent.Agent) []module.Method {
 			k.rename, module.MethodOptions{}),
 		module.Func("move", "Gives the agent new addresses for an overlord; see dominion move.", module.Change,
 			k.move, module.MethodOptions{Timeout: 5 * time.Minute}),
+		module.Func("check_connection", "Checks whether the machine could connect to its overlords again.", module.Read,
+			k.checkConnections, module.MethodOptions{}),
 	}
 }
 

@@ -1,12 +1,14 @@
-// Package prober is the part of an agent that tells an overlord which services are in trouble.
+// Package prober is the part of an agent that tells an overlord whether the machine is in trouble.
 package prober
 
 import (
 	"context"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/machine/probe"
 	"dominion/internal/minion/agent"
+	"dominion/internal/minion/identity"
 	"dominion/internal/wire/session"
 )
 
@@ -25,17 +27,31 @@ func WithSimulator(ctx context.Context, read Reader) context.Context {
 
 // Part declares the part.
 func Part(read Reader) agent.Part {
-	return agent.Part{Open: func(*agent.Agent) (agent.Hooks, error) {
-		return agent.Hooks{Routes: []session.Route{session.Handle(session.MethodProbe, read.answerProbe)}}, nil
+	return agent.Part{Open: func(a *agent.Agent) (agent.Hooks, error) {
+		p := prober{read: read, keeper: agent.Find[identity.Keeper](a)}
+		return agent.Hooks{Routes: []session.Route{session.Handle(session.MethodProbe, p.answerProbe)}}, nil
 	}}
 }
 
-func (read Reader) answerProbe(ctx context.Context, _ *session.Session, _ []byte) (probe.Report, error) {
+type prober struct {
+	read   Reader
+	keeper *identity.Keeper
+}
+
+func (p prober) answerProbe(ctx context.Context, s *session.Session, _ []byte) (probe.Report, error) {
+	read := p.read
 	if simulated, ok := ctx.Value(simulatorKey{}).(Reader); ok {
 		read = simulated
 	}
 
 	ctx, stop := context.WithTimeout(ctx, readTime)
 	defer stop()
-	return read(ctx), nil
+	connected := make(chan error, 1)
+	go func() { connected <- p.keeper.CheckConnection(ctx, s) }()
+
+	report := read(ctx)
+	if err := <-connected; err != nil {
+		report.Blocked = call.DetailOf(err)
+	}
+	return report, nil
 }

@@ -3,6 +3,8 @@ package service
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/godbus/dbus/v5"
@@ -12,7 +14,7 @@ import (
 	"dominion/internal/machine/probe"
 )
 
-// Probe reports the services that have failed, and those that systemd has restarted.
+// Probe reports the units that have failed, and the services that systemd has restarted.
 func Probe(ctx context.Context) probe.Report { return here.probe(ctx) }
 
 func (m machine) probe(ctx context.Context) probe.Report {
@@ -46,32 +48,68 @@ func (m machine) readTroubles(ctx context.Context) (probe.Report, error) {
 	report.UpSeconds = up + 1 // Zero would mean unknown.
 
 	var loaded []loadedUnit
-	states, patterns := []string{"failed", "active", "activating", "deactivating", "reloading"}, []string{"*.service"}
-	if err := s.ask(ctx, s.root, manager+"ListUnitsByPatterns", []any{&loaded}, states, patterns); err != nil {
+	states := []string{"failed", "active", "activating", "deactivating", "reloading"}
+	if err := s.ask(ctx, s.root, manager+"ListUnitsByPatterns", []any{&loaded}, states, []string{}); err != nil {
 		return report, fmt.Errorf("list units: %w", err)
+	}
+	acceptors, err := s.listAcceptors(ctx, loaded)
+	if err != nil {
+		return report, err
 	}
 
 	for _, u := range loaded {
-		found, err := s.readTrouble(ctx, u)
-		if err != nil {
-			return report, err
+		isService := strings.HasSuffix(u.Name, ".service")
+		template, _, isInstance := strings.Cut(u.Name, "@")
+		isConnection := isService && isInstance && slices.Contains(acceptors, template+".socket")
+		if isConnection || !isService && u.Active != "failed" {
+			continue
 		}
-		if found.IsFailed || found.Restarts > 0 {
+
+		found, err := s.readTrouble(ctx, u, isService)
+		switch {
+		case err != nil:
+			return report, err
+		case !isService && !found.IsIncidental():
+			report.Units = append(report.Units, found)
+		case isService && (found.IsFailed || found.Restarts > 0):
 			report.Services = append(report.Services, found)
 		}
 	}
-	if len(report.Services) > probe.MaxServices {
-		return report, fmt.Errorf("more than %d services have failed or were restarted", probe.MaxServices)
+	if len(report.ListUnits()) > probe.MaxServices {
+		return report, fmt.Errorf("more than %d units have failed or were restarted", probe.MaxServices)
 	}
 	return report, nil
 }
 
+// listAcceptors returns the sockets that have started a service for one connection. Anybody who reaches such a socket
+// can add failed units, so those say nothing about the machine.
+func (s *systemd) listAcceptors(ctx context.Context, loaded []loadedUnit) (sockets []string, _ error) {
+	for _, u := range loaded {
+		template, isSocket := strings.CutSuffix(u.Name, ".socket")
+		isInstance := func(other loadedUnit) bool { return strings.HasPrefix(other.Name, template+"@") }
+		if !isSocket || !slices.ContainsFunc(loaded, isInstance) {
+			continue
+		}
+
+		accepts, err := readProperty[bool](ctx, s, s.conn.Object(dest, u.Object), "Socket", "Accept")
+		if err != nil {
+			return nil, err
+		}
+		if accepts {
+			sockets = append(sockets, u.Name)
+		}
+	}
+	return sockets, nil
+}
+
 // readTrouble asks for single properties, because all those of a service take systemd milliseconds.
-func (s *systemd) readTrouble(ctx context.Context, u loadedUnit) (found probe.Service, err error) {
+func (s *systemd) readTrouble(ctx context.Context, u loadedUnit, isService bool) (found probe.Service, err error) {
 	object := s.conn.Object(dest, u.Object)
 	found = probe.Service{Name: u.Name, IsFailed: u.Active == "failed"}
-	if found.Restarts, err = readProperty[uint32](ctx, s, object, "Service", "NRestarts"); err != nil {
-		return found, err
+	if isService {
+		if found.Restarts, err = readProperty[uint32](ctx, s, object, "Service", "NRestarts"); err != nil {
+			return found, err
+		}
 	}
 
 	switch {
@@ -87,11 +125,22 @@ func (s *systemd) readTrouble(ctx context.Context, u loadedUnit) (found probe.Se
 
 // readStart returns probe.Service.Started.
 func (s *systemd) readStart(ctx context.Context, unit dbus.BusObject) (uint64, error) {
-	triggers, err := readProperty[[]string](ctx, s, unit, "Unit", "TriggeredBy")
-	if err != nil || len(triggers) > 0 {
+	isTransient, err := readProperty[bool](ctx, s, unit, "Unit", "Transient")
+	if err != nil || isTransient {
 		return 0, err
 	}
-	return readProperty[uint64](ctx, s, unit, "Unit", "InactiveExitTimestampMonotonic")
+
+	const anyStart = 1
+	triggers, err := readProperty[[]string](ctx, s, unit, "Unit", "TriggeredBy")
+	isTimer := func(name string) bool { return strings.HasSuffix(name, ".timer") }
+	switch {
+	case err != nil, slices.ContainsFunc(triggers, isTimer):
+		return 0, err
+	case len(triggers) > 0:
+		return anyStart, nil
+	}
+	started, err := readProperty[uint64](ctx, s, unit, "Unit", "InactiveExitTimestampMonotonic")
+	return max(started, anyStart), err
 }
 
 // readSecondsSince uses the monotonic clock, because the other one often jumps soon after a boot.

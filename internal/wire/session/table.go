@@ -72,6 +72,7 @@ var methods = []Method{
 	// Machines and sub-overlords keep their certificates and their work valid.
 	{Name: MethodRenew, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodReconnect, Direction: Up, Allowance: Urgent, Busy: briefly},
+	{Name: MethodDialBack, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodRename, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodSchedulesRename, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodGrant, Direction: Up, Allowance: Urgent, Busy: briefly},

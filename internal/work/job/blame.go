@@ -46,7 +46,6 @@ func (t *blameTable) dropExcuses(before map[string]probe.Report) {
 	maps.DeleteFunc(t.machines, func(_ string, b blame) bool { return time.Since(b.at) > rollout.Life })
 	for machine, report := range before {
 		isBlamed := func(s probe.Service) bool { return slices.Contains(t.machines[machine].services, s.Name) }
-		report.Services = slices.DeleteFunc(report.Services, isBlamed)
-		before[machine] = report
+		before[machine] = report.Without(isBlamed)
 	}
 }

@@ -15,14 +15,20 @@ import (
 
 // Health is what a rollout stores about the health of its machines.
 type Health struct {
-	// Before has the reports from before the latest stage, and those of the machines that have failed in earlier
+	// Before has the reports from before the latest two stages, and those of the machines that have failed in earlier
 	// stages. It omits the flawless ones.
 	Before map[string]probe.Report `json:"before,omitempty"`
 	// CheckAt is when the machines of that stage are probed. Once it is set, each of them has a stored result, or has
 	// run the order with success.
 	CheckAt time.Time `json:"check_at,omitzero"`
-	// Lost has the machines that a stage has restarted, and that were silent before the next stage.
-	Lost []string `json:"lost,omitempty"`
+
+	// LooksBack reports whether each stage first checks the machines of the one before.
+	LooksBack bool `json:"looks_back,omitempty"`
+	// Lost has the machines that have failed that check, and Findings says why.
+	Lost     []string           `json:"lost,omitempty"`
+	Findings map[string]Finding `json:"findings,omitempty"`
+	// Checked is the number of the latest stage with such a machine.
+	Checked int `json:"checked,omitempty"`
 }
 
 func (h Health) findBefore(machine string) probe.Report {
@@ -32,16 +38,18 @@ func (h Health) findBefore(machine string) probe.Report {
 	return probe.Report{Outcome: probe.Checked}
 }
 
-func (p *Plan) checksHealth() bool { return p.Rollout != nil && p.Rollout.Rules.HealthyFor > 0 }
+// holdsSuccesses reports whether a success is final only after a check of its machine.
+func (p *Plan) holdsSuccesses() bool { return p.Rollout != nil && p.Rollout.Rules.HealthyFor > 0 }
 
 const detailNoCanary = "stopped after stage 1, because no canary was reachable; " +
 	"to choose among the connected machines, use --connected"
 
-// lacksCanary reports whether a check of health has had nothing to check in the stage of the canaries.
+// lacksCanary reports whether no machine has tried a change in the stage of the canaries.
 func (r *Run) lacksCanary() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Plan.checksHealth() && len(r.Plan.Rollout.Rules.Canary) > 0 && !r.rolling.hasTested
+	isUntested := len(r.Plan.Rollout.Rules.Canary) > 0 && !r.rolling.hasTested
+	return isUntested && (r.Plan.holdsSuccesses() || r.Plan.changesMachines())
 }
 
 // keepHealth changes the stored Health. Only one goroutine at a time may call it.
@@ -78,18 +86,28 @@ func (r *Run) recordBefore(ctx context.Context, p prober, k keeper, stage int) e
 
 	r.shared.blames.dropExcuses(before)
 	maps.DeleteFunc(before, func(_ string, report probe.Report) bool { return report.IsFlawless() })
-	maps.Copy(before, r.selectBeforeFailures())
-	return r.keepHealth(ctx, k, func(h *Health) { *h = Health{Before: before, Lost: h.Lost} })
+	maps.Copy(before, r.selectNeededBefore(stage))
+
+	old := r.readHealth()
+	isUnchanged := stage > 0 && len(before)+len(old.Before) == 0 && old.CheckAt.IsZero()
+	if isUnchanged {
+		return nil
+	}
+	return r.keepHealth(ctx, k, func(h *Health) {
+		h.Before = before
+		h.CheckAt = time.Time{}
+	})
 }
 
-// selectBeforeFailures returns the reports that Recheck needs.
-func (r *Run) selectBeforeFailures() map[string]probe.Report {
+// selectNeededBefore returns the reports that Recheck needs, and those of the stage before next, which is checked again
+// if next does not begin now.
+func (r *Run) selectNeededBefore(next int) map[string]probe.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	reports := maps.Clone(r.rolling.health.Before)
 	maps.DeleteFunc(reports, func(machine string, _ probe.Report) bool {
 		i, _ := r.Plan.index(machine)
-		return !slices.Contains(r.rolling.failed, int32(i))
+		return int(r.Plan.stageOf[i]) != next-1 && !slices.Contains(r.rolling.failed, int32(i))
 	})
 	return reports
 }

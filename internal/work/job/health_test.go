@@ -20,12 +20,12 @@ import (
 // noProbes is a wire whose machines never answer a probe.
 type noProbes struct{}
 
-func (noProbes) Probe(context.Context, *fleetpb.Branch, bool) map[string]probe.Report { return nil }
+func (noProbes) Probe(context.Context, *fleetpb.Branch) map[string]probe.Report { return nil }
 
 // Probe records the first probe of a series, and answers as s.health says.
-func (s *script) Probe(_ context.Context, reach *fleetpb.Branch, withServices bool) map[string]probe.Report {
+func (s *script) Probe(_ context.Context, reach *fleetpb.Branch) map[string]probe.Report {
 	if now := time.Now(); now.Sub(s.probed) > 2*time.Second {
-		record[error](s, nil, "", map[bool]string{true: "probe ", false: "ping "}[withServices]+reach.Machines)
+		record[error](s, nil, "", "probe "+reach.Machines)
 	}
 	s.probed = time.Now()
 

@@ -22,8 +22,8 @@ const (
 
 // A prober asks machines whether they are well.
 type prober interface {
-	// Probe makes one attempt, of a few seconds, to ping the machines of a branch, and perhaps to read their services.
-	Probe(ctx context.Context, reach *fleetpb.Branch, withServices bool) map[string]probe.Report
+	// Probe makes one attempt, of a few seconds, to get the reports of the machines of a branch.
+	Probe(ctx context.Context, reach *fleetpb.Branch) map[string]probe.Report
 }
 
 // probeMachines probes each machine until its report is complete, or it has had patience. After a restart or a stall of
@@ -32,14 +32,17 @@ func (r *Run) probeMachines(
 	ctx context.Context, p prober, machines []string, patience time.Duration,
 ) map[string]probe.Report {
 	reports := make(map[string]probe.Report, len(machines))
+	health := r.readHealth()
 	began := time.Now()
 	for left := slices.Sorted(slices.Values(machines)); len(left) > 0; {
 		asked := time.Now()
-		maps.Copy(reports, p.Probe(ctx, r.Plan.findReach(left), r.Plan.checksHealth()))
+		maps.Copy(reports, p.Probe(ctx, r.Plan.findReach(left)))
 
 		end := later(r.postpone(began.Add(patience)), r.findReturnEnd(time.Time{}))
 		left = slices.DeleteFunc(left, func(machine string) bool {
-			return !needsRetry(reports[machine], asked.Sub(began), end.Sub(began), time.Since(r.Plan.Created))
+			last := reports[machine]
+			return last.IsSettled(health.findBefore(machine)) ||
+				!hasTimeLeft(last, asked.Sub(began), end.Sub(began), time.Since(r.Plan.Created))
 		})
 		if len(left) > 0 && await.Sleep(ctx, probeEvery) != nil {
 			break
@@ -48,12 +51,8 @@ func (r *Run) probeMachines(
 	return reports
 }
 
-// needsRetry reports whether a machine is probed again. Its last attempt began when probing had gone on for waited.
-func needsRetry(last probe.Report, waited, patience, jobAge time.Duration) bool {
-	if last.Outcome != probe.Silent && last.Outcome != probe.Unreadable {
-		return false
-	}
-
+// hasTimeLeft reports whether a machine may be probed again. Its last attempt began when probing had gone on for waited.
+func hasTimeLeft(last probe.Report, waited, patience, jobAge time.Duration) bool {
 	hasSiteRestarted := last.SiteUptime > 0 && last.SiteUptime < min(jobAge, returnTime)
 	if hasSiteRestarted {
 		patience += returnTime

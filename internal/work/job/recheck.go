@@ -9,7 +9,7 @@ import (
 )
 
 // A ProbeFunc is the method of a prober.
-type ProbeFunc func(ctx context.Context, reach *fleetpb.Branch, withServices bool) map[string]probe.Report
+type ProbeFunc func(ctx context.Context, reach *fleetpb.Branch) map[string]probe.Report
 
 // Recheck makes the health check of a closed rollout again on some sorted machines, and returns those that fail it.
 // reach has the job's routes, and may be nil.
@@ -18,10 +18,13 @@ func (ro *Rollout) Recheck(
 ) (failures []call.Result) {
 	routes := Plan{Scope: new(Scope)}
 	routes.Reach = reach
-	reports := probeAll(ctx, routes.findReach(machines), true)
+	reports := probeAll(ctx, routes.findReach(machines))
 
 	for _, machine := range machines {
-		v := probe.JudgeOnce(ro.Health.findBefore(machine), reports[machine], ro.Rules.HealthyFor)
+		v := probe.JudgeAtOnce(ro.Health.findBefore(machine), reports[machine])
+		if ro.Rules.HealthyFor > 0 {
+			v = probe.JudgeOnce(ro.Health.findBefore(machine), reports[machine], ro.Rules.HealthyFor)
+		}
 		if v.Failure != "" {
 			failures = append(failures, applyVerdict(call.Result{Machine: machine}, v))
 		}

@@ -248,7 +248,7 @@ func (r *Run) addAllLocked(at []int32, res call.Result) {
 	isSurveying := r.restored != nil && r.restored.isSurveying
 	switch {
 	case len(at) == 0:
-	case !r.Plan.checksHealth(), isSurveying:
+	case !r.Plan.holdsSuccesses(), isSurveying:
 		r.addFinalLocked(at, res)
 	case res.Code == call.OK:
 		r.holdSuccessLocked(at, res)

@@ -21,11 +21,11 @@ type Rollout struct {
 	Health Health          // as stored
 }
 
-// IsFailure reports whether a result counts against the tolerated failures. With HealthyFor, so does each machine that
-// went silent during its call, because the order may be the cause.
+// IsFailure reports whether a result counts against the tolerated failures. With a check of health, so does each
+// machine that went silent during its call, because the order may be the cause.
 // A refusal says nothing about the order, so it never counts.
 func (ro *Rollout) IsFailure(code call.Code, cause call.Cause, status call.Status) bool {
-	if ro.Rules.HealthyFor > 0 && code.Unheard() {
+	if (ro.looksBack() || ro.Rules.HealthyFor > 0) && code.Unheard() {
 		return true
 	}
 	return ro.Rules.Fails(status) && cause != call.Refused
@@ -79,15 +79,19 @@ type rolling struct {
 	held      *folder          // held has the successes of the running stage that await the check of their health.
 	heldCount int              // heldCount is the number of their machines.
 	reported  chan struct{}    // reported holds a token after a result was held or stored.
-	restarted map[int][]string // restarted has the machines that each stage has restarted; see pingsRestarted.
+	succeeded map[int][]string // succeeded has, by stage, the machines for checkStage.
+	watched   int              // watched is Rollout.CountWatchedStages.
 }
 
 func newRolling(p *Plan) *rolling {
+	if p.Rollout.State.Begun == 0 {
+		p.Rollout.Health.LooksBack = len(p.stages) > 1 && !p.Rollout.Rules.NoHealthCheck && p.changesMachines()
+	}
 	ro := &rolling{
 		state: p.Rollout.State, awaited: make([]int, len(p.stages)), over: make([]chan struct{}, len(p.stages)),
 		exceeded: make(chan struct{}), steered: make(chan struct{}, 1),
 		health: p.Rollout.Health, held: newFolder(p), reported: make(chan struct{}, 1),
-		restarted: make(map[int][]string),
+		succeeded: make(map[int][]string), watched: p.Rollout.CountWatchedStages(),
 	}
 	for k, at := range p.stages {
 		ro.awaited[k], ro.over[k] = len(at), make(chan struct{})
@@ -151,7 +155,6 @@ func (r *Run) countStoredLocked(g Group) {
 	}
 	await.Notify(ro.reported)
 
-	isRestarted := r.Plan.pingsRestarted() && r.Plan.hasRestarted(g)
 	for _, name := range g.Names {
 		i, ok := r.Plan.index(name)
 		if !ok {
@@ -161,8 +164,8 @@ func (r *Run) countStoredLocked(g Group) {
 		if k == 0 && g.Status != call.Unreachable && g.Cause != call.Superseded {
 			ro.hasTested = true
 		}
-		if isRestarted {
-			ro.restarted[k] = append(ro.restarted[k], name)
+		if g.Code == call.OK && r.Plan.Rollout.looksBack() {
+			ro.succeeded[k] = append(ro.succeeded[k], name)
 		}
 		if ro.awaited[k]--; ro.awaited[k] == 0 {
 			close(ro.over[k])
@@ -196,7 +199,7 @@ func (r *Run) rollingLocked(now time.Time) *rollout.Progress {
 		return nil
 	}
 	rules, begun := &r.Plan.Rollout.Rules, ro.state.Begun
-	at := rollout.Position{Stages: len(ro.over), Machines: len(r.Plan.Machines()), Over: begun}
+	at := rollout.Position{Stages: len(ro.over), Machines: len(r.Plan.Machines()), Over: begun, Watched: ro.watched}
 	at.Failures = ro.failures + len(ro.health.Lost)
 	if begun > 0 && ro.awaited[begun-1] > 0 {
 		at.Over--
@@ -292,16 +295,17 @@ func (r *Run) probeBeforeStage(ctx context.Context, p prober, k keeper, stage in
 	ctx, stop := r.untilCancelled(ctx)
 	defer stop()
 
-	pings := r.Plan.pingsRestarted() && stage > 0
-	if !pings && !r.Plan.checksHealth() {
+	looksBack := r.Plan.Rollout.looksBack()
+	if !looksBack && !r.Plan.holdsSuccesses() {
 		return true
 	}
 
 	var err error
-	if pings {
-		err = r.pingRestarted(ctx, p, k, stage-1)
+	if looksBack && stage > 0 {
+		err = r.checkStage(ctx, p, k, stage-1)
 	}
-	if err == nil && r.Plan.checksHealth() {
+	willBeChecked := r.Plan.holdsSuccesses() || stage < len(r.Plan.stages)-1
+	if err == nil && willBeChecked && !await.Closed(r.rolling.exceeded) {
 		err = r.recordBefore(ctx, p, k, stage)
 	}
 
@@ -374,7 +378,8 @@ func (r *Run) awaitStageSessions(ctx context.Context, w wire, until time.Time) b
 func (r *Run) recordPauseStart(ctx context.Context, k keeper) error {
 	r.mu.Lock()
 	s := r.rolling.state
-	begins := r.Plan.Rollout.Rules.Pause > 0 && s.Rested.IsZero() && s.Begun > 0 && s.Begun < len(r.rolling.over) && r.rolling.awaited[s.Begun-1] == 0
+	pause := r.Plan.Rollout.Rules.FindPause(s.Begun, r.rolling.watched)
+	begins := pause > 0 && s.Rested.IsZero() && s.Begun > 0 && s.Begun < len(r.rolling.over) && r.rolling.awaited[s.Begun-1] == 0
 	r.mu.Unlock()
 	if !begins {
 		return nil
@@ -426,7 +431,7 @@ func (r *Run) stage(ctx context.Context, w wire, k keeper) {
 	if !r.readHealth().CheckAt.IsZero() {
 		watching.Go(func() { r.giveUpOnHeld(life, s.Begun-1) })
 	}
-	if r.Plan.checksHealth() {
+	if r.Plan.holdsSuccesses() {
 		watching.Go(func() { r.watchStage(life, w, k, s.Begun-1) })
 	}
 

@@ -1,14 +1,13 @@
 package job
 
 import (
-	"encoding/json"
 	"slices"
 	"sync"
 	"time"
 
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/turn"
-	"dominion/module"
+	"dominion/internal/work/steps"
 	"dominion/rollout"
 )
 
@@ -23,17 +22,13 @@ type turnQueue struct {
 
 // takesTurns reports whether the order is a rollout that takes machines out of service.
 func (p *Plan) takesTurns() bool {
-	switch s := p.Steps; {
-	case p.Rollout == nil:
+	if p.Rollout == nil || !p.changesMachines() {
 		return false
-	case s != nil:
-		return !s.DryRun && s.Effect != module.Read && (s.Restarts || s.Cleanup > 0)
 	}
-
-	var args struct {
-		IsDryRun bool `json:"dry_run"`
+	if p.Steps != nil {
+		return p.Steps.Restarts || p.Steps.Cleanup > 0
 	}
-	return p.Order.Method == "reboot.now" && json.Unmarshal(p.Args, &args) == nil && !args.IsDryRun
+	return p.Order.Method == steps.MethodReboot
 }
 
 // join gives a rollout a place, unless it has one. It returns the rollout for which the stage has to wait, or nil.

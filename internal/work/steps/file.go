@@ -100,7 +100,7 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 			f.Mistakes = append(f.Mistakes, fmt.Sprintf("%s:%d: %s", r.path, n.Line, text))
 		}
 	}
-	return f, nil
+	return f, p.requireProbes()
 }
 
 func readAtMost(r io.Reader, limit int) ([]byte, error) {

@@ -44,7 +44,9 @@ func (c commandArgs) findShellText() string {
 	return ""
 }
 
-func (c commandArgs) reboots() bool {
+// RunsReboot reports whether the step runs a command that restarts its machine.
+func (s *Step) RunsReboot() bool {
+	c, _ := s.readCommand() // Another method has none.
 	return isReboot(c.Argv) || hasReboot(c.findShellText()) ||
 		slices.ContainsFunc(c.Interpreter, isShell) && hasReboot(c.Content)
 }
@@ -86,8 +88,7 @@ func (l *List) findMistakes(i int) (mistakes []string) {
 		mistakes = append(mistakes, where.FindImpossibleValues(text)...)
 	}
 
-	args, _ := s.readCommand() // Another method has none.
-	if args.reboots() {
+	if s.RunsReboot() {
 		mistakes = append(mistakes, "this command returns before the machine restarts, so the job continues too "+
 			"early; use {call: reboot.now, with: {wait: true}}")
 	}

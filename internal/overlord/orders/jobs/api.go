@@ -382,7 +382,7 @@ func (jm *Manager) Jobs(ctx context.Context, r *apipb.JobsRequest) (*apipb.JobsR
 		if out.Jobs[0].Notes, err = jm.readNotes(ctx, rows[0]); err != nil {
 			return nil, err
 		}
-		if out.Jobs[0].Rollout, err = jm.rolloutPB(ctx, rows[0]); err != nil {
+		if err = jm.addStages(ctx, rows[0], out.Jobs[0]); err != nil {
 			return nil, err
 		}
 	}

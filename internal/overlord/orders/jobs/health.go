@@ -2,6 +2,8 @@ package jobs
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"connectrpc.com/connect"
 
@@ -19,8 +21,8 @@ import (
 )
 
 // Probe implements job's wire.
-func (r *Running) Probe(ctx context.Context, reach *fleetpb.Branch, withServices bool) map[string]probe.Report {
-	return r.jm.routes.ProbeMachines(ctx, reach, withServices)
+func (r *Running) Probe(ctx context.Context, reach *fleetpb.Branch) map[string]probe.Report {
+	return r.jm.routes.ProbeMachines(ctx, reach)
 }
 
 // Recheck implements HistoryServiceHandler.
@@ -62,6 +64,19 @@ func (jm *Manager) Recheck(
 		}
 	}
 	return nil
+}
+
+// listChecksPB returns Job.checks.
+func listChecksPB(ctx context.Context, checks map[job.Finding][]string) (groups []*apipb.ResultGroup) {
+	for finding, machines := range checks {
+		g := job.Group{
+			Folded: target.Fold(machines), Count: len(machines), Status: call.DidFail, Code: call.Failed,
+			Cause: finding.Cause, Detail: finding.Detail,
+		}
+		groups = append(groups, hideServices(ctx, groupPB(g)))
+	}
+	slices.SortFunc(groups, func(a, b *apipb.ResultGroup) int { return strings.Compare(a.Names, b.Names) })
+	return groups
 }
 
 // hideServices removes the names of services from the failure of a health check, unless the caller may read the

@@ -263,22 +263,22 @@ func rollingPB(r *rollout.Progress) *apipb.Rolling {
 	}
 }
 
-// rolloutPB returns a job's stages with the outcomes of their machines; nil if it has no stages.
-func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, error) {
+// addStages adds a job's stages to its summary, with the outcomes of their machines and of their checks.
+func (jm *Manager) addStages(ctx context.Context, j store.Job, summary *apipb.Job) error {
 	ro, err := jm.Storage.Rollout(ctx, j.ID)
 	if ro == nil || err != nil {
-		return nil, err
+		return err
 	}
 	outcomes, err := jm.Storage.DB.Outcomes(ctx, j.ID)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	status := make(map[string]call.Status)
 	failures := len(ro.Health.Lost)
 	for _, g := range outcomes {
 		names, err := target.Unfold(g.Names)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, n := range names {
 			status[n] = g.Status
@@ -288,10 +288,14 @@ func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, 
 		}
 	}
 	for _, n := range ro.Health.Lost {
-		status[n] = call.Unreachable
+		status[n] = call.DidFail
 	}
+	hasSucceeded := func(machine string) bool { return status[machine] == call.Answered }
+	summary.Checks = listChecksPB(ctx, ro.ListChecks(!j.Closed.IsZero(), hasSucceeded))
+
 	out := &apipb.Rollout{Rules: ro.Rules.String(), Stages: make([]*apipb.Stage, len(ro.Stages))}
 	at := rollout.Position{Stages: len(ro.Stages), Failures: failures, Over: ro.State.Begun}
+	at.Watched = ro.CountWatchedStages()
 	for i, s := range ro.Stages {
 		by := make(map[call.Status][]string)
 		for _, n := range s.Names {
@@ -320,5 +324,6 @@ func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, 
 		now.WaitsFor = run.Run.Watch(0).Rolling.WaitsFor
 	}
 	out.Now = rollingPB(&now)
-	return out, nil
+	summary.Rollout = out
+	return nil
 }

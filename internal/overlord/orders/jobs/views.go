@@ -159,6 +159,12 @@ func (jm *Manager) narrowJob(ctx context.Context, j store.Job, out *apipb.Job) e
 	out.Waiting, _ = v.keep(out.Waiting)
 	out.Held, _ = v.keep(out.Held)
 	v.narrowNotes(out.Notes)
+	out.Checks = slices.DeleteFunc(out.Checks, func(g *apipb.ResultGroup) bool {
+		names, places := v.keep(g.Names)
+		g.Names = names
+		g.Count = uint64(len(places))
+		return len(places) == 0
+	})
 	counts := call.Counts{Targeted: len(v.machines)}
 	groups, err := jm.Storage.DB.OutcomesWithLate(ctx, j.ID, "")
 	for _, g := range groups {

@@ -58,7 +58,7 @@ func (a HealthAPI) ProbeServices(
 func (a HealthAPI) probeFound(ctx context.Context, found holders, name string) (probe.Report, error) {
 	reach := &fleetpb.Branch{Machines: name}
 	if slices.Contains(found.own, name) {
-		return a.ProbeMachines(ctx, reach, true)[name], nil
+		return a.ProbeMachines(ctx, reach)[name], nil
 	}
 	if slices.Contains(found.conflicts, name) {
 		return probe.NewReport(probe.Silent, detailClash), nil
@@ -75,14 +75,14 @@ func (a HealthAPI) probeFound(ctx context.Context, found holders, name string) (
 			reach.Name = hop
 			reach = &fleetpb.Branch{Below: []*fleetpb.Branch{reach}}
 		}
-		return a.ProbeMachines(ctx, reach, true)[name], nil
+		return a.ProbeMachines(ctx, reach)[name], nil
 	}
 	return probe.Report{}, call.Errorf(call.NotFound, "no machine is named %.300q", name)
 }
 
 func describeServices(report probe.Report) *apipb.ProbeServicesResponse {
 	out := &apipb.ProbeServicesResponse{Checked: report.Outcome == probe.Checked, Reason: report.Why}
-	for _, s := range report.Services {
+	for _, s := range report.ListUnits() {
 		if s.IsFailed {
 			out.Failed = append(out.Failed, s.Name)
 		} else if s.WasRestartedWithin(recentRestart) {

@@ -25,18 +25,16 @@ const (
 	probeWidth = 500              // So many machines are asked for their services at once.
 )
 
-// ProbeMachines pings the machines that a branch leads to, and returns a report for each. With withServices it also
-// asks for their services. If a machine has several routes, an answer on one is enough.
-func (rt *Router) ProbeMachines(
-	ctx context.Context, reach *fleetpb.Branch, withServices bool,
-) map[string]probe.Report {
+// ProbeMachines returns a report for each machine that a branch leads to. If a machine has several routes, an answer on
+// one is enough.
+func (rt *Router) ProbeMachines(ctx context.Context, reach *fleetpb.Branch) map[string]probe.Report {
 	ctx, stop := context.WithTimeoutCause(ctx, probeTime, call.Errorf(call.NoAnswer, "no answer within %s", probeTime))
 	defer stop()
 
 	var mu sync.Mutex
 	reports := make(map[string]probe.Report)
 	var asking sync.WaitGroup
-	for _, in := range planProbes(reach, nil, withServices) {
+	for _, in := range planProbes(reach, nil) {
 		asking.Go(func() {
 			found := rt.probeAt(ctx, in)
 			mu.Lock()
@@ -53,21 +51,19 @@ func (rt *Router) ProbeMachines(
 }
 
 // planProbes returns the questions for the overlord at a path, and for those below it.
-func planProbes(b *fleetpb.Branch, path []string, withServices bool) (out []session.PingsArgs) {
+func planProbes(b *fleetpb.Branch, path []string) (out []session.PingsArgs) {
 	names, _ := target.Unfold(b.GetMachines()) // The caller has checked the branch.
-	size := session.MaxPings
+	size := session.MaxProbes
 	if len(path) == 0 {
 		size = call.MaxMachines
-	} else if withServices {
-		size = session.MaxProbes
 	}
 
 	timeout := uint64(sessiontable.DefaultPing.Milliseconds())
 	for some := range slices.Chunk(names, size) {
-		out = append(out, session.PingsArgs{Path: path, Names: some, TimeoutMs: timeout, Probe: withServices})
+		out = append(out, session.PingsArgs{Path: path, Names: some, TimeoutMs: timeout, Probe: true})
 	}
 	for _, sub := range b.GetBelow() {
-		out = append(out, planProbes(sub, append(slices.Clone(path), sub.GetName()), withServices)...)
+		out = append(out, planProbes(sub, append(slices.Clone(path), sub.GetName()))...)
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"dominion/call"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
 )
@@ -31,6 +32,23 @@ func Report(ctx context.Context, method string, args []byte) {
 		}
 		reportOne(ctx, prefix, step.Call, step.With)
 	}
+}
+
+// CheckStaged checks a change that runs in stages, none of which may begin while the one before is going down.
+func CheckStaged(ctx context.Context, method string, args []byte) error {
+	var reboot struct {
+		Waits bool `json:"wait"`
+	}
+	if method == steps.MethodReboot && json.Unmarshal(args, &reboot) == nil && !reboot.Waits {
+		return call.Errorf(call.Invalid, "with stages, reboot.now requires wait=true; otherwise all machines would "+
+			"go down together")
+	}
+
+	if (&steps.Step{Call: method, With: args}).RunsReboot() {
+		mistake.Report(ctx, "this command returns before the machine restarts, so the next stage begins too early; "+
+			"call reboot.now wait=true instead")
+	}
+	return nil
 }
 
 func reportOne(ctx context.Context, prefix, method string, args []byte) {
