@@ -81,7 +81,7 @@ exit status is 3 if TARGET has one of their machines by name or by a group.
 		if f.Search, err = search.Search(); err != nil {
 			return err
 		}
-		f.Operator = strings.TrimPrefix(f.Operator, "operator/") // The audit log spells it so.
+		f.Operator = strings.TrimPrefix(strings.TrimPrefix(f.Operator, "operator/"), "local/") // as in the audit log
 		f.Limit = limit.RowsToAsk()
 		jobs, err := conn.JobsFunc(ctx, f, func(j client.JobInfo) bool { return !hideOKRuns || !document.IsOKRun(j) })
 		if err != nil {

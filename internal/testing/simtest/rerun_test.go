@@ -110,13 +110,19 @@ func TestRerunDoesNotSkipTheStepThatIsStillToBeDone(t *testing.T) {
 }
 
 func TestRerunAfterARollbackBeginsAgain(t *testing.T) {
+	for _, condition := range []string{"failed", `status.check != "ok"`, "steps.check.exists == false"} {
+		rerunAfterRollback(t, condition)
+	}
+}
+
+func rerunAfterRollback(t *testing.T, condition string) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(1)
 		const list = `
 - {id: new, call: file.write, with: {path: DIR/conf, content: new}}
-- {call: file.stat, with: {path: DIR/checked}, until: result.exists, if: steps.new.changed}
-- {call: file.write, with: {path: DIR/conf, content: old}, always: true, if: failed}`
-		file := s.write("list.yaml", strings.ReplaceAll(list, "DIR", s.dir))
+- {id: check, call: file.stat, with: {path: DIR/checked}, until: result.exists, if: steps.new.changed}
+- {call: file.write, with: {path: DIR/conf, content: old}, always: true, if: CONDITION}`
+		file := s.write("list.yaml", strings.NewReplacer("DIR", s.dir, "CONDITION", condition).Replace(list))
 		s.root.ends(3, "steps "+file+" m01")
 		job := s.findNewestJob()
 		s.write("checked", "")

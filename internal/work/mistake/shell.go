@@ -100,13 +100,16 @@ func findArgumentSyntax(argv []string, at int) string {
 		argv[at-1] == "-c" && follows("sh bash dash su runuser flock"),
 		word == ";" && follows("find"),
 		len(word) == 1 && separatorOption().MatchString(argv[at-1]),
-		isAmong(argv[0], "ls") && (argv[at-1] == "-I" || strings.HasPrefix(word, "--")),
+		isAmong(argv[0], "ls") && (ignoreOption().MatchString(argv[at-1]) || strings.HasPrefix(word, "--")),
 		len(word) == 1 && isAmong(argv[at-1], "dport len sport"), // The filters of ss and tcpdump compare.
 		follows(takePatterns) && !followsFile:
 		return ""
 	}
 	return strings.Join(match[1:], "")
 }
+
+// ignoreOption matches the options of ls that take a pattern.
+var ignoreOption = lazyregexp.New(`^(-[a-zA-Z]*I|--ignore|--hide)$`)
 
 // FindLostQuotes returns the likely mistakes of words that are joined with blanks, and then read by a shell.
 func FindLostQuotes(words []string) []string {

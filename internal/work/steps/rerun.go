@@ -1,6 +1,7 @@
 package steps
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -42,9 +43,16 @@ func (p *Plan) isSame(i int, o Outcome) bool {
 // FindRollback returns the number of a cleanup step that has run only because the list had failed, or 0. The plan must
 // have passed Check.
 func (p *Plan) FindRollback(output []byte) int {
-	for i, o := range ParseResult(output).Steps {
-		if i < len(p.Steps) && hasRun(o) && p.calls[i].when.reads("failed") {
+	failed := "" // It is the id of the step that has failed.
+	outcomes := ParseResult(output).Steps
+	for i, o := range outcomes[:min(len(outcomes), len(p.Steps))] {
+		when := p.calls[i].when
+		readsFailure := when.reads("failed") || failed != "" && (when.reads("status", failed) || when.reads("steps", failed))
+		if hasRun(o) && readsFailure {
 			return i + 1
+		}
+		if p.Steps[i].fails(o) {
+			failed = cmp.Or(failed, o.ID)
 		}
 	}
 	return 0

@@ -20,7 +20,8 @@ func CompileSearch(ctx context.Context, tr *targets.Resolver, m *apipb.Search) (
 	if m == nil {
 		return nil, nil
 	}
-	s = &auditindex.Search{Operator: strings.TrimPrefix(strings.ToLower(m.Operator), "operator/"), Since: time.UnixMilli(m.SinceMs)}
+	operator := strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(m.Operator), "operator/"), "local/")
+	s = &auditindex.Search{Operator: operator, Since: time.UnixMilli(m.SinceMs)}
 	if m.UntilMs != 0 {
 		s.Until = time.UnixMilli(m.UntilMs)
 	}

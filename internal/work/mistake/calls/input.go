@@ -8,6 +8,7 @@ import (
 
 	"mvdan.cc/sh/v3/syntax"
 
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/work/steps"
 )
 
@@ -20,6 +21,8 @@ const (
 	readAfterExpression = "awk grep jq sed"
 	// These read it unless an option gives them statements.
 	readStatements = "mariadb mysql psql"
+	// These pass it on to the program among their arguments.
+	wrappers = "doas env exec ionice nice nohup setsid stdbuf sudo time timeout"
 )
 
 // NeedsInput reports whether the arguments of a command say that it reads standard input. It knows only common
@@ -29,11 +32,18 @@ func NeedsInput(args []byte) bool {
 		Argv   []string `json:"argv"`
 		Script string   `json:"script"`
 	}
-	if json.Unmarshal(args, &command) != nil || len(command.Script) > steps.MaxInline { // The parser's stack stays small.
+	if json.Unmarshal(args, &command) != nil {
 		return false
 	}
-	file, err := syntax.NewParser().Parse(strings.NewReader(command.Script), "")
-	return readsInput(command.Argv) || err == nil && hasReader(file)
+	return readsInput(command.Argv) || scriptReadsInput(command.Script)
+}
+
+func scriptReadsInput(script string) bool {
+	if len(script) > steps.MaxInline { // The parser's stack stays small.
+		return false
+	}
+	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
+	return err == nil && hasReader(file)
 }
 
 // hasReader reports whether a part of a script has a command that reads the script's own input.
@@ -61,11 +71,23 @@ func hasReader(part syntax.Node) (found bool) {
 
 func replacesInput(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") }
 
-func readsInput(argv []string) bool {
-	if len(argv) > 1 && argv[0] == "sudo" {
-		argv = argv[1:]
+// wrapperOption matches the options of a wrapper, its variables and its times.
+var wrapperOption = lazyregexp.New(`^[-\d]|=`)
+
+// dropWrappers returns the command that programs such as sudo run.
+func dropWrappers(argv []string) []string {
+	for i, word := range argv {
+		isWrapper := slices.Contains(strings.Fields(wrappers), path.Base(word))
+		isOption := i > 0 && (wrapperOption().MatchString(word) || argv[i-1] == "-u" || argv[i-1] == "-g")
+		if !isWrapper && !isOption {
+			return argv[i:]
+		}
 	}
-	if len(argv) == 0 {
+	return nil
+}
+
+func readsInput(argv []string) bool {
+	if argv = dropWrappers(argv); len(argv) == 0 {
 		return false
 	}
 
@@ -83,6 +105,8 @@ func readsInput(argv []string) bool {
 		return true
 	case hasPrefix("--version", "--help", "-V"):
 		return false
+	case isAmong("bash dash sh") && len(operands) > 0 && hasPrefix("-c", "-ec", "-lc"):
+		return scriptReadsInput(operands[0])
 	case isAmong(readWithoutFile):
 		return len(operands) == 0
 	case isAmong(readAfterExpression):

@@ -2,6 +2,7 @@ package calls
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 )
 
@@ -28,6 +29,24 @@ func TestOnlyAFilterWithoutAFileNeedsInput(t *testing.T) {
 		args, _ := json.Marshal(map[string]string{"script": script})
 		if got := NeedsInput(args); got != want {
 			t.Errorf("NeedsInput(%q) = %t", script, got)
+		}
+	}
+}
+
+func TestWrappedFilterNeedsInputToo(t *testing.T) {
+	for line, want := range map[string]bool{
+		"sudo|-n|-u|root|tee|f":    true,
+		"timeout|5s|env|A=b|tee|f": true,
+		"sh|-c|cat >f":             true,
+		"sudo|bash|-c|cd /; tee f": true,
+		"sudo|apt|install|patch":   false,
+		"sudo|-u|tee|id":           false,
+		"sh|-c|echo a >f; cat f":   false,
+		"env":                      false,
+	} {
+		args, _ := json.Marshal(map[string][]string{"argv": strings.Split(line, "|")})
+		if got := NeedsInput(args); got != want {
+			t.Errorf("NeedsInput(%q) = %t", line, got)
 		}
 	}
 }
