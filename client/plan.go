@@ -104,8 +104,8 @@ func (p *Plan) Send(ctx context.Context) (*Job, error) {
 	if p.refusal != nil {
 		return nil, p.refusal
 	}
-	if p.rerun != nil && p.changesMachines() && !c.opt.Rollout.NoHealthCheck {
-		if err := c.conn.Recheck(ctx, p.rerun, c.opt.Rollout.MaxFailures); err != nil {
+	if p.rerun != nil && p.changesMachines() {
+		if err := c.conn.Recheck(ctx, p.rerun, c.opt.Rollout); err != nil {
 			return nil, err
 		}
 	}

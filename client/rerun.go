@@ -177,19 +177,19 @@ func (r *Rerun) DescribeLeftOut() string {
 }
 
 // Recheck makes the health check of the job again on the machines of Ran and Unchecked. It returns an error with the
-// code Failed if more of them fail than the job tolerated, or than tolerated does. A check that was not made waits for
-// its time.
-func (c *Conn) Recheck(ctx context.Context, r *Rerun, tolerated rollout.Share) error {
+// code Failed if more of them fail than the job tolerated, or than the rerun's own rules, next, do. A check that
+// was not made waits for its time.
+func (c *Conn) Recheck(ctx context.Context, r *Rerun, next rollout.Rules) error {
 	machines := slices.Concat(r.Ran, r.Unchecked)
-	if len(machines) == 0 || r.Job.Rollout == nil {
+	if len(machines) == 0 || r.Job.Rollout == nil || next.NoHealthCheck {
 		return nil
 	}
 	rules, err := rollout.Parse(r.Job.Rollout.Rules)
 	if err != nil {
 		return err
 	}
-	if !tolerated.None() {
-		rules.MaxFailures = tolerated
+	if !next.MaxFailures.None() {
+		rules.MaxFailures = next.MaxFailures
 	}
 
 	names := phrase.FoldedNames(machines)

@@ -56,6 +56,8 @@ func TestSummaryReachesEveryFieldOfJobInfo(t *testing.T) {
 	summary := new(apipb.Job)
 	fillFields(summary)
 	summary.Job, summary.Counts.Targeted = call.NewJobID(time.Now()).String(), 1
+	summary.Reruns = []string{summary.Job}
+	summary.Checks = []*apipb.ResultGroup{{Names: "m1"}}
 	info, err := jobInfoOf(summary)
 	if empty := emptyFields(&info); err != nil || len(empty) > 0 {
 		t.Errorf("jobInfoOf leaves %v empty, with the error %v", empty, err)

@@ -64,9 +64,11 @@ const rolloutsTopic = `A rollout runs an order in stages, and stops when too man
   --order-by KEY       takes one group of machines at a time. KEY is the word
                        group, a glob of groups such as group=rack*, a label
                        such as labels.rack, or a fact such as facts.os
-  --healthy-for 1m     waits that long after each stage, and then fails each of
-                       its machines that does not answer, or on which a service
-                       has newly failed or keeps being restarted
+  --healthy-for 1m     waits that long after each stage, also the last, and then
+                       checks its machines. A service that keeps being restarted
+                       counts too
+  --no-health-check    leaves out the check before the next stage, for an order
+                       that switches machines off
   --pause 30s          waits between stages
   --confirm            asks before each stage after the first. Without a
                        terminal, the job waits for "dominion job resume"
@@ -75,6 +77,10 @@ Machines are assigned to stages in the order of their names. A stage begins when
 every machine of the previous stage has a result. With --order-by, a stage never
 mixes two groups. If you give --order-by without --batch and --canary, each
 group is one stage.
+
+Just before the next stage of a change, and at least 10 s after a canary stage,
+the overlord checks the machines of the last one. A machine has failed unless it
+answers, allows a new connection, and has no newly failed unit.
 
 --max-failures N tolerates N failed machines, counted over all stages; the
 default is 0. A percentage refers to all machines and is rounded down. An

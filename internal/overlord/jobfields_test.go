@@ -32,6 +32,7 @@ var notKept = map[string]string{
 	"Clashing":  "it only words the results of unknown names, which are stored first",
 	"Undecided": "it only words the results of unknown names, which are stored first",
 	"Continues": "it is stored in a table of its own, which only reruns read",
+	"DueUs":     "only a change has it; TestResumedRolloutSkipsOnlyWhatANewerOrderHasSet restarts with one",
 	"Refused":   "the refusals are stored as stops, which outlive the job",
 }
 
@@ -48,6 +49,7 @@ var notPassedOn = map[string]string{
 	"Continues": "a rerun begins at the operator's overlord",
 	"LeftOut":   "a rerun begins at the operator's overlord",
 	"Undecided": "it is a part of Unknown",
+	"DueUs":     "only a change has it; TestNoOlderOrderUndoesANewerOneAndNoneRunsTwice passes some on",
 	"Refused":   "each overlord sends the refusals that hold when it passes the order on",
 	"Rollout":   "the operator's overlord sends one stage at a time",
 	"Created":   "each overlord goes by its own clock",

@@ -157,5 +157,5 @@ func (c *Console) continueJob(ctx context.Context, d *draft) error {
 	}
 	d.request.Options.Continues = left.Job.ID
 	left.Ran = nameset.Subtract(left.Ran, d.machines)
-	return c.conn.Recheck(ctx, left, d.request.Options.Rollout.MaxFailures)
+	return c.conn.Recheck(ctx, left, d.request.Options.Rollout)
 }

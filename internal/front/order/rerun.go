@@ -55,7 +55,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		s.Face.Tell("%s", text)
 	}
 	if !opt.NoStages && !r.DryRun {
-		if err := s.Conn.Recheck(ctx, left, r.Options.Rollout.MaxFailures); err != nil {
+		if err := s.Conn.Recheck(ctx, left, r.Options.Rollout); err != nil {
 			return Outcome{}, err
 		}
 	}

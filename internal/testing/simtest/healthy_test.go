@@ -41,6 +41,7 @@ func (s *site) startAgents(n int) (agents []*agent) {
 }
 
 func (s *site) findNewestJob() string {
+	defer s.bubble.Pass(time.Millisecond) // Jobs of one millisecond have no order.
 	return decode[struct{ Job string }](s.root.do("job list --limit 1 -o jsonl"))[0].Job
 }
 
@@ -137,19 +138,19 @@ func TestHealthIsCheckedBelowSubOverlordsAndInARerun(t *testing.T) {
 		change.once(1)
 
 		// The damage of the first attempt is no old failure, and other stages keep the check.
-		c, change = s.root.startChange("job rerun --as-given --canary 1 " + s.findNewestJob())
+		c, change = s.root.startChange("job rerun --as-given --repeat --canary 1 " + s.findNewestJob())
 		c.wait().exits(3).tells("low-1: ran, but then nginx.service failed")
 		change.once(1)
 
 		canary.Host.SetServices(nil)
-		c, change = s.root.startChange("job rerun --as-given " + s.findNewestJob())
+		c, change = s.root.startChange("job rerun --as-given --repeat " + s.findNewestJob())
 		low.Kill()
 		low.Up()
 		s.bubble.Within(2*time.Minute, "both have run it", func() bool { return len(change.Runs()) == 2 })
 		last.failService("a.service")
 		c.wait().exits(3).tells("1 of 2 machines failed: mid-1: ran, but then a.service failed")
 
-		c, _ = s.root.startChange("job rerun --as-given " + s.findNewestJob())
+		c, _ = s.root.startChange("job rerun --as-given --repeat " + s.findNewestJob())
 		last.failService("b.service")
 		c.wait().exits(3).tells("ran, but then b.service failed")
 	})

@@ -128,7 +128,7 @@ func TestLifeCycle(t *testing.T) {
 		{"removed at every level", "x1", false, func(l *life) {
 			l.remove()
 			time.Sleep(10 * time.Second)
-			l.top.root.do("machines remove x1")
+			l.top.root.try("machines remove x1").exitsAsStop()
 		}, "", ""},
 		{"removed and enrolled anew", "x1", false, func(l *life) {
 			l.remove()

@@ -147,6 +147,7 @@ func TestSecondRerunOfAJobLeavesOutWhatTheFirstHasDone(t *testing.T) {
 		s.minion("m02")
 		s.Await(2)
 		s.root.ends(3, "call m* file.mkdir "+s.path("other")+" --rerun "+job) // Other work is no rerun.
+		s.bubble.Pass(time.Second)
 		rerun(job).exits(3)
 		first := s.findNewestJob()
 		s.minion("m03")

@@ -72,10 +72,10 @@ func TestRerunLeavesOutWhatJournalsHaveForgotten(t *testing.T) {
 		}
 		ran.once(1)
 
+		s.root.ends(3, "run m* --shell --include-unknown --rerun "+job+" -- false").tells("exit 1").neverTells("left out")
 		s.root.do("job rerun --include-unknown "+job+" --", ran.Line).neverTells("left out")
-		s.root.do("run m* --shell --include-unknown --rerun "+job+" --", ran.Line).neverTells("left out")
-		if len(ran.Runs()) != 3 {
-			t.Errorf("it ran on %q; want two more runs", ran.Runs())
+		if len(ran.Runs()) != 2 {
+			t.Errorf("it ran on %q; want one more run", ran.Runs())
 		}
 		s.root.ends(2, "run m* --include-unknown -- true").tells("requires --rerun")
 	})

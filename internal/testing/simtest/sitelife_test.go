@@ -301,8 +301,8 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 
 		f.east.root.do("cert sign web2")
 		f.east.root.do("label set web2 env=prod")
-		top.root.do("machines remove web5").prints("MAY RUN", "on web5 (could not be notified)")
-		top.root.do("machines remove web6,web7 --yes").prints("MAY RUN", "on web[6,7] (could not be notified)")
+		top.root.ends(3, "machines remove web5").prints("MAY RUN", "on web5 (could not be notified)")
+		top.root.ends(3, "machines remove web6,web7 --yes").prints("MAY RUN", "on web[6,7] (could not be notified)")
 		top.restart()
 		f.bubble.Pass(time.Minute)
 		f.wantSchedule("web1 web2 web3 web4")

@@ -40,7 +40,7 @@ func TestResumedRolloutSkipsOnlyWhatANewerOrderHasSet(t *testing.T) {
 		record := decode[struct {
 			Index int `json:"audit_record"`
 		}](s.root.do("job show -o jsonl " + newer))[0].Index
-		s.root.do("audit redact --yes " + fmt.Sprint(record))
+		s.root.do("audit redact " + fmt.Sprint(record))
 		s.restart()
 		s.Await(2)
 		resume(older).exits(3).prints("undo the newer job "+newer, `"ran":"no"`, `"cause":"superseded"`)

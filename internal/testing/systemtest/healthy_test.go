@@ -61,10 +61,54 @@ func TestFleetRolloutWatchesRealMachines(t *testing.T) {
 	f.says(looping(), "m3: ran, but then idle.service, web.service kept being restarted", stopped, "exit status 3")
 	f.says(dying(), "m1: ran, but then the machine did not respond", stopped, "exit status 3")
 	f.says(watch(dropping), "m4: ran, but then the machine did not respond", stopped, "exit status 3")
-	f.says(watch(rebooting), "back: true", "m5 came back from the restart, but then did not answer", "exit status 3")
-	f.says(f.startCommand("job", "show", rebooting)(), "1 failed, 0 tolerated", "unreachable: m5")
+	f.says(watch(rebooting), "back: true", "m5: ran, but then the machine did not respond", "exit status 3")
+	f.says(f.startCommand("job", "show", rebooting)(), "1 failed, 0 tolerated", "failed: m5")
 	if hasChanged(5) {
 		t.Error("a bad change has reached m6")
 	}
 	f.says(f.startCommand("ping", "m6")(), "exit status 0")
+}
+
+const (
+	failingSocket = `printf '[Socket]\nListenStream=192.0.2.99:7003\n' >/etc/systemd/system/hs.socket
+printf '[Service]\nExecStart=/bin/true\n' >/etc/systemd/system/hs.service
+systemctl --no-block start hs.socket`
+
+	// incidentalFailures lets a timer's job, a connection's service and a transient unit fail.
+	incidentalFailures = `cd /etc/systemd/system
+printf '[Timer]\nOnActiveSec=1ms\nAccuracySec=1ms\n' >job.timer
+printf '[Socket]\nListenStream=127.0.0.1:7004\nAccept=yes\n' >login.socket
+printf '[Service]\nExecStart=/bin/false\n' | tee job.service >login@.service
+systemctl start job.timer login.socket
+bash -c ': >/dev/tcp/127.0.0.1/7004'
+systemd-run --unit once false
+until [ "$(systemctl --failed --plain --no-legend job.service 'login@*' once.service | wc -l)" = 3 ]; do sleep 0.1; done`
+)
+
+// All rollouts run at once, each on a canary of its own and then on m5. None has an option for health.
+func TestFleetRolloutLooksBackAtRealMachines(t *testing.T) {
+	t.Parallel()
+	f := newDebianFleet(t, "bookworm", 5)
+	start := func(canary, script string, flags ...string) func() string {
+		words := append([]string{"run", canary + ",m5", "--canary", "1", "--shell"}, flags...)
+		return f.startCommand(append(words, "--", "echo "+canary+" >>/srv/changed; "+script)...)
+	}
+
+	dying := start("m1", "systemd-run sh -c 'sleep 1; systemctl stop dominion-minion'")
+	failing := start("m2", failingSocket)
+	harmless := start("m3", incidentalFailures)
+	blocked := strings.Fields(start("m4", "true", "--confirm", "--async", "--quiet")())[0]
+	wait.Until(t, "m4 has answered", func() bool {
+		return strings.Contains(f.startCommand("job", "show", blocked)(), "waits for confirmation")
+	})
+	f.machines[3].DropNewConnections()
+	f.says(f.startCommand("job", "resume", blocked)(), "exit status 0")
+
+	f.says(harmless(), "exit status 0")
+	f.says(failing(), "m2: ran, but then hs.socket failed", "exit status 3")
+	f.says(dying(), "m1: ran, but then the machine did not respond", "exit status 3")
+	f.says(f.startCommand("job", "watch", blocked)(), "m4: ran, but then a new connection with", "exit status 3")
+	if got := inBox(f.machines[4], "cat /srv/changed"); got != "m3\n" {
+		t.Errorf("m5 has had the changes of %q; want only that of m3", got)
+	}
 }

@@ -11,8 +11,6 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/probe"
 	"dominion/internal/work/job"
-	"dominion/internal/work/steps"
-	"dominion/module"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -170,53 +168,45 @@ func TestMachinesOfARestartedSubOverlordGetTimeToReturn(t *testing.T) {
 	}
 }
 
-// newReboots returns a rollout of a reboot over a, b and c, with a pause. Each call takes a second.
-func newReboots(t *testing.T, output string, change func(*job.Plan)) *script {
+// newChanges returns a rollout of a change over a, b and c, with a pause. Each call takes a second, and a soon dies.
+func newChanges(t *testing.T, change func(*job.Request)) *script {
 	t.Helper()
 	req := inStages(request(t, 0, nil, "a", "b", "c"), 0, "a", "b", "c")
-	req.Rollout.Rules.Pause = time.Minute
+	req.Rollout.Rules = rollout.Rules{Pause: time.Minute}
+	change(&req)
 	s := newScript(t, req)
-	s.run.Plan.Order.Method = steps.MethodReboot
-	change(s.run.Plan)
-
 	s.health["a"] = during(10*time.Second, time.Hour, silence)
-	s.onSend = func(m string) { s.deliverAfter(time.Second, call.Result{Machine: m, Output: []byte(output)}) }
+	s.onSend = func(m string) { s.deliverAfter(time.Second, call.Result{Machine: m}) }
 	return s
 }
 
-func TestNextStagePingsTheMachinesThatWereRestarted(t *testing.T) {
+func TestNextStageChecksTheMachinesOfTheLast(t *testing.T) {
 	const (
-		back      = `{"changed": true, "back": true}`
-		stopped   = "0s send a, 1m1s ping a, 1m47s end"
-		unchanged = "0s send a, 1m1s send b, 2m2s send c, 2m3s end"
+		stopped   = "0s probe a, 0s send a, 1m1s probe a, 1m47s end"
+		unchecked = "0s send a, 1m1s send b, 2m2s send c, 2m3s end"
 	)
-	asStep := func(p *job.Plan) {
-		list := &steps.List{Steps: []steps.Step{{Call: "test.ping"}, {Call: steps.MethodReboot}}}
-		p.Order.Method = steps.Method
-		p.Steps = steps.NewPlan(list, func(string) []module.Schema { return nil })
-	}
 	for name, tt := range map[string]struct {
-		output string
-		change func(*job.Plan)
+		change func(*job.Request)
 		want   string
 	}{
-		"alone":          {back, func(*job.Plan) {}, stopped},
-		"as a step":      {`{"steps": [{}, {"result": ` + back + `}]}`, asStep, stopped},
-		"not wanted":     {`{"changed": false}`, func(*job.Plan) {}, unchanged},
-		"another step":   {`{"steps": [{"result": ` + back + `}, {}]}`, asStep, unchanged},
-		"another method": {back, func(p *job.Plan) { p.Order.Method = "site.do" }, unchanged},
-		"ignored":        {back, func(p *job.Plan) { p.Rollout.Rules.IgnoreUnreachable = true }, unchanged},
+		"by default":          {func(*job.Request) {}, stopped},
+		"also if unreachable": {func(r *job.Request) { r.Rollout.Rules.IgnoreUnreachable = true }, stopped},
+		"not if switched off": {func(r *job.Request) { r.Rollout.Rules.NoHealthCheck = true }, unchecked},
+		"also after the wait": {
+			func(r *job.Request) { r.Rollout.Rules.HealthyFor = 5 * time.Second },
+			"0s probe a, 0s send a, 6s probe a, 1m6s probe a, 1m52s end",
+		},
 		"tolerated": {
-			back, func(p *job.Plan) { p.Rollout.Rules.MaxFailures.Count = 1 },
-			"0s send a, 1m1s ping a, 1m47s send b, 2m48s ping b, 2m48s send c, 2m49s end",
+			func(r *job.Request) { r.Rollout.Rules.MaxFailures.Count = 1 },
+			"0s probe a, 0s send a, 1m1s probe a, 1m47s send b, 2m48s probe b, 2m48s send c, 2m49s end",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newReboots(t, tt.output, tt.change)
+				s := newChanges(t, tt.change)
 				s.play(t, tt.want)
-				isNamed := strings.Contains(s.shelf.reason, "a came back from the restart, but then did not answer")
-				if isNamed != (tt.want != unchanged) || isNamed != (len(s.shelf.health.Lost) == 1) {
+				isNamed := strings.Contains(s.shelf.reason, "a failed the health check")
+				if isNamed != (tt.want != unchecked) || isNamed != (len(s.shelf.health.Lost) == 1) {
 					t.Errorf("the reason is %q, with %+v", s.shelf.reason, s.shelf.health)
 				}
 			})
@@ -224,20 +214,13 @@ func TestNextStagePingsTheMachinesThatWereRestarted(t *testing.T) {
 	}
 }
 
-func TestHealthCheckDoesNotReplaceThePingAfterThePause(t *testing.T) {
+func TestPauseDuringTheCheckHoldsTheStage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newReboots(t, `{"back": true}`, func(p *job.Plan) { p.Rollout.Rules.HealthyFor = 5 * time.Second })
-		s.play(t, "0s probe a, 0s send a, 6s probe a, 1m6s probe a, 1m52s end")
-	})
-}
-
-func TestPauseDuringThePingHoldsTheStage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newReboots(t, `{"back": true}`, func(*job.Plan) {})
+		s := newChanges(t, func(*job.Request) {})
 		s.health["a"] = during(10*time.Second, 70*time.Second, silence)
 		time.AfterFunc(65*time.Second, func() { s.run.Hold("alice") })
 		time.AfterFunc(5*time.Minute, func() { s.run.GoOn(2) })
-		s.play(t, "0s send a, 1m1s ping a, 5m0s ping a, 5m0s send b, 6m1s ping b, 6m1s send c, 6m2s end")
+		s.play(t, "0s probe a, 0s send a, 1m1s probe a, 5m0s probe a, 5m0s send b, 6m1s probe b, 6m1s send c, 6m2s end")
 	})
 }
 

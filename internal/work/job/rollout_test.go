@@ -17,6 +17,7 @@ import (
 // inStages makes a rollout of an order. Each stage is a list of names with spaces, and begun of them have begun.
 func inStages(req job.Request, begun int, stages ...string) job.Request {
 	req.Rollout = &job.Rollout{State: rollout.State{Begun: begun, Since: time.Now()}}
+	req.Rollout.Rules.NoHealthCheck = true
 	for _, names := range stages {
 		req.Rollout.Stages = append(req.Rollout.Stages, rollout.Stage{Names: strings.Fields(names)})
 	}

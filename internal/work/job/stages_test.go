@@ -34,6 +34,7 @@ func roll(t *testing.T, rules string, n int, change func(*job.Request)) *staged 
 	if ro.Rules, err = rollout.Parse(rules); err != nil {
 		t.Fatal(err)
 	}
+	ro.Rules.NoHealthCheck = true
 	if ro.Stages, err = ro.Rules.Stages(names, nil); err != nil {
 		t.Fatal(err)
 	}

@@ -353,7 +353,7 @@ func TestStatusCountsTheStoppedJobsThatItDoesNotName(t *testing.T) {
 		for i := range maxNotices + 3 {
 			_, head := newStop()
 			if i == 0 {
-				head.Until = time.Now() // No machine can start this order any more.
+				head.Until = time.Now().Add(-time.Second) // No machine can start this order any more.
 			}
 			g.stops.add(head, recheck.Refusal{Machines: []string{"m1"}, Why: whyDenied},
 				map[string]string{"m1": "m1"})

@@ -142,7 +142,7 @@ func TestJobThatCannotBeReadIsNotTakenForClosed(t *testing.T) {
 func TestRolloutIsShownFromItsStoredResults(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		refused := ended("m1", call.Denied)
-		refused.Detail = job.Refused(whyDenied).Detail
+		refused.Cause = job.Refused(whyDenied).Cause
 		stored := func(begun int, results ...job.Group) call.JobID {
 			id := g.stored(order{to: "m[1,2,3]", rules: "--canary 1 --confirm"}, results...).ID
 			g.write(func(ctx context.Context, tx *store.Tx) error {

@@ -107,6 +107,12 @@ func (b *Box) DropPackets() {
 	b.runInNetwork("nft", "table inet test { chain input { type filter hook input priority 0; policy drop; }; }")
 }
 
+// DropNewConnections drops the first packet of each TCP connection that the machine begins.
+func (b *Box) DropNewConnections() {
+	b.t.Helper()
+	b.runInNetwork("nft", "table inet test { chain output { type filter hook output priority 0; tcp flags == syn drop; }; }")
+}
+
 func (b *Box) ip(format string, args ...any) {
 	b.t.Helper()
 	b.runInNetwork(strings.Fields("ip " + fmt.Sprintf(format, args...))...)

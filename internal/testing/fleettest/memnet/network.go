@@ -65,6 +65,8 @@ const (
 	Silence Fault = iota
 	// Reset breaks the open connections, and refuses new ones.
 	Reset
+	// Firewall lets the open connections pass, and new ones wait.
+	Firewall
 )
 
 // cut is a fault between two hosts. If other is nil, it is between one and all others.

@@ -88,7 +88,8 @@ func (p *Process) dialTCP(ctx context.Context, address string) (*conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	far := n.hosts[to.Addr()]
-	for n.isCutLocked(p.host, far, Silence) && ctx.Err() == nil && !p.hasExited {
+	isDropped := func() bool { return n.isCutLocked(p.host, far, Silence) || n.isCutLocked(p.host, far, Firewall) }
+	for isDropped() && ctx.Err() == nil && !p.hasExited {
 		n.changed.Wait()
 	}
 	if err := ctx.Err(); err != nil {
