@@ -19,7 +19,8 @@ import (
 
 const sectionsHelp = `  packages    installed packages and their versions
   sources     the source packages of those, as named in security advisories
-  unfinished  packages that are half-installed or not configured
+  unfinished  packages that are half-installed or not configured; in the two
+              sections above, their versions end in (unfinished)
   updates     available updates, according to the machine's package lists
   security    those of the updates that have a security fix
   lists       the date of those lists, and whether the repositories are frozen
@@ -73,9 +74,6 @@ SECTION is one of the following; the default is packages:
 				return none, err
 			}
 			doc := document.InventoryOf(words[1], resp)
-			if doc.Section == inventory.Packages {
-				defer a.noteUnfinished(ctx, conn, r)
-			}
 			doubts := doc.AskLists(ctx, conn.Inventory, r)
 			err = a.showInventory(doc)
 			for _, line := range doubts {
@@ -88,24 +86,6 @@ SECTION is one of the following; the default is packages:
 	which.TargetFlags.Register(cmd)
 	registerTreeFlag(cmd)
 	return cmd
-}
-
-// noteUnfinished names those packages of a request that dpkg has not finished installing.
-func (a *app) noteUnfinished(ctx context.Context, conn *client.Conn, r *apipb.InventoryRequest) {
-	const maxNotes = 10
-	r.Sections = []string{inventory.Unfinished}
-	resp, err := conn.Inventory.Inventory(ctx, r)
-	if err != nil { // The list itself is complete without these notes.
-		return
-	}
-
-	items := document.InventoryOf(inventory.Unfinished, resp).Items
-	for _, item := range items[:min(len(items), maxNotes)] {
-		a.Note("dominion inventory: %s is %s on %s", item.Name, item.Value, phrase.FoldedNames(item.Machines))
-	}
-	if len(items) > maxNotes {
-		a.Note("dominion inventory: %d more packages are listed in the section unfinished", len(items)-maxNotes)
-	}
 }
 
 func (a *app) showInventory(doc document.Inventory) error {

@@ -35,6 +35,9 @@ const (
 	ListsFrozen = "frozen" // It exists if the repositories are those of one release, and get no updates.
 )
 
+// UnfinishedMark follows a version in Packages and Sources if the package is only partly installed.
+const UnfinishedMark = "(unfinished)"
+
 // OldLists is the age at which package lists get a warning. Security archives publish more often.
 const OldLists = 7 * 24 * time.Hour
 

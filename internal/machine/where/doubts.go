@@ -34,6 +34,8 @@ const (
 	doubtSource  = "source"   // Other packages are built from a source of that name.
 	doubtText    = "text"     // An own fact is a text.
 	doubtNotText = "not-text" // An own fact is a number, true or false.
+
+	doubtUnfinished = "unfinished" // The package is only partly installed.
 )
 
 // Doubts has the machines of each doubt.
@@ -75,7 +77,8 @@ func (e *Expr) Advise(doubts Doubts, seen SeenPackages) (advice Advice) {
 		if text == "" {
 			continue
 		}
-		if doubt.Kind == doubtNoEpoch { // An update may bring the first epoch, so this may be meant.
+		// An update may bring the first epoch, and an unfinished package is no fault of the condition.
+		if doubt.Kind == doubtNoEpoch || doubt.Kind == doubtUnfinished {
 			advice.Hints = append(advice.Hints, text)
 			continue
 		}

@@ -25,6 +25,11 @@ func (e *Expr) doubtPackages(ctx context.Context, m Machine, matches bool) (doub
 
 	var tried []Doubt
 	for _, t := range e.packages.tests {
+		unfinished := Doubt{Kind: doubtUnfinished, Subject: t.key()}
+		if t.isUnfinished(m.Packages) && !slices.Contains(doubts, unfinished) {
+			doubts = append(doubts, unfinished)
+		}
+
 		for _, doubt := range t.listSuspicions(m.Packages) {
 			if slices.Contains(tried, doubt) || len(tried) == MaxDoubts {
 				continue
@@ -99,6 +104,10 @@ func (t packageTest) correct(d Doubt) packageTest {
 func (e *Expr) describePackageDoubt(d Doubt, machines string) string {
 	var fixes []string
 	for _, t := range e.packages.tests {
+		if d.Kind == doubtUnfinished && d.Subject == t.key() {
+			return fmt.Sprintf("%s is only partly installed on %s, so its version is unknown; to finish it, call "+
+				"package.install or package.upgrade without the condition", t.name, machines)
+		}
 		if fixed := t.correct(d).String(); fixed != t.String() {
 			fixes = append(fixes, fixed)
 		}

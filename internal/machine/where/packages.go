@@ -88,6 +88,13 @@ func (t packageTest) listInstalled(have *Packages) []string {
 	return strings.Fields(versions)
 }
 
+// isUnfinished reports whether the package is only partly installed, so that its version proves nothing.
+func (t packageTest) isUnfinished(have *Packages) bool {
+	return slices.ContainsFunc(t.listInstalled(have), func(version string) bool {
+		return strings.HasSuffix(version, inventory.UnfinishedMark)
+	})
+}
+
 func (t packageTest) passes(have *Packages) bool {
 	return slices.ContainsFunc(t.listInstalled(have), func(installed string) bool {
 		return t.operator == "" || slices.ContainsFunc(t.versions, func(wanted string) bool {
@@ -204,14 +211,15 @@ func (p *packageReads) addTest(e, subject ast.Expr, t packageTest) error {
 	return nil
 }
 
-// run returns the value of testsVariable. It is empty if the machine's packages are not known.
+// run returns the value of testsVariable. It lacks the tests that cannot be decided.
 func (p *packageReads) run(have *Packages) (results map[string]bool) {
 	if have == nil {
 		return nil
 	}
 	results = make(map[string]bool, len(p.tests))
 	for i, t := range p.tests {
-		if !t.isSource || have.KnowsSources {
+		isKnown := !t.isSource || have.KnowsSources
+		if isKnown && !t.isUnfinished(have) {
 			results[strconv.Itoa(i)] = t.passes(have)
 		}
 	}

@@ -35,6 +35,28 @@ func TestAnyInstalledVersionSatisfiesAComparison(t *testing.T) {
 	}
 }
 
+func TestConditionAboutAnUnfinishedPackageIsUnknown(t *testing.T) {
+	m := Machine{Name: "web9", Packages: &Packages{
+		Versions: "bar\t2(unfinished)\nfoo\t1\n", Sources: "all\t2 2(unfinished)\n", KnowsSources: true,
+	}}
+	for text, isUnknown := range map[string]bool{
+		`pkg("bar") < version("2")`:     true,
+		`pkg("bar") >= version("2")`:    true,
+		`!pkg("bar")`:                   true,
+		`source("all") >= version("2")`: true,
+		`pkg("foo") < version("2")`:     false,
+		`pkg("bar") || pkg("foo")`:      false,
+	} {
+		e, err := New(facts.Schema()).Compile(text)
+		if err != nil {
+			t.Fatalf("%s: %v", text, err)
+		}
+		if matches, lacks, _ := e.Judge(t.Context(), m); matches == isUnknown || (lacks != nil) != isUnknown {
+			t.Errorf("%s = %v, %v; want unknown = %v", text, matches, lacks, isUnknown)
+		}
+	}
+}
+
 func TestMistakesWithPackagesAreExplained(t *testing.T) {
 	for text, want := range map[string]string{
 		`pkg("openssl*")`:               "one whole name",

@@ -103,6 +103,9 @@ func (m machine) listSettled(
 func (v inventory) collectVersions() map[string]string {
 	versions := make(map[string]string, len(v))
 	for _, p := range v.where(Package.present) {
+		if p.unfinished() {
+			p.Version += sections.UnfinishedMark
+		}
 		addVersion(versions, p.Name, p.Version)
 	}
 	return versions

@@ -109,7 +109,7 @@ func TestFleetInventoryHasSourcesAndUnfinishedPackages(t *testing.T) {
 	r := twoInstalled(t)
 	r.setStatus(t, "one", "install reinstreq half-installed\nSource: numbers (0.9-1)")
 
-	if got, err := r.readSources(t.Context()); err != nil || fmt.Sprint(got) != "map[numbers:0.9-1 two:1]" {
+	if got, err := r.readSources(t.Context()); err != nil || fmt.Sprint(got) != "map[numbers:0.9-1(unfinished) two:1]" {
 		t.Errorf("readSources() = %v, %v", got, err)
 	}
 	if got, err := r.readUnfinished(t.Context()); err != nil || fmt.Sprint(got) != "map[one:half-installed]" {
