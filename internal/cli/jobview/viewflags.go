@@ -11,7 +11,6 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
-	"dominion/internal/modules/nextstart"
 )
 
 // ViewFlags say how the results of a job are shown.
@@ -76,9 +75,7 @@ func (v *View) folded(all []*client.Group) error {
 		return v.foldSteps(all)
 	}
 	if v.App.Quiet {
-		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool {
-			return g.Status == call.Answered && !nextstart.HasWarning(g.Output)
-		})
+		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool { return g.Status == call.Answered })
 	}
 	groups := v.forPeople(withOutput(all))
 	if len(groups) == 0 && len(withOutput(all)) > 0 {

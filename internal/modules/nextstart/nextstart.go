@@ -6,10 +6,8 @@ package nextstart
 
 import (
 	"context"
-	"encoding/json"
 	"os"
 	"slices"
-	"strings"
 
 	"dominion/call"
 	"dominion/internal/text/errtext"
@@ -108,12 +106,6 @@ func isUnchanged(a, b os.FileInfo) bool {
 // Notice is a part of the answers of methods that write files.
 type Notice struct {
 	Warning string `json:"warning,omitempty" doc:"a side effect that you should know of, such as a change to minion.yaml with which the agent would fail at its next start"`
-}
-
-// HasWarning reports whether a method's answer has the warning of a Notice.
-func HasWarning(output []byte) bool {
-	var n Notice
-	return json.Unmarshal(output, &n) == nil && strings.HasPrefix(n.Warning, errtext.WouldNotRestart)
 }
 
 func (n *Notice) setWarning(text string) { n.Warning = text }
