@@ -29,6 +29,7 @@
 //	in Go                        in the schema      in JSON
 //	string                       string             "text"
 //	bool                         bool               true
+//	*bool (input)                bool               true; nil if it is left out, and the method applies the default
 //	int, int8 … uint64           int                3
 //	float64                      float              2.5
 //	time.Duration (input)        duration           "1m30s"

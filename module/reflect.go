@@ -14,6 +14,7 @@ var (
 	timeType     = reflect.TypeFor[time.Time]()
 	bytesType    = reflect.TypeFor[Bytes]()
 	rawType      = reflect.TypeFor[json.RawMessage]()
+	optionType   = reflect.TypeFor[*bool]()
 )
 
 // inputFields returns the fields of an input struct, including embedded ones, and their index paths.
@@ -91,6 +92,9 @@ func inputType(f *Field, t reflect.Type) error {
 		return nil
 	case t == rawType:
 		f.Type = typeAny
+		return nil
+	case t == optionType:
+		f.Type = "bool"
 		return nil
 	}
 	switch k := t.Kind(); k {
@@ -201,13 +205,16 @@ func outputType(t reflect.Type, depth int) (string, []Field, error) {
 // set fills an In struct with the values from spec.decode. For nil it uses the field's default, if any.
 func (c *compiled) set(in reflect.Value, values []any) {
 	for i, v := range values {
-		if v == nil {
+		to := in.FieldByIndex(c.paths[i])
+		if v == nil && to.Type() != optionType {
 			v = c.spec.fields[i].def
 		}
 		if v == nil {
 			continue
 		}
-		to := in.FieldByIndex(c.paths[i])
+		if to.Type() == optionType {
+			v = new(v.(bool))
+		}
 		switch v := v.(type) {
 		case int64:
 			if to.CanUint() {

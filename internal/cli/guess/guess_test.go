@@ -76,7 +76,7 @@ func TestSuggestionHasPlaceholdersIfAWordWouldBeLost(t *testing.T) {
 	checkCommands(t, map[string]string{
 		"* pkg.install nginx test=True":    install + " --dry-run",
 		"* pkg.install test=True":          install + " --dry-run",
-		"* pkg.upgrade nginx":              "call TARGET package.upgrade refresh=true",
+		"* pkg.upgrade nginx":              "call TARGET package.upgrade",
 		"* service.stop nginx test=True":   "call TARGET service.stop --dry-run",
 		"* system.reboot -b 1":             "call TARGET reboot.now",
 		"all -m apt -a name=nginx":         install,

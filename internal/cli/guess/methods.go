@@ -11,7 +11,7 @@ var methods = []row{
 	{"grains.setval grains.set", "label set TARGET KEY=VALUE"},
 	{"pkg.install apt yum dnf package", "call TARGET package.install PACKAGE"},
 	{"pkg.remove pkg.purge", "call TARGET package.remove PACKAGE"},
-	{"pkg.upgrade", "call TARGET package.upgrade refresh=true"},
+	{"pkg.upgrade", "call TARGET package.upgrade"},
 	{"pkg.list_upgrades", "call TARGET package.pending refresh=true"},
 	{"pkg.list_pkgs package_facts", "call TARGET package.list"},
 	{"pkg.version", "call TARGET package.installed PACKAGE"},

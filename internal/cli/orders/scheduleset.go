@@ -70,7 +70,7 @@ func (a *app) scheduleSetCmd() *cobra.Command {
   dominion schedule set trim 'db*' --cron '0 3 * * 0' --spread 30m -- fstrim -a
   # Install security updates each night
   dominion schedule set up '*' --cron @daily \
-    package.upgrade security=true refresh=true
+    package.upgrade security=true
   # Raise an event when machines drift from a file of steps
   dominion schedule set drift '*' --every 1h --drift --steps base.yaml`,
 		Args: cli.Args(2, -1, "a name, a target and what to run"),

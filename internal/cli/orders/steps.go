@@ -23,7 +23,7 @@ FILE is a YAML list of at most 100 steps. Give - to read standard input. For
 example:
 
   - {run: [/usr/local/bin/drain]}
-  - {id: up, call: package.upgrade, with: {security: true, refresh: true}}
+  - {id: up, call: package.upgrade, with: {security: true}}
   - {run: [systemctl, restart, nginx], if: steps.up.changed}
   - {call: reboot.now, with: {if_wanted: true, wait: true}}
   - {script: check.sh, timeout: 5m}

@@ -26,6 +26,7 @@ type machine struct {
 
 	skipUnavailable bool   // of one call: go on without a repository that cannot be reached
 	releasever      string // of one call: the release of Amazon Linux whose repositories it uses
+	keepsLists      bool   // of one call: use the lists that the machine has, even if they have expired
 	cacheOnly       bool   // of one scan: fetch nothing
 }
 

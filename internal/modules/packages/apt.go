@@ -139,6 +139,9 @@ func (a *aptManager) verb(t task) []string {
 	if t.downgrade {
 		words = append(words, "--allow-downgrades")
 	}
+	if t.partial {
+		words = append(words, "--fix-missing")
+	}
 	if t.security || t.verb == fixBroken {
 		words = append(words, "--no-remove")
 	}
@@ -194,6 +197,9 @@ func (a *aptManager) download(ctx context.Context, t task) ([]Change, error) {
 	changes, err := a.plan(ctx, t)
 	if err == nil && slices.ContainsFunc(changes, func(c Change) bool { return c.To != "" }) {
 		_, err = a.get(ctx, append([]string{"-qq", "--yes", "--download-only"}, a.verb(t)...)...)
+		if t.partial && ctx.Err() == nil { // The transaction reports what is missing.
+			err = nil
+		}
 	}
 	return changes, err
 }
@@ -237,6 +243,19 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 		}
 	}
 	return nil
+}
+
+// dropReplaced returns those of some removed packages that no package of a plan declares to replace.
+func (a *aptManager) dropReplaced(ctx context.Context, removed []string, planned []Change) ([]string, error) {
+	args := strings.Fields("depends --important --no-depends --no-pre-depends --replaces --")
+	for _, c := range planned {
+		if c.To != "" {
+			args = append(args, c.Name+":"+c.Arch+"="+c.To)
+		}
+	}
+	out, err := a.output(ctx, a.cache, args...)
+	replaced := strings.Fields(out) // A virtual name is followed by the packages that provide it.
+	return slices.DeleteFunc(removed, func(name string) bool { return slices.Contains(replaced, name) }), err
 }
 
 // parsePolicy returns the package names in the output of apt-cache policy. Each package has a line

@@ -19,15 +19,19 @@ const maxNamed = 10 // packages in one error
 func (m machine) install(ctx context.Context, env *module.Env, in InstallIn) (Changed, error) {
 	m.skipUnavailable, m.releasever = in.SkipUnavailable, in.Releasever
 	return m.act(ctx, env, order{
-		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun,
+		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, removeConflicts: in.RemoveConflicts,
 		task: task{verb: "install", names: in.Names, downgrade: in.Downgrade, noRemove: in.NoRemove},
 	})
 }
 
 func (m machine) upgrade(ctx context.Context, env *module.Env, in UpgradeIn) (Changed, error) {
-	m.skipUnavailable, m.releasever = in.SkipUnavailable, in.Releasever
+	isImplied := in.Refresh == nil
+	m.keepsLists = !isImplied && !*in.Refresh
+	m.skipUnavailable = in.SkipUnavailable || isImplied // One dead mirror must not keep the fixes of the others out.
+	m.releasever = in.Releasever
 	return m.act(ctx, env, order{
-		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, all: len(in.Names) == 0,
+		refresh: !m.keepsLists, wait: in.LockWait, dry: in.DryRun, all: len(in.Names) == 0,
+		needsAllLists: !in.SkipUnavailable, removeConflicts: in.RemoveConflicts,
 		task: task{verb: "upgrade", names: in.Names, security: in.Security, noRemove: in.NoRemove},
 	})
 }
@@ -42,6 +46,9 @@ type order struct {
 	refresh, dry bool
 	all          bool // no names: all packages
 	wait         time.Duration
+
+	needsAllLists   bool // needsAllLists makes the order fail at its end if it has skipped a repository.
+	removeConflicts bool
 }
 
 // needs reports whether the manager has work to do for a name.
@@ -78,10 +85,8 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	s := &session{
 		order: o, machine: m, mgr: mgr, wanted: o.names, touched: map[string]bool{}, out: Changed{Manager: mgr.name()},
 	}
-	if o.refresh {
-		if s.out.Warning, err = m.refresh(ctx, mgr, o.wait); err != nil {
-			return s.out, err
-		}
+	if err := s.prepareLists(ctx); err != nil {
+		return s.out, err
 	}
 	if err := s.begin(ctx); err != nil {
 		return s.out, err
@@ -94,6 +99,9 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	}
 	before, requested := s.have, s.have.where(Package.present).where(s.covers)
 	planned, err := s.run(ctx)
+	if !o.needsAllLists {
+		s.out.Warning = joinSentences(s.skipped, s.out.Warning)
+	}
 	if errors.Is(err, process.ErrStillRunning) {
 		return s.out, err
 	}
@@ -116,17 +124,13 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	}
 	if err == nil && o.verb == "install" {
 		out.MarkedManual, err = s.markRequested(ctx, requested)
-		if _, isLocked := errors.AsType[*lockTimeout](err); isLocked { // The packages are installed all the same.
-			out.warn("installed, but not protected from automatic removal", []string{err.Error()})
-			err = nil
-		}
 		out.MarkedManual = slices.DeleteFunc(out.MarkedManual, func(word string) bool {
 			// apt marks by itself what it changes, so only a dry run would list that.
 			return slices.ContainsFunc(changes, func(c Change) bool { return means(word, c.Name, c.Arch) })
 		})
 		out.Changed = out.Changed || len(out.MarkedManual) > 0
 	}
-	return out, s.explain(err, out.Held, s.have)
+	return out, s.addGaps(s.explain(err, out.Held, s.have))
 }
 
 // expected returns the states that the packages have if the order succeeds.
@@ -187,10 +191,8 @@ func (o order) explain(err error, held []string, after inventory) error {
 	if len(reasons) == 0 {
 		return err
 	}
-	if e, ok := errors.AsType[*call.Error](err); ok {
-		reasons = append(reasons, e.Detail)
-	} else if err != nil {
-		reasons = append(reasons, err.Error())
+	if err != nil {
+		reasons = append(reasons, describeError(err))
 	}
 	return call.Errorf(call.Failed, "%s", strings.Join(reasons, ". "))
 }

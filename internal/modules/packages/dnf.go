@@ -66,6 +66,9 @@ func (d *dnfManager) args(complete bool, words ...string) []string {
 	if d.m.cacheOnly {
 		args = append(args, "--cacheonly")
 	}
+	if d.m.keepsLists {
+		args = append(args, "--setopt=*.metadata_expire=-1")
+	}
 	if complete {
 		args = append(args, "--setopt=*.skip_if_unavailable=0")
 	} else if d.m.skipUnavailable {
@@ -92,6 +95,9 @@ func (d *dnfManager) refresh(ctx context.Context) error {
 	_, err := d.output(ctx, d.dnf, d.args(true, words...)...)
 	if err != nil && d.m.skipUnavailable && !d.locked(err) {
 		_, _ = d.output(ctx, d.dnf, d.args(false, words...)...) // dnf stopped at the first repository that failed
+
+		// Otherwise dnf would use the old list of that repository, and then fail to download its packages.
+		d.options = append(d.options, "--setopt=*.metadata_expire=0")
 	}
 	return err
 }

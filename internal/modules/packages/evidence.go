@@ -23,12 +23,14 @@ type ownRepos struct {
 // findDoubt returns why a list of security updates proves nothing on this machine, or "".
 func (m machine) findDoubt(ctx context.Context, mgr manager, have inventory) (string, error) {
 	const unknown = "the security state is unknown: "
+	const advice = "; enable the repository of security fixes, or upgrade without security=true"
 	own, err := mgr.findOwnRepos(ctx)
 	if err != nil || own.markFixes {
 		return "", err
 	}
 	if len(own.names) == 0 {
-		return unknown + "no enabled repository contains the distribution's own packages, such as the C library", nil
+		return unknown + "no enabled repository contains the distribution's own packages, such as the C library" +
+			advice, nil
 	}
 
 	// These publish fixes among their other updates. Elsewhere, the repository with the fixes may be missing.
@@ -41,8 +43,7 @@ func (m machine) findDoubt(ctx context.Context, mgr manager, have inventory) (st
 
 	slices.Sort(own.names)
 	return unknown + "these enabled repositories of the distribution do not mark security fixes, so security=true " +
-		"cannot find any: " +
-		few(slices.Compact(own.names), ", "), nil
+		"cannot find any: " + few(slices.Compact(own.names), ", ") + advice, nil
 }
 
 func (a *aptManager) findOwnRepos(ctx context.Context) (ownRepos, error) {

@@ -128,7 +128,7 @@ func (s *session) resolveNames(ctx context.Context) error {
 // refuseOptionsAsNames catches an option without =true. An upgrade or a removal would pass over it as an absent package,
 // so that a call with the word dry_run would really change the others.
 func (s *session) refuseOptionsAsNames() error {
-	options := []string{"dry_run", "security", "refresh", "purge", "skip_unavailable", "no_remove"}
+	options := []string{"dry_run", "security", "refresh", "purge", "skip_unavailable", "no_remove", "remove_conflicts"}
 	for _, word := range s.names {
 		option := strings.ReplaceAll(word, "-", "_")
 		if s.verb != "install" && slices.Contains(options, option) && len(s.have.named(word)) == 0 {

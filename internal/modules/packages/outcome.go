@@ -2,6 +2,7 @@ package packages
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -43,8 +44,9 @@ func listRemoved(changes []Change) (names []string) {
 
 // checkPlan refuses a plan that contradicts the order. The manager is not told the names that need no work, so it
 // may give up one of those for another.
-func (s *session) checkPlan(planned []Change) error {
-	if removed := listRemoved(planned); s.noRemove && len(removed) > 0 {
+func (s *session) checkPlan(ctx context.Context, planned []Change) error {
+	removed := listRemoved(planned)
+	if s.noRemove && len(removed) > 0 {
 		return call.Errorf(call.Failed, "this would remove %s, which no_remove=true forbids", few(removed, " "))
 	}
 
@@ -54,7 +56,17 @@ func (s *session) checkPlan(planned []Change) error {
 			return call.Errorf(call.Failed, "%s cannot stay installed together with the other packages", word)
 		}
 	}
-	return nil
+
+	apt, isApt := s.mgr.(*aptManager) // dnf and zypper remove only the packages that have a successor.
+	mayRemove := s.verb == "remove" || s.removeConflicts
+	if !isApt || mayRemove || len(removed) == 0 {
+		return nil
+	}
+	lost, err := apt.dropReplaced(ctx, removed, planned)
+	if err != nil || len(lost) == 0 {
+		return err
+	}
+	return call.Errorf(call.Failed, "this would remove %s; use remove_conflicts=true to allow that", few(lost, " "))
 }
 
 // checkOutcome fails for a name that the manager has passed over without an error.
@@ -91,10 +103,38 @@ func (s *session) checkOutcome(ctx context.Context, before inventory, out Change
 		"dependencies cannot be met", s.mgr.name(), s.verb, few(left, " "))
 }
 
+// addGaps makes an upgrade fail, after it has done its work, if it may have missed updates.
+func (s *session) addGaps(err error) error {
+	gaps := s.doubt
+	if s.lacksLists() {
+		gaps = joinSentences(gaps, strings.TrimSuffix(s.skipped, ".")+"; fix that, or use skip_unavailable=true")
+	}
+
+	switch {
+	case gaps == "":
+		return err
+	case err != nil:
+		return call.Errorf(call.Failed, "%s. %s", gaps, describeError(err))
+	}
+	return call.Errorf(call.Failed, "updates may be missing: %s", gaps)
+}
+
+// describeError returns the text of an error without its code.
+func describeError(err error) string {
+	if e, ok := errors.AsType[*call.Error](err); ok {
+		return e.Detail
+	}
+	return err.Error()
+}
+
+func joinSentences(all ...string) string {
+	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), ". ")
+}
+
 // warn adds a warning about some packages, if there are any.
 func (c *Changed) warn(text string, names []string) {
 	if len(names) > 0 {
 		text += ": " + strings.Join(names[:min(len(names), maxHeld)], " ")
-		c.Warning = strings.TrimPrefix(c.Warning+". "+text, ". ")
+		c.Warning = joinSentences(c.Warning, text)
 	}
 }

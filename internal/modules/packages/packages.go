@@ -25,14 +25,14 @@ var Module = module.Module{
 		"unfinished changes in the field running. Until they are done, package.list shows the field busy. A " +
 		"package counts as installed only when dpkg has fully configured it. If a crash has left packages partly " +
 		"installed, the next install or upgrade completes them. An unreachable repository causes an error " +
-		"when its package list is fetched. That happens with refresh=true, and in package.pending and " +
-		"package.upgrade when dnf or zypper finds that the list has expired. A package that is on hold in apt is " +
+		"when its package list is fetched. That happens with refresh=true, in package.upgrade, and in " +
+		"package.pending when dnf or zypper finds that the list has expired. A package that is on hold in apt is " +
 		"never changed: a call that names it changes the other packages, and then fails. A package name may " +
 		"include an architecture: libc6:amd64 with apt, or glibc.i686 with dnf and zypper. You may also specify a " +
 		"name that an installed package merely provides: vim then means vim-enhanced, for example. There are " +
 		"three exceptions. package.remove refuses such a name. package.install prefers a package that really has " +
 		"the name. And with apt, a name that belongs to a real package in the package lists always means that " +
-		"package. With security=true, the result warns that the security state is unknown unless one of the " +
+		"package. With security=true, the security state is unknown unless one of the " +
 		"distribution's own enabled repositories marks security fixes. These are the repositories that have the C " +
 		"library, openssl, systemd or the kernel; with apt, only those of them that have the highest priority. " +
 		"The state is also unknown while an update is pending in a component of Ubuntu, such as universe, that is " +
@@ -44,13 +44,15 @@ var Module = module.Module{
 		module.Func("installed", "Checks whether packages are installed.", module.Read, here.installed, module.MethodOptions{}),
 		module.Func("pending", "Lists installed packages that have a newer version.", module.Read, here.pending, module.MethodOptions{Timeout: 10 * time.Minute}),
 		module.Func("verify", "Finds files that differ from their installed packages. It reads every file.", module.Read, here.verify, long),
-		module.Func("install", "Installs missing packages and their dependencies. apt also removes packages that "+
-			"conflict with them, with a warning; no_remove=true forbids that. With apt and dnf, a named package that "+
+		module.Func("install", "Installs missing packages and their dependencies. It removes the packages that "+
+			"they replace, with a warning, and refuses to remove any other. With apt and dnf, a named package that "+
 			"is present as a dependency is marked as manually installed, so that it is not removed automatically. "+
-			"zypper has no command for that. If only this mark is missing when lock_wait expires, the call warns.",
+			"zypper has no command for that.",
 			module.Change, here.install, long),
-		module.Func("upgrade", "Upgrades packages to the newest version. It fails if a package that you name is "+
-			"kept back, and warns if one is not installed.", module.Change, here.upgrade, long),
+		module.Func("upgrade", "Fetches the package lists, and upgrades packages to the newest version. It fails "+
+			"if a package that you name is kept back, and warns if one is not installed. If updates may be missing, "+
+			"it installs those that it finds, and then fails: when a repository is unreachable, the security state "+
+			"is unknown, or Amazon Linux is frozen at one release.", module.Change, here.upgrade, long),
 		module.Func("remove", "Removes packages, and those that depend on them.", module.Destroy, here.remove, long),
 	},
 }
@@ -148,18 +150,20 @@ type InstallIn struct {
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
 	Releasever      string        `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
 	NoRemove        bool          `json:"no_remove" doc:"fail instead of removing any package, even one that is replaced by a package with another name"`
+	RemoveConflicts bool          `json:"remove_conflicts" doc:"with apt: allow the removal of conflicting packages, and of those that depend on them"`
 }
 
 // UpgradeIn is the input of upgrade.
 type UpgradeIn struct {
 	Names           []string      `json:"names" doc:"the names of the packages, without versions or wildcards; default: all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
-	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
+	Refresh         *bool         `json:"refresh" doc:"fetch the package lists first, even in a dry run. If you specify true, an unreachable repository stops the call before any upgrade. With false, the machine must have lists already" default:"true"`
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program to release the package manager's lock" default:"1m0s" min:"0s" max:"1h"`
 	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	Security        bool          `json:"security" doc:"only the packages that package.pending security=true lists; they get their newest version"`
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"if a repository cannot be reached, continue without it"`
 	Releasever      string        `json:"releasever" doc:"on Amazon Linux: the release whose repositories are used, either latest or a version such as 2023.6.20241031; other systems ignore it" pattern:"(latest|[0-9]{4}[.][0-9]{1,3}[.][0-9]{8})?"`
 	NoRemove        bool          `json:"no_remove" doc:"fail instead of removing any package, even one that is replaced by a package with another name"`
+	RemoveConflicts bool          `json:"remove_conflicts" doc:"with apt: allow the removal of conflicting packages, and of those that depend on them"`
 }
 
 // RemoveIn is the input of remove.
@@ -180,8 +184,9 @@ type Changed struct {
 	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased, pinned or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
 	Running  []Change `json:"running,omitempty" doc:"the changes that the package manager is still making after the call has timed out or was cancelled; at most 6000"`
 	Note     string   `json:"note,omitempty" doc:"what is still running after the call has timed out or was cancelled"`
-	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: the package lists are old, a repository was skipped or is frozen, or the security state is unknown. It also names the packages that are removed as a side effect, and those that an upgrade names but that are not installed. In an install, it says if packages could not be marked as manually installed"`
+	Warning  string   `json:"warning,omitempty" doc:"names the repositories that were skipped, the packages that are removed as a side effect, and those that an upgrade names but that are not installed"`
 
+	ListsDate    string   `json:"lists_date,omitempty" doc:"only in an upgrade with refresh=false: the date of the package lists, as in package.pending"`
 	MarkedManual []string `json:"marked_manual,omitempty" doc:"named packages that were present as dependencies, and whose only change is that they are now marked as manually installed"`
 }
 
@@ -264,5 +269,6 @@ type task struct {
 	noRemove  bool
 	reinstall bool // unpack the packages again
 	security  bool
+	partial   bool     // go on without the packages that cannot be downloaded
 	replaced  []Update // the updates of an upgrade that have another name
 }

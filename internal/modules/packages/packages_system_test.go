@@ -269,10 +269,12 @@ func methods(t *testing.T, m machine) func(name string, in any) (string, error) 
 
 type args map[string]any
 
+var repoMakers = map[string]func(*testing.T) repo{"apt": aptRepo, "dnf": dnfRepo, "zypper": zypperRepo}
+
 // eachManager runs a test with apt, dnf and zypper, side by side.
 func eachManager(t *testing.T, test func(t *testing.T, name string, r repo)) {
 	t.Parallel()
-	for name, newRepo := range map[string]func(*testing.T) repo{"apt": aptRepo, "dnf": dnfRepo, "zypper": zypperRepo} {
+	for name, newRepo := range repoMakers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, name, newRepo(t))

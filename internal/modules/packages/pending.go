@@ -22,21 +22,16 @@ type offer struct {
 	updates  []Update
 	security bool   // it has only security updates
 	warning  string // why it may be incomplete
-	stale    string // a warning that holds unless the lists were just fetched
 	skipped  string // a warning about a repository that was left out
 	lists    listState
 }
 
-// warnings joins the offer's warnings to an earlier one.
-func (o offer) warnings(earlier string, refreshed bool) string {
-	all := []string{cmp.Or(earlier, o.skipped), o.warning}
+// describeDoubt says why even current lists may lack the updates, or returns "".
+func (o offer) describeDoubt() string {
 	if o.lists.isFrozen {
-		all = append(all, frozen)
+		return joinSentences(o.warning, frozen)
 	}
-	if !refreshed {
-		all = append(all, o.stale)
-	}
-	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), ". ")
+	return o.warning
 }
 
 func (u Update) samePackage(v Update) bool { return u.Name == v.Name && u.Arch == v.Arch }
@@ -70,7 +65,6 @@ func (m machine) lookForUpdates(
 	}
 
 	o.lists = mgr.describeLists(ctx) // The search may have fetched them.
-	o.stale = o.lists.describeAge(mgr.name())
 	return o, nil
 }
 
@@ -121,9 +115,13 @@ func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pe
 		slices.SortFunc(all, func(a, b Update) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch)) })
 	}
 	out := Pending{
-		Manager: mgr.name(), Busy: mgr.holder(ctx).program, Warning: o.warnings(warning, in.Refresh),
+		Manager: mgr.name(), Busy: mgr.holder(ctx).program,
+		Warning: joinSentences(cmp.Or(warning, o.skipped), o.describeDoubt()),
 		Updates: append([]Update{}, updates[:min(len(updates), maxUpdates)]...), Held: held[:min(len(held), maxHeld)],
 		Cut: max(0, len(updates)-maxUpdates) + max(0, len(held)-maxHeld),
+	}
+	if !in.Refresh {
+		out.Warning = joinSentences(out.Warning, o.lists.describeAge(mgr.name()))
 	}
 	if len(updates) == 0 {
 		out.ListsDate = o.lists.formatDate()

@@ -37,7 +37,7 @@ func TestFleetUnreachableMirror(t *testing.T) {
 		write(t, r.root+"/etc/zypp/repos.d/down.repo", "[down]\nautorefresh=1\nbaseurl=http://"+mirror+"/\n")
 		failure := []string{"failed: ", "skip_unavailable=true", mirror}
 		r.says(t, "pending", args{"refresh": true}, failure...)
-		r.says(t, "upgrade", args{"refresh": name == "apt"}, failure...)
+		r.says(t, "upgrade", args{"refresh": true}, failure...)
 		if name != "apt" { // These fetch lists without being told.
 			r.says(t, "pending", args{"skip_unavailable": true}, `"warning":"some package lists could not be fetched`, mirror, succeeds)
 		}
@@ -93,8 +93,8 @@ func TestFleetOldLists(t *testing.T) {
 	old := time.Date(2020, 2, 3, 12, 0, 0, 0, time.UTC)
 	lists, _ := filepath.Glob(r.root + "/var/lib/apt/lists/*Packages*")
 	must(t, os.Chtimes(lists[0], old, old))
-	r.says(t, "upgrade", args{}, `"warning":"apt has package lists from 2020-02-03`)
-	r.says(t, "pending", args{}, `"updates":[],"lists_date":"2020-02-03"`)
+	r.says(t, "upgrade", args{"refresh": false}, `"lists_date":"2020-02-03"`+succeeds)
+	r.says(t, "pending", args{}, `"updates":[],"lists_date":"2020-02-03","warning":"apt has package lists from 2020-02-03`)
 	if got, err := r.readLists(t.Context()); err != nil || fmt.Sprint(got) != "map[date:2020-02-03]" {
 		t.Errorf("readLists() = %v, %v", got, err)
 	}
@@ -172,7 +172,8 @@ func TestFleetDebian13(t *testing.T) {
 	b := box.NewNetwork(t, "trixie").Add("trixie")
 	for _, name := range []string{
 		"Packages/apt", "Unfinished", "Held", "EndsEarly/apt", "EndsInDownload", "AfterCrash", "UnreachableMirror/apt",
-		"OldLists", "KeptBack", "Security/apt", "ProvidedNames/apt",
+		"OldLists", "KeptBack", "Security/apt", "ProvidedNames/apt", "UpgradeFetchesTheLists/apt",
+		"UpgradeGoesOnWithoutAMirrorAndFails/apt",
 	} {
 		b.DoTest("TestFleet" + name)
 	}
@@ -186,6 +187,7 @@ func TestFleetDnf5(t *testing.T) {
 	for _, name := range []string{
 		"Packages/dnf", "EndsEarly/dnf", "UnreachableMirror/dnf", "Security/dnf", "DnfSkips", "ProvidedNames/dnf",
 		"AmazonLinuxSaysThatItIsFrozen", "DnfKeepsRequestedDependency", "DnfPriorityHidesNoFix",
+		"UpgradeFetchesTheLists/dnf", "UpgradeGoesOnWithoutAMirrorAndFails/dnf",
 	} {
 		b.DoTest("TestFleet" + name)
 	}

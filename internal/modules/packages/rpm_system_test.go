@@ -26,6 +26,7 @@ func TestFleetAmazonLinuxSaysThatItIsFrozen(t *testing.T) {
 
 	write(t, r.root+"/etc/os-release", "NAME=\"Amazon Linux\"\nID=\"amzn\"\n")
 	r.says(t, "pending", args{}, `"updates":[]`, "releasever=latest")
+	r.says(t, "upgrade", args{}, `"changed":false`, "failed: ", "releasever=latest")
 	r.says(t, "upgrade", args{"security": true, "releasever": "latest"}, `"from":"1-1","to":"2-1"}]`+succeeds)
 	r.says(t, "upgrade", args{"releasever": "../x"}, "invalid: ")
 

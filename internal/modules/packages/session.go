@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/sys/process"
 )
 
@@ -21,7 +22,30 @@ type session struct {
 	updates []Update        // the newer versions that an upgrade is asked for
 	touched map[string]bool // the words in the plans and the output of its transactions
 	out     Changed
+
+	skipped string // skipped names the lists that could not be fetched.
+	doubt   string // doubt says why the repositories may lack the updates that an upgrade is asked for.
 }
+
+// prepareLists fetches the package lists, or checks those that the order wants to keep.
+func (s *session) prepareLists(ctx context.Context) (err error) {
+	if s.refresh {
+		s.skipped, err = s.machine.refresh(ctx, s.mgr, s.wait)
+		return err
+	}
+	if !s.machine.keepsLists {
+		return nil
+	}
+
+	s.out.ListsDate = s.mgr.describeLists(ctx).formatDate()
+	if s.out.ListsDate == "" {
+		return call.Errorf(call.Failed, "%s has no package lists; leave out refresh=false to fetch them", s.mgr.name())
+	}
+	return nil
+}
+
+// lacksLists reports whether a repository was skipped although the order does not accept that.
+func (s *session) lacksLists() bool { return s.needsAllLists && s.skipped != "" }
 
 // begin waits for a running transaction, and then lists the packages. An order with nothing to do waits
 // only for the transaction of an earlier call, which has outlived that call and may be about to change its packages.
@@ -60,7 +84,7 @@ func (s *session) run(ctx context.Context) (planned []Change, err error) {
 			return err
 		})
 		if err == nil {
-			err = s.checkPlan(planned)
+			err = s.checkPlan(ctx, planned)
 		}
 		if err != nil {
 			return nil, err
@@ -116,7 +140,9 @@ func (s *session) choose(ctx context.Context) (t task, work bool, err error) {
 		if err != nil {
 			return t, false, err
 		}
-		s.out.Warning = o.warnings(s.out.Warning, s.refresh)
+		s.skipped = cmp.Or(s.skipped, o.skipped)
+		s.doubt = o.describeDoubt()
+		s.partial = s.lacksLists() // apt keeps the old list of an unreachable repository.
 		s.updates = slices.DeleteFunc(o.updates, func(u Update) bool { return !s.covers(Package{Name: u.Name, Arch: u.Arch}) })
 		s.replaced = slices.DeleteFunc(slices.Clone(s.updates), func(u Update) bool { return u.ReplacedBy == "" })
 	}
@@ -151,7 +177,7 @@ func (s *session) transact(ctx context.Context, t task) error {
 	err := retryLocked(ctx, s.mgr, s.wait, func(ctx context.Context) error {
 		planned, err := s.mgr.download(ctx, t)
 		if err == nil {
-			err = s.checkPlan(planned)
+			err = s.checkPlan(ctx, planned)
 		}
 		if err != nil {
 			return err

@@ -16,6 +16,8 @@ import (
 type zypperManager struct {
 	rpmDatabase
 	zypper string // zypper is the path of the program.
+	// onlyReachable has the options that limit a transaction to the repositories whose lists could be fetched.
+	onlyReachable []string
 }
 
 func (z *zypperManager) name() string { return "zypper" }
@@ -42,7 +44,7 @@ func ignoreStatus(err error, statuses ...int) error {
 // args returns the whole arguments of zypper.
 func (z *zypperManager) args(words ...string) []string {
 	args := append([]string{"--non-interactive", "--no-color"}, z.m.zypper...)
-	if z.m.cacheOnly {
+	if z.m.cacheOnly || z.m.keepsLists {
 		args = append(args, "--no-refresh")
 	}
 	return append(args, words...)
@@ -76,6 +78,16 @@ func (z *zypperManager) ask(ctx context.Context, words ...string) (zypperStream,
 
 func (z *zypperManager) refresh(ctx context.Context) error {
 	_, err := z.run(ctx, "refresh")
+	if err == nil || !z.m.skipUnavailable || z.locked(err) {
+		return err
+	}
+
+	// zypper may use the old list of an unreachable repository, and would then fail to download its packages.
+	for _, alias := range z.listRepos() {
+		if _, err := z.run(ctx, "refresh", "--", alias); err == nil {
+			z.onlyReachable = append(z.onlyReachable, "--repo="+alias)
+		}
+	}
 	return err
 }
 
@@ -106,7 +118,7 @@ func (z *zypperManager) verb(t task, options ...string) []string {
 		words = []string{"update", "--auto-agree-with-licenses"}
 	}
 
-	words = slices.Concat(words, options, []string{"--"})
+	words = slices.Concat(words, z.onlyReachable, options, []string{"--"})
 	for _, name := range t.names {
 		// zypper update NAME takes no replacement, and zypper install also upgrades.
 		if i := slices.IndexFunc(t.replaced, func(u Update) bool { return means(name, u.Name, u.Arch) }); i >= 0 {

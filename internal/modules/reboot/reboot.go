@@ -50,7 +50,7 @@ var Module = module.Module{
 		"a kernel that came with the node's image does not count. On machines with rpm, a restart is also wanted " +
 		"after an update of the other packages that dnf needs-restarting -r checks, such as glibc and systemd; " +
 		"that plugin need not be installed. The same applies to a package that provides one of those, such as " +
-		"kernel6.12 on Amazon Linux. For patch day, call package.upgrade security=true refresh=true, and then " +
+		"kernel6.12 on Amazon Linux. For patch day, call package.upgrade security=true, and then " +
 		"reboot.now if_wanted=true wait=true.",
 	Methods: []module.Method{
 		module.Func("now", "Restarts the machine, at once or after a delay.", module.Destroy, here.now, module.MethodOptions{Timeout: 30 * time.Minute, Resume: here.resume}),

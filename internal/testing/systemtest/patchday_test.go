@@ -262,4 +262,19 @@ func TestFleetScheduleFromTheHelpInstallsANewSecurityUpdate(t *testing.T) {
 		FindString(f.startCommand("schedule", "set", "--help")())
 	inBox(f.server, "export HOME=/root PATH=/srv:$PATH; "+example+"; dominion schedule run up")
 	f.says(inBox(f.machines[0], "dpkg-query -W slow-a"), "slow-a\t2")
+
+	f.unfinishedIsUnknown()
+}
+
+// unfinishedIsUnknown upgrades slow-b on m1 to a version whose script fails.
+func (f *debianFleet) unfinishedIsUnknown() {
+	inBox(f.machines[0], "/srv/publish main 2 false slow-b")
+	f.says(f.start("m1", "package.upgrade", "slow-b")(), "slow-b is half-configured")
+	f.says(f.start("m1", "agent.inventory")(), "exit status 0")
+
+	for _, condition := range []string{`pkg("slow-b") < version("2")`, `source("slow-b") >= version("2")`} {
+		f.says(f.startCommand("machines", "--where", condition)(), "slow-b is only partly installed on m1", "exit status 4")
+	}
+	f.says(f.startCommand("inventory", "m1", "packages", "slow-b", "-o", "json")(), "2(unfinished)")
+	f.says(f.startCommand("changes", "m1")(), "slow-b 1 -> 2(unfinished)")
 }

@@ -143,6 +143,9 @@ func packageCall(ctx context.Context, env *funcd.Env, action string, names []str
 	case "install":
 		in["refresh"], in["skip_unavailable"] = !dry, true // Func's callers cannot ask for that
 	}
+	if action != "remove" {
+		in["remove_conflicts"] = true // Func's callers cannot ask for that either.
+	}
 	var out struct {
 		Changes []struct{ Name, Arch, From, To string }
 	}
