@@ -94,7 +94,7 @@ func TestFleetOldLists(t *testing.T) {
 	lists, _ := filepath.Glob(r.root + "/var/lib/apt/lists/*Packages*")
 	must(t, os.Chtimes(lists[0], old, old))
 	r.says(t, "upgrade", args{"refresh": false}, `"lists_date":"2020-02-03"`+succeeds)
-	r.says(t, "pending", args{}, `"updates":[],"lists_date":"2020-02-03","warning":"apt has package lists from 2020-02-03`)
+	r.says(t, "pending", args{}, `"updates":[],"lists_date":"2020-02-03"`, "apt has package lists from 2020-02-03")
 	if got, err := r.readLists(t.Context()); err != nil || fmt.Sprint(got) != "map[date:2020-02-03]" {
 		t.Errorf("readLists() = %v, %v", got, err)
 	}

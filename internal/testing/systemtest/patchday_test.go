@@ -273,7 +273,8 @@ func (f *debianFleet) unfinishedIsUnknown() {
 	f.says(f.start("m1", "agent.inventory")(), "exit status 0")
 
 	for _, condition := range []string{`pkg("slow-b") < version("2")`, `source("slow-b") >= version("2")`} {
-		f.says(f.startCommand("machines", "--where", condition)(), "slow-b is only partly installed on m1", "exit status 4")
+		answer := f.startCommand("machines", "--where", condition)
+		f.says(answer(), "slow-b is only partly installed on m1", "exit status 4")
 	}
 	f.says(f.startCommand("inventory", "m1", "packages", "slow-b", "-o", "json")(), "2(unfinished)")
 	f.says(f.startCommand("changes", "m1")(), "slow-b 1 -> 2(unfinished)")
