@@ -6,6 +6,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/text/phrase"
 	"dominion/rollout"
 )
 
@@ -45,6 +46,14 @@ func (j *Job) Pause(ctx context.Context) error {
 // ListFailedChecks returns those of Checks that were made.
 func (i *JobInfo) ListFailedChecks() []*Group {
 	return slices.DeleteFunc(slices.Clone(i.Checks), func(g *Group) bool { return g.Cause == call.Unchecked })
+}
+
+// DescribeFailedChecks returns a line for each group of ListFailedChecks.
+func (i *JobInfo) DescribeFailedChecks() (lines []string) {
+	for _, g := range i.ListFailedChecks() {
+		lines = append(lines, phrase.ReadableNames(g.Names)+": "+g.Detail)
+	}
+	return lines
 }
 
 // Info asks the overlord for the job's present state.

@@ -97,7 +97,7 @@ func (v *View) Read(ctx context.Context, job *client.Job) error {
 	reasons := []string{closed.Reason}
 	if closed.Reason != "" { // A failed check always gives one.
 		info, _ := job.Info(ctx) // Without it, the reason still names the machines.
-		reasons = append(reasons, DescribeFailedChecks(&info)...)
+		reasons = append(reasons, info.DescribeFailedChecks()...)
 	}
 	err = v.end(job, strings.Join(reasons[:min(len(reasons), 1+maxReasons)], "; "), false)
 	if err == nil && len(reasons) > 1 {

@@ -158,14 +158,6 @@ func (v *View) answer(ctx context.Context, job *client.Job, stage int) error {
 	}
 }
 
-// DescribeFailedChecks returns a line for each group of machines that have failed the check before the next stage.
-func DescribeFailedChecks(info *client.JobInfo) (lines []string) {
-	for _, g := range info.ListFailedChecks() {
-		lines = append(lines, phrase.ReadableNames(g.Names)+": "+g.Detail)
-	}
-	return lines
-}
-
 const maxStagesShown = 50
 
 // StageRows returns a row for each stage of a job, for people.

@@ -214,7 +214,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo, canContinue bool) 
 	if i.Rollout != nil {
 		t = append(t, jobview.StageRows(i.Rollout, a.Wording())...)
 	}
-	for _, line := range jobview.DescribeFailedChecks(i) {
+	for _, line := range i.DescribeFailedChecks() {
 		add("unhealthy", line)
 	}
 	if i.Dropped {

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -47,11 +48,17 @@ func (m machine) readTroubles(ctx context.Context) (probe.Report, error) {
 	}
 	report.UpSeconds = up + 1 // Zero would mean unknown.
 
-	var loaded []loadedUnit
-	states := []string{"failed", "active", "activating", "deactivating", "reloading"}
-	if err := s.ask(ctx, s.root, manager+"ListUnitsByPatterns", []any{&loaded}, states, []string{}); err != nil {
+	var failed, running []loadedUnit
+	const list = manager + "ListUnitsByPatterns"
+	states, patterns := []string{"active", "activating", "deactivating", "reloading"}, []string{"*.service", "*.socket"}
+	err = errors.Join(
+		s.ask(ctx, s.root, list, []any{&running}, states, patterns),
+		s.ask(ctx, s.root, list, []any{&failed}, []string{"failed"}, []string{}),
+	)
+	if err != nil {
 		return report, fmt.Errorf("list units: %w", err)
 	}
+	loaded := slices.Concat(failed, running)
 	acceptors, err := s.listAcceptors(ctx, loaded)
 	if err != nil {
 		return report, err
