@@ -5,34 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/godbus/dbus/v5"
 
-	"dominion/call"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/turn"
 	"dominion/module"
 )
 
-// action is an operation on a unit.
-type action struct {
-	verb, method string
-	// idle reports whether the unit is already in the wanted state.
-	idle func(u *unit) bool
-}
-
-var (
-	start = action{"start", "StartUnit", func(u *unit) bool { return u.text("ActiveState") == "active" }}
-	stop  = action{"stop", "StopUnit", func(u *unit) bool {
-		a := u.text("ActiveState")
-		return a == "inactive" || a == "failed"
-	}}
-	restart = action{"restart", "RestartUnit", func(*unit) bool { return false }}
-	reload  = action{"reload", "ReloadUnit", func(*unit) bool { return false }}
-)
-
-func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (Acted, error) {
+func (m machine) act(ctx context.Context, env *module.Env, in StopIn, a action) (Acted, error) {
 	s, err := m.dial(ctx)
 	if err != nil {
 		return Acted{}, err
@@ -48,55 +31,39 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	if err != nil {
 		return Acted{}, err
 	}
-	if a.method == reload.method {
+	if a == reload {
 		// The unit reads its configuration when the first client starts it.
 		if awaitsClient, err := u.awaitsClient(ctx); err != nil || awaitsClient {
 			return Acted{Name: u.name, Active: "inactive", Sub: u.text("SubState"), DaemonReload: u.reloaded}, err
 		}
 	}
-	if err := u.allows(a, in.DryRun); err != nil {
+	p, err := u.plan(ctx, request{
+		action: a, isDryRun: in.DryRun, settle: in.Settle, stopsTriggers: in.Triggers, line: stopLine,
+	})
+	if err != nil {
 		return Acted{}, err
 	}
-	restartsAgent := a.method == restart.method && u.runsAgent(ctx)
+	restartsAgent := a == restart && u.runsAgent(ctx)
 	if restartsAgent {
 		if err := nextstart.Refuse(ctx); err != nil {
 			return Acted{}, err
 		}
 	}
 
-	before := u.text("ActiveState") + u.invocation()
-	out := Acted{Name: u.name, Changed: !u.idle(a), DaemonReload: u.reloaded}
-	w := &watch{action: a, settle: in.Settle}
-	if !out.Changed || a.method == reload.method {
-		err = u.confirmActive(ctx, w)
+	answersLater := restartsAgent && !in.DryRun && u.leaveNote(env)
+	changed, err := p.carryOut(ctx)
+	if err == nil && answersLater {
+		return Acted{}, module.ErrLater
 	}
-	if err == nil && out.Changed && !in.DryRun {
-		later := restartsAgent && u.leaveNote(env)
-		if err = u.act(ctx, w); err != nil {
-			out.Changed = false // unless the state has changed; see below
-		} else if later {
-			return Acted{}, module.ErrLater
-		}
+	var warnings []string
+	if err == nil && a == stop {
+		warnings, err = u.warnOfTriggers(ctx, p.isArmed, stopLine)
 	}
-	if ctx.Err() == nil {
-		if again := u.refresh(ctx); again != nil && err == nil {
-			err = again
-		}
-	}
-	out.Active, out.Sub = u.text("ActiveState"), u.text("SubState")
-	if err != nil {
-		out.Changed = before != out.Active+u.invocation()
-	}
-	if p, e := u.service(ctx); e == nil {
-		if r := get[string](p, "Result"); r != "success" {
-			out.Result = r
-		}
-	}
-	if err == nil && a.method == stop.method {
-		err = u.warnOfTriggers(ctx, w, (*unit).staysActive, "service.stop %s")
-	}
-	out.Warning = strings.Join(w.warnings, "; ")
-	return out, err
+	return Acted{
+		Name: u.name, Changed: changed, Active: u.text("ActiveState"), Sub: u.text("SubState"),
+		Result: p.named().now.result, Effects: p.listEffects(), DaemonReload: u.reloaded,
+		Warning: strings.Join(append(warnings, p.listWarnings()...), "; "),
+	}, err
 }
 
 // lockUnit locks a unit by systemd's name for it, which all its aliases share. The caller reads its state afterwards.
@@ -126,94 +93,90 @@ func ResolveUnit(ctx context.Context, name string) string {
 // loadFor loads a unit for an action. A stop uses the settings that systemd has, because a daemon-reload
 // would drop the ExecStop of a removed file.
 func (s *systemd) loadFor(ctx context.Context, name string, a action, dry bool) (*unit, error) {
-	if a.method == stop.method {
+	if a == stop {
 		return s.load(ctx, name)
 	}
 	return s.loadCurrent(ctx, name, dry)
 }
 
-// idle reports whether the unit is in the wanted state, with no systemd job about to change that.
-func (u *unit) idle(a action) bool { return !u.hasJob() && a.idle(u) }
+// carryOut acts unless every goal holds already, and judges the outcome. It reports whether anything has changed, or
+// in a dry run would change.
+func (p *plan) carryOut(ctx context.Context) (changed bool, _ error) {
+	if p.isDryRun || !p.needsAction() {
+		return p.needsAction(), nil
+	}
 
-func (u *unit) hasJob() bool {
-	job := get[[]any](u.props, "Job") // id and path; the id is 0 if there is no job
-	return len(job) == 2 && job[0] != uint32(0)
+	isFinished, err := p.runJobs(ctx)
+	if ctx.Err() == nil {
+		observeErr := p.observe(ctx)
+		err = cmp.Or(err, observeErr)
+	}
+	if err == nil && isFinished && p.settle > 0 {
+		err = p.confirm(ctx)
+	}
+	return err == nil || slices.ContainsFunc(p.members, (*member).hasChanged), err
 }
 
-// allows returns an error if systemd would refuse the action, so that a dry run does not promise it.
-func (u *unit) allows(a action, dry bool) error {
-	load := u.text("LoadState")
-	switch {
-	case a.method == stop.method:
-	case a.method == reload.method && load == "loaded" && !u.runs():
-		return call.Errorf(call.Failed, "reload %s: it is not running", u.name)
-	case dry && u.reloaded: // the other cases depend on files that systemd has not read yet
-	case load == "masked":
-		return call.Errorf(call.Failed, "%s %s: it is masked", a.verb, u.name)
-	case load != "loaded":
-		return call.Errorf(call.Failed, "%s %s: its unit file could not be loaded (%s)", a.verb, u.name, load)
-	case a.method == reload.method && !get[bool](u.props, "CanReload"):
-		return call.Errorf(call.Failed, "reload %s: it cannot be reloaded; restart it instead", u.name)
-	}
-	return nil
-}
-
-// act queues a systemd job, waits for it to finish, and checks the outcome.
-func (u *unit) act(ctx context.Context, w *watch) error {
-	a := w.action
-	parts, err := u.listRelated(ctx, "ConsistsOf")
-	if err != nil {
-		return err
-	}
-	running := listRunningParts(ctx, parts, a)
-	workers := u.listWorkers(ctx)
-
-	if err := u.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved")); err != nil && !isPeerToPeerError(err) {
-		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
-	}
+// runJobs queues systemd's jobs one by one, and waits for each. It does not wait for a job that stops the agent.
+func (p *plan) runJobs(ctx context.Context) (isFinished bool, _ error) {
+	u := p.named()
 	signals := make(chan *dbus.Signal, 16) // a unit may pull in others; the library queues any overflow
 	u.conn.Signal(signals)
 	defer u.conn.RemoveSignal(signals)
-	if err := u.ask(ctx, u.root, manager+"Subscribe", nil); err != nil && !isPeerToPeerError(err) {
-		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
+	if err := u.subscribe(ctx); err != nil {
+		return false, fmt.Errorf("%s %s: %w", p.verb, u.name, err)
 	}
 	// Without a reference, systemd may forget why an inactive unit did not start. Only a bus can hold one.
 	_ = u.ask(ctx, u.object, dest+".Unit.Ref", nil)
 
-	endsAgent := (a.method == stop.method || a.method == restart.method) && u.runsAgent(ctx)
-	var job dbus.ObjectPath
-	// "replace" cancels a conflicting queued job, as systemctl does.
-	if err := u.ask(ctx, u.root, manager+a.method, []any{&job}, u.name, "replace"); err != nil {
-		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
-	}
-	if endsAgent {
-		return nil // the job waits for the agent to exit, and the agent waits for this call
-	}
-	result, err := awaitJob(ctx, signals, job)
-	if err != nil {
-		return fmt.Errorf("%s %s: stopped waiting, but systemd continues the operation: %w", a.verb, u.name, err)
-	}
-	if result != "done" && result != "skipped" { // skipped: the job does not apply to the unit's state
-		return u.failed(ctx, a, result)
-	}
+	for _, m := range p.listJobs() {
+		endsAgent := (p.action == stop || p.action == restart) && m.runsAgent(ctx)
+		var job dbus.ObjectPath
+		// "replace" cancels a conflicting queued job, as systemctl does.
+		if err := m.ask(ctx, m.root, manager+p.method, []any{&job}, m.name, "replace"); err != nil {
+			return false, fmt.Errorf("%s %s: %w", p.verb, m.name, err)
+		}
+		if endsAgent {
+			return false, nil // the job waits for the agent to exit, and the agent waits for this call
+		}
 
-	if w.settle == 0 {
+		result, err := awaitJob(ctx, signals, job)
+		if err != nil {
+			return false, fmt.Errorf("%s %s: stopped waiting, but systemd continues the operation: %w",
+				p.verb, m.name, err)
+		}
+		if result != "done" && result != "skipped" { // skipped: the job does not apply to the unit's state
+			return false, p.errorf(m, "%s%s", m.explainJob(ctx, result), p.quoteJournal(ctx, m))
+		}
+	}
+	return true, nil
+}
+
+// listJobs returns the members that need a job. Triggers come first, so that they start nothing in between.
+func (s *scope) listJobs() []*member {
+	var triggers, others []*member
+	for _, m := range s.members {
+		switch {
+		case !m.needsJob:
+		case m.startsOnDemand():
+			triggers = append(triggers, m)
+		default:
+			others = append(others, m)
+		}
+	}
+	return append(triggers, others...)
+}
+
+// subscribe asks systemd for a signal at the end of each job.
+func (s *systemd) subscribe(ctx context.Context) error {
+	err := s.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved"))
+	if err == nil || isPeerToPeerError(err) {
+		err = s.ask(ctx, s.root, manager+"Subscribe", nil)
+	}
+	if isPeerToPeerError(err) {
 		return nil
 	}
-	if err := u.refresh(ctx); err != nil {
-		return err
-	}
-	if a.method == stop.method {
-		return u.confirmStopped(ctx, w)
-	}
-	if err := u.confirmRunning(ctx, w, running); err != nil {
-		return err
-	}
-	if err := u.confirmInitScript(ctx, w); err != nil {
-		return err
-	}
-	u.warnOfOldWorkers(ctx, w, workers)
-	return u.checkOtherParts(ctx, w, parts)
+	return err
 }
 
 // isPeerToPeerError reports whether an error only means that the peer is systemd itself. Without a bus there are no
@@ -247,28 +210,18 @@ func awaitJob(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectP
 	}
 }
 
-// failed returns an error that explains a job's result.
-func (u *unit) failed(ctx context.Context, a action, result string) error {
+// explainJob says why a job had a result other than success.
+func (m *member) explainJob(ctx context.Context, result string) string {
 	why := map[string]string{
 		"canceled": "another systemd job replaced this one", "timeout": "it exceeded systemd's timeout",
 		"dependency": "a dependency failed", "collected": "systemd discarded the job as no longer needed",
 		"once": "it may be started only once",
 	}[result]
-	why = cmp.Or(why, "systemd reports the result "+result)
-	if p, err := u.service(ctx); err == nil && result == "failed" {
-		why = cmp.Or(describeFailure(p), why)
+	if now, err := m.observe(ctx); err == nil && result == "failed" {
+		why = now.describeFailure()
+		if m.goal == reloaded && now.reloadResult != "" {
+			why = "its reload failed with " + now.reloadResult
+		}
 	}
-	return call.Errorf(call.Failed, "%s %s: %s", a.verb, u.name, why)
-}
-
-// describeFailure says how the service with these properties has failed, or returns "".
-func describeFailure(p map[string]dbus.Variant) string {
-	result := get[string](p, "Result")
-	if result == "" || result == "success" {
-		return ""
-	}
-	if status := get[int32](p, "ExecMainStatus"); status != 0 {
-		return fmt.Sprintf("it failed with %s %d", result, status)
-	}
-	return "it failed with " + result
+	return cmp.Or(why, "systemd reports the result "+result)
 }

@@ -14,7 +14,7 @@ import (
 // link is one change in the reply of EnableUnitFiles and DisableUnitFiles.
 type link struct{ Type, File, Source string }
 
-func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, error) {
+func (m machine) enabling(ctx context.Context, in DisableIn, on bool) (Enabled, error) {
 	s, err := m.dial(ctx)
 	if err != nil {
 		return Enabled{}, err
@@ -42,37 +42,64 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 	if err != nil {
 		return out, err
 	}
-	run := in.Now && !u.idle(act)
-	if run {
-		if err := u.allows(act, in.DryRun); err != nil {
+	p := &plan{}
+	if in.Now {
+		p, err = u.plan(ctx, request{
+			action: act, isDryRun: in.DryRun, settle: in.Settle, stopsTriggers: in.Triggers, line: disableLine,
+		})
+		if err != nil {
 			return out, err
 		}
 	}
 
-	if in.DryRun {
-		out.Changed = run || applies && u.predictLinks(ctx, out.Enabled, on)
+	if in.Triggers {
+		if err := u.disableTriggers(ctx, in.DryRun, &out); err != nil {
+			return out, err
+		}
+	}
+	if applies && in.DryRun {
+		out.Changed = out.Changed || u.predictLinks(ctx, out.Enabled, on)
 	} else if applies {
 		if err := u.setEnabled(ctx, on, &out); err != nil {
 			return out, err
 		}
 	}
 
-	w := &watch{action: act, settle: in.Settle}
-	if run && !in.DryRun {
-		out.Changed = true
-		err = u.act(ctx, w)
-	} else if in.Now && !run {
-		err = u.confirmActive(ctx, w)
-	}
-	if again := u.refresh(ctx); err == nil {
-		err = again
-	}
+	acted, err := p.carryOut(ctx)
+	out.Changed = out.Changed || acted
 	out.Active = u.text("ActiveState")
+	out.Effects = p.listEffects()
+	var warnings []string
 	if err == nil && !on {
-		err = u.confirmDisabled(ctx, w, in)
+		isArmed := func(trigger *unit) bool {
+			startsAtBoot := trigger.text("UnitFileState") == "enabled" && !in.DryRun // Also= may disable it.
+			return p.isArmed(trigger) || startsAtBoot
+		}
+		warnings, err = u.warnOfTriggers(ctx, isArmed, disableLine)
 	}
-	out.Warning = strings.Join(w.warnings, "; ")
+	out.Warning = strings.Join(append(warnings, p.listWarnings()...), "; ")
 	return out, err
+}
+
+// disableTriggers disables the unit's sockets and paths, and records the changes.
+func (u *unit) disableTriggers(ctx context.Context, dry bool, out *Enabled) error {
+	triggers, err := u.listTriggers(ctx)
+	for _, trigger := range triggers {
+		if !trigger.startsOnDemand() || !needsLinks(trigger.text("UnitFileState"), false) {
+			continue
+		}
+		out.Changed = true
+		if dry {
+			continue
+		}
+
+		var own Enabled
+		if err := trigger.setEnabled(ctx, false, &own); err != nil {
+			return err
+		}
+		out.Links = append(out.Links, own.Links...)
+	}
+	return err
 }
 
 // fileState queries the state of the unit's file. The unit's own property is stale until a reload.
@@ -169,8 +196,8 @@ func (u *unit) setEnabled(ctx context.Context, on bool, out *Enabled) error {
 	var err error
 	switch {
 	case u.isInitScript():
-		out.Changed = needsLinks(out.Enabled, on)
-		if out.Changed {
+		if needsLinks(out.Enabled, on) {
+			out.Changed = true
 			_, err = u.runSystemctl(ctx, verb)
 		}
 	case on:

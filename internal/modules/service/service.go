@@ -63,7 +63,7 @@ type Status struct {
 
 // ListIn is the input of list.
 type ListIn struct {
-	Pattern string `json:"pattern" doc:"only units whose names match this glob; a glob without a suffix matches services" default:"*.service" max:"255"`
+	Pattern string `json:"pattern" doc:"only units whose names match this glob; a glob without a suffix matches services, or with state=failed units of every type" default:"*" max:"255"`
 	State   string `json:"state" doc:"only units in this state, such as active, failed, running, enabled or disabled" max:"64"`
 	Files   bool   `json:"files" doc:"include installed units that are not loaded"`
 }
@@ -84,14 +84,26 @@ type Unit struct {
 	Enabled     string `json:"enabled,omitempty" doc:"its state at boot"`
 }
 
-// ActIn is the input of start, stop, restart and reload.
+// ActIn is the input of start, restart and reload.
 type ActIn struct {
 	Which
 	DryRun bool `json:"dry_run" doc:"only show what would change"`
 	Settling
 }
 
-// Settling is the last input of the methods that start or stop a unit.
+// StopIn is the input of stop.
+type StopIn struct {
+	ActIn
+	Triggers bool `json:"triggers" doc:"also stop the sockets and paths that would start it again; without this, an active one makes the call fail before it stops anything"`
+}
+
+// Effects is a part of the answers of the methods that start or stop a unit.
+type Effects struct {
+	Also        []string `json:"also,omitempty" doc:"other units that the operation includes, such as parts and dependent units"`
+	LeftRunning []uint32 `json:"left_running,omitempty" doc:"processes that a stopped unit has left on purpose, as with KillMode=process"`
+}
+
+// Settling is an input of the methods that start or stop a unit.
 type Settling struct {
 	Settle time.Duration `json:"settle" doc:"how long the unit must keep its new state after it was started, reloaded or stopped; 0 skips this check and trusts systemd's result" default:"2s" min:"0s" max:"1h"`
 }
@@ -103,7 +115,8 @@ type Acted struct {
 	Active  string `json:"active" doc:"its state afterwards: active, inactive, failed …"`
 	Sub     string `json:"sub" doc:"the detailed state"`
 	Result  string `json:"result,omitempty" doc:"why a service failed"`
-	Warning string `json:"warning,omitempty" doc:"set if another unit can still start a stopped one, the unit may not be in the requested state, or the timeout cut the check short"`
+	Warning string `json:"warning,omitempty" doc:"set if a timer or an automount can start the stopped unit later, or the timeout cut the check short"`
+	Effects
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }
@@ -118,12 +131,18 @@ type Reloaded struct {
 	Changed bool `json:"changed" doc:"whether systemd reloaded its unit files, or would reload them"`
 }
 
-// EnableIn is the input of enable and disable.
+// EnableIn is the input of enable.
 type EnableIn struct {
 	Which
 	Now    bool `json:"now" doc:"also start the unit now (service.enable), or stop it now (service.disable)"`
 	DryRun bool `json:"dry_run" doc:"only show what would change"`
 	Settling
+}
+
+// DisableIn is the input of disable.
+type DisableIn struct {
+	EnableIn
+	Triggers bool `json:"triggers" doc:"also disable the sockets and paths that can start it, and stop them with now=true"`
 }
 
 // Enabled is the answer of enable and disable.
@@ -133,7 +152,8 @@ type Enabled struct {
 	Enabled string   `json:"enabled" doc:"whether the unit is enabled at boot after the call, such as enabled or disabled"`
 	Links   []string `json:"links,omitempty" doc:"links that were created or removed; unknown in a dry run"`
 	Active  string   `json:"active" doc:"its state afterwards"`
-	Warning string   `json:"warning,omitempty" doc:"set if another unit can still start a disabled one, the unit may not be in the requested state, or the timeout cut the check short"`
+	Warning string   `json:"warning,omitempty" doc:"set if another unit can still start a disabled one, or the timeout cut the check short"`
+	Effects
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`
 }
@@ -161,25 +181,25 @@ func (m machine) list(ctx context.Context, _ *module.Env, in ListIn) (Units, err
 }
 
 func (m machine) start(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
-	return m.act(ctx, env, in, start)
+	return m.act(ctx, env, StopIn{ActIn: in}, start)
 }
 
-func (m machine) stop(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
+func (m machine) stop(ctx context.Context, env *module.Env, in StopIn) (Acted, error) {
 	return m.act(ctx, env, in, stop)
 }
 
 func (m machine) restart(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
-	return m.act(ctx, env, in, restart)
+	return m.act(ctx, env, StopIn{ActIn: in}, restart)
 }
 
 func (m machine) reload(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
-	return m.act(ctx, env, in, reload)
+	return m.act(ctx, env, StopIn{ActIn: in}, reload)
 }
 
 func (m machine) enable(ctx context.Context, _ *module.Env, in EnableIn) (Enabled, error) {
-	return m.enabling(ctx, in, true)
+	return m.enabling(ctx, DisableIn{EnableIn: in}, true)
 }
 
-func (m machine) disable(ctx context.Context, _ *module.Env, in EnableIn) (Enabled, error) {
+func (m machine) disable(ctx context.Context, _ *module.Env, in DisableIn) (Enabled, error) {
 	return m.enabling(ctx, in, false)
 }

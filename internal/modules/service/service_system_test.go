@@ -31,6 +31,7 @@ var units = map[string]string{
 	"tick.timer":       "[Timer]\nOnBootSec=1d\n[Install]\nWantedBy=timers.target\n",
 	"tick.service":     "[Service]\nType=oneshot\nExecStart=/usr/bin/true\n",
 	"templ@.service":   "[Service]\nExecStart=/usr/bin/sleep 100%i\n[Install]\nWantedBy=multi-user.target\n",
+	"bad.socket":       "[Socket]\nListenStream=/proc/nosuch/socket\n",
 	"boot-one.service": "[Service]\nExecStart=/usr/bin/sleep 1000\n",
 }
 
@@ -131,7 +132,8 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		{"fails at once", "start", args{"name": "notthere"}, "failed: start notthere.service: it failed with " +
 			"exit-code 203", args{"changed": true, "active": "failed"}},
 		{"status of a failure", "status", args{"name": "bad"}, "", args{"active": "failed", "result": "exit-code", "exit_status": 7.0}},
-		{"needs one that fails", "start", args{"name": "needs"}, "failed: start needs.service: a dependency failed", args{"changed": false, "active": "inactive"}},
+		{"needs one that fails", "start", args{"name": "needs"}, "failed: start needs.service: a dependency failed",
+			args{"changed": true, "active": "inactive", "also": []any{"bad.service"}}},
 		{"refused", "start", args{"name": "refuses"}, "failed: start refuses.service: Operation refused", args{"changed": false}},
 		{"broken", "start", args{"name": "broken"}, "failed: start broken.service: its unit file could not be " +
 			"loaded (bad-setting)", nil},
@@ -167,6 +169,9 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		t.Errorf("it was not reloaded: %v", err)
 	}
 	reset()
+	if _, err := do("start", args{"name": "bad.socket"}); err == nil {
+		t.Error("a socket starts that cannot listen")
+	}
 	lists(t, do)
 	timesOut(t, m)
 }
@@ -183,6 +188,9 @@ func lists(t *testing.T, do func(string, any) (map[string]any, error)) {
 		{"glob", args{"pattern": "boot-*"}, "boot-one.service", "dbus.service"},
 		{"files", args{"pattern": "*.service", "files": true, "state": "static"}, "plain.service", "good.service"},
 		{"state", args{"pattern": "*.service", "state": "running"}, "boot-one.service", "good.service"},
+		{"failed", args{"state": "failed"}, "bad.socket", "boot-one.service"},
+		{"failed services", args{"pattern": "*.service", "state": "failed"}, "", "bad.socket"},
+		{"only services", args{}, "boot-one.service", "bad.socket"},
 		{"targets", args{"pattern": "*.target"}, "box.target", "boot-one.service"},
 		{"none", args{"pattern": "nosuch*"}, "", "boot-one.service"},
 	} {
@@ -225,7 +233,7 @@ func timesOut(t *testing.T, m machine) {
 	if s, err := m.status(t.Context(), nil, Which{"endless"}); err != nil || s.Active != "activating" {
 		t.Errorf("endless is %s, %v; want systemd to go on", s.Active, err)
 	}
-	if s, err := m.stop(t.Context(), nil, ActIn{Which: Which{"endless"}}); err != nil || !s.Changed {
+	if s, err := m.stop(t.Context(), nil, StopIn{ActIn: ActIn{Which: Which{"endless"}}}); err != nil || !s.Changed {
 		t.Errorf("%+v, %v", s, err)
 	}
 }

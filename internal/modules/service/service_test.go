@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -63,12 +62,6 @@ func TestSilentBus(t *testing.T) {
 			}
 			(<-conns).Close()
 		})
-	}
-}
-
-func TestDefaultSettleIsThatOfTheField(t *testing.T) {
-	if got := reflect.TypeFor[Settling]().Field(0).Tag.Get("default"); got != defaultSettle.String() {
-		t.Errorf("the default of settle is %s; want %s", got, defaultSettle)
 	}
 }
 

@@ -209,16 +209,14 @@ func (u *unit) status(ctx context.Context) (Status, error) {
 	st.NeedsReload = files.changed(u)
 	st.PID, st.Restarts = get[uint32](p, "MainPID"), get[uint32](p, "NRestarts")
 	st.MemoryBytes, st.Tasks = counted(p, "MemoryCurrent"), counted(p, "TasksCurrent")
-	if r := get[string](p, "Result"); r != "success" {
-		st.Result = r
-	}
+	st.Result = getFailure(p, "Result")
 	st.ExitStatus = get[int32](p, "ExecMainStatus")
 	return st, nil
 }
 
 // service returns a service's properties, or nil for other kinds of unit.
 func (u *unit) service(ctx context.Context) (map[string]dbus.Variant, error) {
-	if !strings.HasSuffix(u.name, ".service") {
+	if !u.isA("service") {
 		return nil, nil
 	}
 	var p map[string]dbus.Variant
@@ -252,7 +250,11 @@ func (s *systemd) list(ctx context.Context, in ListIn) (Units, error) {
 	if _, err := path.Match(pattern, ""); err != nil {
 		return Units{}, call.Errorf(call.Invalid, "pattern %q: %v", pattern, err)
 	}
-	if !strings.Contains(path.Ext(pattern), ".") {
+	switch {
+	case path.Ext(pattern) != "":
+	case in.State == "failed":
+		pattern += ".*"
+	default:
 		pattern += ".service"
 	}
 	var loaded []loadedUnit

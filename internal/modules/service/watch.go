@@ -4,66 +4,109 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/process"
+	"dominion/internal/text/truncate"
 )
 
 const (
-	// defaultSettle repeats the default of Settling.Settle.
-	defaultSettle = 2 * time.Second
 	// answerTime is how long before the call's timeout a watch stops, to leave time for a last look and the answer.
 	answerTime = 500 * time.Millisecond
 	// lookPause is the pause between two looks at a unit that is between two states.
 	lookPause = 50 * time.Millisecond
+	// settleHint ends each failure that systemd itself has not reported.
+	settleHint = "use settle=0 to skip this check"
 )
 
-// A watch observes units after systemd has finished an action.
-type watch struct {
-	action action
-	// settle is how long a unit must keep its new state. Zero means that systemd's verdict is enough.
-	settle time.Duration
-	// isCutShort reports whether the call's timeout has shortened a pause.
-	isCutShort bool
-	warnings   []string
+// confirm watches the scope after systemd has finished the named unit's job. It fails unless every goal holds.
+func (p *plan) confirm(ctx context.Context) error {
+	if err := p.pauseWhilePending(ctx); err != nil {
+		return err
+	}
+	for _, m := range p.members {
+		m.done = m.now
+	}
+
+	// Only a process can die by itself, but any unit can be started again.
+	mayChange := func(m *member) bool { return m.goal != tried && m.needsAction() && m.now.hasProcess }
+	if p.goal == down || slices.ContainsFunc(p.members, mayChange) {
+		if err := p.pause(ctx, p.settle); err != nil {
+			return err
+		}
+		if err := p.pauseWhilePending(ctx); err != nil {
+			return err
+		}
+	}
+
+	p.named().now.deadScript = p.named().findDeadScript(ctx)
+	for _, m := range p.members {
+		if fault := m.findFault(); fault != "" {
+			return p.errorf(m, "%s; %s%s", fault, settleHint, p.quoteJournal(ctx, m))
+		}
+	}
+	return nil
 }
 
-// pause waits for d, or until the call's timeout is near. Then it reads the state of the units again.
-func (w *watch) pause(ctx context.Context, d time.Duration, units ...*unit) error {
-	deadline, hasDeadline := ctx.Deadline()
-	left := time.Until(deadline) - answerTime
-	if hasDeadline && left < d && !w.isCutShort {
-		w.isCutShort = true
-		w.warn("the timeout cut the check short, so the state may still change; use a longer timeout, or settle=0")
+// observe takes a new snapshot of each member.
+func (s *scope) observe(ctx context.Context) error {
+	for _, m := range s.members {
+		now, err := m.observe(ctx)
+		if err != nil {
+			return err
+		}
+		m.now = now
 	}
-	if w.isCutShort {
+	return nil
+}
+
+// pause waits for d, or until the call's timeout is near. Then it observes the scope.
+func (p *plan) pause(ctx context.Context, d time.Duration) error {
+	deadline, hasDeadline := ctx.Deadline()
+	if left := time.Until(deadline) - answerTime; hasDeadline && left < d {
+		p.isCutShort = true
 		d = left
 	}
 
 	if err := await.Sleep(ctx, d); err != nil {
 		return fmt.Errorf("%s %s: systemd completed the operation, but the unit's state was not verified: %w",
-			w.action.verb, units[0].name, err)
+			p.verb, p.named().name, err)
 	}
-	return refreshUnits(ctx, units)
+	return p.observe(ctx)
 }
 
-// pauseWhile waits until no unit is busy, or until the call's timeout is near.
-func (w *watch) pauseWhile(ctx context.Context, isBusy func(*unit) bool, units []*unit) error {
-	for !w.isCutShort && slices.ContainsFunc(units, isBusy) {
-		if err := w.pause(ctx, lookPause, units...); err != nil {
+func (p *plan) pauseWhilePending(ctx context.Context) error {
+	for !p.isCutShort && slices.ContainsFunc(p.members, (*member).isPending) {
+		if err := p.pause(ctx, lookPause); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *watch) warn(text string) { w.warnings = append(w.warnings, text) }
-
-func refreshUnits(ctx context.Context, units []*unit) error {
-	for _, u := range units {
-		if err := u.refresh(ctx); err != nil {
-			return err
-		}
+func (p *plan) listWarnings() []string {
+	if !p.isCutShort {
+		return nil
 	}
-	return nil
+	return []string{"the timeout cut the check short, so the state may still change; use a longer timeout, or settle=0"}
+}
+
+// quoteJournal returns the end of the message about a failed reload, whose cause only the daemon knows.
+func (p *plan) quoteJournal(ctx context.Context, m *member) string {
+	program, err := process.Find("journalctl")
+	if p.goal != reloaded || err != nil {
+		return ""
+	}
+
+	// Without a journal, the message is only shorter.
+	_, _ = process.Output(ctx, nil, program, "--sync")
+	out, _ := process.Output(ctx, nil, program, "--unit="+m.name, fmt.Sprintf("--since=@%d", p.began.Unix()),
+		"--lines=6", "--output=cat", "--quiet")
+	lines := strings.ToValidUTF8(strings.TrimSpace(string(out)), "\ufffd")
+	if lines == "" {
+		return ""
+	}
+	return "; the last lines of its journal:\n" + truncate.Marked(lines, 2000)
 }

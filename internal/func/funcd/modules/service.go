@@ -131,7 +131,11 @@ func (m machine) act(ctx context.Context, env *funcd.Env, name, verb string) (an
 		return status, err
 	}
 	var now unit
-	err := env.Call(ctx, "service."+verb, map[string]any{"name": name}, &now)
+	args := map[string]any{"name": name}
+	if verb == "stop" {
+		args["triggers"] = true // Func ran service(8), which on Debian stops a service's sockets too.
+	}
+	err := env.Call(ctx, "service."+verb, args, &now)
 	if err == nil {
 		_, status := now.state()
 		if verb != "status" {
