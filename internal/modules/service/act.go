@@ -169,7 +169,8 @@ func (s *scope) listJobs() []*member {
 
 // subscribe asks systemd for a signal at the end of each job.
 func (s *systemd) subscribe(ctx context.Context) error {
-	err := s.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved"))
+	err := s.conn.AddMatchSignalContext(ctx,
+		dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved"))
 	if err == nil || isPeerToPeerError(err) {
 		err = s.ask(ctx, s.root, manager+"Subscribe", nil)
 	}

@@ -88,7 +88,7 @@ func runBatch(t *testing.T, batch []scenario, pace time.Duration) []string {
 		trials[i].install(trials[i].own)
 		trials[i].install(trials[i].twin)
 	}
-	runSystemctlIn(t, "daemon-reload")
+	trySystemctl(t, "daemon-reload")
 
 	faults := make([]string, len(batch))
 	var running sync.WaitGroup
@@ -108,11 +108,11 @@ func runBatch(t *testing.T, batch []scenario, pace time.Duration) []string {
 	return faults
 }
 
-// runSystemctlIn ignores a failure, which many scenarios intend.
-func runSystemctlIn(t *testing.T, words ...string) {
+// trySystemctl reports whether systemctl has succeeded. Many scenarios intend a failure.
+func trySystemctl(t *testing.T, words ...string) bool {
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
-	_ = exec.CommandContext(ctx, "systemctl", words...).Run()
+	return exec.CommandContext(ctx, "systemctl", words...).Run() == nil
 }
 
 // A trial is one run of a scenario.
@@ -153,7 +153,7 @@ func (tr trial) install(c chain) {
 // prepare brings the units into their states, as far as their relations allow. An activating unit waits for release.
 func (tr trial) prepare(c chain) (release func()) {
 	if name := c.starterName(); name != "" {
-		runSystemctlIn(tr.t, "start", name)
+		trySystemctl(tr.t, "start", name)
 	}
 
 	var gates []*os.File
@@ -161,19 +161,19 @@ func (tr trial) prepare(c chain) (release func()) {
 		start := []string{"start", "--job-mode=ignore-dependencies", c.unitName(i)}
 		switch c.get(i, "state") {
 		case "active":
-			runSystemctlIn(tr.t, start...)
+			trySystemctl(tr.t, start...)
 		case "failed":
 			tr.write(c, i, "crash", "")
-			runSystemctlIn(tr.t, start...)
+			trySystemctl(tr.t, start...)
 			time.Sleep(tr.pace)
-			runSystemctlIn(tr.t, "kill", "--kill-who=main", "--signal=USR1", c.unitName(i))
+			trySystemctl(tr.t, "kill", "--kill-who=main", "--signal=USR1", c.unitName(i))
 			tr.check(os.Remove(c.dir(i) + "/crash"))
 		case "activating":
 			gate, err := os.Open(c.dir(i) + "/gate")
 			tr.check(err)
 			tr.check(unix.Flock(int(gate.Fd()), unix.LOCK_EX))
 			gates = append(gates, gate)
-			runSystemctlIn(tr.t, append(start, "--no-block")...)
+			trySystemctl(tr.t, append(start, "--no-block")...)
 		}
 	}
 	time.Sleep(2 * tr.pace)
@@ -205,15 +205,15 @@ func (tr trial) call(in args) (bool, error) {
 	return answer.Changed, err
 }
 
-// runTwin returns the traces before and after systemctl.
-func (tr trial) runTwin() (before, after []trace) {
+// runTwin returns the traces before and after systemctl, and its verdict.
+func (tr trial) runTwin() (before, after []trace, succeeds bool) {
 	c := tr.twin
 	release := tr.prepare(c)
 	before = c.readTraces()
 	time.AfterFunc(tr.pace, release)
-	runSystemctlIn(tr.t, c.scenario["verb"], c.calledName())
+	succeeds = trySystemctl(tr.t, c.scenario["verb"], c.calledName())
 	time.Sleep(2 * tr.pace)
-	return before, tr.readLater(c)
+	return before, tr.readLater(c), succeeds
 }
 
 // readLater returns the traces after the starters have had their chance.
@@ -228,8 +228,9 @@ func (tr trial) readLater(c chain) []trace {
 // run returns the first property that the method violates, or "".
 func (tr trial) run() string {
 	var twinBefore, twinAfter []trace
+	var twinSucceeds bool
 	var twin sync.WaitGroup
-	twin.Go(func() { twinBefore, twinAfter = tr.runTwin() })
+	twin.Go(func() { twinBefore, twinAfter, twinSucceeds = tr.runTwin() })
 	defer twin.Wait()
 
 	c := tr.own
@@ -256,13 +257,13 @@ func (tr trial) run() string {
 
 	wishes := c.listWishes(before)
 	for i, wish := range wishes {
-		isByChance := c.has("run", "dying") && wish != "down"
+		isByChance := c.has("run", "dying") && (wish != "down" || c.has("relation", "Upholds"))
 		twinAchieves := isFulfilled(wish, twinBefore[i], twinAfter[i]) && !isByChance
 		if twinAchieves && !isFulfilled(wish, before[i], later[i]) {
 			return fmt.Sprintf("only systemctl makes unit %d %s; the method says: %v", i, wish, err)
 		}
 	}
-	if err != nil && c.mustSucceed(before) {
+	if err != nil && twinSucceeds && c.mustSucceed(before) {
 		return "healthy units fail: " + err.Error()
 	}
 	if err != nil {

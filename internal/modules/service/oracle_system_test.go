@@ -74,6 +74,11 @@ func (c chain) listWishes(before []trace) []string {
 				return
 			}
 			wishes[i] = wish
+
+			// systemd does not go on from a unit that is already as wished.
+			if wish != "new" && wish != "reloaded" && isFulfilled(wish, before[i], before[i]) {
+				return
+			}
 		}
 	}
 	spreadToDependents := func(wish string, needsRunning bool) {
@@ -149,21 +154,15 @@ func (c chain) findLie(before, after []trace) string {
 	return ""
 }
 
-// mustSucceed reports whether all units are healthy, and the request is possible.
+// mustSucceed reports whether all units are healthy, so that the method may fail only where systemctl does.
 func (c chain) mustSucceed(before []trace) bool {
 	subject := c.index("subject")
-	switch {
-	case !c.has("stop", "clean", "slow") || !c.has("run", "good"):
-		return false
-	case c.has("verb", "stop"):
-		return !c.has("relation", "Upholds") || subject == 0
-	case !c.has("verb", "reload"):
-		return true
-	case c.get(subject, "type") == "target":
-		return c.has("first-state", "active") && c.has("relation", "ReloadPropagatedFrom") && c.last() > 0
-	}
+	hasUpholder := c.has("verb", "stop") && c.has("relation", "Upholds") && subject > 0
+	hasNoProcess := c.get(subject, "type") == "oneshot" || c.get(subject, "type") == "target"
+	lacksPart := c.has("relation", "wanted-part") && subject < c.last() && len(before[subject+1].alive) == 0
+	isStarting := c.get(subject, "state") == "activating"
+	hasNothingToReload := c.has("verb", "reload") && (isStarting || (hasNoProcess && lacksPart))
 
-	isEmptyShell := c.get(subject, "type") == "oneshot" && c.has("relation", "wanted-part") &&
-		subject < c.last() && len(before[subject+1].alive) == 0
-	return len(before[subject].alive) == 1 && !isEmptyShell
+	isHealthy := c.has("stop", "clean", "slow") && c.has("run", "good")
+	return isHealthy && !hasUpholder && !hasNothingToReload
 }

@@ -42,12 +42,14 @@ var knownScenarios = []string{
 	"verb=stop stop=immortal",
 	"verb=stop units=2 relation=PartOf first-type=oneshot first-state=inactive",
 	"verb=stop units=2 relation=PartOf first-type=oneshot order=After culprit=last stop=slow",
+	"verb=stop units=3 relation=Requires subject=last other-state=inactive",
 	"verb=stop starter=socket",
 	"verb=stop starter=path",
 	"verb=stop starter=socket subject=socket",
 	"verb=stop units=2 relation=Upholds subject=last",
 	"verb=restart stop=stop-fails kill=none",
 	"verb=start units=2 relation=wanted-part first-type=target other-state=inactive",
+	"verb=start units=2 relation=Requires name=instance first-state=inactive",
 	"verb=reload run=ignored",
 	"verb=reload units=2 relation=ReloadPropagatedFrom culprit=last run=failing",
 }
@@ -245,7 +247,8 @@ func (c chain) formatService(i int) string {
 		program = "/srv/nginx"
 	}
 	command := func(key, word string) string { return fmt.Sprintf("%s=%s %s %s\n", key, program, word, c.dir(i)) }
-	text := "[Install]\nWantedBy=multi-user.target\n[Service]\nType=" + kind + "\nKillMode=" + c.scenario["kill"] + "\n" +
+	text := "[Install]\nWantedBy=multi-user.target\n[Service]\nType=" + kind + "\n" +
+		"KillMode=" + c.scenario["kill"] + "\n" +
 		command("ExecStartPre", "prepare") + command("ExecReload", "reload") + command("ExecStop", "stop")
 	if i == c.index("culprit") && c.has("stop", "deaf", "immortal") {
 		text += fmt.Sprintf("TimeoutStopSec=1\nSendSIGKILL=%t\n", c.has("stop", "deaf"))

@@ -64,6 +64,9 @@ func (s *scope) add(ctx context.Context, u *unit, g goal) error {
 		return nil
 	}
 	m.goal = g
+	if m.isPassedOver() {
+		return nil
+	}
 
 	for _, relation := range propagation[g] {
 		others, err := u.listRelated(ctx, relation)
@@ -96,8 +99,6 @@ func (m *member) passGoal(relation string, other *unit) goal {
 		}
 		return untouched
 	case other.text("LoadState") != "loaded":
-		return untouched
-	case other.runs() && !isPart && !other.isA("service"): // Through sysinit.target, a start reaches half the boot.
 		return untouched
 	case m.goal != tried && (isPart || slices.Contains(requirements, relation)):
 		return up

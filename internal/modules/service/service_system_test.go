@@ -132,8 +132,12 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		{"fails at once", "start", args{"name": "notthere"}, "failed: start notthere.service: it failed with " +
 			"exit-code 203", args{"changed": true, "active": "failed"}},
 		{"status of a failure", "status", args{"name": "bad"}, "", args{"active": "failed", "result": "exit-code", "exit_status": 7.0}},
-		{"needs one that fails", "start", args{"name": "needs"}, "failed: start needs.service: a dependency failed",
-			args{"changed": true, "active": "inactive", "also": []any{"bad.service"}}},
+		{
+			"needs one that fails", "start",
+			args{"name": "needs"},
+			"failed: start needs.service: a dependency failed",
+			args{"changed": true, "active": "inactive", "also": []any{"bad.service"}},
+		},
 		{"refused", "start", args{"name": "refuses"}, "failed: start refuses.service: Operation refused", args{"changed": false}},
 		{"broken", "start", args{"name": "broken"}, "failed: start broken.service: its unit file could not be " +
 			"loaded (bad-setting)", nil},

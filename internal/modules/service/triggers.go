@@ -69,7 +69,8 @@ func (p *plan) checkStop(ctx context.Context) error {
 			switch {
 			case !p.isArmed(trigger):
 			case m.hasRelation("UpheldBy", trigger.name):
-				return p.errorf(m, "%s upholds it, and would start it again; first call service.stop %[1]s", trigger.name)
+				return p.errorf(m, "%s upholds it, and would start it again; first call service.stop %[1]s",
+					trigger.name)
 			case !trigger.startsOnDemand():
 			case !p.stopsTriggers:
 				missing = append(missing, trigger.name)

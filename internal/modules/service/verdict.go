@@ -82,9 +82,21 @@ func (c course) needsAction() bool {
 		return s.isStopped() && !s.isOneshot && !s.isSkipped
 	case up:
 		isFinished := s.active == "inactive" && (s.isOneshot || s.isSkipped) && !c.isNamed
-		return s.hasJob || !(s.runs() || isFinished)
+		holds := s.runs() || isFinished
+		return s.hasJob || !holds
 	}
 	return true
+}
+
+// isPassedOver reports whether systemd drops the unit's job as redundant, and with it all jobs that follow from it.
+func (c course) isPassedOver() bool {
+	switch {
+	case c.isNamed:
+		return false
+	case c.goal == down:
+		return c.before.isStopped()
+	}
+	return c.goal <= up && c.before.runs() && !c.before.hasJob
 }
 
 // isPending reports whether it is too early for a verdict.
