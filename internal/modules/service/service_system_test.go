@@ -73,6 +73,11 @@ type args map[string]any
 // TestFleetService works on a real systemd, by the bus from outside, and by
 // systemd's own socket from inside: that takes nobody whose id it cannot see.
 func TestFleetService(t *testing.T) {
+	if box.Inside() {
+		useSystemdDirectly(t)
+		return
+	}
+
 	b := box.New(t, units)
 	t.Run("bus", func(t *testing.T) {
 		m := machine{bus: b.Run + "/dbus/system_bus_socket"}
@@ -82,15 +87,12 @@ func TestFleetService(t *testing.T) {
 		if err := os.Remove(b.Files + "/reloaded"); err != nil {
 			t.Fatal(err)
 		}
-		b.DoTest("TestFleetInBox")
+		b.DoTest("TestFleetService")
 	})
 }
 
-// TestFleetInBox is the part of TestFleetService that runs in the box.
-func TestFleetInBox(t *testing.T) {
-	if !box.Inside() {
-		return // it runs as a part of TestFleetService
-	}
+// useSystemdDirectly is the part of TestFleetService that runs in the box.
+func useSystemdDirectly(t *testing.T) {
 	everything(t, machine{bus: "/nosuch", systemd: here.systemd}, "/srv", func() {
 		if out, err := exec.Command("systemctl", "reset-failed").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
