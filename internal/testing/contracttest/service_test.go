@@ -804,6 +804,14 @@ func listDebianServiceRows() []row {
 			undo:    `ssh_without_socket`,
 		},
 		{
+			name:    "sshd behind its socket",
+			given:   `ssh_by_socket; ssh_answers`,
+			call:    `func.service_stop 'args=["ssh"]'`,
+			want:    action,
+			witness: `not ssh_answers`,
+			undo:    `ssh_without_socket`,
+		},
+		{
 			name:    "sshd behind its idle socket",
 			given:   `ssh_by_socket`,
 			call:    `service.reload ssh`,
