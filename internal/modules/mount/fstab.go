@@ -86,14 +86,14 @@ func (e Entry) line() string {
 func (e Entry) swap() bool { return e.Type == "swap" || e.Path == "none" || e.Path == "swap" }
 
 // same reports whether the entry is for the wanted directory, or swap space.
-func (e Entry) same(want Entry, mounted points) bool {
+func (e Entry) same(want Entry, mounted mountinfo.Points) bool {
 	if e.swap() && want.swap() {
 		return sameSource(e.Source, want.Source) || want.Source == "" && want.Path == "swap" && e.Path == "swap"
 	}
 	if e.swap() != want.swap() && want.Type != "" {
 		return false
 	}
-	return mounted.resolve(e.Path) == mounted.resolve(want.Path)
+	return mounted.Resolve(e.Path) == mounted.Resolve(want.Path)
 }
 
 // equivalent reports whether two entries for one directory are equivalent.
@@ -115,7 +115,7 @@ func (s machine) list(_ context.Context, _ *module.Env, _ none) (Fstab, error) {
 	if err != nil {
 		return Fstab{}, err
 	}
-	there, err := readPoints()
+	there, err := mountinfo.ReadPoints()
 	if err != nil {
 		return Fstab{}, err
 	}
@@ -131,7 +131,7 @@ func (s machine) list(_ context.Context, _ *module.Env, _ none) (Fstab, error) {
 			out.More = true
 			break
 		}
-		_, mounted := there[there.resolve(e.Path)]
+		_, mounted := there[there.Resolve(e.Path)]
 		out.Entries = append(out.Entries, Listed{
 			text(e.Source), text(e.Path), text(e.Type), text(masked(e.Options)), e.Dump, e.Pass, n, mounted,
 		})
@@ -145,7 +145,7 @@ func (s machine) complete(in *mountIn) error {
 	if err != nil {
 		return err
 	}
-	mounted, err := readPoints()
+	mounted, err := mountinfo.ReadPoints()
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ type Edited struct {
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether systemd has reloaded the new fstab"`
 }
 
-func (s machine) add(ctx context.Context, _ *module.Env, in addIn) (Edited, error) {
+func (s machine) add(ctx context.Context, env *module.Env, in addIn) (Edited, error) {
 	for _, f := range []string{in.Source, in.Path, in.Type, in.Options} {
 		if strings.ContainsAny(f, "\x00\n\r") {
 			return Edited{}, call.Errorf(call.Invalid, "%.60q contains a NUL byte or a line break", masked(f))
@@ -192,6 +192,15 @@ func (s machine) add(ctx context.Context, _ *module.Env, in addIn) (Edited, erro
 	if !in.swap() && !strings.HasPrefix(in.Path, "/") {
 		return Edited{}, call.Errorf(call.Invalid, "field path: got %.100q; expected an absolute path, or none for "+
 			"swap space", in.Path)
+	}
+	if s.provesEntries {
+		old, err := s.read()
+		if err == nil {
+			err = proveEntry(ctx, env, in, old)
+		}
+		if err != nil {
+			return Edited{}, err
+		}
 	}
 	return s.edit(ctx, in.Entry, in.Entry.line(), in.DryRun)
 }
@@ -225,7 +234,7 @@ func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edit
 	if err != nil {
 		return Edited{}, err
 	}
-	mounted, err := readPoints()
+	mounted, err := mountinfo.ReadPoints()
 	if err != nil {
 		return Edited{}, err
 	}
@@ -236,6 +245,11 @@ func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edit
 	out := Edited{Changed: !bytes.Equal(old, content)}
 	if !out.Changed {
 		return out, nil
+	}
+	point := mounted.Resolve(e.Path)
+	if _, isMounted := mounted[point]; line == "" && isMounted && slices.Contains(vitalPoints, point) {
+		return Edited{}, call.Errorf(call.Failed, "the machine needs %s to start; to change its entry, use "+
+			"mount.fstab_add", point)
 	}
 	if !textdiff.IsPrivate(ctx) {
 		closedfile.NoteShown(ctx, s.fstab)
@@ -260,7 +274,7 @@ var errTwice = errors.New("the same mount point has several entries, so it is un
 
 // replace returns old with e's entry replaced by line, or with line appended if there is no such entry. An
 // empty line removes the entry. An equivalent entry stays as it is.
-func replace(old []byte, e Entry, line string, mounted points) ([]byte, error) {
+func replace(old []byte, e Entry, line string, mounted mountinfo.Points) ([]byte, error) {
 	lines := slices.Collect(bytes.Lines(old))
 	var found, literal []int
 	for i, l := range lines {

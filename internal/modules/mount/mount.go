@@ -52,18 +52,22 @@ var Module = module.Module{
 		module.Func("mount", "Mounts a file system.", module.Change, system.mount, module.MethodOptions{}),
 		module.Func("umount", "Unmounts a file system.", module.Change, umount, module.MethodOptions{}),
 		module.Func("fstab", "Lists the entries of fstab.", module.Read, system.list, module.MethodOptions{}),
-		module.Func("fstab_add", "Adds an entry to fstab, or replaces the one for the same directory.", module.Change, system.add, module.MethodOptions{}),
+		module.Func("fstab_add",
+			"Adds an entry to fstab, or replaces the one for the same directory. It refuses an entry that could stop "+
+				"the next boot.",
+			module.Change, system.add, module.MethodOptions{}),
 		module.Func("fstab_remove", "Removes an entry from fstab.", module.Change, system.remove, module.MethodOptions{}),
 	},
 }
 
 // machine locates fstab. Tests use their own file.
 type machine struct {
-	fstab        string
-	daemonReload func(context.Context) (bool, error) // nil: systemd is not told of changes
+	fstab         string
+	daemonReload  func(context.Context) (bool, error) // nil: systemd is not told of changes
+	provesEntries bool                                // provesEntries is set if the machine boots with this file.
 }
 
-var system = machine{fstab: "/etc/fstab", daemonReload: service.DaemonReload}
+var system = machine{fstab: "/etc/fstab", daemonReload: service.DaemonReload, provesEntries: true}
 
 type listIn struct {
 	Type  string `json:"type" doc:"only file systems of this type" max:"64"`
@@ -342,16 +346,16 @@ func helper(in mountIn, o options) (string, error) {
 	if o.flags&unix.MS_REMOUNT == 0 && isFile(in.Source) { // an image needs a loop device; a bind mount is on a file
 		needed = true
 	}
-	kind, _, _ := strings.Cut(in.Type, ".") // mount.fuse mounts fuse.sshfs
-	for _, dir := range []string{"/sbin", "/usr/sbin"} {
-		if _, err := os.Stat(dir + "/mount." + kind); kind != "" && err == nil {
-			needed = true
-		}
-	}
-	if !needed {
+	if !needed && !hasHelper(in.Type) {
 		return "", nil
 	}
 	return process.Find("mount")
+}
+
+// hasHelper reports whether mount(8) leaves a type to another program.
+func hasHelper(kind string) bool {
+	kind, _, _ = strings.Cut(kind, ".") // mount.fuse mounts fuse.sshfs
+	return kind != "" && (isFile("/sbin/mount."+kind) || isFile("/usr/sbin/mount."+kind))
 }
 
 // isFile reports whether a source is a regular file.

@@ -4,14 +4,8 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
-	"syscall"
-
-	"dominion/internal/modules/mountinfo"
 )
-
-const maxLinks = 40 // in one path, as in path_resolution(7)
 
 // clean returns the shortest spelling of an absolute path. Other words stay as they are.
 func clean(name string) string {
@@ -51,59 +45,4 @@ func isLoopOf(device, image string) bool {
 	}
 	image, err = filepath.EvalSymlinks(image)
 	return err == nil && image == strings.TrimSuffix(string(backing), "\n")
-}
-
-// points maps each mount point to whether its file system is local.
-type points map[string]bool
-
-func readPoints() (points, error) {
-	mounts, err := mountinfo.Read()
-	all := points{}
-	for _, m := range mounts {
-		all[m.Point] = strings.HasPrefix(m.Source, "/dev/") && m.Source != "/dev/fuse" || slices.Contains([]string{"tmpfs", "overlay", "zfs"}, m.Type)
-	}
-	return all, err
-}
-
-// resolve cleans a path and follows its symbolic links. The path need not exist.
-func (p points) resolve(name string) string {
-	name = clean(name)
-	for range maxLinks {
-		next, ok := p.followFirst(name)
-		if !ok {
-			break
-		}
-		name = next
-	}
-	return name
-}
-
-// followFirst replaces the first link in a clean path. It touches no remote file system, because the
-// server may be down. It follows no link of another user, who could point it at any entry.
-func (p points) followFirst(name string) (string, bool) {
-	for end := 2; path.IsAbs(name) && end <= len(name); end++ {
-		if end < len(name) && name[end] != '/' {
-			continue
-		}
-		at := name[:end]
-		if local, mounted := p[at]; mounted && !local {
-			break
-		}
-		info, err := os.Lstat(at)
-		if err != nil {
-			break
-		}
-		if info.IsDir() {
-			continue
-		}
-		target, err := os.Readlink(at)
-		if st, ok := info.Sys().(*syscall.Stat_t); err != nil || !ok || st.Uid != 0 && int(st.Uid) != os.Geteuid() {
-			break
-		}
-		if !path.IsAbs(target) {
-			target = path.Join(path.Dir(at), target)
-		}
-		return path.Join(target, name[end:]), true
-	}
-	return "", false
 }

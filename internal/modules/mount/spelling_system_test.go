@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/internal/modules/mountinfo"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -36,11 +38,11 @@ func TestSpellings(t *testing.T) {
 		}
 	}
 	link := dir + "/link"
-	if got := (points{dir: false}).resolve(link); got != link {
+	if got := (mountinfo.Points{dir: false}).Resolve(link); got != link {
 		t.Errorf("a link on a remote file system leads to %s", got)
 	}
 	must(t, os.Lchown(link, 77, 77))
-	if got := (points{}).resolve(link); got != link {
+	if got := (mountinfo.Points{}).Resolve(link); got != link {
 		t.Errorf("another user's link leads to %s", got)
 	}
 	must(t, unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))

@@ -18,6 +18,7 @@ import (
 )
 
 func TestFleetContract(t *testing.T) {
+	t.Run("boot", checkBootAfterFstabAdd)
 	tables := listTables()
 	for _, name := range slices.Sorted(maps.Keys(tables)) {
 		t.Run(name, func(t *testing.T) {

@@ -7,13 +7,18 @@ func mountTable() table {
 			entry() { echo "small /opt/row/m tmpfs $1 0 0" >>/etc/fstab; }
 			listed() { findmnt --fstab -no OPTIONS /opt/row/m; }
 			has() { for option; do findmnt -no OPTIONS m | grep -w "$option" || return; done; }
-			ext4() {
-				local device
+			find_loop() {
 				[ -e /dev/loop-control ] || mknod /dev/loop-control c 10 237
 				device=$(losetup -f | cut -d' ' -f1)
 				[ -e "$device" ] || mknod "$device" b 7 "${device#/dev/loop}"
-				mkdir m; mkfs.ext4 -q /srv/image 8M; mount -o "loop,$1" /srv/image m
 			}
+			ext4() { find_loop; mkdir m; mkfs.ext4 -q /srv/image 8M; mount -o "loop,$1" /srv/image m; }
+			disk() {
+				truncate -s 128M /srv/image; "mkfs.$1" -q -L row /srv/image
+				find_loop; losetup "$device" /srv/image
+			}
+			eject() { umount -q m || :; losetup -d "$(losetup -nO NAME -j /srv/image)"; }
+			mounts() { listed; mkdir -p m; unshare -m mount /opt/row/m; }
 			occupy() { systemd-run -u occupant -p Type=exec --working-directory=/opt/row/m sleep 1d; }`,
 		reset: `
 			while grep -q ' /opt/row/' /proc/mounts; do umount -lq /opt/row/* /opt/row/m/sub || :; done
@@ -326,6 +331,100 @@ func mountTable() table {
 				given:   `echo '#small /opt/row/m tmpfs defaults 0 0' >>/etc/fstab`,
 				call:    `mount.fstab_add small /opt/row/m tmpfs`,
 				witness: `prints defaults listed`,
+			},
+			{
+				name:  "a misspelt option",
+				call:  `mount.fstab_add small /opt/row/m tmpfs options=sise=1G`,
+				want:  refused,
+				says:  "rejects the option sise",
+				guard: true,
+			},
+			{
+				name: "a UUID that no device has",
+				call: `mount.fstab_add UUID=0b1e8b43-5a0c-4c0e-9d55-1f7f6c1f0000 /opt/row/m ext4`,
+				want: refused,
+				says: "nofail",
+			},
+			{
+				name: "a missing device of an unknown type",
+				call: `mount.fstab_add /dev/sdz9 /opt/row/m ext5`,
+				want: refused,
+				says: "no such file",
+			},
+			{
+				name:    "a disk",
+				given:   `disk ext4; mkdir m`,
+				call:    `mount.fstab_add "$(losetup -nO NAME -j /srv/image)" /opt/row/m auto options=noatime,commit=9`,
+				witness: `mounts`,
+				undo:    `eject`,
+			},
+			{
+				name:    "a mounted disk, by its label",
+				given:   `disk ext4; mkdir m; mount "$device" m`,
+				call:    `mount.fstab_add LABEL=row /opt/row/m ext4 options=errors=remount-ro`,
+				witness: `prints errors=remount-ro listed`,
+				undo:    `eject`,
+			},
+			{
+				name:  "a disk of another type",
+				given: `disk ext4`,
+				call:  `mount.fstab_add LABEL=row /opt/row/m xfs`,
+				want:  refused,
+				says:  "has the type ext4, not xfs",
+				undo:  `eject`,
+			},
+			{
+				name:    "a disk that another host has mounted",
+				given:   `disk ext4; debugfs -w -R 'feature needs_recovery' "$device"`,
+				call:    `mount.fstab_add LABEL=row /opt/row/m ext4`,
+				witness: `listed`,
+				keeps:   `cksum /srv/image`,
+				undo:    `eject`,
+				guard:   true,
+			},
+			{
+				name:    "options that exclude each other",
+				given:   `disk ext4`,
+				call:    `mount.fstab_add LABEL=row /opt/row/m ext4 options=data=ordered,journal_async_commit`,
+				want:    refusedLate,
+				says:    "the kernel cannot mount it",
+				witness: `mkdir m; not mount -o data=ordered,journal_async_commit LABEL=row m`,
+				undo:    `eject`,
+			},
+			{
+				name:    "a subvolume",
+				given:   `disk btrfs; mkdir m; mount "$device" m; btrfs subvolume create m/s; umount m`,
+				call:    `mount.fstab_add LABEL=row /opt/row/m btrfs options=subvol=s,compress=zstd`,
+				witness: `mounts`,
+				undo:    `eject`,
+			},
+			{
+				name:  "a missing subvolume",
+				given: `disk btrfs`,
+				call:  `mount.fstab_add LABEL=row /opt/row/m btrfs options=subvol=none`,
+				want:  refusedLate,
+				says:  "the kernel cannot mount it",
+				undo:  `eject`,
+			},
+			{
+				name:  "a file as the mount point",
+				given: `touch m`,
+				call:  `mount.fstab_add small /opt/row/m tmpfs`,
+				want:  refused,
+				says:  "is a directory",
+			},
+			{
+				name: "the agent's state",
+				call: `mount.fstab_add small /var tmpfs options=nofail`,
+				want: refused,
+				says: "would hide them",
+			},
+			{
+				name:  "the root file system",
+				given: `echo 'overlay / overlay defaults 0 0' >>/etc/fstab`,
+				call:  `mount.fstab_remove /`,
+				want:  refused,
+				says:  "needs / to start",
 			},
 			{
 				name:  "two entries",
