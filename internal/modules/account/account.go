@@ -68,6 +68,9 @@ type User struct {
 	UID, GID                   uint32
 }
 
+// LocateHome returns the clean, absolute path of a user's home.
+func (m Machine) LocateHome(u User) string { return filepath.Join("/", m.Root, u.Home) }
+
 // Group is a line of group(5).
 type Group struct {
 	Name    string
@@ -82,6 +85,7 @@ type Secret struct {
 	Hash     string    // as in the file
 	Expires  time.Time // account expiry; zero: never
 	Inactive int       // days after the password's expiry until the account is locked; -1: never
+	IsUnused bool      // IsUnused reports that passwd(5) has the hash, so that PAM ignores the line with its dates.
 }
 
 // read returns the content of a file below the root, or "" if the file does not exist.
@@ -171,6 +175,7 @@ func (m Machine) Secrets() (map[string]Secret, error) {
 	text, err = m.read("etc/passwd")
 	for f := range lines(text, 7) {
 		if s, ok := secrets[f[0]]; ok && f[1] != "x" {
+			s.IsUnused = true
 			secrets[f[0]] = s.withHash(f[1])
 		}
 	}

@@ -333,7 +333,7 @@ func TestRemove(t *testing.T) {
 	if got := get(t, dir+"/keep"); got != "kept" {
 		t.Errorf("content %q", got)
 	}
-	put(t, dir+strings.Repeat("/d", maxDepth+2)+"/f", "")
+	put(t, dir+strings.Repeat("/d", 514)+"/f", "")
 	steps(t, dir, step{"remove", `{"path":"$D/d","recursive":true}`, "", "levels deep"})
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -13,17 +12,15 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
+	"dominion/internal/modules/prune"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
 
-// maxDepth limits the recursion of remove, because each level holds a file descriptor.
-const maxDepth = 512
-
 type removeIn struct {
 	Path      string `json:"path" doc:"absolute path; a symbolic link is removed, not its target" required:"true" max:"4095"`
-	Recursive bool   `json:"recursive" doc:"remove a directory with its content, unless it contains a mount"`
+	Recursive bool   `json:"recursive" doc:"remove a directory with its content, unless it is or contains a mount, a system directory or Dominion's own files, or contains an account's home"`
 	Plan
 }
 
@@ -56,108 +53,8 @@ func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
 	if _, err := p.Lstat(); missing(err) {
 		return Removed{}, nil
 	}
-	home, err := place.MountOf(p.Dir)
-	if err != nil {
-		return Removed{}, err
-	}
-	// A dry run first finds any mount point in the tree before anything is removed.
-	dry := remover{mount: home, recursive: in.Recursive, dry: true}
-	if err := dry.remove(ctx, p, 0); err != nil {
-		return Removed{}, err
-	}
-	if in.DryRun {
-		return Removed{Changed: true, Removed: dry.removed}, nil
-	}
-	r := remover{mount: home, recursive: in.Recursive}
-	if err = r.remove(ctx, p, 0); err == nil {
-		err = p.Sync()
-	}
-	return Removed{Changed: r.removed > 0, Removed: r.removed}, err
-}
-
-// remover removes a tree, or counts what it would remove.
-type remover struct {
-	mount          place.Mount // of the tree's parent directory
-	recursive, dry bool
-	removed        int
-}
-
-func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
-	if err := context.Cause(ctx); err != nil {
-		return fmt.Errorf("failed after removing %d entries: %w", r.removed, err)
-	}
-	info, err := p.Lstat()
-	if missing(err) {
-		return nil // another process has removed it
-	}
-	if err != nil {
-		return err
-	}
-	if info.IsDir() {
-		if err := r.contents(ctx, p, depth); err != nil {
-			return err
-		}
-	}
-	if r.dry {
-		if isMounted, _ := p.IsMountPoint(); isMounted { // After an error, the kernel still refuses the removal.
-			return call.Errorf(call.Denied, "cannot remove %s: it is a mount point", p.Path())
-		}
-	} else {
-		if err := p.Dir.Remove(p.Base); err != nil && !missing(err) {
-			return fmt.Errorf("remove %s: %w", p.Path(), fileop.Cause(err))
-		}
-	}
-	r.removed++
-	return nil
-}
-
-// contents empties a directory.
-func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error {
-	if depth > maxDepth {
-		return call.Errorf(call.Failed, "%s: directories are nested more than %d levels deep", p.Path(), maxDepth)
-	}
-	dir, err := p.Directory()
-	if missing(err) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	here, err := place.MountOf(dir)
-	if err != nil {
-		return err
-	}
-	if here != r.mount {
-		return call.Errorf(call.Denied, "cannot remove %s: it is a mount point", p.Path())
-	}
-	f, err := dir.Open(".")
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	for {
-		names, err := f.Readdirnames(512)
-		if len(names) > 0 && !r.recursive {
-			return call.Errorf(call.Failed, "%s is not empty; use recursive=true to remove it with its contents",
-				p.Path())
-		}
-		for _, name := range names {
-			child, err := place.In(dir, name)
-			if err == nil {
-				err = r.remove(ctx, child, depth+1)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
+	removed, err := prune.Remove(ctx, p, in.Recursive, in.DryRun)
+	return Removed{Changed: removed > 0, Removed: removed}, err
 }
 
 type mkdirIn struct {

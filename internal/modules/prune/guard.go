@@ -2,6 +2,7 @@ package prune
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -11,6 +12,9 @@ import (
 	"syscall"
 
 	"dominion/call"
+	"dominion/internal/modules/account"
+	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/place"
 )
 
 // systemDirectories are shared by many programs, so no one source has all that belongs there.
@@ -113,10 +117,23 @@ func (set fileSet) addLinks(name string, budget int) {
 }
 
 // guard knows the files that must stay, whatever path or mount leads to them.
-type guard struct{ system, own fileSet }
+type guard struct {
+	system, own fileSet
+	// homes maps resolved paths to accounts. The homes themselves are not examined, since their server may be down.
+	homes map[string]string
+}
 
-func newGuard(ctx context.Context) guard {
-	return guard{system: findFiles(systemDirectories), own: findFiles(listOwnFiles(ctx))}
+// newGuard protects the homes of all local accounts but the one named leaver.
+func newGuard(ctx context.Context, m account.Machine, leaver string) (guard, error) {
+	users, userErr := m.Users()
+	points, pointErr := mountinfo.ReadPoints()
+	g := guard{system: findFiles(systemDirectories), own: findFiles(listOwnFiles(ctx)), homes: map[string]string{}}
+	for _, u := range users {
+		if u.Name != leaver {
+			g.homes[points.Resolve(m.LocateHome(u))] = u.Name
+		}
+	}
+	return g, errors.Join(userErr, pointErr)
 }
 
 // checkTop refuses the directory of a copy. dir has no links, and info is nil if dir does not exist yet.
@@ -157,4 +174,13 @@ func (g guard) explain(info fs.FileInfo) string {
 		return "a system directory"
 	}
 	return ""
+}
+
+// explainEntry is explain for a file that would be deleted whole. A copy may prune a home that its source has too.
+func (g guard) explainEntry(at *place.Place, info fs.FileInfo) string {
+	why := g.explain(info)
+	if why == "" && info.IsDir() && g.homes[at.Path()] != "" {
+		return "the home of user " + g.homes[at.Path()]
+	}
+	return why
 }

@@ -1,7 +1,7 @@
-// Package prune deletes from a directory what the manifest of a copy lacks.
+// Package prune deletes a tree, or what the manifest of a copy lacks, and guards a home that another program deletes.
 //
 // It works through open directories, so it follows no symbolic link, even one that is swapped in meanwhile. It leaves
-// alone what a pattern spares, mounts, the drafts of copies, Dominion's own files and the system's directories.
+// alone what a pattern spares, mounts, the drafts of copies, Dominion's own files, the system's directories and homes.
 package prune
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/modules/account"
 	"dominion/internal/sys/place"
 	"dominion/internal/text/filepattern"
 	"dominion/internal/text/phrase"
@@ -27,7 +28,7 @@ type Report struct {
 	Deleted      int      `json:"deleted,omitempty" doc:"number of files, directories and links that were deleted, or would be"`
 	DeletedPaths []string `json:"deleted_paths,omitempty" doc:"the first deleted paths, relative to the directory in the pruned field. A path that ends in a slash stands for a directory and everything in it"`
 	MoreDeleted  int      `json:"more_deleted,omitempty" doc:"number of deleted paths that are not listed in deleted_paths"`
-	Spared       []string `json:"spared,omitempty" doc:"mount points and Dominion's own files that were not deleted, with the reasons; at most 20"`
+	Spared       []string `json:"spared,omitempty" doc:"mount points, homes and Dominion's own files that were not deleted, with the reasons; at most 20"`
 }
 
 // Summarize says in one line how much is deleted, and where.
@@ -58,7 +59,10 @@ func NewTree(ctx context.Context, top *place.Place, m *blob.Manifest, spare []st
 	if m.Entries[0].Type != blob.Dir {
 		return nil, call.Errorf(call.Invalid, "delete needs a directory as the source")
 	}
-	t := &Tree{children: make(map[string]map[string]blob.Type), spare: patterns, guard: newGuard(ctx)}
+	t := &Tree{children: make(map[string]map[string]blob.Type), spare: patterns}
+	if t.guard, err = newGuard(ctx, account.Machine{}, ""); err != nil {
+		return nil, err
+	}
 	if !slices.ContainsFunc(m.Entries, func(e blob.Entry) bool { return e.Type != blob.Dir && !t.Spares(&e) }) {
 		return nil, call.Errorf(call.Invalid, "the source has no files, so delete would empty the destination")
 	}

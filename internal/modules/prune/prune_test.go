@@ -16,6 +16,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/modules/account"
 	"dominion/internal/sys/place"
 )
 
@@ -110,7 +111,9 @@ func TestProgramIsAnOwnFile(t *testing.T) {
 	must(t, err)
 	info, err := os.Stat(program)
 	must(t, err)
-	if newGuard(t.Context()).explain(info) == "" {
+	g, err := newGuard(t.Context(), account.Machine{}, "")
+	must(t, err)
+	if g.explain(info) == "" {
 		t.Errorf("%s could be deleted", program)
 	}
 }

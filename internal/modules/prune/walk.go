@@ -168,7 +168,7 @@ func (w *walk) delete(ctx context.Context, dir *os.Root, name string) (isGone bo
 	if err != nil || w.spare.Match(name, info.IsDir()) {
 		return errors.Is(err, fs.ErrNotExist), err
 	}
-	why := w.guard.explain(info)
+	why := w.guard.explainEntry(at, info)
 	if strings.HasPrefix(at.Base, place.DraftPrefix) {
 		why = "a temporary file of Dominion"
 	}
