@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -184,13 +185,16 @@ func (c *Conn) Validate(ctx context.Context, method string, args []byte) error {
 	return err
 }
 
-// plainArgs validates args, and returns them in the form that machines read.
+// plainArgs validates args, and returns them in the form that machines read, with the defaults that a client signs.
 func (c *Conn) plainArgs(ctx context.Context, method string, args []byte) ([]byte, error) {
 	versions, err := c.Versions(ctx, method)
 	if err != nil {
 		return nil, err
 	}
-	return module.PlainArgs(versions, args)
+	if args, err = module.PlainArgs(versions, args); err != nil {
+		return nil, err
+	}
+	return callargs.AddDefaults(method, args)
 }
 
 // hint suggests alternatives to a method that does not exist.

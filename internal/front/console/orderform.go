@@ -13,6 +13,7 @@ import (
 	"dominion/internal/front/order"
 	"dominion/internal/text/input"
 	"dominion/internal/text/mask"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 	"dominion/rollout"
 )
@@ -38,6 +39,9 @@ func takesLines(f module.Field) bool {
 func listFields(versions []module.Schema, form url.Values) (fields []formField) {
 	for _, s := range versions {
 		for _, f := range s.Fields {
+			if callargs.HasDefault(s.Name, f.Name) { // A checkbox could not say false.
+				f.Default = "true"
+			}
 			isListed := slices.ContainsFunc(fields, func(o formField) bool { return o.Name == f.Name })
 			if !isListed && (f.Name != "dry_run" || !order.HasDryRun(s)) {
 				fields = append(fields, newFormField(f, form))

@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/steps"
 	"dominion/module"
 )
@@ -71,6 +72,10 @@ func (p *repetition) compareArguments(ctx context.Context, r *Request) error {
 // CheckRepeats returns a *MissingError if args lack arguments of a job, or may lack some. decidesDryRun says that the
 // operator has chosen for or against a dry run.
 func CheckRepeats(job *client.JobInfo, schema module.Schema, args []byte, decidesDryRun bool) error {
+	args, err := callargs.AddDefaults(schema.Name, args) // The job's arguments have them.
+	if err != nil {
+		return err
+	}
 	var given map[string]any
 	if err := json.Unmarshal(args, &given); err != nil {
 		return call.Errorf(call.Invalid, "the arguments are not a JSON object: %v", err)

@@ -62,7 +62,7 @@ func TestFleetEveryday(t *testing.T) {
 		{"m02", "group.add staff2 gid=4321", `"changed":true,"gid":4321`, 0},
 		{"m02", "user.add bob groups=staff2 shell=/bin/sh no_home=true", `"changed":true`, 0},
 		{"m02", "group.leave staff2 bob", `"users":["bob"]`, 0},
-		{"m02", "user.lock bob", `"changed":false`, 0}, // there is no password yet
+		{"m02", "user.lock bob", `"changed":true`, 0},
 		{"m02", "user.remove bob", `"changed":true`, 0},
 		{"m02", "group.remove staff2", `"changed":true`, 0},
 		{"m02", "reboot.status", `"wanted":false`, 0},

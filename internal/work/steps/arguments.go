@@ -79,6 +79,9 @@ func (r *fileReader) readArguments(step, with *yaml.Node, method string, implied
 		}
 	}
 	args, err := module.ParseArgsOf(r.methods[method], typed)
+	if err == nil {
+		args, err = callargs.AddDefaults(method, args)
+	}
 	if err != nil {
 		_, rest, _ := strings.Cut(err.Error(), errtext.BeforeField)
 		if name, _, _ := strings.Cut(rest, `"`); given[name] != nil {
