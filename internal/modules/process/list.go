@@ -155,3 +155,17 @@ func (t *table) below(root int) []process {
 	}
 	return out
 }
+
+// ListOwned returns the processes of a uid, by pid.
+func ListOwned(ctx context.Context, env *module.Env, uid uint32) (owned []Process, _ error) {
+	t, err := read(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range t.all {
+		if p.uid == uid {
+			owned = append(owned, p.Process)
+		}
+	}
+	return owned, nil
+}

@@ -1,10 +1,8 @@
 package user
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,33 +24,27 @@ type AddIn struct {
 	Shell   string   `json:"shell" doc:"login shell; default: the machine's default" max:"1024" pattern:"/[^:\\n]*"`
 	System  bool     `json:"system" doc:"create a system account, without a home"`
 	NoHome  bool     `json:"no_home" doc:"do not create the home directory"`
-	Hash    string   `json:"hash" doc:"hash of the password for a new account, as from openssl passwd -6; without one, password login is disabled" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
+	Hash    string   `json:"hash" doc:"hash of the password, as from openssl passwd -6; without one, password login is disabled" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
 	DryRun  bool     `json:"dry_run" doc:"only show what would change"`
+	Force   bool     `json:"force" doc:"accept a shell that is missing, and a home of another user"`
 }
 
-func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (out Warned, err error) {
-	if out.Changed, err = m.createAccount(ctx, env, in); err == nil {
-		out.Warning = cmp.Or(m.warnOfLeftovers(in), m.warnOfShell(in.Shell))
+func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, error) {
+	if err := m.checkShell(in.Shell, in.Force); err != nil {
+		return Changed{Name: in.Name}, err
+	}
+	out, err := m.createAccount(ctx, env, in)
+	needsHome := !in.System && !in.NoHome && !in.Force
+	if err != nil || !needsHome {
+		return out, err
+	}
+
+	u, exists, err := m.FindUser(in.Name)
+	if exists && (!m.hasHome(u) || m.isForeign(u.Home, u.UID)) {
+		return out, call.Errorf(call.Failed, "user %s exists, but its home %s is missing or belongs to another user; "+
+			"correct that, or add no_home=true", u.Name, u.Home)
 	}
 	return out, err
-}
-
-// warnOfLeftovers returns a warning if an earlier password or home is not what the input asks for, or else "".
-func (m machine) warnOfLeftovers(in AddIn) string {
-	u, s, err := m.secret(in.Name)
-	if err != nil {
-		return ""
-	}
-	if in.Hash != "" && in.Hash != s.Hash {
-		return "the account already exists, so its password was not changed; change it with user.password"
-	}
-	if in.System || in.NoHome {
-		return ""
-	}
-	if info, err := os.Stat(m.Root + u.Home); err != nil || owner(info) != u.UID {
-		return "the home directory " + u.Home + " is missing, or belongs to another user"
-	}
-	return ""
 }
 
 func (m machine) createAccount(ctx context.Context, env *module.Env, in AddIn) (Changed, error) {
@@ -174,8 +166,7 @@ func (m machine) findGroups(ctx context.Context, env *module.Env, in AddIn) (Add
 	return in, err
 }
 
-// same returns an error unless an existing account matches the input. It accepts another password, which the
-// user may have changed.
+// same returns an error unless an existing account matches the input.
 func (m machine) same(ctx context.Context, env *module.Env, u account.User, in AddIn) error {
 	differs := func(what, is string) error {
 		return call.Errorf(call.Failed, "user %s already exists with a different %s: %s", u.Name, what, is)
@@ -190,8 +181,9 @@ func (m machine) same(ctx context.Context, env *module.Env, u account.User, in A
 	case in.Comment != "" && in.Comment != u.Comment:
 		return differs("comment", u.Comment)
 	}
-	if _, s, err := m.secret(u.Name); err == nil && in.Hash != "" && s.Password != "set" {
-		return call.Errorf(call.Failed, "user %s exists and has no password; set one with user.password", u.Name)
+	if _, s, _ := m.secret(u.Name); in.Hash != "" && in.Hash != strings.TrimLeft(s.Hash, "!") {
+		return call.Errorf(call.Failed, "user %s exists and has no password, or a different one; set it with "+
+			"user.password, or omit hash", u.Name)
 	}
 	groups, err := m.Groups()
 	if err != nil {

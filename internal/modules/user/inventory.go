@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dominion/call"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/text/truncate"
 )
@@ -71,21 +72,39 @@ func addLine(values map[string]string, name, line string) {
 // item, and cost the others nothing.
 func (m machine) describeKeys() (keys map[string]string, watched []string, _ error) {
 	users, err := m.Users()
+	patterns := strings.Fields(defaultKeyFiles)
+	for _, s := range m.findServers() { // To ask sshd about each account would cost too much.
+		patterns = append(patterns, splitWords(s.listValues(nil, keywordFiles)...)...)
+		watched = slices.Concat(watched, s.config.paths, startFiles)
+	}
+
 	keys = make(map[string]string)
+	isRead := make(map[string]bool)
 	for _, u := range users {
 		if !filepath.IsAbs(u.Home) {
 			continue
 		}
-		watched = append(watched, m.ssh(u))
-		for _, name := range []string{"authorized_keys", "authorized_keys2"} { // sshd reads both by default.
-			file := filepath.Join(m.ssh(u), name)
-			if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
+		r := &keyring{user: u}
+		if err := m.addKeyFiles(r, patterns); err != nil {
+			addLine(keys, u.Name, call.DetailOf(err))
+		}
+		for _, file := range r.paths {
+			name := u.Name
+			// For an account whose home is "/", even the default files count as shared.
+			if slices.Contains(r.shared, file) && filepath.Dir(file) != m.ssh(u) {
+				name = "*"
+			}
+			watched = append(watched, filepath.Dir(file))
+			_, err := os.Lstat(file)
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) || isRead[name+file] {
 				continue
 			}
+			isRead[name+file] = true
 			watched = append(watched, file)
-			if err := addKeys(keys, u.Name, file); err != nil {
+			if err := addKeys(keys, name, file); err != nil {
 				stamp := sha256.Sum256([]byte(inventory.StampFiles(inventory.StatNow, file)))
-				addLine(keys, u.Name, fmt.Sprintf("%s is not read whole: %v (state %.4x)", name, err, stamp))
+				base := filepath.Base(file)
+				addLine(keys, name, fmt.Sprintf("%s is not read whole: %v (state %.4x)", base, err, stamp))
 			}
 		}
 	}

@@ -26,60 +26,65 @@ const (
 	defaultKeyFiles = ".ssh/authorized_keys .ssh/authorized_keys2"
 )
 
-// keyring is the set of files in which sshd looks for the keys of an account.
+// keyring has all sources from which sshd gets the keys of an account.
 type keyring struct {
 	user    account.User
-	sshd    sshdSettings
-	sshdErr error // sshdErr is set if the machine has an sshd that does not answer.
-	doubt   error // doubt says why sshd may read further files, after findWidestKeyring.
+	sshd    sshdSettings // sshd is the answer of the usual server, or nil.
+	doubt   error        // doubt says why sshd may have further sources.
 	warning string
 	paths   []string
+	usual   []string          // usual has those paths that the usual server reads for an ordinary connection.
 	shared  []string          // shared has those paths that do not depend on the account.
 	main    string            // main is the path that gets new keys. It is empty if none is suitable.
 	texts   map[string][]byte // texts has the content for each path, after readFiles.
+
+	commands    []keyCommand
+	authorities []string // authorities has the files of TrustedUserCAKeys.
+	revocations []string // revocations has each server's RevokedKeys, or "" unless one file covers all connections.
 }
 
-// findKeyring expands AuthorizedKeysFile for an account.
+// findKeyring asks each server about an account, and adds what its configuration has for other connections.
 func (m machine) findKeyring(ctx context.Context, env *module.Env, name string) (*keyring, error) {
 	u, err := m.LookUpUser(ctx, env, name)
 	if err != nil {
 		return nil, err
 	}
 	r := &keyring{user: u, texts: map[string][]byte{}}
-	r.sshd, r.sshdErr = m.askSSHD(ctx, env, u)
-	if r.sshdErr != nil {
-		r.warning = "only the default authorized_keys files were used, because " + r.sshdErr.Error()
-	}
-	return r, m.addKeyFiles(r, strings.Fields(cmp.Or(r.sshd["authorizedkeysfile"], defaultKeyFiles)))
-}
 
-// findWidestKeyring is findKeyring for a removal. Unless sshd's answer holds for every connection, it adds all files
-// that the configuration names.
-func (m machine) findWidestKeyring(ctx context.Context, env *module.Env, name string) (*keyring, error) {
-	r, err := m.findKeyring(ctx, env, name)
-	if err != nil || (r.sshd == nil && r.sshdErr == nil) {
+	var patterns []string
+	for i, s := range m.findServers() {
+		answer, err := s.ask(ctx, env, u)
+		if i == 0 {
+			r.sshd = answer
+		}
+		files := splitWords(s.listValues(answer, keywordFiles)...)
+		patterns = append(patterns, files...)
+		r.addOtherSources(s, answer)
+
+		namesOthers := slices.ContainsFunc(files, func(pattern string) bool {
+			return !slices.Contains(strings.Fields(defaultKeyFiles), strings.TrimPrefix(pattern, "%h/"))
+		})
+		if err != nil && (namesOthers || s.readErr != nil) {
+			r.doubt = call.Errorf(call.Failed, "sshd's configuration may specify other authorized_keys files, and %v",
+				err)
+		} else if err != nil {
+			r.warning = "only the default authorized_keys files were used, because " + err.Error()
+		}
+	}
+
+	if err := m.addKeyFiles(r, strings.Fields(cmp.Or(r.sshd[keywordFiles], defaultKeyFiles))); err != nil {
 		return r, err
 	}
-	named, readErr := readNamedKeyFiles()
-	if r.sshdErr == nil && !named.dependsOnConnection {
-		m.addReadableDefaults(r)
-		return r, nil
-	}
+	r.usual = slices.Clone(r.paths)
+	main := r.main
+	err = m.addKeyFiles(r, patterns)
+	r.doubt = cmp.Or(r.doubt, err)
+	r.main = main
 
-	known := len(r.paths)
-	r.doubt = m.addKeyFiles(r, append(named.patterns, strings.Fields(defaultKeyFiles)...))
 	if r.sshd["strictmodes"] == "yes" { // A block may be for another account, whose file sshd ignores for this one.
-		added := slices.DeleteFunc(r.paths[known:], func(path string) bool {
-			return m.isForeign(path, r.user.UID) && m.isForeign(path, 0)
+		r.paths = slices.DeleteFunc(r.paths, func(path string) bool {
+			return !slices.Contains(r.usual, path) && m.isForeign(path, r.user.UID) && m.isForeign(path, 0)
 		})
-		r.paths = r.paths[:known+len(added)]
-	}
-
-	mayNameOthers := readErr != nil || len(r.paths) > known
-	if r.sshdErr != nil && mayNameOthers {
-		r.warning = ""
-		r.doubt = call.Errorf(call.Failed, "sshd's configuration may specify other authorized_keys files, and %v",
-			r.sshdErr)
 	}
 	return r, nil
 }
@@ -98,10 +103,15 @@ func (m machine) addReadableDefaults(r *keyring) {
 	}
 }
 
+// newExpander replaces sshd's tokens for an account, and those in the pairs of more.
+func newExpander(u account.User, more ...string) *strings.Replacer {
+	return strings.NewReplacer(append(more, "%%", "%", "%h", u.Home, "%u", u.Name, "%U", fmt.Sprint(u.UID))...)
+}
+
 // addKeyFiles expands values of AuthorizedKeysFile.
 func (m machine) addKeyFiles(r *keyring, patterns []string) error {
 	u := r.user
-	tokens := strings.NewReplacer("%%", "%", "%h", u.Home, "%u", u.Name, "%U", fmt.Sprint(u.UID))
+	tokens := newExpander(u)
 	for _, pattern := range patterns {
 		if pattern == "none" {
 			continue
@@ -133,10 +143,11 @@ func (m machine) addKeyFiles(r *keyring, patterns []string) error {
 
 // ListKeyFiles returns the paths that a change of a user's keys locks. An unknown user has none.
 func ListKeyFiles(ctx context.Context, name string) []string {
-	r, err := here.findWidestKeyring(ctx, new(module.Env), name)
+	r, err := here.findKeyring(ctx, new(module.Env), name)
 	if err != nil {
 		return nil
 	}
+	here.addReadableDefaults(r)
 	return r.paths
 }
 

@@ -33,6 +33,8 @@ type Keys struct {
 	File string `json:"file" doc:"the file to which new keys are added"`
 	Keys []Key  `json:"keys" doc:"the keys, in the order of the files; at most 1000"`
 	Cut  int    `json:"cut,omitempty" doc:"number of keys omitted from the list"`
+
+	OtherSources []string `json:"other_sources,omitempty" doc:"the commands and certificate authorities through which sshd may accept further keys"`
 	Notice
 }
 
@@ -58,6 +60,8 @@ type KeyRemoveIn struct {
 	Which
 	Key    string `json:"key" doc:"the key, as for key_add, or its fingerprint, SHA256:…" required:"true" max:"32768"`
 	DryRun bool   `json:"dry_run" doc:"only show what would change"`
+
+	AllowUnverified bool `json:"allow_unverified" doc:"succeed although a certificate authority, or an AuthorizedKeysCommand that gives no answer, may still admit the key"`
 }
 
 // KeyChanged is the answer of key_add and key_remove.
@@ -69,6 +73,8 @@ type KeyChanged struct {
 	Kept        []string `json:"kept,omitempty" doc:"only from key_add: other options that the key already had in the file, and that were kept"`
 	Replaced    []string `json:"replaced,omitempty" doc:"only from key_add: the key's old options, which the given options replaced"`
 	Diff        string   `json:"diff,omitempty" doc:"with dry_run: what would change in the files"`
+
+	Sessions []Session `json:"sessions,omitempty" doc:"only from key_remove: the account's sessions, whichever key has opened them, at most 1000; stop them with process.kill"`
 	Notice
 }
 
@@ -81,7 +87,11 @@ func (m machine) keys(ctx context.Context, env *module.Env, in Which) (Keys, err
 		return Keys{}, err
 	}
 
-	out := Keys{Name: in.Name, File: r.main, Keys: []Key{}, Notice: Notice{r.warning}}
+	out := Keys{Name: in.Name, File: r.main, Keys: []Key{}, OtherSources: r.describeOtherSources()}
+	out.Warning = r.warning
+	if r.doubt != nil {
+		out.Warning = "the list may be incomplete: " + call.DetailOf(r.doubt)
+	}
 	size := 0
 	for _, path := range r.paths {
 		for l := range bytes.Lines(r.texts[path]) {
@@ -122,8 +132,8 @@ func (m machine) keyAdd(ctx context.Context, env *module.Env, in KeyIn) (KeyChan
 	}
 	var options []string
 	out, err := m.changeKeys(ctx, r, in.Name, k.fingerprint(), in.DryRun, func(readErr error) error {
-		if readErr != nil { // That file may restrict the key.
-			return readErr
+		if err := cmp.Or(readErr, r.doubt); err != nil { // Another file may restrict the key.
+			return err
 		}
 		var path string
 		path, options = r.addKey(k)
@@ -131,8 +141,11 @@ func (m machine) keyAdd(ctx context.Context, env *module.Env, in KeyIn) (KeyChan
 			return call.Errorf(call.Failed, "sshd reads no authorized_keys file that is specific to %s; check the "+
 				"account's home directory, and AuthorizedKeysFile in sshd_config", in.Name)
 		}
-		if _, s, _ := m.secret(in.Name); hasExpired(s) || s.Locked && r.sshd["usepam"] == "no" {
-			r.warning = "sshd refuses the account, because it is expired or locked"
+		if _, s, _ := m.secret(in.Name); hasExpired(s) {
+			r.warning = "the account is locked or expired, so the key works only after it is opened again"
+		} else if s.Locked && r.sshd["usepam"] == "no" {
+			return call.Errorf(call.Failed, "sshd refuses the account, because it has UsePAM no and the password is "+
+				"locked or unset; call user.unlock, or run: usermod -p '*' %s", in.Name)
 		}
 		return m.checkUsable(ctx, env, r, path)
 	})
@@ -153,13 +166,16 @@ func (m machine) keyAdd(ctx context.Context, env *module.Env, in KeyIn) (KeyChan
 	return out, nil
 }
 
-// addKey changes each text that has the key, since a line without options in any file would let the key in. If none has
-// it, the main file gets it. addKey returns the first of these files, and the key's old options.
+// addKey changes each text that has the key, since a line without options in any file would let the key in. If no usual
+// file has it, the main file gets it. addKey returns the first usual file, and the key's old options.
 func (r *keyring) addKey(k key) (first string, options []string) {
 	for _, path := range r.paths {
 		if after, old := withKey(r.texts[path], k); old != nil {
 			r.texts[path] = after
-			first, options = cmp.Or(first, path), append(options, old...)
+			options = append(options, old...)
+			if slices.Contains(r.usual, path) {
+				first = cmp.Or(first, path)
+			}
 		}
 	}
 	if first == "" {
@@ -199,10 +215,11 @@ func (m machine) keyRemove(ctx context.Context, env *module.Env, in KeyRemoveIn)
 	if print == "" {
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
 	}
-	r, err := m.findWidestKeyring(ctx, env, in.Name)
+	r, err := m.findKeyring(ctx, env, in.Name)
 	if err != nil {
 		return KeyChanged{Name: in.Name, Fingerprint: print}, err
 	}
+	m.addReadableDefaults(r)
 	out, err := m.changeKeys(ctx, r, in.Name, print, in.DryRun, func(readErr error) error {
 		r.doubt = cmp.Or(readErr, r.doubt)
 		for path, text := range r.texts {
@@ -213,19 +230,22 @@ func (m machine) keyRemove(ctx context.Context, env *module.Env, in KeyRemoveIn)
 				}
 			}
 		}
-		if strings.HasPrefix(r.sshd["authorizedkeyscommand"], "/") {
-			r.warning = "the key may still work, because sshd also gets keys from its AuthorizedKeysCommand"
-		}
 		return nil
 	})
-	if err == nil && r.doubt != nil {
-		return out, call.Errorf(call.Failed, "the key may still work; fix the cause and repeat the call: %s",
-			call.DetailOf(r.doubt))
+	if err != nil {
+		return out, err
 	}
-	if err == nil && !out.Changed && damage != nil { // the whole key may still open the account
+	if !out.Changed && damage != nil { // the whole key may still open the account
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
 	}
-	return out, err
+
+	out.Sessions, err = listSessions(ctx, env, r.user)
+	if doubt := cmp.Or(r.doubt, err); doubt != nil {
+		return out, call.Errorf(call.Failed, "the key may still work; fix the cause and repeat the call: %s",
+			call.DetailOf(doubt))
+	}
+	whole, _ := parseKey(strings.TrimSpace(in.Key)) // A fingerprint gives the zero key.
+	return out, m.confirmRemoval(ctx, env, r, removedKey{key: whole, print: print}, in.AllowUnverified)
 }
 
 // fingerprintOf reads a key or a fingerprint. For a damaged key it returns both a fingerprint and an error.

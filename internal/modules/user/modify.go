@@ -15,6 +15,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/account"
+	"dominion/internal/modules/prune"
 	"dominion/module"
 )
 
@@ -36,24 +37,22 @@ type ModifyIn struct {
 	Expires   string `json:"expires" doc:"the day on which the account expires, such as 2027-12-31, or never" pattern:"(never|[0-9]{4}-[0-9]{2}-[0-9]{2})?"`
 	Inactive  string `json:"inactive" doc:"number of days after the password expires until the account is locked, or never" pattern:"(never|[0-9]{1,5})?"`
 	DryRun    bool   `json:"dry_run" doc:"only show what would change"`
+	Force     bool   `json:"force" doc:"accept a shell that is missing"`
 }
 
-func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (out Warned, err error) {
-	if out.Changed, err = m.changeAccount(ctx, env, in); err == nil {
-		out.Warning = m.warnOfShell(in.Shell)
+// checkShell refuses a shell that cannot be run, unless it is meant to prevent logins.
+func (m machine) checkShell(shell string, isForced bool) error {
+	if shell == "" || isForced || slices.Contains([]string{"nologin", "false"}, filepath.Base(shell)) {
+		return nil
 	}
-	return out, err
-}
-
-// warnOfShell returns a warning if a shell is given and cannot be run, or else "".
-func (m machine) warnOfShell(shell string) string {
-	if _, err := exec.LookPath(m.Root + shell); shell != "" && err != nil {
-		return "the shell " + shell + " is missing or not executable, so logins fail"
+	if _, err := exec.LookPath(m.Root + shell); err != nil {
+		return call.Errorf(call.Failed, "the shell %s is missing or not executable, so logins would fail; install it "+
+			"first, or add force=true", shell)
 	}
-	return ""
+	return nil
 }
 
-func (m machine) changeAccount(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
+func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
 	u, s, err := m.secret(in.Name)
 	if err != nil {
 		return Changed{}, err
@@ -69,6 +68,9 @@ func (m machine) changeAccount(ctx context.Context, env *module.Env, in ModifyIn
 	if !in.DryRun {
 		if err := m.Tool(ctx, env, "", "usermod", append(args, "--", u.Name)...); err != nil {
 			return m.afterFailure(u, s, in, err)
+		}
+		if in.NewName != "" {
+			_ = os.Rename(m.locateSavedExpiry(u.Name), m.locateSavedExpiry(in.NewName)) // Few accounts have one.
 		}
 	}
 	out.Changed = true
@@ -157,7 +159,10 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 			return call.Errorf(call.Invalid, "expires: %q is not a valid date in 1970 or later", in.Expires)
 		}
 	}
-	if err := m.checkMove(u, in); err != nil {
+	if err := m.checkShell(in.Shell, in.Force); err != nil {
+		return err
+	}
+	if err := m.checkMove(ctx, u, in); err != nil {
 		return err
 	}
 	users, err := m.Machine.Users()
@@ -210,7 +215,7 @@ func (m machine) isForeign(path string, uid uint32) bool {
 
 // checkMove returns an error if the home cannot be moved. usermod notices that only after it has changed the account,
 // which then has lost its files and ssh keys.
-func (m machine) checkMove(u account.User, in ModifyIn) error {
+func (m machine) checkMove(ctx context.Context, u account.User, in ModifyIn) error {
 	from, to := filepath.Clean(m.Root+u.Home), filepath.Clean(m.Root+in.Home)
 	isMove := in.MoveHome && in.Home != "" && in.Home != u.Home
 	if _, err := os.Stat(from); err != nil || !isMove {
@@ -219,6 +224,10 @@ func (m machine) checkMove(u account.User, in ModifyIn) error {
 	if _, err := os.Lstat(to); err == nil || strings.HasPrefix(to, from+"/") {
 		return call.Errorf(call.Failed, "cannot move the home directory to %s: that path already exists or is "+
 			"inside the current home", in.Home)
+	}
+	if err := prune.CheckHome(ctx, m.Machine, u); err != nil {
+		return call.Errorf(call.Failed, "%s; to leave the old home where it is, omit move_home=true",
+			call.DetailOf(err))
 	}
 	_, err := os.Stat(filepath.Dir(to))
 	return err

@@ -20,25 +20,24 @@ import (
 // sshdSettings has the values of sshd_config(5) for one account, by their keywords in lower case.
 type sshdSettings map[string]string
 
-// askSSHD returns nil if the machine has no sshd.
-func (m machine) askSSHD(ctx context.Context, env *module.Env, u account.User) (sshdSettings, error) {
-	sshd, err := process.Find("sshd")
-	if err != nil || m.Root != "" {
-		return nil, nil
+// ask returns the settings for a connection to port 22 from an unknown address.
+func (s server) ask(ctx context.Context, env *module.Env, u account.User) (sshdSettings, error) {
+	run := func(args ...string) ([]byte, error) {
+		return process.Output(ctx, env, s.program, append(args, s.options...)...)
 	}
 
 	// sshd fails if a Match block tests something that the connection lacks.
 	connection := "host=,addr=,laddr=,lport=22,user=" + u.Name
 	// With -G, which is new in OpenSSH 9.3, sshd needs neither its host keys nor its directory in /run.
-	text, err := process.Output(ctx, env, sshd, "-TG", "-C", "rdomain=,"+connection)
+	text, err := run("-TG", "-C", "rdomain=,"+connection)
 	if err != nil {
-		text, err = process.Output(ctx, env, sshd, "-T", "-C", "rdomain=,"+connection)
+		text, err = run("-T", "-C", "rdomain=,"+connection)
 	}
 	if err != nil {
 		// Debian has this directory only while sshd runs. It stays, because sshd may start at any moment.
 		_ = os.Mkdir("/run/sshd", 0o755) //nolint:gosec // sshd's own unit gives it this mode.
 
-		text, err = process.Output(ctx, env, sshd, "-T", "-C", connection) // OpenSSH before 7.7 has no rdomain.
+		text, err = run("-T", "-C", connection) // OpenSSH before 7.7 has no rdomain.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sshd -T failed: %w", err)

@@ -2,7 +2,6 @@ package user
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -11,67 +10,87 @@ import (
 
 const maxIncludeDepth = 16 // as in sshd
 
+// The keywords of sshd_config(5) that decide which keys are accepted.
+const (
+	keywordFiles       = "authorizedkeysfile"
+	keywordCommand     = "authorizedkeyscommand"
+	keywordCommandUser = "authorizedkeyscommanduser"
+	keywordAuthorities = "trustedusercakeys"
+	keywordRevoked     = "revokedkeys"
+)
+
 var (
-	keyFileSetting = lazyregexp.New(`(?mi)^[ \t]*(authorizedkeysfile|include|match)[ \t=]+(.*?)(?:[ \t]#.*)?$`)
+	configLine = lazyregexp.New(`(?m)^[ \t]*(\w+)[ \t=]+(.*?)(?:[ \t]#.*)?$`)
+	configWord = lazyregexp.New(`(?:"[^"]*"|'[^']*'|[^\s"'])+`)
+	quotedPart = lazyregexp.New(`"([^"]*)"|'([^']*)'`)
 	// connectionCriterion matches what a Match block can test, apart from the account.
 	connectionCriterion = lazyregexp.New(`(?i)\b(address|host|localaddress|localport|rdomain|version)\b`)
 )
 
-// namedKeyFiles has every AuthorizedKeysFile in sshd's configuration, whichever logins it applies to. sshd itself
-// answers only for one connection, and only if the whole configuration is valid.
-type namedKeyFiles struct {
-	patterns []string
-	// dependsOnConnection reports whether a Match block names files for some addresses or ports.
-	dependsOnConnection bool
+// sshdConfig has every value in sshd's configuration, whichever logins it applies to. sshd itself answers only for one
+// connection, and only if the whole configuration is valid.
+type sshdConfig struct {
+	values map[string][]string // values has the keywords in lower case.
+	// dependsOnConnection has the keywords that a Match block sets for some addresses or ports.
+	dependsOnConnection map[string]bool
+	paths               []string // paths has the files that were read, and the directories of the included ones.
 }
 
-func readNamedKeyFiles() (named namedKeyFiles, _ error) {
-	file := "/etc/ssh/sshd_config"
-	if _, err := os.Stat(file); err != nil {
-		file = "/usr" + file // SUSE keeps its defaults there.
-	}
-	err := named.readConfig(file, false, 0)
-	return named, err
+func newSSHDConfig() sshdConfig {
+	return sshdConfig{values: map[string][]string{}, dependsOnConnection: map[string]bool{}}
 }
 
-// readConfig adds a file of sshd_config(5), and those that it includes. isConditional reports whether the file is
+// readFile adds a file of sshd_config(5), and those that it includes. isConditional reports whether the file is
 // included only for some connections.
-func (n *namedKeyFiles) readConfig(file string, isConditional bool, depth int) error {
+func (c *sshdConfig) readFile(file string, isConditional bool, depth int) error {
 	if depth > maxIncludeDepth {
 		return fmt.Errorf("%s includes itself", file)
 	}
-	text, err := os.ReadFile(file)
+	c.paths = append(c.paths, file)
+	text, err := readAsSSHD(file)
 	if err != nil {
-		return err
+		return fmt.Errorf("read %s: %w", file, err)
 	}
+	return c.addText(string(text), isConditional, depth)
+}
 
+func (c *sshdConfig) addText(text string, isConditional bool, depth int) error {
 	isInBlock := isConditional
-	for _, setting := range keyFileSetting().FindAllStringSubmatch(string(text), -1) {
-		values := strings.Fields(strings.NewReplacer(`"`, "", "'", "").Replace(setting[2]))
-		switch strings.ToLower(setting[1]) {
+	for _, line := range configLine().FindAllStringSubmatch(text, -1) {
+		value := strings.TrimSpace(line[2])
+		switch keyword := strings.ToLower(line[1]); keyword {
 		case "match":
-			isInBlock = isConditional || connectionCriterion().MatchString(setting[2])
-		case "authorizedkeysfile":
-			n.patterns = append(n.patterns, values...)
-			n.dependsOnConnection = n.dependsOnConnection || isInBlock
+			isInBlock = isConditional || connectionCriterion().MatchString(value)
 		case "include":
-			for _, included := range expandIncludes(values) {
-				if err := n.readConfig(included, isInBlock, depth+1); err != nil {
+			for _, included := range c.expandIncludes(splitWords(value)) {
+				if err := c.readFile(included, isInBlock, depth+1); err != nil {
 					return err
 				}
 			}
+		default:
+			c.values[keyword] = append(c.values[keyword], value)
+			c.dependsOnConnection[keyword] = c.dependsOnConnection[keyword] || isInBlock
 		}
 	}
 	return nil
 }
 
-func expandIncludes(patterns []string) (files []string) {
+func (c *sshdConfig) expandIncludes(patterns []string) (files []string) {
 	for _, pattern := range patterns {
 		if !filepath.IsAbs(pattern) {
 			pattern = "/etc/ssh/" + pattern
 		}
+		c.paths = append(c.paths, filepath.Dir(pattern))
 		matches, _ := filepath.Glob(pattern) // An invalid pattern matches nothing.
 		files = append(files, matches...)
 	}
 	return files
+}
+
+// splitWords splits values at blanks outside quotes, and removes the quotes.
+func splitWords(values ...string) (words []string) {
+	for _, word := range configWord().FindAllString(strings.Join(values, " "), -1) {
+		words = append(words, quotedPart().ReplaceAllString(word, "$1$2"))
+	}
+	return words
 }

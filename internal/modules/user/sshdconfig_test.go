@@ -34,9 +34,10 @@ func TestKeyFilesAreFoundInEveryBlock(t *testing.T) {
 		writeConfig(t, dir+"/config", strings.ReplaceAll(tt.config, "DIR", dir))
 		writeConfig(t, dir+"/more.conf", tt.included)
 
-		var got namedKeyFiles
-		err := got.readConfig(dir+"/config", false, 0)
-		if err != nil || !slices.Equal(got.patterns, tt.want) || got.dependsOnConnection != tt.dependsOnConnection {
+		got := newSSHDConfig()
+		err := got.readFile(dir+"/config", false, 0)
+		hasFiles := slices.Equal(splitWords(got.values[keywordFiles]...), tt.want)
+		if err != nil || !hasFiles || got.dependsOnConnection[keywordFiles] != tt.dependsOnConnection {
 			t.Errorf("%s: got %+v, %v; want %q, %t", tt.name, got, err, tt.want, tt.dependsOnConnection)
 		}
 	}
@@ -46,9 +47,47 @@ func TestConfigurationThatIncludesItselfIsAnError(t *testing.T) {
 	file := t.TempDir() + "/config"
 	writeConfig(t, file, "Include "+file+" "+file)
 
-	if err := new(namedKeyFiles).readConfig(file, false, 0); err == nil {
-		t.Error("readConfig succeeds; want an error")
+	config := newSSHDConfig()
+	if err := config.readFile(file, false, 0); err == nil {
+		t.Error("readFile succeeds; want an error")
 	}
+}
+
+func TestOptionsAreReadFromTheTitleOfAListener(t *testing.T) {
+	const idle = " [listener] 0 of 10-100 startups"
+	for title, want := range map[string]string{
+		"sshd: /usr/sbin/sshd -D" + idle:                                  "",
+		"sshd: /usr/sbin/sshd -D -o AuthorizedKeysFile /a /b -p 2" + idle: "-oAuthorizedKeysFile /a /b",
+		"/usr/sbin/sshd -Def /etc/a-b -oCiphers=x-y":                      "-f/etc/a-b|-oCiphers=x-y",
+		"sshd: ann -f /x [priv]":                                          "no listener",
+	} {
+		got := "no listener"
+		if match := listenerTitle().FindStringSubmatch(title); match != nil {
+			got = strings.Join(parseConfigOptions(match[1]), "|")
+		}
+		if got != want {
+			t.Errorf("%s: got %q; want %q", title, got, want)
+		}
+	}
+}
+
+func FuzzSSHDConfiguration(f *testing.F) {
+	f.Add("Match Address ::1\nAuthorizedKeysCommand /bin/x \"a b\" -o 'c")
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, option := range parseConfigOptions(text) {
+			if len(option) < 3 || option[:2] != "-f" && option[:2] != "-o" {
+				t.Fatalf("%q has the option %q", text, option)
+			}
+		}
+		if strings.Contains(strings.ToLower(text), "include") {
+			return
+		}
+		config := newSSHDConfig()
+		if err := config.addText(text, false, 0); err != nil {
+			t.Fatal(err)
+		}
+		splitWords(config.values[keywordCommand]...)
+	})
 }
 
 func writeConfig(t *testing.T, file, text string) {

@@ -2,7 +2,6 @@
 package user
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -32,9 +31,9 @@ var Module = module.Module{
 			module.Change, account.WithLock(here.modify), module.MethodOptions{}),
 		module.Func("remove", "Removes an account, and optionally its home.",
 			module.Destroy, account.WithLock(here.remove), module.MethodOptions{}),
-		module.Func("lock", "Locks the password of an account, and warns if its ssh keys still work.",
+		module.Func("lock", "Locks an account against all new logins, and lists the sessions that it still has.",
 			module.Change, account.WithLock(here.lock), module.MethodOptions{}),
-		module.Func("unlock", "Unlocks the password of an account.",
+		module.Func("unlock", "Unlocks an account, and restores the expiry date that it had before the lock.",
 			module.Change, account.WithLock(here.unlock), module.MethodOptions{}),
 		module.Func("password", "Sets the password of an account by its hash. A locked password stays locked.",
 			module.Change, account.WithLock(here.password), module.MethodOptions{}),
@@ -47,16 +46,12 @@ var Module = module.Module{
 			module.Change, here.keyAdd, module.MethodOptions{}),
 		module.Func("key_remove",
 			"Removes an ssh key from an account. It removes the key from every file that it can, and then fails if "+
-				"the key may "+
-				"remain in another.",
+				"sshd may still accept the key. It lists the sessions that the account still has.",
 			module.Change, here.keyRemove, module.MethodOptions{}),
 	},
 }
 
-const (
-	maxUsers = 2500         // in one list, which leaves some 400 bytes for each
-	dayOne   = "1970-01-02" // an expiry date in the past; shadow(5) advises against 0
-)
+const maxUsers = 2500 // in one list, which leaves some 400 bytes for each
 
 type machine struct{ account.Machine }
 
@@ -147,133 +142,15 @@ type Changed struct {
 	UID     *uint32 `json:"uid,omitempty" doc:"its uid; missing if it is not known yet"`
 }
 
-// RemoveIn is the input of remove.
-type RemoveIn struct {
-	Which
-	Home   bool `json:"home" doc:"remove its home directory and mail too"`
-	Force  bool `json:"force" doc:"remove the account even if the user is logged in, and the home directory even if the user does not own it"`
-	DryRun bool `json:"dry_run" doc:"only show what would change"`
-}
-
-func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Changed, error) {
-	u, ok, err := m.FindUser(in.Name)
-	if err == nil && !ok {
-		err = m.Taken(ctx, env, "passwd", in.Name)
-	}
-	if err != nil || !ok {
-		return Changed{Name: in.Name}, err
-	}
-	out := Changed{Name: u.Name, UID: new(u.UID)}
-	if u.UID == 0 {
-		return out, call.Errorf(call.Failed, "cannot remove user %s, because it has uid 0", u.Name)
-	}
-	checksOwner := in.Home && !in.Force
-	if in.DryRun && checksOwner && m.isForeign(u.Home, u.UID) {
-		return out, call.Errorf(call.Failed, "the account would be removed, but not %s, which belongs to another user",
-			u.Home)
-	}
-	if !in.DryRun {
-		var args []string
-		if in.Home {
-			args = append(args, "--remove")
-		}
-		if in.Force {
-			args = append(args, "--force")
-		}
-		if err := m.Tool(ctx, env, "", "userdel", append(args, "--", u.Name)...); err != nil {
-			if _, there, e := m.FindUser(u.Name); e == nil && !there { // userdel removes the account before the home
-				out.Changed = true
-				err = fmt.Errorf("the account was removed, but: %w", err)
-			}
-			return out, err
-		}
-	}
-	out.Changed = true
-	return out, nil
-}
-
-// LockIn is the input of lock and unlock.
-type LockIn struct {
-	Which
-	Account bool `json:"account" doc:"lock or unlock the whole account, by changing its expiry date. Locking only the password does not block logins with ssh keys"`
-	DryRun  bool `json:"dry_run" doc:"only show what would change"`
-}
-
 // Notice is the part of an answer that warns.
 type Notice struct {
 	Warning string `json:"warning,omitempty" doc:"a warning if logins may not behave as you expect"`
 }
 
-// Warned is the answer of add, modify, lock, unlock and password.
+// Warned is the answer of unlock and password.
 type Warned struct {
 	Changed
 	Notice
-}
-
-func (m machine) lock(ctx context.Context, env *module.Env, in LockIn) (out Warned, err error) {
-	if out.Changed, err = m.setLock(ctx, env, in, true); err == nil && !in.Account {
-		out.Warning = m.warnOfKeys(ctx, env, in.Which)
-	}
-	return out, err
-}
-
-// warnOfKeys returns a warning if an account with a locked password can be reached by its ssh keys, or else "".
-func (m machine) warnOfKeys(ctx context.Context, env *module.Env, who Which) string {
-	const advice = "; to lock the whole account, add account=true"
-	if _, s, err := m.secret(who.Name); err == nil && hasExpired(s) {
-		return ""
-	}
-	switch keys, err := m.keys(ctx, env, who); {
-	case err != nil:
-		return fmt.Sprintf("ssh keys may still work (%v)%s", err, advice)
-	case len(keys.Keys) > 0:
-		file := cmp.Or(keys.Keys[0].File, keys.File)
-		return fmt.Sprintf("ssh keys still work (%d in %s)%s", len(keys.Keys)+keys.Cut, file, advice)
-	default:
-		return keys.Warning
-	}
-}
-
-func hasExpired(s account.Secret) bool { return !s.Expires.IsZero() && s.Expires.Before(time.Now()) }
-
-func (m machine) unlock(ctx context.Context, env *module.Env, in LockIn) (out Warned, err error) {
-	if _, s, _ := m.secret(in.Name); hasExpired(s) && !in.Account {
-		out.Warning = "the account stays expired; to unlock it too, add account=true"
-	}
-	out.Changed, err = m.setLock(ctx, env, in, false)
-	return out, err
-}
-
-func (m machine) setLock(ctx context.Context, env *module.Env, in LockIn, lock bool) (Changed, error) {
-	u, s, err := m.secret(in.Name)
-	if err != nil {
-		return Changed{}, err
-	}
-	out := Changed{Name: u.Name, UID: new(u.UID)}
-
-	var options []string
-	switch hash := strings.TrimLeft(s.Hash, "!"); {
-	case s.Locked == lock:
-	case lock:
-		options = []string{"--lock"}
-	case hash != "": // Each run of usermod removes one "!", and Red Hat's passwd -l writes two.
-		options = slices.Repeat([]string{"--unlock"}, len(s.Hash)-len(hash))
-	case !in.Account:
-		return out, call.Errorf(call.Failed, "user %s has no password to unlock; set one first", u.Name)
-	}
-	if in.Account && hasExpired(s) != lock {
-		options = append(options, "--expiredate="+map[bool]string{true: dayOne}[lock])
-	}
-
-	for _, option := range options {
-		if !in.DryRun {
-			if err := m.Tool(ctx, env, "", "usermod", option, "--", u.Name); err != nil {
-				return out, err
-			}
-		}
-		out.Changed = true
-	}
-	return out, nil
 }
 
 // secret finds an account and its line of shadow(5).

@@ -152,7 +152,6 @@ func keysOf(t *testing.T, do func(string, any) (string, error), home string) {
 		{"first", "key_add", args{"name": "alice", "key": one}, `"changed":true`, one + "\n"},
 		{"again", "key_add", args{"name": "alice", "key": one}, `"changed":false`, one + "\n"},
 		{"second", "key_add", args{"name": "alice", "key": two}, `"keys":2`, one + "\n" + two + "\n"},
-		{"lock leaves keys", "lock", args{"name": "alice", "dry_run": true}, `"warning":"ssh keys still work (2 in `, ""},
 		{"lock the account", "lock", args{"name": "alice", "account": true}, `"changed":true,"uid":1000}`, ""},
 		{"lock an expired account", "lock", args{"name": "alice"}, `"changed":false,"uid":1000}`, ""},
 		{"options", "key_add", args{"name": "alice", "key": `command="echo \"a b\"",no-pty ` + one}, `"changed":true`, `command="echo \"a b\"",no-pty ` + one + "\n" + two + "\n"},

@@ -17,7 +17,7 @@ const (
 		install -d -o dora -g dora /home/dora
 		tar -C / -cf /srv/accounts.tar home etc/{passwd,shadow,group,gshadow,subuid,subgid,login.defs} $DIRECTORY`
 	resetAccounts = `
-		rm -rf /home/* /root/.ssh /etc/ssh/sshd_config.d/row.conf
+		rm -rf /home/* /root/.ssh /etc/ssh/sshd_config.d/row.conf /etc/dominion-expiry.*
 		tar -C / -xf /srv/accounts.tar`
 	accountFunctions = `
 		OLD=$(perl -e 'print crypt "old", q($6$saltsalt)') NEW=$(perl -e 'print crypt "new", q($6$saltsalt)')
@@ -33,6 +33,12 @@ const (
 			ssh -F none -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
 				-i /srv/a -p "$1" ann@127.0.0.1 true
 		}
+		serve_keys() { configure_sshd 'AuthorizedKeysCommandUser nobody' "${@:2}" "AuthorizedKeysCommand $1"; }
+		certify() {
+			cp "/srv/$1" c; cp "/srv/$1.pub" c.pub
+			ssh-keygen -q -t ed25519 -N '' -f ca; ssh-keygen -q -s ca -I c -n ann c.pub
+		}
+		takes_certificate() { takes_key ann ../opt/row/c; }
 		field() { getent "$1" "$2" | cut -d: -f"$3"; }`
 )
 
@@ -44,7 +50,7 @@ func userTable() table {
 		keeps:     `grep -vE '^(ann|bob):' /etc/passwd /etc/shadow`,
 		rows: slices.Concat(
 			userAddRows(), userChangeRows(), passwordRows(), keyAddRows(), keyOptionRows(), keyRemoveRows(),
-			keyConnectionRows(),
+			keyConnectionRows(), keySourceRows(), homeGuardRows(), lockRows(),
 		),
 	}
 }
@@ -113,6 +119,7 @@ func userAddRows() []row {
 			name:    "a home of another user",
 			given:   `mkdir /home/bob`,
 			call:    `user.add bob`,
+			want:    failed,
 			says:    "belongs to another user",
 			witness: `id bob`,
 			keeps:   `stat -c %U /home/bob`,
@@ -120,8 +127,8 @@ func userAddRows() []row {
 		{
 			name:    "an account with another password",
 			call:    `user.add ann "hash=$NEW"`,
-			want:    unchanged,
-			says:    "its password was not changed",
+			want:    refused,
+			says:    "or a different one",
 			witness: `takes_password ann old`,
 		},
 		{
@@ -171,9 +178,28 @@ func userAddRows() []row {
 			witness: `prints 2001 id -u ann`,
 		},
 		{
-			name:    "a missing shell",
-			call:    `user.modify ann shell=/bin/nosh`,
-			says:    `"warning":"the shell /bin/nosh`,
+			name:  "a missing shell",
+			call:  `user.modify ann shell=/bin/nosh`,
+			want:  refused,
+			says:  "logins would fail",
+			guard: true,
+		},
+		{
+			name: "a missing shell for a new account",
+			call: `user.add bob shell=/bin/nosh`,
+			want: refused,
+			says: "logins would fail",
+		},
+		{
+			name:    "the same password, locked",
+			given:   `usermod -L ann`,
+			call:    `user.add ann "hash=$OLD"`,
+			want:    unchanged,
+			witness: `not takes_password ann old`,
+		},
+		{
+			name:    "a missing shell on purpose",
+			call:    `user.modify ann shell=/bin/nosh force=true`,
 			witness: `prints /bin/nosh field passwd ann 7`,
 		},
 		{
@@ -300,20 +326,11 @@ func userChangeRows() []row {
 			witness: `not id ann`,
 		},
 		{
-			name:  "a dry run with a home of root",
+			name:  "a home of root",
 			given: `chown root ~ann`,
-			call:  `user.remove ann home=true dry_run=true`,
-			says:  `would be removed, but not /home/ann`,
-			want:  refusedLate,
-		},
-		{
-			name:    "a home of root",
-			given:   `chown root ~ann`,
-			call:    `user.remove ann home=true`,
-			want:    failed,
-			says:    "the account was removed, but",
-			witness: `not id ann`,
-			keeps:   `ls -A /home/ann`,
+			call:  `user.remove ann home=true`,
+			want:  refused,
+			says:  "/home/ann belongs to another user",
 		},
 		{
 			name:  "an account with a process",
@@ -378,15 +395,14 @@ func passwordRows() []row {
 		{
 			name:    "only the password",
 			given:   `give_key a ${KEYS}2`,
-			call:    `user.lock ann`,
-			says:    "ssh keys still work (1 in",
+			call:    `user.lock ann account=false`,
 			witness: `not takes_password ann old; takes_key ann a`,
 			keeps:   `field shadow ann 3-`,
 		},
 		{
 			name:    "the whole account",
 			given:   `give_key a $KEYS`,
-			call:    `user.lock ann account=true`,
+			call:    `user.lock ann`,
 			witness: `not takes_key ann a; not takes_password ann old`,
 			guard:   true,
 		},
@@ -405,7 +421,7 @@ func passwordRows() []row {
 		{
 			name:    "a hash in passwd",
 			given:   `usermod -L ann; sed -i "s|^ann:x|ann:$OLD|" /etc/passwd`,
-			call:    `user.lock ann`,
+			call:    `user.lock ann account=false`,
 			witness: `not takes_password ann old`,
 		},
 		{
@@ -431,7 +447,7 @@ func passwordRows() []row {
 		{
 			name:    "only the password of an expired account",
 			given:   `usermod -L -e 1 ann`,
-			call:    `user.unlock ann`,
+			call:    `user.unlock ann account=false`,
 			says:    "stays expired",
 			witness: `prints "$OLD" field shadow ann 2`,
 			keeps:   `field shadow ann 8`,
@@ -439,9 +455,155 @@ func passwordRows() []row {
 		{
 			name:  "no password",
 			given: `useradd bob`,
-			call:  `user.unlock bob`,
+			call:  `user.unlock bob account=false`,
 			want:  refused,
 			says:  "has no password",
+		},
+	}
+}
+
+func homeGuardRows() []row {
+	return []row{
+		{
+			name:  "the home of two accounts",
+			given: `useradd -M -d /home/ann bob`,
+			call:  `user.remove ann home=true force=true`,
+			want:  refused,
+			says:  "the home of user bob",
+			guard: true,
+		},
+		{
+			name:  "a home with another one in it, behind a link",
+			given: `mkdir ~ann/b; ln -s /home/ann/b link; useradd -M -d /opt/row/link bob`,
+			call:  `user.remove ann home=true`,
+			want:  refused,
+			says:  "/home/ann/b: it is the home of user bob",
+		},
+		{
+			name:    "a home in another one",
+			given:   `useradd -m -d /home/ann/b bob`,
+			call:    `user.remove bob home=true`,
+			says:    `"home":"/home/ann/b"`,
+			witness: `not id bob; not test -e ~ann/b`,
+			keeps:   `cat ~ann/.profile`,
+		},
+		{
+			name:  "a home with a mount",
+			given: `mkdir d ~ann/m; touch d/f; mount --bind d ~ann/m`,
+			call:  `user.remove ann home=true`,
+			want:  refused,
+			says:  "it is a mount point",
+			undo:  `umount /home/ann/m`,
+			guard: true,
+		},
+		{
+			name:  "a system directory as the home",
+			given: `useradd -M -d /var/opt bob`,
+			call:  `user.remove bob home=true force=true`,
+			want:  refused,
+			says:  "a system directory",
+		},
+		{
+			name:  "the move of a home of two accounts",
+			given: `useradd -M -d /home/ann bob`,
+			call:  `user.modify ann home=/opt/row/h move_home=true`,
+			want:  refused,
+			says:  "the home of user bob",
+			guard: true,
+		},
+		{
+			name:  "a tree with a home",
+			given: `useradd -m -d /opt/row/team/bob bob`,
+			call:  `file.remove /opt/row/team recursive=true`,
+			want:  refused,
+			says:  "the home of user bob",
+		},
+		{
+			name:    "a home by its own name",
+			call:    `file.remove /home/ann recursive=true`,
+			witness: `not test -e /home/ann`,
+		},
+		{
+			name: "Dominion's own directory",
+			call: `file.remove /etc/dominion recursive=true`,
+			want: refused,
+			says: "Dominion's own",
+		},
+		{
+			name:    "a home that the source lacks",
+			given:   `mkdir -p from team/old; touch from/f; useradd -m -d /opt/row/team/bob bob`,
+			line:    `dominion copy --delete --max-delete 9 "$@" from m1:/opt/row/team`,
+			method:  "copy.put",
+			says:    "the home of user bob",
+			witness: `not test -e team/old`,
+			keeps:   `ls -A team/bob`,
+		},
+	}
+}
+
+func lockRows() []row {
+	const (
+		connect = `give_key a $KEYS; systemctl restart ssh
+			install -d -m 700 ~/.ssh; cp /srv/a.pub ~/.ssh/authorized_keys
+			ssh -F none -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -i /srv/a -fNM -S /run/mux `
+		disconnect = `ssh -S /run/mux -O exit m1; await not pgrep -f '^sshd: (ann|root)'`
+	)
+	return []row{
+		{
+			name: "keys from a command and a certificate",
+			given: `cp /srv/a.pub ann; certify b; serve_keys '/bin/cat /opt/row/%u' 'TrustedUserCAKeys /opt/row/ca.pub'
+				takes_key ann a; takes_certificate`,
+			call:    `user.lock ann`,
+			witness: `not takes_key ann a; not takes_certificate`,
+		},
+		{
+			name:    "no PAM",
+			given:   `give_key a $KEYS; configure_sshd 'UsePAM no'`,
+			call:    `user.lock ann`,
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "an expiry date that PAM ignores",
+			given:   `give_key a $KEYS; sed -i "s|^ann:x|ann:$OLD|" /etc/passwd`,
+			call:    `user.lock ann`,
+			want:    failed,
+			says:    "run pwconv",
+			witness: `takes_key ann a; pwconv; not takes_key ann a`,
+		},
+		{
+			name:    "an open connection",
+			given:   connect + `ann@127.0.0.1 >/dev/null 2>&1`,
+			call:    `user.lock ann`,
+			witness: `not takes_key_on_port 22; grep "\"pid\":$(pgrep -u ann sshd),\"name\":\"sshd" <<<"$ANSWER"`,
+			undo:    disconnect,
+		},
+		{
+			name:    "an open connection of root",
+			given:   connect + `root@127.0.0.1 >/dev/null 2>&1`,
+			call:    `user.key_remove root "$(</srv/a.pub)"`,
+			witness: `not takes_key root a; grep "\[{\"pid\":$(pgrep -f '^sshd: root'),[^{]*}]" <<<"$ANSWER"`,
+			undo:    disconnect,
+		},
+		{
+			name:  "root without a choice",
+			call:  `user.lock root`,
+			want:  refused,
+			says:  "add account=false",
+			guard: true,
+		},
+		{
+			name:    "the earlier expiry date",
+			given:   `give_key a $KEYS; usermod -e 2040-01-02 ann; dominion call m1 user.lock ann`,
+			call:    `user.unlock ann`,
+			witness: `takes_key ann a; prints 25568 field shadow ann 8; not ls /etc/dominion-expiry.*`,
+			guard:   true,
+		},
+		{
+			name:  "an account that has expired by itself",
+			given: `usermod -L -e 2020-01-02 ann`,
+			call:  `user.unlock ann`,
+			want:  refused,
+			says:  "expired on 2020-01-02",
 		},
 	}
 }

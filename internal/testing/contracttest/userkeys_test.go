@@ -178,11 +178,11 @@ func keyAddRows() []row {
 			guard:   true,
 		},
 		{
-			name:    "a locked account without PAM",
-			given:   `usermod -L ann; configure_sshd 'UsePAM no'`,
-			call:    `user.key_add ann "$(</srv/a.pub)"`,
-			says:    "sshd refuses the account",
-			witness: `cmp /srv/a.pub $KEYS; not takes_key ann a`,
+			name:  "a locked account without PAM",
+			given: `usermod -L ann; configure_sshd 'UsePAM no'`,
+			call:  `user.key_add ann "$(</srv/a.pub)"`,
+			want:  refused,
+			says:  "sshd refuses the account",
 		},
 	}
 }
@@ -279,7 +279,6 @@ func keyRemoveRows() []row {
 			given: `give_key a $KEYS
 				configure_sshd 'AuthorizedKeysCommand /usr/bin/true' 'AuthorizedKeysCommandUser nobody'`,
 			call:    `user.key_remove ann "$(</srv/a.pub)"`,
-			says:    "may still work",
 			witness: `not takes_key ann a`,
 		},
 		{
@@ -424,4 +423,143 @@ func keyOptionRows() (rows []row) {
 		witness: `grep permitopen $KEYS; ` + login,
 		undo:    stop,
 	})
+}
+
+// keySourceRows give sshd keys from elsewhere than the files that sshd_config names.
+func keySourceRows() []row {
+	const (
+		remove  = `user.key_remove ann "$(</srv/a.pub)"`
+		restart = `
+			systemctl reset-failed; systemctl restart ssh`
+		restore = `configure_sshd; echo SSHD_OPTS= >/etc/default/ssh` + restart
+		option  = `cp /srv/a.pub ann; echo 'SSHD_OPTS="-o AuthorizedKeysFile=/opt/row/%u"' >/etc/default/ssh`
+		trusted = `certify a; give_key a $KEYS; configure_sshd 'TrustedUserCAKeys /opt/row/ca.pub'`
+	)
+	return []row{
+		{
+			name:    "a command that has the key",
+			given:   `give_key a $KEYS; cp /srv/a.pub ann; serve_keys '/bin/cat /opt/row/%u'`,
+			call:    remove + ` allow_unverified=true`,
+			want:    failed,
+			says:    "the key still works",
+			witness: `not test -s $KEYS; takes_key ann a`,
+			guard:   true,
+		},
+		{
+			name:    "a command in a block for an address",
+			given:   `cp /srv/a.pub ann; serve_keys '/bin/cat /opt/row/%u' 'Match Address 127.0.0.1'` + restart,
+			call:    remove,
+			want:    refused,
+			says:    "the key still works",
+			witness: `takes_key_on_port 22`,
+			undo:    restore,
+		},
+		{
+			name:    "a command that gets the key as arguments",
+			given:   `serve_keys '/bin/echo "%t" %k'`,
+			call:    remove,
+			want:    refused,
+			says:    "the key still works",
+			witness: `takes_key ann a`,
+		},
+		{
+			name:    "a command that has another key",
+			given:   `give_key a $KEYS; cp /srv/b.pub ann; serve_keys '/bin/cat /opt/row/%u'`,
+			call:    remove,
+			witness: `not takes_key ann a; takes_key ann b`,
+		},
+		{
+			name:  "a command that fails",
+			given: `serve_keys /bin/false`,
+			call:  remove,
+			want:  refused,
+			says:  "gave no answer",
+		},
+		{
+			name:    "a certificate",
+			given:   trusted,
+			call:    remove,
+			want:    failed,
+			says:    "RevokedKeys",
+			witness: `not test -s $KEYS; takes_certificate`,
+			guard:   true,
+		},
+		{
+			name:    "an authority in the account's file",
+			given:   `certify a; give_key b $KEYS; echo "cert-authority $(<ca.pub)" >>$KEYS`,
+			call:    remove,
+			want:    refused,
+			says:    "RevokedKeys",
+			witness: `takes_certificate`,
+		},
+		{
+			name:    "an authority whose risk is accepted",
+			given:   trusted,
+			call:    remove + ` allow_unverified=true`,
+			witness: `not takes_key ann a`,
+		},
+		{
+			name:    "a certificate whose key is in a list of revoked keys",
+			given:   trusted + ` 'RevokedKeys /srv/a.pub'`,
+			call:    remove,
+			witness: `not test -s $KEYS; not takes_certificate`,
+		},
+		{
+			name:    "a certificate whose key is in a KRL",
+			given:   trusted + ` 'RevokedKeys /opt/row/krl'; ssh-keygen -qk -f krl /srv/a.pub`,
+			call:    remove,
+			witness: `not test -s $KEYS; not takes_certificate`,
+		},
+		{
+			name:    "a KRL of other keys",
+			given:   trusted + ` 'RevokedKeys /opt/row/krl'; ssh-keygen -qk -f krl /srv/b.pub`,
+			call:    remove,
+			want:    failed,
+			says:    "RevokedKeys",
+			witness: `takes_certificate`,
+		},
+		{
+			name: "an option of the running sshd",
+			given: option + restart + `
+				echo SSHD_OPTS= >/etc/default/ssh`,
+			call:    remove,
+			witness: `not takes_key_on_port 22`,
+			undo:    restore,
+			guard:   true,
+		},
+		{
+			name:  "an option of a stopped sshd",
+			given: option + `; systemctl stop ssh`,
+			call:  remove,
+			witness: `trap 'systemctl stop ssh' EXIT` + restart + `
+				takes_key_on_port 22 2>&1 | grep 'Permission denied'`,
+			undo: restore,
+		},
+		{
+			name: "a second sshd with its own configuration",
+			given: `cp /srv/a.pub ann; printf '%s\n' 'Port 2223' 'AuthorizedKeysFile /opt/row/%u' >config
+				systemd-run -u second /usr/sbin/sshd -D -f /opt/row/config; await takes_key_on_port 2223`,
+			call:    remove,
+			witness: `not takes_key_on_port 2223`,
+			undo:    `systemctl stop second`,
+		},
+		{
+			name: "a user's own sshd",
+			given: `give_key a $KEYS; install -d -o dora own; cp /srv/a.pub ann; install -o dora -m 600 /srv/b own/key
+				printf '%s\n' 'Port 2224' 'HostKey /opt/row/own/key' 'AuthorizedKeysFile /opt/row/%u' >config
+				systemd-run -u own --uid dora /usr/sbin/sshd -D -f /opt/row/config; await pgrep -u dora -f listener`,
+			call:    remove,
+			witness: `not takes_key ann a`,
+			keeps:   `cat ann`,
+			undo:    `systemctl stop own`,
+		},
+		{
+			name:  "the list and the inventory",
+			given: `cp /srv/b.pub ann; serve_keys /bin/true 'AuthorizedKeysFile /opt/row/%u'`,
+			call:  `user.key_add ann "$(</srv/a.pub)"`,
+			witness: `takes_key ann a; dominion call m1 user.keys ann | grep 'AuthorizedKeysCommand /bin/true'
+				is_listed() { dominion inventory m1 keys | grep -F "$(ssh-keygen -lf /srv/a.pub | cut -d' ' -f2)"; }
+				await is_listed`,
+		},
+	}
 }
