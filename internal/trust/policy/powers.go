@@ -31,7 +31,8 @@ var powers = map[Power]string{ //nolint:gosec // user.password is the name of a 
 		group.leave group.remove module.remove mount.fstab_remove mount.umount package.remove package.upgrade process.kill
 		process.match reboot.cancel reboot.now service.daemon_reload service.disable service.enable service.reload service.restart service.start
 		service.stop sysctl.forget track.accept track.remove user.key_remove user.lock user.remove`,
-	Look: `agent.inventory agent.log agent.program agent.steps agent.version check.list cron.list disk.devices disk.usage facts.all file.checksum file.list file.stat
+	Look: `agent.check_connection
+		agent.inventory agent.log agent.program agent.steps agent.version check.list cron.list disk.devices disk.usage facts.all file.checksum file.list file.stat
 		group.list hardware.devices hardware.info log.journal metric.read metric.watch module.list mount.fstab mount.list
 		network.addresses network.check network.ping network.ports network.resolve network.routes package.installed
 		package.list package.pending package.verify process.list process.memory process.tree reboot.status service.list
