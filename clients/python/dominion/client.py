@@ -197,7 +197,7 @@ class Client:
 
     def stop_schedule(self, name: str) -> dict[str, Any]:
         """End a schedule. The result's "may_run" names the machines that could not be told."""
-        return dict(self._ask(["schedule", "remove"], name))
+        return dict(self._ask(["schedule", "remove"], name, partly=True))
 
     def machines(self, target: str = "*", *, where: str | None = None) -> dict[str, dict[str, Any]]:
         """Return what the overlord knows of each machine, such as "connected", "labels", "facts" and "maintenance"."""
@@ -261,7 +261,8 @@ def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
     text = messages.decode(errors="replace").strip()
     if status not in good:
         kind = {program.NO_MATCH: NoMatch, program.INCOMPLETE: Incomplete}.get(status, Error)
-        raise kind(text or f"dominion exited with status {status}")
+        reason = "not every machine was reached" if kind is Incomplete else f"dominion exited with status {status}"
+        raise kind(text or reason)
     for line in filter(None, _SUMMARY.sub("", text).splitlines()):
         warnings.warn(line, stacklevel=4)
 
