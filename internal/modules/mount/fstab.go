@@ -270,36 +270,33 @@ func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edit
 	return out, nil
 }
 
-var errTwice = errors.New("the same mount point has several entries, so it is unclear which one to change")
+var errTwice = errors.New("the same mount point has several entries, so it is unclear which one to change; " +
+	"first remove them with mount.fstab_remove")
 
 // replace returns old with e's entry replaced by line, or with line appended if there is no such entry. An
-// empty line removes the entry. An equivalent entry stays as it is.
+// empty line removes all such entries. An equivalent entry stays as it is.
 func replace(old []byte, e Entry, line string, mounted mountinfo.Points) ([]byte, error) {
 	lines := slices.Collect(bytes.Lines(old))
-	var found, literal []int
+	var found []int
 	for i, l := range lines {
 		if is, ok := parseEntry(string(l)); ok && is.same(e, mounted) {
 			found = append(found, i)
-			if is.Path == e.Path {
-				literal = append(literal, i)
-			}
 		}
 	}
-	if len(literal) == 1 {
-		found = literal // the exact spelling decides between /srv and /srv/
-	}
+
 	switch {
+	case line == "":
+		for _, i := range found {
+			lines[i] = nil
+		}
 	case len(found) > 1:
 		return nil, errTwice
-	case len(found) == 0 && line == "":
-		return old, nil
 	case len(found) == 0:
 		return lineend.Append(slices.Clone(old), line), nil
-	}
-	if is, _ := parseEntry(string(lines[found[0]])); line == "" {
-		lines[found[0]] = nil
-	} else if !is.equivalent(e) {
-		lines[found[0]] = []byte(line + lineend.Of(old))
+	default:
+		if is, _ := parseEntry(string(lines[found[0]])); !is.equivalent(e) {
+			lines[found[0]] = []byte(line + lineend.Of(old))
+		}
 	}
 	return slices.Concat(lines...), nil
 }

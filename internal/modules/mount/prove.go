@@ -24,7 +24,8 @@ var (
 	networkTypes = strings.Fields(`afs ceph cifs davfs gfs gfs2 glusterfs lustre ncp ncpfs nfs nfs4 ocfs2 orangefs pvfs2
 		smb3 smbfs sshfs`)
 	// vitalPoints hold the system or the agent's state, which another file system would hide.
-	vitalPoints = []string{"/", "/etc", "/usr", "/var", "/var/lib"}
+	vitalPoints = strings.Fields(`/ /bin /etc /etc/dominion /etc/ssh /etc/systemd /lib /lib64 /sbin /usr /usr/bin /usr/lib
+		/usr/lib/systemd /usr/lib64 /usr/libexec /usr/sbin /usr/share /var /var/lib /var/lib/dominion`)
 	// otherDrivers maps the type of a device to another type that can mount it.
 	otherDrivers = map[string]string{"ext2": "ext4", "ext3": "ext4", "vfat": "msdos", "ntfs": "ntfs3", "udf": "iso9660"}
 )

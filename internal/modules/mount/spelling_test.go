@@ -12,7 +12,6 @@ func TestReplace(t *testing.T) {
 		{"replaced with CRLF", "a /x t\r\n", "/x", "b\t/x\tt\to\t0\t2\r\n"},
 		{"added with CRLF", "#\r\n", "/x", "#\r\nb\t/x\tt\to\t0\t2\r\n"},
 		{"there with CRLF", "b /x t o 0 2\r\n", "/x", "b /x t o 0 2\r\n"},
-		{"one of two spellings", "a /x/ t\na /x t\n", "/x", "a /x/ t\nb\t/x\tt\to\t0\t2\n"},
 		{"more swap space", "a swap t\n", "swap", "a swap t\nb\tswap\tt\to\t0\t2\n"},
 		{"the same swap space", "b swap t o 0 2\n", "none", "b swap t o 0 2\n"},
 	} {

@@ -152,7 +152,7 @@ type Enabled struct {
 	Enabled string   `json:"enabled" doc:"whether the unit is enabled at boot after the call, such as enabled or disabled"`
 	Links   []string `json:"links,omitempty" doc:"links that were created or removed; unknown in a dry run"`
 	Active  string   `json:"active" doc:"its state afterwards"`
-	Warning string   `json:"warning,omitempty" doc:"set if another unit can still start a disabled one, or the timeout cut the check short"`
+	Warning string   `json:"warning,omitempty" doc:"set if a timer, socket, path or upholding unit can still start a disabled one, or the timeout cut the check short"`
 	Effects
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"whether the method first ran daemon-reload because unit files had changed, or would run it"`

@@ -98,6 +98,9 @@ func (m machine) findOwnExpiry(name string, s account.Secret) (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
+// hasPassed takes a result of findOwnExpiry.
+func hasPassed(date string) bool { return date != "" && date <= time.Now().UTC().Format(time.DateOnly) }
+
 func (m machine) unlock(ctx context.Context, env *module.Env, in LockIn) (out Warned, _ error) {
 	u, s, err := m.secret(in.Name)
 	if err != nil {
@@ -119,7 +122,7 @@ func (m machine) unlock(ctx context.Context, env *module.Env, in LockIn) (out Wa
 		if err != nil {
 			return out, err
 		}
-		if date != "" && date <= time.Now().UTC().Format(time.DateOnly) {
+		if hasPassed(date) {
 			return out, call.Errorf(call.Failed, "user %s expired on %s; first call user.modify with expires=DATE or "+
 				"expires=never", u.Name, date)
 		}

@@ -3,6 +3,7 @@ package user
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -37,7 +38,7 @@ type ModifyIn struct {
 	Expires   string `json:"expires" doc:"the day on which the account expires, such as 2027-12-31, or never" pattern:"(never|[0-9]{4}-[0-9]{2}-[0-9]{2})?"`
 	Inactive  string `json:"inactive" doc:"number of days after the password expires until the account is locked, or never" pattern:"(never|[0-9]{1,5})?"`
 	DryRun    bool   `json:"dry_run" doc:"only show what would change"`
-	Force     bool   `json:"force" doc:"accept a shell that is missing"`
+	Force     bool   `json:"force" doc:"accept a shell or a home that is missing"`
 }
 
 // checkShell refuses a shell that cannot be run, unless it is meant to prevent logins.
@@ -58,7 +59,7 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 		return Changed{}, err
 	}
 	out := Changed{Name: u.Name, UID: new(u.UID)}
-	if err := m.mayModify(ctx, env, u, in); err != nil {
+	if err := cmp.Or(m.mayModify(ctx, env, u, in), m.checkAccess(u, s, in)); err != nil {
 		return out, err
 	}
 	args, err := m.differing(ctx, env, u, s, in)
@@ -72,6 +73,9 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 		if in.NewName != "" {
 			_ = os.Rename(m.locateSavedExpiry(u.Name), m.locateSavedExpiry(in.NewName)) // Few accounts have one.
 		}
+		if err := m.moveCrontab(u, in); err != nil {
+			return m.afterFailure(u, s, in, err)
+		}
 	}
 	out.Changed = true
 	if in.NewName != "" {
@@ -81,6 +85,43 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 		out.UID = new(uint32(in.UID))
 	}
 	return out, nil
+}
+
+// moveCrontab gives a crontab its account's new name and uid, without which cron ignores it.
+func (m machine) moveCrontab(u account.User, in ModifyIn) error {
+	for _, spool := range []string{"/var/spool/cron/crontabs", "/var/spool/cron/tabs", "/var/spool/cron"} {
+		from, to := filepath.Join(m.Root+spool, u.Name), filepath.Join(m.Root+spool, cmp.Or(in.NewName, u.Name))
+		info, err := os.Lstat(from)
+		if err != nil || !info.Mode().IsRegular() || in.UID < 0 && from == to {
+			continue
+		}
+
+		var chownErr error
+		if owner(info) == u.UID {
+			chownErr = os.Lchown(from, int(in.UID), -1)
+		}
+		now := time.Now() // cron reads the files again when their directory has changed.
+		return errors.Join(chownErr, os.Rename(from, to), os.Chtimes(m.Root+spool, now, now))
+	}
+	return nil
+}
+
+// checkAccess refuses a change that would open a locked account, or would take its ssh keys away with its home.
+func (m machine) checkAccess(u account.User, s account.Secret, in ModifyIn) error {
+	isLocked := s.Locked && s.Expires.Format(time.DateOnly) == dayOne
+	if isLocked && in.Expires != "" && in.Expires != dayOne {
+		if date, _ := m.findOwnExpiry(u.Name, s); !hasPassed(date) { // Otherwise unlock asks for this call.
+			return call.Errorf(call.Failed, "user %s is locked, and a new date would admit its ssh keys again; first "+
+				"call user.unlock", u.Name)
+		}
+	}
+
+	isNewHome := in.Home != "" && in.Home != u.Home && !in.MoveHome
+	if _, err := os.Stat(m.Root + in.Home); err != nil && isNewHome && m.hasHome(u) && !in.Force {
+		return call.Errorf(call.Failed, "%s does not exist, so the user would lose its files and ssh keys; add "+
+			"move_home=true, or force=true", in.Home)
+	}
+	return nil
 }
 
 // afterFailure returns the answer of a modify whose usermod failed. usermod changes the account before it

@@ -45,6 +45,9 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Remo
 		if err == nil && !in.Force && m.isForeign(u.Home, u.UID) {
 			err = fmt.Errorf("%s belongs to another user", u.Home)
 		}
+		if _, notLink := os.Readlink(m.LocateHome(u)); err == nil && notLink == nil {
+			err = fmt.Errorf("%s is a symbolic link", u.Home)
+		}
 		if err != nil {
 			return out, call.Errorf(call.Failed, "%s; to remove only the account, omit home=true", call.DetailOf(err))
 		}

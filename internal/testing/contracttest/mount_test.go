@@ -414,6 +414,27 @@ func mountTable() table {
 				says:  "is a directory",
 			},
 			{
+				name:  "two spellings of one mount point",
+				given: `printf 'a /opt/row/m/ tmpfs\nb /opt/row/m tmpfs\n' >>/etc/fstab`,
+				call:  `mount.fstab_add small /opt/row/m tmpfs`,
+				want:  refused,
+				says:  "mount.fstab_remove",
+				guard: true,
+			},
+			{
+				name:    "two entries of one mount point",
+				given:   `printf 'a /opt/row/m/ tmpfs\nb /opt/row/m tmpfs\n' >>/etc/fstab`,
+				call:    `mount.fstab_remove /opt/row/m`,
+				witness: `not grep /opt/row/m /etc/fstab`,
+				guard:   true,
+			},
+			{
+				name: "the system's libraries",
+				call: `mount.fstab_add small /usr/lib tmpfs`,
+				want: refused,
+				says: "would hide them",
+			},
+			{
 				name: "the agent's state",
 				call: `mount.fstab_add small /var tmpfs options=nofail`,
 				want: refused,

@@ -465,6 +465,37 @@ func passwordRows() []row {
 func homeGuardRows() []row {
 	return []row{
 		{
+			name:  "a home that is a link",
+			given: `mv ~ann h; ln -s /opt/row/h /home/ann`,
+			call:  `user.remove ann home=true`,
+			want:  refused,
+			says:  "symbolic link",
+			guard: true,
+		},
+		{
+			name:  "a new home that is missing",
+			call:  `user.modify ann home=/opt/row/none`,
+			want:  refused,
+			says:  "move_home=true",
+			guard: true,
+		},
+		{
+			name:  "a new date for a locked account",
+			given: `usermod -L -e 1 ann`,
+			call:  `user.modify ann expires=2040-01-02`,
+			want:  refused,
+			says:  "user.unlock",
+			guard: true,
+		},
+		{
+			name:    "a new name and uid with a crontab",
+			given:   `echo '@yearly true' | crontab -u ann -`,
+			call:    `user.modify ann new_name=bob uid=4321`,
+			witness: `prints '@yearly true' crontab -u bob -l; prints 4321 stat -c %u /var/spool/cron/crontabs/bob`,
+			undo:    `rm -f /var/spool/cron/crontabs/{ann,bob}`,
+			guard:   true,
+		},
+		{
 			name:  "the home of two accounts",
 			given: `useradd -M -d /home/ann bob`,
 			call:  `user.remove ann home=true force=true`,

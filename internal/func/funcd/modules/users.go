@@ -136,7 +136,7 @@ func changes() []change {
 		{"user_lock", "users_lock", "Locks the password of a user", module.Change, "user.lock", false, nil, sets("")},
 		{"user_unlock", "users_unlock", "Unlocks the password of a user", module.Change, "user.unlock", false, nil, sets("")},
 		{"user_set_shell", "users_set_shell", "Sets the login shell of a user", module.Change, "user.modify", false, text("shell"), sets("shell", "force")},
-		{"user_set_home", "", "Sets the home directory of a user", module.Change, "user.modify", false, text("home"), sets("home")},
+		{"user_set_home", "", "Sets the home directory of a user", module.Change, "user.modify", false, text("home"), sets("home", "force")},
 		{"user_move_home", "", "Sets the home directory of a user, and moves its content", module.Change, "user.modify", false, text("home"), sets("home", "move_home")},
 		{"user_set_loginname", "", "Renames a user", module.Change, "user.modify", false, text("new"), sets("new_name")},
 		{"user_set_comment", "", "Sets the comment of a user", module.Change, "user.modify", false, text("comment"), comment},
