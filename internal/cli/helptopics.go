@@ -65,8 +65,7 @@ const rolloutsTopic = `A rollout runs an order in stages, and stops when too man
                        group, a glob of groups such as group=rack*, a label
                        such as labels.rack, or a fact such as facts.os
   --healthy-for 1m     waits that long after each stage, also the last, and then
-                       checks its machines. A service that keeps being restarted
-                       counts too
+                       checks its machines
   --no-health-check    leaves out the check before the next stage, for an order
                        that switches machines off
   --pause 30s          waits between stages
@@ -80,7 +79,8 @@ group is one stage.
 
 Just before the next stage of a change, and at least 10 s after a canary stage,
 the overlord checks the machines of the last one. A machine has failed unless it
-answers, allows a new connection, and has no newly failed unit.
+answers, can connect again, and has no unit that has newly failed or keeps
+crashing.
 
 --max-failures N tolerates N failed machines, counted over all stages; the
 default is 0. A percentage refers to all machines and is rounded down. An

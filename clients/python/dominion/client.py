@@ -149,7 +149,8 @@ class Client:
         """Run steps as call runs a method. A result has "changed", and under "steps" the outcome of each."""
         flags = program.flags(exclude=exclude, where=where, yes_count=yes_count, dry_run=dry_run)
         flags += program.flags(canary=canary, batch=batch, max_failures=max_failures)
-        flags += program.flags(healthy_for=_duration(healthy_for), no_health_check=no_health_check) + self._force
+        flags += program.flags(healthy_for=_duration(healthy_for), no_health_check=no_health_check or None)
+        flags += self._force
         file, text = _read_steps(steps)
         return Answers(_follow(["steps", "--output=jsonl", *self._flags, *flags, "--", file, target], text))
 

@@ -59,6 +59,7 @@ func adviseOnMissing(groups []*client.Group) string {
 		switch {
 		case g.Code == call.Timeout:
 			return "the time limit of a whole order is set with --timeout"
+		case g.Cause == call.NoCanary: // Its reason has the advice.
 		case g.Code == call.Stopped:
 			isStopped = true
 		case phrase.IsOffline(g.Code, g.Detail):

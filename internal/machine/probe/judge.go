@@ -33,7 +33,7 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	case after.Outcome == Silent:
 		return Verdict{Failure: "then the machine did not respond: " + after.Why}
 	case after.Blocked != "":
-		return Verdict{Failure: "then a new connection with its overlord failed: " + after.Blocked}
+		return Verdict{Failure: "then a new connection failed: " + after.Blocked}
 	case after.Outcome == Unreadable && before.Outcome != Unreadable && before.Outcome != Pinged:
 		return Verdict{Failure: "then its services could not be read: " + after.Why}
 	case after.Outcome != Checked:
@@ -68,9 +68,14 @@ func Judge(before, after Report, wait time.Duration) Verdict {
 	return Verdict{Failure: "then " + listNames(failed) + " failed", Blamed: failed}
 }
 
-// JudgeAtOnce is Judge for the default check, which has no wait. Only a failed unit counts, and no incidental one.
-func JudgeAtOnce(before, after Report) Verdict {
-	return Judge(before, after.Without(Service.IsIncidental), 0)
+// OmitIncidental returns what the default check judges of a report: no boot, no incidental failure, and no service that
+// has been waiting for one restart since before the change.
+func (r Report) OmitIncidental(before Report) Report {
+	r.UpSeconds = 0
+	return r.Without(func(s Service) bool {
+		isStillWaiting := !s.IsFailed && s.UpSeconds == 0 && slices.Contains(before.Services, s)
+		return s.IsIncidental() || isStillWaiting
+	})
 }
 
 // JudgeOnce is Judge for a caller that does not wait a second time. Its verdict is final.

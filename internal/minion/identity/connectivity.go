@@ -16,7 +16,8 @@ const connectTime = 5 * time.Second
 // CheckConnection makes a second connection in the direction of a session, and closes it. A firewall usually lets the
 // session itself pass, even if it would refuse the next one.
 func (k *Keeper) CheckConnection(ctx context.Context, s *session.Session) error {
-	ctx, stop := context.WithTimeoutCause(ctx, connectTime, call.Errorf(call.NoAnswer, "no answer within %s", connectTime))
+	late := call.Errorf(call.NoAnswer, "no answer within %s", connectTime)
+	ctx, stop := context.WithTimeoutCause(ctx, connectTime, late)
 	defer stop()
 
 	if !s.Dialled() {
@@ -32,7 +33,11 @@ func (k *Keeper) CheckConnection(ctx context.Context, s *session.Session) error 
 		return nil
 	}
 	// It asks for no session, since the overlord limits how many a machine may begin.
-	cfg := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, VerifyConnection: k.agent.VerifyPeer}
+	cfg := &tls.Config{
+		MinVersion:         tls.VersionTLS13,
+		InsecureSkipVerify: true, //nolint:gosec // Names are URIs here, and VerifyConnection checks them.
+		VerifyConnection:   k.agent.VerifyPeer,
+	}
 	conn, err := k.cfg.Dialer.HTTP(ctx, addr.(string), cfg, "http/1.1")
 	if err == nil {
 		conn.Close()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -71,7 +72,8 @@ func proveEntry(ctx context.Context, env *module.Env, in addIn, fstab []byte) er
 		}
 	}
 
-	isVital := slices.Contains(vitalPoints, p.Path)
+	hasLibraries, _ := path.Match("/usr/lib/*-linux-*", p.Path) // The pattern is valid.
+	isVital := hasLibraries || slices.Contains(vitalPoints, p.Path)
 	if isVital && p.current == nil && !isListed {
 		return call.Errorf(call.Failed, "the machine needs the files in %s to start, and %s would hide them; mount it "+
 			"there first", p.Path, p.Source)

@@ -117,8 +117,8 @@ func (m machine) checkAccess(u account.User, s account.Secret, in ModifyIn) erro
 	}
 
 	isNewHome := in.Home != "" && in.Home != u.Home && !in.MoveHome
-	if _, err := os.Stat(m.Root + in.Home); err != nil && isNewHome && m.hasHome(u) && !in.Force {
-		return call.Errorf(call.Failed, "%s does not exist, so the user would lose its files and ssh keys; add "+
+	if _, err := os.Stat(m.Root + in.Home + "/"); err != nil && isNewHome && m.hasHome(u) && !in.Force {
+		return call.Errorf(call.Failed, "%s is no directory, so the user would lose its files and ssh keys; add "+
 			"move_home=true, or force=true", in.Home)
 	}
 	return nil

@@ -44,10 +44,14 @@ func TestRolloutStopsAtAHarmedCanaryByDefault(t *testing.T) {
 			try("ssh.socket failed", func() {
 				canary.report(probe.Report{Units: []probe.Service{{Name: "ssh.socket", IsFailed: true, Started: 7}}})
 			})
+			web := probe.Service{Name: "web.service", Restarts: 2, UpSeconds: 999}
+			canary.report(probe.Report{Services: []probe.Service{web}})
+			web.UpSeconds = 1 // The order restarts it, and its count begins again.
+			try("web.service kept being restarted", func() { canary.report(probe.Report{Services: []probe.Service{web}}) })
 			canary.Host.SetServices(nil)
 
 			var heal func()
-			try("a new connection with its overlord failed", func() { heal = canary.Host.Cut(memnet.Firewall) })
+			try("a new connection failed", func() { heal = canary.Host.Cut(memnet.Firewall) })
 			heal()
 			try("the machine did not respond", canary.Kill)
 		}
@@ -67,7 +71,21 @@ func TestOverlordTriesTheConnectionToAMachineThatItDials(t *testing.T) {
 
 		s.root.do("call m00 agent.check_connection").prints("reached: true")
 		c, change := s.root.harmCanary("run m00,m01 --canary 1", func() { canary.Host.Cut(memnet.Firewall) })
-		c.wait().exits(3).tells("m00: ran, but then a new connection with its overlord failed")
+		c.wait().exits(3).tells("m00: ran, but then a new connection failed")
+		change.once(1)
+	})
+}
+
+func TestHostOfASiteMustStayOpenToItsMachines(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(1)
+		low := s.sub("low")
+		below := low.minion("low-1")
+		low.Await(1)
+		s.root.do("call low,m01 file.mkdir " + s.path("dir") + " --canary 1")
+
+		c, change := s.root.harmCanary("run low,m01 --canary 1", func() { low.Host.CutLink(below.Host.Host, memnet.Firewall) })
+		c.wait().exits(3).tells("low: ran, but then a new connection failed: the machines of this site cannot connect")
 		change.once(1)
 	})
 }
@@ -76,9 +94,15 @@ func TestDefaultCheckIgnoresOldAndIncidentalFailures(t *testing.T) {
 	simulate(t, func(_ *testing.T, s *site) {
 		canary := s.startAgents(3)[0]
 		old := probe.Service{Name: "old.service", IsFailed: true, Started: 7}
-		canary.report(probe.Report{Services: []probe.Service{old}})
+		waiting := probe.Service{Name: "hourly.service", Restarts: 1}
+		canary.report(probe.Report{Services: []probe.Service{old, waiting}})
 		c, change := s.root.harmCanary("run m* --batch 1 --pause 1m", func() {
-			canary.report(probe.Report{Services: []probe.Service{old, {Name: "backup.service", IsFailed: true}}})
+			restart := time.Now().Add(55 * time.Second)
+			canary.Host.SetServices(func() probe.Report {
+				once := probe.Service{Name: "getty.service", Restarts: 1, UpSeconds: uint32(time.Since(restart).Seconds())}
+				timed := probe.Service{Name: "backup.service", IsFailed: true}
+				return probe.Report{Outcome: probe.Checked, Services: []probe.Service{old, waiting, once, timed}}
+			})
 			s.restart()
 		})
 		s.bubble.Pass(3 * time.Minute)
@@ -99,7 +123,7 @@ func TestCheckFollowsTheConfirmationAndARerunRepeatsOnlyTheCheck(t *testing.T) {
 		s.root.do("job resume " + job)
 		s.root.ends(3, "job watch "+job).tells("m01: ran, but then secret.service failed")
 		s.login("ann").ends(3, "job watch "+job).tells("read: facts").neverTells("secret")
-		s.root.try("job rerun "+job+" --shell --", change.Line).tells("failed the health check again", "nothing was sent")
+		s.root.try("job rerun "+job+" --shell --", change.Line).tells("health check again", "nothing was sent")
 		change.once(1)
 
 		canary.Host.SetServices(nil)
@@ -173,8 +197,9 @@ func TestStagedRebootMustWait(t *testing.T) {
 func TestProbeFailsItsStepUnlessALaterConditionReadsIt(t *testing.T) {
 	simulate(t, func(_ *testing.T, s *site) {
 		machine := s.startAgents(1)[0]
-		plain := s.write("plain.yaml", "- {id: a, call: agent.check_connection}\n- {call: test.ping}")
-		read := s.write("read.yaml", "- {id: a, call: agent.check_connection}\n- {call: test.ping, if: steps.a.reached}")
+		const first = "- {id: a, call: agent.check_connection}\n"
+		plain := s.write("plain.yaml", first+`- {call: test.ping, always: true, if: "failed && !steps.a.reached"}`)
+		read := s.write("read.yaml", first+"- {call: test.ping, if: steps.a.reached}")
 		s.root.do("steps " + plain + " m01")
 
 		machine.Host.Cut(memnet.Firewall)

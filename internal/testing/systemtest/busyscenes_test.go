@@ -189,6 +189,7 @@ func (b *busyTree) changeIdentities() {
 	if strings.Contains(dialled.said(), "connecting again") {
 		b.t.Error("m01 has closed its session; want that the overlord replaces it")
 	}
+	top.root.do("call m01 agent.check_connection").prints("reached: true")
 }
 
 // addSecondRoute has the site prove that a machine of the top is connected to it too.

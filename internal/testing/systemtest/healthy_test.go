@@ -70,9 +70,10 @@ func TestFleetRolloutWatchesRealMachines(t *testing.T) {
 }
 
 const (
-	failingSocket = `printf '[Socket]\nListenStream=192.0.2.99:7003\n' >/etc/systemd/system/hs.socket
+	failingUnits = `printf '[Socket]\nListenStream=192.0.2.99:7003\n' >/etc/systemd/system/hs.socket
 printf '[Service]\nExecStart=/bin/true\n' >/etc/systemd/system/hs.service
-systemctl --no-block start hs.socket`
+printf '[Mount]\nWhat=none\nWhere=/mnt/hm\nType=unknown\n' >/etc/systemd/system/mnt-hm.mount
+systemctl --no-block start hs.socket mnt-hm.mount`
 
 	// incidentalFailures lets a timer's job, a connection's service and a transient unit fail.
 	incidentalFailures = `cd /etc/systemd/system
@@ -82,7 +83,7 @@ printf '[Service]\nExecStart=/bin/false\n' | tee job.service >login@.service
 systemctl start job.timer login.socket
 bash -c ': >/dev/tcp/127.0.0.1/7004'
 systemd-run --unit once false
-until [ "$(systemctl --failed --plain --no-legend job.service 'login@*' once.service | wc -l)" = 3 ]; do sleep 0.1; done`
+until [ "$(systemctl --failed | grep -cE ' (job|login@.*|once).service')" = 3 ]; do sleep 0.1; done`
 )
 
 // All rollouts run at once, each on a canary of its own and then on m5. None has an option for health.
@@ -95,7 +96,7 @@ func TestFleetRolloutLooksBackAtRealMachines(t *testing.T) {
 	}
 
 	dying := start("m1", "systemd-run sh -c 'sleep 1; systemctl stop dominion-minion'")
-	failing := start("m2", failingSocket)
+	failing := start("m2", failingUnits)
 	harmless := start("m3", incidentalFailures)
 	blocked := strings.Fields(start("m4", "true", "--confirm", "--async", "--quiet")())[0]
 	wait.Until(t, "m4 has answered", func() bool {
@@ -105,9 +106,9 @@ func TestFleetRolloutLooksBackAtRealMachines(t *testing.T) {
 	f.says(f.startCommand("job", "resume", blocked)(), "exit status 0")
 
 	f.says(harmless(), "exit status 0")
-	f.says(failing(), "m2: ran, but then hs.socket failed", "exit status 3")
+	f.says(failing(), "m2: ran, but then hs.socket, mnt-hm.mount failed", "exit status 3")
 	f.says(dying(), "m1: ran, but then the machine did not respond", "exit status 3")
-	f.says(f.startCommand("job", "watch", blocked)(), "m4: ran, but then a new connection with", "exit status 3")
+	f.says(f.startCommand("job", "watch", blocked)(), "m4: ran, but then a new connection failed", "exit status 3")
 	if got := inBox(f.machines[4], "cat /srv/changed"); got != "m3\n" {
 		t.Errorf("m5 has had the changes of %q; want only that of m3", got)
 	}

@@ -74,7 +74,6 @@ func TestFleetDryRunForeseesABrokenAgent(t *testing.T) {
 		call + "block " + config + " name=a content=x",
 		call + "download path=" + config + " url=" + web.URL + "/own.yaml",
 		call + "link " + config + " " + broken + " replace=true",
-		call + "remove --yes-count 1 " + dir + " recursive=true",
 		call + "remove --yes-count 1 " + policy,
 		call + "write " + policy + " content=x",
 		call + "chmod " + policy + " 0666",
@@ -84,6 +83,11 @@ func TestFleetDryRunForeseesABrokenAgent(t *testing.T) {
 		s.root.do(call+"write "+config, "content="+good[config]).prints("changed: false")
 		s.root.ends(3, order+" -o json").prints(wouldNotStart)
 		repair()
+	}
+
+	for _, flag := range []string{" --dry-run", ""} {
+		s.root.ends(3, call+"remove --yes-count 1 -o json "+dir+" recursive=true"+flag).prints("Dominion's own")
+		s.root.do(call+"write "+config, "content="+good[config]).prints("changed: false")
 	}
 
 	s.root.do(call + "chmod --dry-run " + policy + " 0644")

@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"time"
 
 	"dominion/call"
 	"dominion/internal/machine/probe"
+	"dominion/internal/sys/await"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/truncate"
 	"dominion/module"
@@ -53,16 +55,14 @@ func (r *Run) checkStage(ctx context.Context, p prober, k keeper, stage int) err
 	r.mu.Unlock()
 	machines = slices.DeleteFunc(machines, h.hasFailed)
 
-	reports := r.probeMachines(ctx, p, machines, silenceTime)
+	verdicts := r.judgeMachines(ctx, p, machines)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 
-	verdicts := make(map[string]probe.Verdict)
 	findings := make(map[string]Finding)
-	for _, machine := range machines {
-		verdicts[machine] = probe.JudgeAtOnce(h.findBefore(machine), reports[machine])
-		if res := applyVerdict(call.Result{}, verdicts[machine]); res.Code != call.OK {
+	for machine, v := range verdicts {
+		if res := applyVerdict(call.Result{}, v); res.Code != call.OK {
 			findings[machine] = Finding{Cause: res.Cause, Detail: res.Detail}
 		}
 	}
@@ -86,6 +86,35 @@ func (r *Run) checkStage(ctx context.Context, p prober, k keeper, stage int) err
 	defer r.mu.Unlock()
 	r.countLostLocked(failed)
 	return nil
+}
+
+// crashTime is how long the default check watches a service that was restarted less than so long ago.
+const crashTime = 10 * time.Second
+
+// judgeMachines returns the verdicts of the default check. They mean nothing if ctx has ended.
+func (r *Run) judgeMachines(ctx context.Context, p prober, machines []string) map[string]probe.Verdict {
+	h := r.readHealth()
+	verdicts := make(map[string]probe.Verdict)
+	var suspects []string
+	reports := r.probeMachines(ctx, p, machines, silenceTime)
+	for _, machine := range machines {
+		before := h.findBefore(machine)
+		verdicts[machine] = probe.Judge(before, reports[machine].OmitIncidental(before), crashTime)
+		if !verdicts[machine].IsFinal() {
+			suspects = append(suspects, machine)
+		}
+	}
+	if len(suspects) == 0 || await.Sleep(ctx, crashTime) != nil {
+		return verdicts
+	}
+
+	reports = r.probeMachines(ctx, p, suspects, silenceTime)
+	for _, machine := range suspects {
+		before := h.findBefore(machine)
+		after := reports[machine].OmitIncidental(before)
+		verdicts[machine] = probe.JudgeAgain(before, after, crashTime, verdicts[machine].Restarted)
+	}
+	return verdicts
 }
 
 func (h Health) hasFailed(machine string) bool {

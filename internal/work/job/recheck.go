@@ -21,10 +21,12 @@ func (ro *Rollout) Recheck(
 	reports := probeAll(ctx, routes.findReach(machines))
 
 	for _, machine := range machines {
-		v := probe.JudgeAtOnce(ro.Health.findBefore(machine), reports[machine])
-		if ro.Rules.HealthyFor > 0 {
-			v = probe.JudgeOnce(ro.Health.findBefore(machine), reports[machine], ro.Rules.HealthyFor)
+		before, after, wait := ro.Health.findBefore(machine), reports[machine], ro.Rules.HealthyFor
+		if wait == 0 {
+			after = after.OmitIncidental(before)
+			wait = crashTime
 		}
+		v := probe.JudgeOnce(before, after, wait)
 		if v.Failure != "" {
 			failures = append(failures, applyVerdict(call.Result{Machine: machine}, v))
 		}

@@ -261,7 +261,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			r.leaveOut(neverSent())
 			return
 		case now.Stage == 1 && r.lacksCanary():
-			r.leaveOut(call.Result{Code: call.Stopped, Detail: detailNoCanary})
+			r.leaveOut(call.Result{Code: call.Stopped, Cause: call.NoCanary, Detail: detailNoCanary})
 			return
 		case !time.Now().Before(expiry):
 			r.leaveOut(call.Result{Code: call.Expired, Detail: fmt.Sprintf("the order expired at %s, before stage %d of %d", expiry.UTC().Format(time.RFC3339), now.Stage+1, now.Stages)})

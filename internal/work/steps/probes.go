@@ -1,7 +1,5 @@
 package steps
 
-import "slices"
-
 // probes has the methods that answer yes or no, with the condition for yes.
 var probes = map[string]string{
 	"agent.check_connection": "result.reached",
@@ -14,9 +12,7 @@ var probes = map[string]string{
 func (p *Plan) requireProbes() (err error) {
 	for i := range p.Steps {
 		s := &p.Steps[i]
-		readsAnswer := func(c plannedCall) bool { return c.when.reads("steps", s.ID) || c.until.reads("steps", s.ID) }
-		isRead := s.ID != "" && slices.ContainsFunc(p.calls[i+1:], readsAnswer)
-		if s.Until != "" || isRead {
+		if s.Until != "" || p.isReadLater(i) {
 			continue
 		}
 
@@ -26,4 +22,17 @@ func (p *Plan) requireProbes() (err error) {
 		}
 	}
 	return nil
+}
+
+// isReadLater reports whether a condition reads a step's result. That of a cleanup does not count, because it can still
+// do so after a failure, and may be waiting for one.
+func (p *Plan) isReadLater(i int) bool {
+	id := p.Steps[i].ID
+	for k := i + 1; k < len(p.Steps) && id != ""; k++ {
+		isReader := p.calls[k].when.reads("steps", id) || p.calls[k].until.reads("steps", id)
+		if isReader && !p.Steps[k].Always {
+			return true
+		}
+	}
+	return false
 }

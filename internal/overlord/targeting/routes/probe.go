@@ -13,6 +13,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/machine/probe"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/shared/subquery"
 	"dominion/internal/text/truncate"
@@ -151,6 +152,37 @@ func (rt *Router) askForServices(ctx context.Context, name string) session.Pong 
 		return session.Pong{Code: uint32(call.NoAnswer), Detail: truncate.Line(call.DetailOf(err), maxWhy)}
 	}
 
-	encoded, _ := json.Marshal(probe.Parse(answer)) // It has only numbers and strings.
+	report := probe.Parse(answer)
+	if report.Blocked == "" {
+		report.Blocked = rt.probeEntrance(ctx, name)
+	}
+	encoded, _ := json.Marshal(report) // It has only numbers and strings.
 	return session.Pong{Probe: encoded}
+}
+
+// probeEntrance returns Report.Blocked for the host of a site whose own machines cannot connect to it again. It asks a
+// few of them, and one success is enough. For any other machine it returns "".
+func (rt *Router) probeEntrance(ctx context.Context, site string) (blocked string) {
+	const witnesses = 5
+	d := rt.Directory.Last()
+	if !d.Hosts.Has(site) {
+		return ""
+	}
+
+	in := session.PingsArgs{Path: []string{site}, TimeoutMs: uint64(time.Second.Milliseconds()), Probe: true}
+	isAtSite := func(m directory.Machine) bool { return m.Via == site }
+	for _, name := range d.ListBelow(site).List() {
+		if len(in.Names) < witnesses && !d.Hosts.Has(name) && slices.ContainsFunc(d.Find(name), isAtSite) {
+			in.Names = append(in.Names, name)
+		}
+	}
+
+	for _, report := range rt.probeAt(ctx, in) {
+		if report.Blocked != "" {
+			blocked = "the machines of this site cannot connect to it"
+		} else if report.HasAnswered() {
+			return ""
+		}
+	}
+	return blocked
 }
