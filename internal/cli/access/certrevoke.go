@@ -73,7 +73,7 @@ certificates expire while it is switched off.`,
 			defer a.Note("dominion cert revoke: %s cannot be notified, so orders that are queued for its machines "+
 				"may still run; shut down the sub-overlord and its machines", words[0])
 		}
-		return showRevocation(a.App, conn, words[0], dry, resp, skipped)
+		return cmp.Or(showRevocation(a.App, conn, words[0], dry, resp, skipped), exitIfUnreached(dry, resp))
 	})
 	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator or overlord")
 	cmd.Flags().StringVar(&req.Serial, "serial", "", "revoke only the certificate with this `SERIAL`, in hex")
@@ -133,14 +133,14 @@ func showRevocation(
 			"revocation when the host with the root key is reachable again", name)
 	}
 	if a.Output != cli.OutText {
-		return cmp.Or(a.Document(describeRevocation(dry, m, skipped)), exitIfUnreached(dry, m))
+		return a.Document(describeRevocation(dry, m, skipped))
 	}
 	if err := a.Text("%s\n", revocationHead(name, dry, m)); err != nil {
 		return err
 	}
 	serial, _ := conn.ServedRoster()
 	table := append(revocationTable(dry, serial > 0, m), admin.DescribeStoppedSteps(skipped)...)
-	return cmp.Or(a.Write([]byte(a.FormatAdvice(table))), exitIfUnreached(dry, m))
+	return a.Write([]byte(a.FormatAdvice(table)))
 }
 
 func exitIfUnreached(dry bool, m *apipb.RevokeCertResponse) error {

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -57,7 +58,7 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 		if dry {
 			return nil
 		}
-		return rest(ctx, conn, name, resp)
+		return cmp.Or(rest(ctx, conn, name, resp), exitIfUnreached(dry, resp))
 	})
 	return cmd
 }

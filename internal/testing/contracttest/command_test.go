@@ -6,7 +6,7 @@ func commandTable() table {
 		rows: []row{
 			{
 				name:    "words that a shell would expand",
-				call:    `command.run touch '$HOME *' dir=$PWD --force`,
+				call:    `command.run --force touch '$HOME *' dir=$PWD`,
 				want:    action,
 				witness: `prints '$HOME *' ls`,
 			},

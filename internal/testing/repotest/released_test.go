@@ -45,14 +45,19 @@ var (
 		`^\./api/\w+/\w+connect\..*: changed from func\(.*connect\.Request\[`,
 		`^\./api/apipb/apipbconnect\.MapService(Client|Handler)\.ConfirmName: added`,
 		`^\./api/apipb\.\(?\*?MovedMachine\)?\.(Get)?(Groups|Labels|Maintenances|Sites): removed`,
+		`^\./api/apipb/apipbconnect\.HistoryService(Client|Handler)\.Recheck: added`,
+		`^\./api/apipb\.\(?\*?Accepted\)?\.(Get)?Warnings: removed`,
 		`^\./call\.TooYoung: removed`,
+		`^\./client\.\(\*Conn\)\.SelectRerun: removed`,
+		`^\./client\.JobInfo: old is comparable, new is not`,
 		`^\./client\.(\(\*Conn\)\.(Needs|Can\w+)|\(\*Pings\)\.Unmeasured|TreeLevel): removed`,
 	}
 	intendedAliasBreaks  = []string{`policy\.Policy\.(HasTeamsOrConditions|LimitsReading)$`, `policy\.Sites\.FindGroup$`}
-	intendedPythonBreaks = []string{}
+	intendedPythonBreaks = []string{`Client\.changes has the default limit=1000 is gone`}
 	intendedKeyBreaks    = []string{
 		`^the json key (outdated|limits_reading|readers_policy|lost_(labels|groups|maintenances|at_sites)) is gone`,
 		`^the field bytes,[3-6],\S+ of apipb\.MovedMachine is gone`,
+		`^the field bytes,5,\S+ of apipb\.Accepted is gone`,
 	}
 )
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/testing/fleettest/memnet"
 	"dominion/internal/testing/fleettest/night"
 	rt "dominion/internal/trust/roster/rostertest"
 )
@@ -55,6 +56,30 @@ func TestResumedRolloutSkipsOnlyWhatANewerOrderHasSet(t *testing.T) {
 		s.bubble.Pass(time.Second)
 		resume(older).exits(3)
 		s.wantFile("srv/conf", "newest")
+	})
+}
+
+func TestChangesThatWaitedForASiteAllRunInTheirOrder(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(0)
+		low := s.sub("low")
+		low.minion("low-1")
+		low.Await(1)
+		s.root.sees("ping low-1", "low-1")
+		heal := s.Host.CutLink(low.Host.Host, memnet.Reset)
+
+		var jobs []string
+		for i := range 20 {
+			s.bubble.Pass(time.Second)
+			line := fmt.Sprintf("call low-1 file.write %s v%d --wait-for 1h --async", s.path("conf"), i)
+			jobs = append(jobs, s.root.do(line).word())
+		}
+		heal()
+		s.bubble.Pass(2 * time.Minute)
+		for _, job := range jobs {
+			s.root.do("job watch " + job)
+		}
+		s.wantFile("conf", "v19")
 	})
 }
 

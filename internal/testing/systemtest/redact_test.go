@@ -21,9 +21,9 @@ func TestFleetTypedSecretsAreMaskedEverywhere(t *testing.T) {
 	low.await(1)
 	s.root.do("map build")
 	const all, secret = "m01,low-1", "Hun#ter&2x"
-	s.root.run("run", "--delegate", all, "--", "PGPASSWORD="+secret, "psql").exits(3).tells("PGPASSWORD=***")
-	s.root.run("run", "--delegate", all, "--", secret, "--password", secret).exits(3).tells(`"***": not found`)
-	s.root.run("run", "m01", "--", "PGPASSWORD=Only#new&2x", "psql").exits(3)
+	s.root.run("run", "--force", "--delegate", all, "--", "PGPASSWORD="+secret, "psql").exits(3).tells("PGPASSWORD=***")
+	s.root.run("run", "--force", "--delegate", all, "--", secret, "--password", secret).exits(3).tells(`"***": not found`)
+	s.root.run("run", "--force", "m01", "--", "PGPASSWORD=Only#new&2x", "psql").exits(3)
 	s.root.do("run m01 --comment token=Only#new&2x --shell --", "true mysql -p'Only#new&2x'; id")
 	s.root.do("job list").prints("mysql -p", "; id")
 	s.root.ends(3, "audit verify --fleet")

@@ -24,6 +24,7 @@ func TestFleetRerunWithARosterShowsWhatItKeeps(t *testing.T) {
 	s.alice.do("job rerun "+job+" --dir /usr -- pwd").prints("/usr").
 		tells("with the stages that the overlord recorded: --batch 1", "stage 2 of 2")
 
+	job = s.alice.try("run * -o json --batch 1 --dir /usr -- false").exits(3).readKey("job")
 	s.root.do("audit redact " + job)
 	s.alice.onTerminal("job", "rerun", job, "--", "pwd").shows("not all arguments of job").exits(2)
 

@@ -156,7 +156,7 @@ func (f *ruledFleet) missSites() {
 	f.root.do("label set web1 rack=1")
 
 	f.overlord.stop()
-	f.east.root.try("label set web1 env=prod").exits(3).tells("not confirmed")
+	f.east.root.try("label set web1 env=prod").exits(3).tells("overlord did not confirm it")
 
 	f.east.overlord.stop()
 	f.write("policy.yaml", otherLines)

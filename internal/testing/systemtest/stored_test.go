@@ -325,7 +325,11 @@ func (f *storedFleet) upgradeTop() {
 	f.up()
 	if policy := f.findPolicyWithoutRead(); policy != "" {
 		f.write("policy.yaml", policy+allRead)
-		f.reload(f.overlord).exits(0)
+		if c := f.reload(f.overlord); strings.Contains(c.err.String(), "low did not confirm it") {
+			c.exits(3) // The top cannot know the release of a site that is down.
+		} else {
+			c.exits(0)
+		}
 	}
 }
 

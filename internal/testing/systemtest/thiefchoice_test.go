@@ -94,8 +94,9 @@ func TestFleetOverlordChoosesNothingInARerun(t *testing.T) {
 	s.alice.do("job rerun "+plain+" -- echo", words).prints(words).tells("signing with")
 	s.alice.try("job rerun "+withShell+" -- echo", words).exits(2).tells("job rerun " + withShell + " --shell -- COMMAND")
 	s.alice.do("job show " + withShell).prints(" --shell -- COMMAND")
-	s.alice.do("job rerun "+withShell+" --shell -- echo", words).prints("SHELL").lacks(words)
-	s.alice.try("job rerun "+withShell+s.hideRosterUntil(s.alice, "Resolve")+" -- echo", words).
+	s.alice.do("job rerun "+withShell+" --shell --", "echo "+words).prints("SHELL").lacks(words)
+	withShell = s.alice.try("run db1 -o json --shell -- false").exits(3).readKey("job")
+	s.alice.try("job rerun "+withShell+s.hideRosterUntil(s.alice, "Resolve")+" --", "echo "+words).
 		exits(1).tells("nothing was signed")
 
 	file := s.write("steps.yaml", "- call: test.ping\n- run: test -e "+s.dir+"/fixed\n")

@@ -17,7 +17,7 @@ func TestFleetInputThatWouldBeDroppedIsRefused(t *testing.T) {
 	needPrograms(t, "sudo", "cron", "bash", "dash", "python3")
 	s := startSite(t, program.Today(t), 1)
 	s.write("lines", "one\ntwo\n")
-	s.write("ssh_config", s.sshd()+" HostName 127.0.0.1\n")
+	s.write("ssh_config", s.sshd()+" HostName 127.0.0.1\n StrictHostKeyChecking accept-new\n")
 	order := fmt.Sprintf("%s --state %s run m01 ", s.binary, s.state)
 	conf := s.write("conf", "old\n")
 	expand := strings.NewReplacer(

@@ -71,6 +71,7 @@ func (jm *Manager) ExpectFromParent(orders []call.JobID, isPartial bool) {
 	wasOpen := jm.fromParent.IsOpen(now)
 	unseen := slices.DeleteFunc(orders, func(order call.JobID) bool { return len(jm.Table.Of(order)) > 0 })
 	jm.fromParent = *backlog.NewNotice(unseen, isPartial, now)
+	jm.announced = *backlog.NewNotice(unseen, isPartial, now)
 	if isOpen := jm.fromParent.IsOpen(now); isOpen || wasOpen {
 		jm.sendBacklog(jm.Fleet.Sessions(), isOpen, true)
 	}
@@ -86,4 +87,11 @@ func (jm *Manager) NoteFromParent(order call.JobID) {
 	if wasOpen && !jm.fromParent.IsOpen(now) {
 		jm.sendBacklog(jm.Fleet.Sessions(), false, true)
 	}
+}
+
+// isAwaitedByMachines reports whether the machines keep their newer work back until an order of the parent has come.
+func (jm *Manager) isAwaitedByMachines(order call.JobID) bool {
+	jm.announcing.Lock()
+	defer jm.announcing.Unlock()
+	return jm.announced.IsOpen(time.Now()) && jm.announced.Names(order)
 }

@@ -57,6 +57,7 @@ type Manager struct {
 
 	announcing sync.Mutex     // announcing keeps the announcements in their order, and guards fromParent.
 	fromParent backlog.Notice // fromParent has the orders that have waited for this sub-overlord.
+	announced  backlog.Notice // announced is fromParent as it came, with the orders that have arrived since.
 
 	ordersTotal, resultsTotal prometheus.Counter
 }

@@ -47,7 +47,7 @@ func (r *Running) SkipSuperseded(ctx context.Context, machines []string) error {
 		if !older.MayUndo(newer.Settings) {
 			continue
 		}
-		changed, err := r.jm.listUndone(ctx, older, newer, machines)
+		changed, err := r.listUndone(ctx, older, newer, machines)
 		if err != nil {
 			return err
 		}
@@ -71,16 +71,16 @@ func (r *Running) skip(machines []string, why string) {
 }
 
 // listUndone returns those of some machines on which an order would undo what a newer job has set, or may have set.
-func (jm *Manager) listUndone(
+func (r *Running) listUndone(
 	ctx context.Context, older *setting.Older, newer store.JobSettings, machines []string,
 ) (undone []string, _ error) {
 	var underWay []string // It is read before the store, so that a result cannot slip between the two.
-	if r := jm.Table.job(newer.Job); r != nil {
-		underWay = slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !r.Run.HasReached(m) })
+	if open := r.jm.Table.job(newer.Job); open != nil && !r.jm.isAwaitedByMachines(r.Run.Plan.Order.Job) {
+		underWay = slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !open.Run.HasReached(m) })
 	}
 
 	isUndone := make(map[string]bool) // The key is the steps that have run.
-	for g, err := range jm.Storage.DB.Results(ctx, newer.Job, 0) {
+	for g, err := range r.jm.Storage.DB.Results(ctx, newer.Job, 0) {
 		if err != nil {
 			return nil, err
 		}
