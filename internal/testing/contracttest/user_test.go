@@ -491,6 +491,7 @@ func homeGuardRows() []row {
 			name:    "a new name and uid with a crontab",
 			given:   `echo '@yearly true' | crontab -u ann -`,
 			call:    `user.modify ann new_name=bob uid=4321`,
+			want:    action,
 			witness: `prints '@yearly true' crontab -u bob -l; prints 4321 stat -c %u /var/spool/cron/crontabs/bob`,
 			undo:    `rm -f /var/spool/cron/crontabs/{ann,bob}`,
 			guard:   true,
