@@ -84,8 +84,9 @@ func (c *workerPool) placeLocked(w *Work) {
 	c.arrivals++
 	p.Arrival = c.arrivals
 
-	isAnnounced := false
+	isAnnounced, mayMoreCome := false, false
 	for _, n := range c.notices {
+		mayMoreCome = mayMoreCome || n.IsOpen(now)
 		isAnnounced = isAnnounced || (n.IsOpen(now) && n.Names(p.Job.ID))
 	}
 	switch {
@@ -96,7 +97,7 @@ func (c *workerPool) placeLocked(w *Work) {
 		p.Role = backlog.Late
 	case p.Role == backlog.Late:
 		c.expectLocked(sourceStall, backlog.NewStallNotice(now))
-	default:
+	case !mayMoreCome: // Otherwise it may have overtaken a call of the same backlog, which must come first.
 		p.Due = now
 	}
 

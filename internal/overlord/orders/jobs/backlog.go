@@ -10,6 +10,7 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/backlog"
+	"dominion/internal/work/job"
 )
 
 // maxAnnounced is the most jobs that one ACK names. Each may stand in both of its lists.
@@ -90,8 +91,10 @@ func (jm *Manager) NoteFromParent(order call.JobID) {
 }
 
 // isAwaitedByMachines reports whether the machines keep their newer work back until an order of the parent has come.
-func (jm *Manager) isAwaitedByMachines(order call.JobID) bool {
+// They sort only late work by its time.
+func (jm *Manager) isAwaitedByMachines(p *job.Plan) bool {
+	isLate := p.Created.Sub(time.UnixMicro(p.DueUs)) > backlog.LateAfter
 	jm.announcing.Lock()
 	defer jm.announcing.Unlock()
-	return jm.announced.IsOpen(time.Now()) && jm.announced.Names(order)
+	return isLate && jm.announced.IsOpen(time.Now()) && jm.announced.Names(p.Order.Job)
 }

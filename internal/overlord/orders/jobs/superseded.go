@@ -75,7 +75,7 @@ func (r *Running) listUndone(
 	ctx context.Context, older *setting.Older, newer store.JobSettings, machines []string,
 ) (undone []string, _ error) {
 	var underWay []string // It is read before the store, so that a result cannot slip between the two.
-	if open := r.jm.Table.job(newer.Job); open != nil && !r.jm.isAwaitedByMachines(r.Run.Plan.Order.Job) {
+	if open := r.jm.Table.job(newer.Job); open != nil && !r.jm.isAwaitedByMachines(r.Run.Plan) {
 		underWay = slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !open.Run.HasReached(m) })
 	}
 
