@@ -191,7 +191,13 @@ func TestFstab(t *testing.T) {
 		t.Errorf("fstab %q, mode %v", b, info.Mode())
 	}
 	must(t, os.WriteFile(s.fstab, []byte("a /x t\nb /x t\n"), 0o640))
-	if _, err := s.remove(t.Context(), nil, removeIn{Path: "/x"}); call.CodeOf(err) != call.Conflict {
-		t.Errorf("two entries: %v; want a conflict", err)
+	second := addIn{Entry{"srv:/x", "/x", "nfs", "ro", 0, 0}, false}
+	if _, err := s.add(t.Context(), nil, second); call.CodeOf(err) != call.Conflict {
+		t.Errorf("add to two entries: %v; want a conflict", err)
+	}
+	_, err = s.remove(t.Context(), nil, removeIn{Path: "/x"})
+	must(t, err)
+	if b, err := os.ReadFile(s.fstab); err != nil || len(b) != 0 {
+		t.Errorf("after the removal of two entries: %q, %v; want an empty file", b, err)
 	}
 }
