@@ -78,6 +78,14 @@ type ScheduleRun struct {
 	Changed int
 }
 
+// FindRunAfter returns the time of the first run after a time, or zero if none follows.
+func (s Schedule) FindRunAfter(after time.Time) time.Time {
+	if s.doc == nil {
+		return time.Time{}
+	}
+	return s.doc.Next(after)
+}
+
 func (s Schedule) explainWithheld() error {
 	return call.Errorf(call.Denied, "%s is private, or has a closed file or a command's input, so only %s and root on the overlord's "+
 		"host can use its steps; to replace it with your own, see: dominion schedule set", s.Name, s.Signer)

@@ -135,12 +135,11 @@ func ScheduleOf(s client.Schedule) Schedule {
 // listLaterTimes returns enough times after the next one to show a schedule's rhythm.
 func listLaterTimes(s client.Schedule) []*time.Time {
 	times := []*time.Time{}
-	calendar, err := s.Compile()
-	if err != nil || s.Next.IsZero() {
+	if s.Next.IsZero() {
 		return times
 	}
 
-	for slot := calendar.Next(s.Next); !slot.IsZero() && len(times) < 3; slot = calendar.Next(slot) {
+	for slot := s.FindRunAfter(s.Next); !slot.IsZero() && len(times) < 3; slot = s.FindRunAfter(slot) {
 		times = append(times, Time(slot))
 	}
 	return times

@@ -44,7 +44,9 @@ type Document struct {
 	// Typed is zero unless Target lists the machines that groups or a condition had when it was signed.
 	Typed Typed `json:"typed,omitzero"`
 	Times
-	ArgsDigest []byte `json:"args_digest"`
+	// Offsets has the signer's rules for Zone. Without them, each reader uses its own.
+	Offsets    []Offset `json:"offsets,omitempty"`
+	ArgsDigest []byte   `json:"args_digest"`
 }
 
 // Signed is a document with its signature and its steps.
@@ -67,8 +69,14 @@ func (s Signed) WithoutSteps() Signed {
 	return Signed{Body: s.Body, Signature: s.Signature, Cert: s.Cert, Evidence: s.Evidence}
 }
 
-// Sign signs a document for some steps.
+// Sign signs a document for some steps, with this computer's rules for its zone.
 func Sign(d Document, salt, args []byte, key crypto.Signer, cert []byte) (s Signed, err error) {
+	if d.Zone != "" {
+		if d.Offsets, err = d.ListOffsets(); err != nil {
+			return s, err
+		}
+	}
+
 	digest := call.Digest(salt, args)
 	d.ArgsDigest, s = digest[:], Signed{Cert: cert, Salt: salt, Args: args}
 	if s.Body, err = json.Marshal(d); err == nil {
@@ -142,7 +150,7 @@ func (s Signed) checkSize() error {
 }
 
 func (o *Opened) compileTimesAndTarget() (err error) {
-	if o.Calendar, err = o.Compile(); err != nil {
+	if o.Calendar, err = o.compileWith(o.Offsets); err != nil {
 		return err
 	}
 	if o.target, err = o.parseTarget(); err != nil {

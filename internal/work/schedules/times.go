@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	_ "time/tzdata" // Small machines have no zone files.
 
 	cron "github.com/netresearch/go-cron"
 
@@ -36,14 +35,18 @@ type Times struct {
 
 // Calendar finds the slots of valid Times.
 type Calendar struct {
-	times Times
-	zone  *time.Location
-	spec  *cron.SpecSchedule // It is nil for Every.
+	times   Times
+	offsets []Offset           // offsets is never empty.
+	spec    *cron.SpecSchedule // It is nil for Every.
 }
 
-// Compile checks the times. The errors name the flags of dominion schedule set.
-func (t Times) Compile() (c *Calendar, err error) {
-	c = &Calendar{times: t}
+// Compile checks the times, and uses this computer's rules for their zone. The errors name the flags of dominion
+// schedule set.
+func (t Times) Compile() (*Calendar, error) { return t.compileWith(nil) }
+
+// compileWith is Compile with the signed offsets of the zone, if there are any.
+func (t Times) compileWith(offsets []Offset) (c *Calendar, err error) {
+	c = &Calendar{times: t, offsets: offsets}
 	switch {
 	case (t.Cron == "") == (t.Every == 0):
 		return nil, errors.New("specify exactly one of --cron and --every")
@@ -59,8 +62,11 @@ func (t Times) Compile() (c *Calendar, err error) {
 	case t.From.Unix() < 0 || !t.Until.After(t.From) || t.Until.Sub(t.From) > MaxLife:
 		return nil, errors.New("--until: must be within the next 5 years")
 	}
-	if c.zone, err = time.LoadLocation(t.Zone); err != nil || strings.HasPrefix(strings.ToLower(t.Zone), "local") {
-		return nil, fmt.Errorf("--zone %.60q: unknown time zone; use a name such as Europe/Berlin or UTC", t.Zone)
+	if len(offsets) == 0 {
+		c.offsets, err = t.ListOffsets()
+	}
+	if err = cmp.Or(err, checkOffsets(c.offsets)); err != nil {
+		return nil, err
 	}
 	if t.Cron != "" {
 		if c.spec, err = parseCron(t.Cron); err != nil {
@@ -112,22 +118,16 @@ func (c *Calendar) Next(after time.Time) (slot time.Time) {
 // due when they have changed, and one that they repeat only at first. What runs in every hour follows the clocks.
 func (c *Calendar) nextByCron(after time.Time) time.Time {
 	const allHours = 1<<24 - 1
-	offsetAt := func(t time.Time) time.Duration {
-		_, seconds := t.In(c.zone).Zone()
-		return time.Duration(seconds) * time.Second
-	}
 	for at := after; !at.After(c.times.Until); {
-		start, end := at.In(c.zone).ZoneBounds()
-		if !end.IsZero() && !end.After(at) { // Go ends a period one day early in a leap year.
-			end = at.Add(time.Hour)
-		}
-		offset, isFirst := offsetAt(at), at.Equal(after)
+		offset, start, end := findPeriod(c.offsets, at)
+		isFirst := at.Equal(after)
 		shown := after.Add(offset) // The clocks have shown all times up to this one.
 		if !isFirst {
 			start, shown = at, at.Add(offset-time.Second)
 		}
 		before := start.Add(-time.Second)
-		if last := before.Add(offsetAt(before)); c.spec.Hour&allHours != allHours && (!isFirst || last.After(shown)) {
+		offsetBefore, _, _ := findPeriod(c.offsets, before)
+		if last := before.Add(offsetBefore); c.spec.Hour&allHours != allHours && (!isFirst || last.After(shown)) {
 			shown = last
 		}
 		next := c.spec.Next(shown.UTC())
@@ -170,5 +170,9 @@ func (c *Calendar) DescribeTimes() string {
 	if c.spec == nil {
 		return "every " + phrase.Duration(c.times.Every)
 	}
-	return strings.Join(strings.Fields(c.times.Cron), " ") + " " + c.zone.String()
+	text := strings.Join(strings.Fields(c.times.Cron), " ") + " " + cmp.Or(c.times.Zone, "UTC")
+	if !c.FindOtherRules(time.Now()).IsZero() {
+		text += " (signed with other rules for that zone)"
+	}
+	return text
 }

@@ -20,18 +20,19 @@ func compile(t *testing.T, cron, zone string) *Calendar {
 // A daily time is due when the clocks first show it, or a later time of that day.
 func TestEachDayHasOneSlotInEveryKindOfZone(t *testing.T) {
 	for _, zone := range []string{"Europe/Berlin", "America/Santiago", "Australia/Lord_Howe", "Asia/Kathmandu", "UTC"} {
+		location := loadZone(t, zone)
 		for cron, shown := range map[string]string{
 			"0 0 * * *": "00:00", "45 1 * * *": "01:45", "15 2 * * *": "02:15", "0 3 * * *": "03:00", "30 23 * * *": "23:30",
 		} {
 			c, lastDay := compile(t, cron, zone), ""
 			for at := newYear; at.Before(newYear.AddDate(1, 0, 9)); at = at.Add(15 * time.Minute) {
-				day, clock, _ := strings.Cut(at.In(c.zone).Format(time.DateTime), " ")
+				day, clock, _ := strings.Cut(at.In(location).Format(time.DateTime), " ")
 				due := day > lastDay && clock >= shown
 				if due {
 					lastDay = day
 				}
 				if at.After(newYear) && c.Has(at) != due {
-					t.Fatalf("%q: %v is a slot: %v", cron, at.In(c.zone), !due)
+					t.Fatalf("%q: %v is a slot: %v", cron, at.In(location), !due)
 				}
 			}
 		}

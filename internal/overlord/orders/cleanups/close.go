@@ -26,7 +26,7 @@ const (
 )
 
 // closable has the beginnings of the names of events that an operator may close. Any other event follows a state.
-var closable = []string{eventPrefix, "repeated-"}
+var closable = []string{eventPrefix, "repeated-", "unexpected-"}
 
 // ListNotices returns the line of status for the caller's machines. Each has an event already.
 func (k *Keeper) ListNotices(ctx context.Context) []*apipb.Notice {

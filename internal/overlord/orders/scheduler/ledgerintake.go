@@ -18,8 +18,11 @@ import (
 	"dominion/internal/work/schedules"
 )
 
-// repeatPrefix and a schedule's name give the name of the event for a repeated run. Only an operator closes it.
-const repeatPrefix = "repeated-"
+// These and a schedule's name give the names of events that only an operator closes.
+const (
+	repeatPrefix     = "repeated-"
+	unexpectedPrefix = "unexpected-"
+)
 
 // intake is one report on its way into the store.
 type intake struct {
@@ -28,7 +31,8 @@ type intake struct {
 
 	begun, results []schedules.Run
 	strange        []schedules.Run              // strange fit no slot of the peer's machines.
-	documents      map[string]*schedules.Opened // documents has the schedules of the others, by id.
+	unexpected     []schedules.Run              // unexpected are the strange runs of a known schedule and machine.
+	documents      map[string]*schedules.Opened // documents has the known schedules, by id.
 
 	// The transaction sets the following fields.
 	histories map[string]*history
@@ -43,6 +47,11 @@ func (in *intake) write(ctx context.Context, tx *store.Tx) (err error) {
 			next.Unfinished = r.Schedule
 		}
 		if err := in.addAttempt(ctx, tx, r, next); err != nil {
+			return err
+		}
+	}
+	for _, r := range in.unexpected {
+		if err := in.recordUnexpected(ctx, tx, r); err != nil {
 			return err
 		}
 	}
@@ -87,9 +96,22 @@ func (in *intake) recordRepeat(ctx context.Context, tx *store.Tx, r schedules.Ru
 		return err
 	}
 
-	name, now := repeatPrefix+doc.Name, time.Now()
-	text := fmt.Sprintf("the run of %s was repeated or resumed (%s), so the machine was reverted or cloned; "+
-		"check the machine, then run: dominion events close %s %s", slot, r.Code, r.Machine, name)
+	return in.raiseEvent(ctx, tx, r, repeatPrefix, "was repeated or resumed (%s), so the machine was reverted or "+
+		"cloned; check the machine")
+}
+
+func (in *intake) recordUnexpected(ctx context.Context, tx *store.Tx, r schedules.Run) error {
+	return in.raiseEvent(ctx, tx, r, unexpectedPrefix, "was not expected (%s); check the machine's clock, upgrade "+
+		"its agent, and sign the schedule again")
+}
+
+// raiseEvent opens an event about a run. format completes a sentence, and gets the run's code.
+func (in *intake) raiseEvent(ctx context.Context, tx *store.Tx, r schedules.Run, prefix, format string) (err error) {
+	name := prefix + in.documents[r.Schedule].Name
+	slot := phrase.StampOf(&r.Slot)
+	now := time.Now()
+	text := fmt.Sprintf("the run of %s %s, then run: dominion events close %s %s",
+		slot, fmt.Sprintf(format, r.Code), r.Machine, name)
 	in.lastEvent, err = tx.AddNewEvent(ctx, store.Event{
 		Source: eventstore.OwnSource, Machine: r.Machine, Name: name, Level: int(event.Warning),
 		Text: truncate.Line(text, event.MaxText), Value: slot, Time: now, Since: now, Received: now,

@@ -29,7 +29,23 @@ func (k *Keeper) Notices() []*apipb.Notice {
 		k.readPlan()
 		k.publishNotices()
 	}
-	return k.notices.Load().notices
+	return slices.Concat(k.notices.Load().notices, k.plan.Load().listZoneNotices(time.Now()))
+}
+
+// listZoneNotices names the schedules whose zone has other rules in the overlord's files than in the signer's.
+func (p *plan) listZoneNotices(now time.Time) (list []*apipb.Notice) {
+	for _, e := range p.entries {
+		if e.Zone == "" || !e.isLive() {
+			continue
+		}
+		if from := e.FindOtherRules(now); !from.IsZero() {
+			list = append(list, &apipb.Notice{Subject: "schedules", Level: apipb.NoticeWarning, Text: fmt.Sprintf(
+				"%s keeps the signed rules for %s, which differ from the overlord's on %s; update tzdata on the "+
+					"overlord and on your computer, and if this remains, run: dominion schedule sign %[1]s",
+				e.Name, e.Zone, from.UTC().Format(time.DateOnly))})
+		}
+	}
+	return list
 }
 
 func (k *Keeper) publishNotices() {

@@ -61,6 +61,10 @@ func (k *Keeper) sortOut(from pki.Identity, report schedules.Report) (*intake, e
 		}
 
 		in.strange = append(in.strange, r)
+		if e := p.findEntry(r.Schedule); e != nil && p.via[r.Machine] == from.Name && time.Since(r.Slot) < keptFor {
+			in.unexpected = append(in.unexpected, r)
+			in.documents[e.ID] = e.Opened
+		}
 	}
 	if len(in.strange) > 0 && k.peers.awaitsHoldings(p, from.Name) {
 		return nil, call.Errorf(call.Busy, "these results belong to schedules that the overlord has not yet "+
