@@ -226,7 +226,11 @@ func socketError(path string, err error) error {
 	if filepath.Dir(path) == DefaultState { // Setup has made a service for this one.
 		start = "sudo systemctl start dominion-overlord"
 	}
+	_, noRoot := os.Stat(filepath.Join(filepath.Dir(path), "ca", "root.crt"))
 	switch {
+	case errors.Is(err, fs.ErrNotExist) && noRoot == nil:
+		return call.Errorf(call.Unavailable, "no overlord socket found at %s: this host's overlord is stopping, "+
+			"starting or stopped; if it is stopped, start it with: %s", path, start)
 	case errors.Is(err, fs.ErrNotExist):
 		return call.Errorf(call.Unavailable, "no overlord socket found at %s; for a remote overlord, run dominion "+
 			"login first; for a local one, start it with: %s, or specify its state directory with --state DIR",

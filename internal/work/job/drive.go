@@ -262,13 +262,13 @@ func (d *driver) send(i int, name string, again bool) {
 	case passing && r.Plan.Wait:
 		until = r.expiry
 	case code == call.NoSession:
-		until = r.findReturnEnd(d.findDeadline(i))
+		until = r.findReturnEnd(d.w, name, d.findDeadline(i))
 	}
 	if !time.Now().Before(until) {
 		r.finish(i, call.Result{Machine: name, Code: code, Detail: detail})
 		return
 	}
-	d.expiry = until
+	d.expiry = later(d.expiry, until)
 	l := d.retryOf(i)
 	l.why, l.orphan, l.away = detail, false, code == call.NoSession
 	if errors.Is(err, ErrHeld) {

@@ -38,7 +38,7 @@ func (r *Run) probeMachines(
 		asked := time.Now()
 		maps.Copy(reports, p.Probe(ctx, r.Plan.findReach(left)))
 
-		end := later(r.postpone(began.Add(patience)), r.findReturnEnd(time.Time{}))
+		end := later(r.postpone(began.Add(patience)), r.findOwnGraceEnd())
 		left = slices.DeleteFunc(left, func(machine string) bool {
 			last := reports[machine]
 			return last.IsSettled(health.findBefore(machine)) ||

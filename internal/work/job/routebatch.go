@@ -233,11 +233,11 @@ func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, wh
 	var until time.Time // zero: as long as the deadline allows
 	switch {
 	case !b.sent && !p.Wait:
-		until = later(b.lost, b.r.findReturnEnd(b.findDeadline()))
+		until = later(b.lost, b.r.findReturnEnd(b.w, b.name, b.findDeadline()))
 	case !b.sent:
 		until = b.r.expiry
 	case !b.mayRun && !p.Wait && b.cancelled.IsZero():
-		until = b.lost.Add(returnGrace)
+		until = later(b.lost.Add(returnGrace), b.r.findReturnEnd(b.w, b.name, b.findDeadline()))
 	default:
 		until = b.r.awaitedUntil(b.lost, b.cancelled)
 	}

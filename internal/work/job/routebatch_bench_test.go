@@ -30,6 +30,8 @@ func (noMachines) SkipSuperseded(context.Context, []string) error { return nil }
 
 func (noMachines) Stored([]string) {}
 
+func (*hopsAtOnce) FindReturnEnd(string, time.Time) time.Time { return time.Time{} }
+
 func (h *hopsAtOnce) Arrival(string) <-chan struct{} { return nil }
 
 func (h *hopsAtOnce) Delegate(_ context.Context, hop string, _ *fleetpb.Delegate, _ <-chan struct{}, take func(job.HopResults)) error {

@@ -53,6 +53,9 @@ type carrier interface {
 	Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(HopResults)) error
 	// Arrival returns a channel that is closed once hop has a session, which may be at once.
 	Arrival(hop string) <-chan struct{}
+	// FindReturnEnd returns until when an order that was given at some time waits for a peer that is restarting, or
+	// has yet to notice this overlord's restart. It is zero or in the past for any other peer.
+	FindReturnEnd(peer string, given time.Time) time.Time
 }
 
 // HopResults is a group of equal results as a sub-overlord reports it.

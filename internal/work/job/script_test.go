@@ -99,6 +99,8 @@ func (s *script) Stored(machines []string) {
 	s.stored = append(s.stored, machines...)
 }
 
+func (*script) FindReturnEnd(string, time.Time) time.Time { return time.Time{} }
+
 func (s *script) Arrival(peer string) <-chan struct{} {
 	arrival := make(chan struct{})
 	if left := s.up[peer] - time.Since(s.began); left > 0 {

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -276,8 +277,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			r.hold(ctx, time.Time{})
 		default:
 			r.announceLaterStage(w)
-			until := later(back, r.findReturnEnd(time.Time{}))
-			if time.Now().Before(until) && !r.awaitStageSessions(ctx, w, until) {
+			if !r.awaitStageSessions(ctx, w, back) {
 				continue
 			}
 			if !r.probeBeforeStage(ctx, w, k, now.Stage) {
@@ -342,27 +342,25 @@ func (r *Run) hold(ctx context.Context, until time.Time) {
 	}
 }
 
-// awaitStageSessions waits, at most until the given time, for the next stage's machines to connect. It returns false
-// if an operator's command or ctx interrupts it.
-func (r *Run) awaitStageSessions(ctx context.Context, w wire, until time.Time) bool {
+// awaitStageSessions waits for the next stage's machines or their sub-overlords to connect, until back or as long as
+// they may be returning. It returns false if an operator's command or ctx interrupts it.
+func (r *Run) awaitStageSessions(ctx context.Context, w wire, back time.Time) bool {
 	r.mu.Lock()
 	next := r.Plan.stages[r.rolling.state.Begun]
 	r.mu.Unlock()
-	t := time.NewTimer(time.Until(until))
-	defer t.Stop()
 	for _, i := range next {
-		name := r.Routes.hopOf(int(i))
-		if name == "" {
-			name = r.name(int(i))
+		peer := cmp.Or(r.Routes.hopOf(int(i)), r.name(int(i)))
+		left := time.Until(later(back, r.findReturnEnd(w, peer, time.Time{})))
+		if left <= 0 {
+			continue
 		}
-		here := w.Arrival(name)
+		here := w.Arrival(peer)
 		if here == nil || r.callState(int(i)) >= call.Finished { // no longer enrolled, or refused meanwhile
 			continue
 		}
 		select {
 		case <-here:
-		case <-t.C:
-			return true
+		case <-time.After(left):
 		case <-ctx.Done():
 			return false
 		case <-r.cancelled:

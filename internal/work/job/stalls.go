@@ -93,22 +93,32 @@ func (r *Run) awaitDeadline(ctx context.Context, deadline time.Time) bool {
 	return false
 }
 
-// findReturnEnd returns until when a machine without a session may be missing only because this overlord has restarted
-// or stalled since the order was given. The result is early enough for the calls' deadline, and may be in the past.
+// findReturnEnd returns until when a peer without a session may be missing only because it or this overlord has
+// restarted or stalled. The result is early enough for the calls' deadline, and may be in the past.
 //
 // This is how a sub-overlord, which knows nothing of stages, waits for the machines of a later one.
-func (r *Run) findReturnEnd(deadline time.Time) (end time.Time) {
+func (r *Run) findReturnEnd(w carrier, peer string, deadline time.Time) time.Time {
+	end := later(r.findOwnGraceEnd(), w.FindReturnEnd(peer, r.Plan.findGivenTime()))
+	if deadline.IsZero() {
+		return end
+	}
+	return earlier(end, r.postpone(deadline).Add(-margin(r.Plan.Timeout)))
+}
+
+func (p *Plan) findGivenTime() time.Time {
+	return earlier(p.Order.IssuedAt, p.Created).Add(time.Millisecond) // An order has whole milliseconds.
+}
+
+// findOwnGraceEnd returns until when all peers may return if this overlord has restarted or stalled since the order
+// was given.
+func (r *Run) findOwnGraceEnd() (end time.Time) {
 	latest, started := r.shared.Stalls.findLatest()
-	given := earlier(r.Plan.Order.IssuedAt, r.Plan.Created).Add(time.Millisecond) // An order has whole milliseconds.
+	given := r.Plan.findGivenTime()
 	if given.Before(started) {
 		end = started.Add(returnTime)
 	}
 	if given.Before(latest.woke) {
 		end = later(end, latest.graceEnd)
 	}
-
-	if deadline.IsZero() {
-		return end
-	}
-	return earlier(end, r.postpone(deadline).Add(-margin(r.Plan.Timeout)))
+	return end
 }

@@ -77,6 +77,8 @@ func (s *subOverlord) back() {
 	close(s.arrive)
 }
 
+func (*level) FindReturnEnd(string, time.Time) time.Time { return time.Time{} }
+
 // Arrival implements the run's wire.
 func (l *level) Arrival(hop string) <-chan struct{} {
 	s := l.hops[hop]

@@ -168,6 +168,8 @@ type ordered struct {
 // noHops is a wire without sub-overlords.
 type noHops struct{ noProbes }
 
+func (noHops) FindReturnEnd(string, time.Time) time.Time { return time.Time{} }
+
 func (noHops) Arrival(string) <-chan struct{} { return nil }
 
 func (noHops) Delegate(_ context.Context, hop string, _ *fleetpb.Delegate, _ <-chan struct{}, _ func(job.HopResults)) error {

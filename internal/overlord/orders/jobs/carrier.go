@@ -72,6 +72,11 @@ type hopAnswer struct {
 // Arrival implements job's wire.
 func (r *Running) Arrival(hop string) <-chan struct{} { return r.jm.Fleet.Arrival(hop) }
 
+// FindReturnEnd implements job's wire.
+func (r *Running) FindReturnEnd(peer string, given time.Time) time.Time {
+	return r.jm.Fleet.FindReturnEnd(peer, given)
+}
+
 // Delegate implements job's wire.
 func (r *Running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(job.HopResults)) error {
 	timeout, began := time.Duration(d.TimeoutMs)*time.Millisecond, time.Now()

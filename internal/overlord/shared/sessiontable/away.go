@@ -128,11 +128,40 @@ func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (c
 	}
 	f.expected = slices.Clone(cut)
 	f.expectedBy = time.Now().Add(returnWait)
+	outage := max(time.Since(time.UnixMilli(alive)), 0)
+	f.dueBy = f.expectedBy.Add(min(outage, longestPause))
 	return cut
 }
 
-// returnWait is how long after Restore a request waits for the peers. After a short outage, they retry within 2 s.
-const returnWait = 3 * time.Second
+const (
+	// returnWait is how long after Restore a request waits for the peers. After a short outage, they retry within 2 s.
+	returnWait = 3 * time.Second
+	// longestPause limits a peer's pause between two attempts, which is otherwise as long as the outage has been.
+	longestPause = 30 * time.Second
+
+	// A peer that leaves during a job gets so long to restart. A sub-overlord's host may need to boot.
+	agentRestartTime = 10 * time.Second
+	subRestartTime   = 90 * time.Second
+)
+
+// FindReturnEnd returns until when an order that was given at some time waits for a peer without a session: because
+// this overlord has just started, or because the peer has left since then. The result may be zero or in the past.
+func (f *Fleet) FindReturnEnd(name string, given time.Time) time.Time {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	switch m := f.known[name]; {
+	case m == nil, m.Session != nil, m.Since.IsZero():
+		return time.Time{}
+	case m.Reason == NotBackYet:
+		return f.dueBy
+	case m.Since.Before(given):
+		return time.Time{}
+	case m.Sub:
+		return m.Since.Add(subRestartTime)
+	default:
+		return m.Since.Add(agentRestartTime)
+	}
+}
 
 // AwaitExpected waits until the peers of the previous process are back, but only in the first seconds after Restore.
 // A request that calls it does not take a restart of the overlord for an outage of the machines.

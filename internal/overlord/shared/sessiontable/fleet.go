@@ -33,6 +33,7 @@ type Fleet struct {
 
 	expected   []string  // expected has the peers that were connected to the previous process.
 	expectedBy time.Time // expectedBy is when AwaitExpected stops waiting for them.
+	dueBy      time.Time // dueBy is when an order stops waiting for those that it is for.
 
 	version       uint64
 	cloneVersion  uint64

@@ -213,5 +213,8 @@ func (rt *Router) PingBelow(ctx context.Context, args []byte) (out session.Pings
 	if err := rt.Storage.CheckNotHeld(); err != nil {
 		return out, err
 	}
+	if !in.Probe { // A probe is repeated.
+		rt.Fleet.AwaitExpected(ctx)
+	}
 	return rt.pingOwn(ctx, in)
 }
