@@ -56,12 +56,13 @@ type receiver struct {
 	inheritances map[string]place.Inheritance // inheritances has those of the open folders, by their names.
 
 	folders map[string]*os.Root // They stay open until commitReady.
+	changed map[string]bool     // changed has the folders with new names or modes, until syncChanged.
 	ready   []readyFile
 	files   int // It counts the files that have arrived.
 }
 
 func newReceiver(dir, machine, asked string) *receiver {
-	return &receiver{dir: filepath.Join(dir, machine), path: asked}
+	return &receiver{dir: filepath.Join(dir, machine), path: asked, changed: make(map[string]bool)}
 }
 
 func (r *receiver) fail(err error) {
@@ -119,6 +120,7 @@ func (r *receiver) close() {
 	}
 	r.commitReady()
 	if r.root != nil {
+		r.syncChanged()
 		r.root.Close()
 		r.root = nil
 	}
@@ -225,7 +227,7 @@ func (r *receiver) openRoot() (err error) {
 	if r.root != nil {
 		return nil
 	}
-	if err := os.MkdirAll(r.dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
+	if err := createLocalDir(r.dir); err != nil {
 		return err
 	}
 	r.root, err = os.OpenRoot(r.dir)

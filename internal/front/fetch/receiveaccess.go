@@ -38,7 +38,7 @@ func (r *receiver) makeDir(name string, f *copy.Frame) error {
 	}
 	old, err := r.root.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = r.root.MkdirAll(name, 0o755)
+		err = r.createFolder(name)
 	}
 	if err != nil {
 		return err
@@ -62,6 +62,7 @@ func (r *receiver) makeDir(name string, f *copy.Frame) error {
 	if now, err := dir.Stat("."); err == nil && now.Mode() == mode|fs.ModeDir {
 		return nil
 	}
+	r.changed[name] = true
 	return dir.Chmod(".", mode)
 }
 

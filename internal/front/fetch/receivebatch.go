@@ -28,7 +28,7 @@ func (r *receiver) openFolder(name string) (*os.Root, error) {
 	if folder := r.folders[name]; folder != nil {
 		return folder, nil
 	}
-	if err := r.root.MkdirAll(name, 0o755); err != nil {
+	if err := r.createFolder(name); err != nil {
 		return nil, err
 	}
 	folder, err := r.root.OpenRoot(name)
@@ -74,6 +74,7 @@ func (r *receiver) commitReady() {
 		f := r.ready[i]
 		if err == nil {
 			err = f.folder.Rename(f.part, path.Base(r.name(f.path)))
+			r.changed[path.Dir(r.name(f.path))] = true
 		}
 		if err != nil {
 			r.countUnwritten(f.path, err)

@@ -50,7 +50,7 @@ const maxResumeKeys = 10_000
 func (f *Writer) Arguments() ([]byte, error) {
 	in := copy.GetIn{Match: f.match, Exclude: f.exclude, Resume: make(map[string]string)}
 	in.Path, in.Escaped = blob.EscapeName(f.Path)
-	if err := os.MkdirAll(f.dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
+	if err := createLocalDir(f.dir); err != nil {
 		return nil, err
 	}
 	list, err := os.ReadDir(f.dir)

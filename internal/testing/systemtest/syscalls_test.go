@@ -113,6 +113,18 @@ func (s *site) traceOrders(agent *daemon, orders int) (calls, syncs int) {
 	return slices.Min(allCalls), slices.Min(allSyncs)
 }
 
+// checkFetchSyncsDirectories wants a sync of each directory that a fetch has given a new entry.
+func (s *site) checkFetchSyncsDirectories(t *testing.T) {
+	const strace = "strace --follow-forks --decode-fds=path --output=syncs --trace=fsync "
+	s.root.shell().run("-c", strace+"dominion fetch m01:/etc/passwd a/b").exits(0)
+	trace := string(readFile(t, filepath.Join(s.dir, "syncs")))
+	for _, dir := range []string{".", "a", "a/b", "a/b/m01", "a/b/m01/etc"} {
+		if !strings.Contains(trace, "<"+filepath.Join(s.dir, dir)+">") {
+			t.Errorf("fetch does not sync %s:\n%s", dir, trace)
+		}
+	}
+}
+
 func TestFleetOrdersAndSmallFilesCostFewSystemCalls(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
@@ -126,6 +138,7 @@ func TestFleetOrdersAndSmallFilesCostFewSystemCalls(t *testing.T) {
 		t.Errorf("an order costs %d syncs; want one for its start and one for its result", syncs)
 	}
 	s.checkCostOfSmallFiles(t, agent)
+	s.checkFetchSyncsDirectories(t)
 
 	var root unix.Statfs_t
 	noError(t, unix.Statfs("/", &root))
