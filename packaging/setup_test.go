@@ -23,7 +23,7 @@ func TestFirstFleet(t *testing.T) {
 			n := box.NewNetwork(t, suite)
 			server, web1, web2 := add(t, n, "dc1", deb), add(t, n, "web1"), add(t, n, "Web2")
 			began := time.Now()
-			line := server.line(setUpServer, "https://192.0.2.1:51235/install | sudo sh")
+			line := server.line(setUpServer, "https://192.0.2.1:51235/install || ", ") | sudo sh")
 			web1.run(line, "web1 has joined")
 			web2.run(line, "web2 has joined")
 			server.run("sudo dominion ping '*'", "web[1,2] (2): alive")

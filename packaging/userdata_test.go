@@ -119,7 +119,7 @@ func TestUserDataOutlastsAnOutageAndAHold(t *testing.T) {
 	c.server.run("sudo dominion restore dominion.tar.gz --replace; sudo systemctl start dominion-overlord")
 	db.await("sudo journalctl -u dominion-install | grep 'restored from a backup'")
 	// User data that is only the install line runs only once.
-	download, _, _ := strings.Cut(ephemeral[strings.Index(ephemeral, "printf 'Auth"):], ";")
+	download, _, _ := strings.Cut(ephemeral[strings.Index(ephemeral, "(printf 'Auth"):], " | sh -s")
 	web2.exits(3, "retries=5; "+download+" | sudo sh", "restored from a backup", "will keep trying to enrol")
 
 	c.server.run("sudo dominion recover --confirm" + formatKeep(ephemeral) + formatKeep(ordinary))

@@ -118,7 +118,7 @@ func (i Invitation) CloudInit(isEphemeral bool) string {
 }
 
 // fetch returns the curl command, which asks each host. The script exits the shell, so only the first
-// answer runs.
+// answer runs. After a failed download the shell gets "exit 1", because a pipeline has the status of its last command.
 func (i Invitation) fetch(options string) string {
 	if len(i.hosts) > 1 {
 		options += " --connect-timeout 5"
@@ -127,8 +127,9 @@ func (i Invitation) fetch(options string) string {
 	for _, h := range i.hosts {
 		line += " " + shellword.Quote("https://"+h+Path)
 	}
+	line += ` || printf '\nexit 1\n'`
 	if i.proxy == "" {
-		return line
+		return "(" + line + ")"
 	}
 	// sudo drops the environment, so a line before the script sets it. The login is in no process's arguments.
 	return "(export https_proxy=" + shellword.Quote(i.proxy) + ` no_proxy= NO_PROXY=; echo "DOMINION_PROXY='$https_proxy'"; ` +

@@ -23,15 +23,38 @@ func invitation(t *testing.T, hosts ...string) install.Invitation {
 }
 
 func TestLine(t *testing.T) {
-	want := "printf 'Authorization: Bearer " + secret + "' | curl -fsSk --pinnedpubkey '" + pin + "' -H @- https://dc1:51235/install | sudo sh"
+	want := "(printf 'Authorization: Bearer " + secret + "' | curl -fsSk --pinnedpubkey '" + pin +
+		`' -H @- https://dc1:51235/install || printf '\nexit 1\n') | sudo sh`
 	if got := invitation(t, "dc1:51235").Line(); got != want {
 		t.Errorf("Line() = %s; want %s", got, want)
 	}
 	var doc struct{ Runcmd []string }
 	err := yaml.Unmarshal([]byte(invitation(t, "dc1:1", "[::1]:2").CloudInit(false)), &doc)
 	if err != nil || len(doc.Runcmd) != 1 || !strings.HasSuffix(doc.Runcmd[0], " | sh") ||
-		!strings.Contains(doc.Runcmd[0], " https://dc1:1/install 'https://[::1]:2/install';") {
+		!strings.Contains(doc.Runcmd[0], " https://dc1:1/install 'https://[::1]:2/install' || ") {
 		t.Errorf("CloudInit() runs %q, %v", doc.Runcmd, err)
+	}
+}
+
+func TestEveryLineFailsIfItsDownloadFails(t *testing.T) {
+	one := invitation(t, "dc1:1")
+	_, attempt, _ := strings.Cut(one.CloudInit(false), "<<'ATTEMPT'\n")
+	attempt, _, _ = strings.Cut(attempt, "status=$?")
+	lines := []string{
+		one.Line(), one.Under("abc").Line(), one.Through("http://proxy:3128").Line(),
+		invitation(t, "dc1:1", "dc2:1").Line(), attempt,
+	}
+	for curl, wantSuccess := range map[string]bool{
+		"echo exit": true, "return 7": false, "printf '# cut in a comment'; return 18": false,
+	} {
+		for _, line := range lines {
+			for _, options := range []string{"-c", "-ec"} {
+				script := `sudo() { "$@"; }; curl() { ` + curl + "; }\n" + line
+				if err := exec.Command("sh", options, script).Run(); (err == nil) != wantSuccess {
+					t.Errorf("sh %s %q: %v; want success: %t", options, script, err, wantSuccess)
+				}
+			}
+		}
 	}
 }
 

@@ -10,7 +10,7 @@ for word; do
 done >$attempt
 cat >>$attempt <<'ATTEMPT'
 [ -d /run/systemd/system ] && retries=0 || retries=5
-{ @FETCH@; printf '\nexit 1\n'; } | sh -s -- "$@"
+@FETCH@ | sh -s -- "$@"
 status=$?
 # With the status 3, the agent runs and keeps asking.
 if [ $status = 0 ] || [ $status = 3 ] || [ ! -d /run/systemd/system ] ||
