@@ -40,7 +40,7 @@ func (l *lab) rollForwardAndBack(check, wantOfV2 string) {
 	l.t.Log(wantV2("c001"))
 	before := wantV2("c002", "c003")
 
-	l.run("rm", filepath.Join(l.dir, "v2/sbin/init"))
+	l.write(l.files+"/nodescripts/init/vnfs/v3/80-no-init", "#!/bin/sh\necho rm /newroot/sbin/init\n", 0o755)
 	l.dominion("vnfs", "import", filepath.Join(l.dir, "v2"), "v3")
 	l.says(0, "node set c* vnfs=v3")
 	l.says(3, rollThree, "c001", "the node's boot failed: the script put no system into /newroot", "c[002-003]")

@@ -36,6 +36,9 @@ func importCapsule(t *testing.T, big []byte) string {
 		os.Mkdir(filepath.Join(source, dir), 0o755)
 	}
 	w.write(filepath.Join(source, "usr/big"), big)
+	if err := os.WriteFile(filepath.Join(source, "init"), []byte("init"), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	s, err := vnfs.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -84,8 +87,8 @@ func TestUnpack(t *testing.T) {
 		exit  int
 		says  string
 	}{
-		"whole":              {unless(manifest, capsule), tmp, 0, "4 files unpacked and verified"},
-		"no room for a copy": {unless(manifest, capsule), disk("1100k"), 0, "4 files unpacked and verified"},
+		"whole":              {unless(manifest, capsule), tmp, 0, "5 files unpacked and verified"},
+		"no room for a copy": {unless(manifest, capsule), disk("1100k"), 0, "5 files unpacked and verified"},
 		"no room":            {unless(manifest, capsule), disk("900k"), 1, "the files of the image need 2 MiB"},
 		"no manifest":        {unless(manifest, "/nonexistent"), tmp, 0, "has no manifest"},
 		"another manifest": {unless(manifest, other), tmp, 1, "failed: vnfs-unpack: vnfs/deb: rootfs.tar.gz: " +

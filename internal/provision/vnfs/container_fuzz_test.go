@@ -14,7 +14,7 @@ func tarOf(t testing.TB, namesAndContents ...string) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for list := namesAndContents; len(list) > 0; list = list[2:] {
-		err := w.WriteHeader(&tar.Header{Name: list[0], Mode: 0o644, Size: int64(len(list[1]))})
+		err := w.WriteHeader(&tar.Header{Name: list[0], Mode: 0o755, Size: int64(len(list[1]))})
 		if _, err2 := w.Write([]byte(list[1])); errors.Join(err, err2) != nil {
 			t.Fatal(err, err2)
 		}
@@ -24,7 +24,7 @@ func tarOf(t testing.TB, namesAndContents ...string) []byte {
 }
 
 func FuzzContainer(f *testing.F) {
-	layer := string(tarOf(f, "etc/a", "a", "usr/b", "b", "usr/.wh.c", "", "etc/.wh..wh..opq", ""))
+	layer := string(tarOf(f, "init", "i", "etc/a", "a", "usr/b", "b", "usr/.wh.c", "", "etc/.wh..wh..opq", ""))
 	f.Add("manifest.json", `[{"Config":"blobs/x/doc","Layers":["blobs/x/layer","blobs/x/layer"]}]`, `{"rootfs":{"diff_ids":["a","b"]}}`, layer)
 	f.Add("index.json", `{"manifests":[{"digest":"x:doc"}]}`, `{"config":{"digest":"x:doc"},"layers":[{"digest":"x:layer"}]}`, layer)
 	f.Add("index.json", `{"manifests":[{"digest":"x:doc"}]}`, `{"manifests":[{"digest":"x:doc"}]}`, "")

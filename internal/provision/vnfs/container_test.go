@@ -19,6 +19,7 @@ const layered = `
 umoci init --layout oci; umoci new --image oci:one; umoci unpack --image oci:one b
 (cd b/rootfs; mkdir -p etc usr/bin opt/gone/deep opt/opaque/old opt/becomes; ln -s usr/bin bin
  for f in etc/kept etc/removed etc/changed opt/gone/deep/x opt/opaque/old/x opt/becomes/x usr/bin/ping usr/bin/a; do echo $f >$f; done
+ cp /bin/true init
  ln usr/bin/a usr/bin/b; ln usr/bin/a usr/bin/c; chown 7:8 etc/kept; setcap cap_net_raw+ep usr/bin/ping; mknod etc/null c 1 3)
 umoci repack --refresh-bundle --image oci:one b
 (cd b/rootfs; rm -r etc/removed opt/gone opt/becomes usr/bin/a; echo new >etc/changed; echo file >opt/becomes; chmod 700 opt)
@@ -63,7 +64,7 @@ func TestWhiteoutBelowLink(t *testing.T) {
 	dir := chroot(t, `
 mkdir -p low/etc low/usr/lib low/usr/share/sub top/lib top/share; ln -s usr/lib low/lib; ln -s /usr/share low/share
 touch low/usr/lib/old low/usr/lib/kept low/usr/share/sub/old top/lib/.wh.old top/share/.wh..wh..opq top/share/new
-tar -cf low.tar -C low .; tar -cf top.tar -C top lib/.wh.old share/.wh..wh..opq share/new
+cp /bin/true low/init; tar -cf low.tar -C low .; tar -cf top.tar -C top lib/.wh.old share/.wh..wh..opq share/new
 umoci init --layout oci; umoci new --image oci:x
 umoci raw add-layer --image oci:x low.tar; umoci raw add-layer --image oci:x top.tar; umoci unpack --image oci:x want`)
 	_, node := arrives(t, vnfs.Import{Source: dir + "/oci"})
@@ -83,7 +84,7 @@ func TestPlatformsBesideManifest(t *testing.T) {
 		files = append(files, "blobs/x/"+arch+".c", "{}",
 			"blobs/x/"+arch, fmt.Sprintf(`{"config":{"digest":"x:%s.c"},"layers":[{"digest":"x:%[1]s.l"}]}`, arch))
 		if arch != "s390x" { // its layer was not saved
-			files = append(files, "blobs/x/"+arch+".l", string(tarOf(t, "etc/arch", arch, "usr/x", "")))
+			files = append(files, "blobs/x/"+arch+".l", string(tarOf(t, "etc/arch", arch, "usr/x", "", "init", "i")))
 		}
 	}
 	source := func(image string, platforms ...string) vnfs.Import {
@@ -112,7 +113,7 @@ func TestPlatformsBesideManifest(t *testing.T) {
 // With these files, systemd on the node would take it for a container.
 func TestImportLeavesOutMarksOfContainers(t *testing.T) {
 	needs(t)
-	exported := tarOf(t, ".dockerenv", "", "run/.containerenv", "", "etc/.dockerenv", "", "usr/x", "")
+	exported := tarOf(t, ".dockerenv", "", "run/.containerenv", "", "etc/.dockerenv", "", "usr/x", "", "init", "i")
 	notes := ""
 	note := func(format string, args ...any) { notes += fmt.Sprintf(format, args...) }
 	_, node := arrives(t, vnfs.Import{Source: "-", Stdin: bytes.NewReader(exported), Note: note})

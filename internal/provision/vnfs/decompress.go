@@ -74,8 +74,8 @@ func (f filter) start(ctx context.Context, in io.Reader) (io.ReadCloser, error) 
 		err = p.cmd.Start()
 	}
 	if errors.Is(err, exec.ErrNotFound) {
-		return nil, fmt.Errorf("decompressing this file requires the program %s; install the package %s",
-			f.program, f.pkg)
+		return nil, fmt.Errorf("decompressing this file requires the program %s: %w; install the package %s",
+			f.program, exec.ErrNotFound, f.pkg)
 	}
 	if err != nil {
 		return nil, err

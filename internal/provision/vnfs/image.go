@@ -84,8 +84,7 @@ func (im *importer) writeManifest(sum *rootfs.ImageSum, l *listing) error {
 func (im *importer) checkImage(ctx context.Context) error {
 	image, err := im.s.root.Open(path.Join(im.at, rootfs.ImageName))
 	if err != nil {
-		im.Note("nodes cannot fetch %s: %v", rootfs.ImageName, errors.Unwrap(err))
-		return nil
+		return err
 	}
 	defer image.Close()
 	manifest, err := im.s.root.Open(path.Join(im.at, rootfs.ManifestName))

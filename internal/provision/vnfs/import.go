@@ -38,8 +38,8 @@ type Import struct {
 	Note func(format string, args ...any)
 }
 
-// Import creates a capsule, which stays invisible until it is complete. Errors wrap ErrName, ErrExists or
-// ErrSource, or come from reading and writing.
+// Import creates a capsule, which stays invisible until it is complete. Errors wrap ErrName, ErrExists,
+// ErrSource or ErrUnbootable, or come from reading and writing.
 func (s *Store) Import(ctx context.Context, name string, in Import) (Capsule, error) {
 	at, end, err := s.claim(name)
 	if err != nil {
@@ -162,6 +162,9 @@ func (im *importer) importTree(ctx context.Context, t *tree) (err error) {
 	}
 	switch {
 	case isRoot(top):
+		if err := checkInit(top); err != nil {
+			return err
+		}
 		if err := im.buildPair(ctx, top); err != nil {
 			return err
 		}
@@ -241,7 +244,7 @@ func cancelable(ctx context.Context, w io.Writer) io.Writer {
 	})
 }
 
-// importCapsule copies a capsule, and makes sure that nodes can unpack its root file system.
+// importCapsule copies a capsule, and makes sure that nodes can unpack and start its root file system.
 func (im *importer) importCapsule(ctx context.Context, top *node) error {
 	for name := range top.children {
 		if strings.HasPrefix(name, temp) {
@@ -258,6 +261,11 @@ func (im *importer) importCapsule(ctx context.Context, top *node) error {
 			"from; import the root file system instead: dominion vnfs import DIR NAME", perceusImage, rootFolder)
 	}
 	pack := hasRoot && !hasImage
+	if pack || hasRoot && lacksImage {
+		if err := checkInit(root); err != nil {
+			return fmt.Errorf("%s: %w", rootFolder, err)
+		}
+	}
 	if pack {
 		delete(top.children, rootfs.ManifestName)
 	}
@@ -274,8 +282,9 @@ func (im *importer) importCapsule(ctx context.Context, top *node) error {
 	case pack: // the copy has lost owners, devices and attributes
 		im.Note("packing the directory %q of the capsule into %s", rootFolder, rootfs.ImageName)
 		return im.packImage(ctx, root)
-	case top.children[rootfs.ImageName] != nil:
-		return im.checkImage(ctx)
 	}
-	return nil
+	if err := im.checkBootable(ctx, top); err != nil || top.children[rootfs.ImageName] == nil {
+		return err
+	}
+	return im.checkImage(ctx)
 }

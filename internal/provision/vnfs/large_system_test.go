@@ -20,7 +20,8 @@ func TestFleetFileOver8GiB(t *testing.T) {
 	sh(t, memory, `mount -t tmpfs -o size=9G tmpfs .`)
 	t.Cleanup(func() { exec.Command("umount", memory).Run() })
 	const size = 8<<30 + 4096
-	sh(t, memory, fmt.Sprintf(`mkdir -p r/etc r/usr; fallocate -l %d r/etc/big; echo end >>r/etc/big; echo after >r/usr/zz`, size))
+	sh(t, memory, fmt.Sprintf(`mkdir -p r/etc r/usr; cp /bin/true r/init
+		fallocate -l %d r/etc/big; echo end >>r/etc/big; echo after >r/usr/zz`, size))
 	s, dir := open(t)
 	if _, err := s.Import(t.Context(), "x", vnfs.Import{Source: filepath.Join(memory, "r")}); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ func TestBusyboxUnpacksAPerceusImageAsItsSource(t *testing.T) {
 	if _, err := exec.LookPath("busybox"); err != nil || os.Geteuid() != 0 {
 		t.Skip("SKIPPED it needs root and busybox")
 	}
-	source := chroot(t, `touch vnfs.img; mkdir rootfs; cd rootfs; mkdir etc usr; mkdir -m 1777 tmp
+	source := chroot(t, `touch vnfs.img; mkdir rootfs; cd rootfs; mkdir etc usr; mkdir -m 1777 tmp; `+addInit+`
 		echo su >usr/su; chown 7:8 usr/su; chmod 4751 usr/su; ln usr/su usr/a; ln usr/su etc/b; ln -s usr/su link
 		truncate -s 1M etc/holes; printf x >>etc/holes; touch etc/empty; mkfifo pipe; mknod -m 640 null c 1 3`)
 	s, dir := open(t)

@@ -12,7 +12,7 @@ import (
 const fetchesImage = "nodescripts/init/10-vnfs=echo getfile vnfs/$VNFS/vnfs.img"
 
 func TestPerceusCapsuleGetsItsImageOrIsRefused(t *testing.T) {
-	const gzip, root = "\x1f\x8b", "rootfs/etc,rootfs/usr"
+	const gzip, root = "\x1f\x8b", "rootfs/etc,rootfs/usr,rootfs/init=x"
 	for name, c := range map[string]struct{ files, wantImage, wantError string }{
 		"empty":             {files: "vnfs.img=," + root, wantImage: gzip},
 		"missing":           {files: fetchesImage + "," + root, wantImage: gzip},
@@ -34,7 +34,8 @@ func TestPerceusCapsuleGetsItsImageOrIsRefused(t *testing.T) {
 func TestExportedPerceusCapsuleKeepsItsImageOrWarns(t *testing.T) {
 	for image, wantWarning := range map[string]bool{"": false, "own": true} {
 		s, dir := open(t)
-		source := tree(t, t.TempDir(), fetchesImage, "vnfs.img="+image, "rootfs/etc", "rootfs/usr", "rootfs/tmp")
+		source := tree(t, t.TempDir(), fetchesImage, "vnfs.img="+image, "rootfs/etc", "rootfs/usr", "rootfs/tmp",
+			"rootfs/init=x")
 		sh(t, source, "chmod 1777 rootfs/tmp")
 		var notes string
 		note := func(format string, args ...any) { notes += fmt.Sprintf(format, args...) }

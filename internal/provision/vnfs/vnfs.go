@@ -44,10 +44,11 @@ const MaxName = 64
 
 // Errors that a user can correct. They are wrapped with details.
 var (
-	ErrName   = errors.New("not a valid capsule name")
-	ErrExists = errors.New("a capsule with this name already exists")
-	ErrNone   = errors.New("capsule not found")
-	ErrSource = errors.New("neither a capsule nor a root file system")
+	ErrName       = errors.New("not a valid capsule name")
+	ErrExists     = errors.New("a capsule with this name already exists")
+	ErrNone       = errors.New("capsule not found")
+	ErrSource     = errors.New("neither a capsule nor a root file system")
+	ErrUnbootable = errors.New("the image cannot boot")
 )
 
 // CheckName checks the name of a capsule: at most MaxName letters, digits, "-", "_" and ".", not beginning
@@ -184,10 +185,13 @@ const (
 	initramfsName = "initramfs"
 	perceusKernel = "vmlinuz" // in a Perceus capsule, for kexec; it cannot provision a node
 	perceusImage  = "vnfs.img"
+	squashfsImage = "rootfs.squashfs"
 	rootFolder    = "rootfs" // in a Perceus capsule, the tree that vnfs.img is built from
 )
 
-var imageNames = []string{rootfs.ImageName, "rootfs.tar.zst", "rootfs.tar.xz", "rootfs.tar", "rootfs.squashfs", perceusImage}
+var imageNames = []string{
+	rootfs.ImageName, "rootfs.tar.zst", "rootfs.tar.xz", "rootfs.tar", squashfsImage, perceusImage,
+}
 
 // ListParts returns the names by which a capsule is recognised. It has at least one of them.
 func ListParts() []string {

@@ -17,7 +17,8 @@ import (
 // What is exported is imported again, and by hand packed tars, too.
 func TestExport(t *testing.T) {
 	s, dir := open(t)
-	source := tree(t, t.TempDir(), "kernel=k", "rootfs.tar.gz=image", "nodescripts/init/10-x=y", "doc->kernel")
+	source := tree(t, t.TempDir(), "kernel=k", "nodescripts/init/10-x=y", "doc->kernel")
+	sh(t, chroot(t, addInit), `tar -czf "$1/rootfs.tar.gz" .`, source)
 	if _, err := s.Import(t.Context(), "a", vnfs.Import{Source: source}); err != nil {
 		t.Fatal(err)
 	}

@@ -64,6 +64,7 @@ func tree(t *testing.T, dir string, files ...string) string {
 func rootFiles() []string {
 	return []string{
 		"etc/hostname=n", "usr/bin/true=ELF", "bin->usr/bin", "boot/vmlinuz-6.1.0-9-amd64=k", "kernel=not of a capsule", "proc",
+		"sbin/init->/bin/true",
 	}
 }
 

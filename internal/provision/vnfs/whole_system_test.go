@@ -30,7 +30,7 @@ func needs(t *testing.T, programs ...string) {
 }
 
 // plainFiles fit into every format of tar.
-const plainFiles = `
+const plainFiles = addInit + `
 chmod 755 .; mkdir -p etc usr/bin var/log dev srv/shared
 echo n >etc/hostname; : >etc/empty; ln -s usr/bin bin; ln -s /run/nowhere etc/dangling; chown -h 5:6 etc/dangling
 echo ping >usr/bin/ping; echo su >usr/bin/su; chown 7:8 usr/bin/su; chmod 6755 usr/bin/su; ln usr/bin/su etc/su
@@ -125,7 +125,7 @@ func TestDirectoryArrivesWhole(t *testing.T) {
 	}
 	_, node = arrives(t, vnfs.Import{Source: "-", Stdin: strings.NewReader(exported.String())})
 	sameTree(t, source, node)
-	sh(t, dir, `echo >>vnfs/b/rootfs.tar.gz`)
+	sh(t, dir, `gzip </dev/null >>vnfs/b/rootfs.tar.gz`)
 	if _, err := s.Import(t.Context(), "c", vnfs.Import{Source: filepath.Join(dir, "vnfs/b")}); err == nil || !strings.Contains(err.Error(), "does not match") {
 		t.Errorf("import of a capsule with a changed image: %v", err)
 	}
@@ -170,13 +170,13 @@ func TestTarsArriveWhole(t *testing.T) {
 }
 
 func TestCompressions(t *testing.T) {
-	source := chroot(t, `mkdir -p BZh etc usr; seq 50000 >etc/numbers`)
+	source := chroot(t, addInit+`mkdir -p BZh etc usr; seq 50000 >etc/numbers`)
 	rare := night.Or(nil, []string{"zstd --long=28", "pzstd", "lzma -0", "lz4", "lz4 -l", "lzip -0", "lzop", "compress"})
 	for _, command := range append(rare, "cat", "gzip", "bzip2", "zstd", "xz -0") {
 		t.Run(command, func(t *testing.T) {
 			needs(t, strings.Fields(command)[0])
 			file := filepath.Join(t.TempDir(), "source")
-			sh(t, source, `tar -cf - BZh etc usr | `+command+` >"$1"`, file)
+			sh(t, source, `tar -cf - BZh etc usr init | `+command+` >"$1"`, file)
 			_, node := arrives(t, vnfs.Import{Source: file})
 			sh(t, node, `diff -r . "$1"`, source)
 			sh(t, node, `truncate -s $(($(stat -c %s "$1") / 2)) "$1"`, file)

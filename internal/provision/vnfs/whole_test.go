@@ -22,6 +22,9 @@ func sh(t *testing.T, dir, script string, args ...string) string {
 	return string(out)
 }
 
+// addInit makes the current directory a system that can boot.
+const addInit = "echo init >init; chmod 755 init; "
+
 func chroot(t *testing.T, script string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -45,14 +48,14 @@ func TestCapsuleKeepsHolesAndNames(t *testing.T) {
 }
 
 func TestRefusedTars(t *testing.T) {
-	source := chroot(t, `mkdir etc usr; echo x >usr/x`)
+	source := chroot(t, addInit+`mkdir etc usr; echo x >usr/x`)
 	for command, want := range map[string]string{
 		`tar -cf - etc usr | head -c 1024 >"$1"`:   "probably truncated",
 		`(tar -cf - etc usr; tar -cf - usr) >"$1"`: "a second tar follows",
 		`seq 1000 >"$1"`: "mount or unpack it",
-		`mkdir "$1"; tar -czf - etc usr | head -c 60 >"$1/rootfs.tar.gz"`:                         "rootfs.tar.gz",
-		`tar -cf "$1" --transform="s/x/$(printf %0256d 1)/" etc usr`:                              "is not a valid file name on Linux",
-		`tar -cf "$1" --format=posix --pax-option=SCHILY.acl.access:=user:nosuchuser:r-- etc usr`: "--xattrs instead of --acls",
+		`mkdir "$1"; tar -czf - etc usr | head -c 60 >"$1/rootfs.tar.gz"`:                   "rootfs.tar.gz",
+		`tar -cf "$1" --transform="s/x/$(printf %0256d 1)/" etc usr`:                        "is not a valid file name on Linux",
+		`tar -cf "$1" --format=posix --pax-option=SCHILY.acl.access:=user:nosuchuser:r-- .`: "--xattrs instead of --acls",
 	} {
 		file := filepath.Join(t.TempDir(), "source")
 		sh(t, source, command, file)
@@ -70,7 +73,8 @@ func TestImportNamesScriptsThatUseTar(t *testing.T) {
 	for name, want := range map[string]int{"0": 0, "1M": 1} {
 		var notes []string
 		note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
-		if _, err := s.Import(t.Context(), name, vnfs.Import{Source: chroot(t, "mkdir etc usr; truncate -s "+name+" etc/x"), Note: note}); err != nil {
+		source := chroot(t, addInit+"mkdir etc usr; truncate -s "+name+" etc/x")
+		if _, err := s.Import(t.Context(), name, vnfs.Import{Source: source, Note: note}); err != nil {
 			t.Fatal(err)
 		}
 		if len(notes) != want || want > 0 && !strings.Contains(notes[0], "init/all/20-old") {

@@ -20,7 +20,7 @@ var macOfCapsule = map[string]string{"v1": "52:54:00:00:00:01", "v2": "52:54:00:
 
 func fillCapsules(f *storedFleet) {
 	f.startTop(provisioning)
-	f.shell("mkdir -p image/etc image/sbin image/usr; install /dev/null image/sbin/init")
+	f.shell("mkdir -p image/etc image/sbin image/usr; install /bin/true image/sbin/init")
 	for capsule, mac := range macOfCapsule {
 		f.root.do("vnfs import", filepath.Join(f.dir, "image"), capsule, "--kernel-args", "capsule="+capsule,
 			"--kernel", f.write("kernel", "kernel of "+capsule),
