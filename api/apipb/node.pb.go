@@ -31,7 +31,7 @@ type Node struct {
 	Vnfs        string                 `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`     // the name of the image (capsule) that the node boots; empty if it has none
 	Enabled     bool                   `protobuf:"varint,5,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	Debug       uint32                 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"` // 0 to 9
-	Boot        string                 `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"`    // provision, local, hold
+	Boot        string                 `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"`    // what its next network boot does: provision, local or hold
 	Description string                 `protobuf:"bytes,8,opt,name=description,proto3" json:"description,omitempty"`
 	CreatedMs   int64                  `protobuf:"varint,9,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// the address from which the node first contacted the overlord; empty if an operator added the node
@@ -690,7 +690,7 @@ type AddNodeRequest struct {
 	Vnfs          string `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`
 	Enabled       *bool  `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"` // the default is true
 	Debug         uint32 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"`
-	Boot          string `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"` // provision, local or hold; empty means provision
+	Boot          string `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"` // provision, local or hold; empty means provision, unless name is enrolled
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -836,9 +836,11 @@ type SetNodesRequest struct {
 	Boot        *string                `protobuf:"bytes,6,opt,name=boot,proto3,oneof" json:"boot,omitempty"`
 	Description *string                `protobuf:"bytes,7,opt,name=description,proto3,oneof" json:"description,omitempty"`
 	// all MAC addresses of a single node, separated by commas; write MAC=ADDRESS to give a card a fixed IP address
-	Macs          *string    `protobuf:"bytes,8,opt,name=macs,proto3,oneof" json:"macs,omitempty"`
-	Bmc           *BMCChange `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
-	Ip            *string    `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"` // empty if there is none
+	Macs *string    `protobuf:"bytes,8,opt,name=macs,proto3,oneof" json:"macs,omitempty"`
+	Bmc  *BMCChange `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
+	Ip   *string    `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"` // empty if there is none
+	// required if the request sets several enrolled machines to provision: their number, or that of all nodes in target
+	Confirmed     uint32 `protobuf:"varint,11,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -941,6 +943,13 @@ func (x *SetNodesRequest) GetIp() string {
 		return *x.Ip
 	}
 	return ""
+}
+
+func (x *SetNodesRequest) GetConfirmed() uint32 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
 }
 
 // BMCChange changes how the overlord reaches a node's BMC. An absent field keeps its value, and an empty field removes
@@ -1374,7 +1383,7 @@ func (x *ReplaceNodeResponse) GetNode() *Node {
 }
 
 // NodeImport describes one node to import. For an absent field, an existing node keeps its value, and a new node gets
-// the same default as with AddNode.
+// the same default as with AddNode, except that it needs boot. An existing node is never set to provision.
 type NodeImport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// if empty, the entry means the node that has one of these MAC addresses, or else a new node with the next free name
@@ -1392,7 +1401,9 @@ type NodeImport struct {
 	Origin      string     `protobuf:"bytes,11,opt,name=origin,proto3" json:"origin,omitempty"` // where this entry comes from, such as "nodes.csv:12"; used in error messages
 	// MAC=ADDRESS or MAC=none for cards in macs that do not use the address in ip. With MAC= and no address, a card uses
 	// ip again
-	CardIps       []string `protobuf:"bytes,12,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"`
+	CardIps []string `protobuf:"bytes,12,rep,name=card_ips,json=cardIps,proto3" json:"card_ips,omitempty"`
+	// boot applies only if the node is new. Without this field, the new node of an enrolled machine is not provisioned
+	BootIfNew     bool `protobuf:"varint,13,opt,name=boot_if_new,json=bootIfNew,proto3" json:"boot_if_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1511,10 +1522,18 @@ func (x *NodeImport) GetCardIps() []string {
 	return nil
 }
 
+func (x *NodeImport) GetBootIfNew() bool {
+	if x != nil {
+		return x.BootIfNew
+	}
+	return false
+}
+
 type ImportNodesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*NodeImport          `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`                  // at most 20,000
 	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // check and report, but change nothing
+	Confirmed     uint32                 `protobuf:"varint,3,opt,name=confirmed,proto3" json:"confirmed,omitempty"`         // as in SetNodesRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1561,6 +1580,13 @@ func (x *ImportNodesRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *ImportNodesRequest) GetConfirmed() uint32 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
 }
 
 type ImportedNode struct {
@@ -2188,7 +2214,7 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\b_enabled\"[\n" +
 	"\x0fAddNodeResponse\x12%\n" +
 	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node\x12!\n" +
-	"\fmissing_vnfs\x18\x02 \x01(\tR\vmissingVnfs\"\x81\x03\n" +
+	"\fmissing_vnfs\x18\x02 \x01(\tR\vmissingVnfs\"\x9f\x03\n" +
 	"\x0fSetNodesRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x19\n" +
 	"\x05group\x18\x02 \x01(\tH\x00R\x05group\x88\x01\x01\x12\x17\n" +
@@ -2200,7 +2226,8 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\x04macs\x18\b \x01(\tH\x06R\x04macs\x88\x01\x01\x12(\n" +
 	"\x03bmc\x18\t \x01(\v2\x16.dominion.v1.BMCChangeR\x03bmc\x12\x13\n" +
 	"\x02ip\x18\n" +
-	" \x01(\tH\aR\x02ip\x88\x01\x01B\b\n" +
+	" \x01(\tH\aR\x02ip\x88\x01\x01\x12\x1c\n" +
+	"\tconfirmed\x18\v \x01(\rR\tconfirmedB\b\n" +
 	"\x06_groupB\a\n" +
 	"\x05_vnfsB\n" +
 	"\n" +
@@ -2238,7 +2265,7 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\"<\n" +
 	"\x13ReplaceNodeResponse\x12%\n" +
-	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node\"\x9d\x03\n" +
+	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node\"\xbd\x03\n" +
 	"\n" +
 	"NodeImport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -2253,7 +2280,8 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\x02ip\x18\n" +
 	" \x01(\tH\x06R\x02ip\x88\x01\x01\x12\x16\n" +
 	"\x06origin\x18\v \x01(\tR\x06origin\x12\x19\n" +
-	"\bcard_ips\x18\f \x03(\tR\acardIpsB\b\n" +
+	"\bcard_ips\x18\f \x03(\tR\acardIps\x12\x1e\n" +
+	"\vboot_if_new\x18\r \x01(\bR\tbootIfNewB\b\n" +
 	"\x06_groupB\a\n" +
 	"\x05_vnfsB\n" +
 	"\n" +
@@ -2261,10 +2289,11 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\x06_debugB\a\n" +
 	"\x05_bootB\x0e\n" +
 	"\f_descriptionB\x05\n" +
-	"\x03_ip\"\\\n" +
+	"\x03_ip\"z\n" +
 	"\x12ImportNodesRequest\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.dominion.v1.NodeImportR\x05nodes\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"i\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x1c\n" +
+	"\tconfirmed\x18\x03 \x01(\rR\tconfirmed\"i\n" +
 	"\fImportedNode\x12%\n" +
 	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x18\n" +

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -24,7 +25,7 @@ type Spec struct {
 	VNFS    string // empty: none
 	Enabled bool
 	Debug   int
-	Boot    Boot // empty: BootProvision
+	Boot    Boot // empty: BootProvision, or BootLocal for an enrolled machine
 }
 
 // maxAuditDetail limits the detail of an operator's audit record, in bytes.
@@ -50,6 +51,7 @@ func (s *Service) Nodes(ctx context.Context) (nodes []Node, boots map[string]Non
 
 // Add creates an approved node. Codes: Invalid, Conflict, Busy.
 func (s *Service) Add(ctx context.Context, actor string, spec Spec) (n Node, err error) {
+	isAsked := spec.Boot == BootProvision
 	spec.Boot = cmp.Or(spec.Boot, BootProvision)
 	c := Change{MACs: []string{spec.HWAddr}, Group: &spec.Group, VNFS: &spec.VNFS, Debug: &spec.Debug, Boot: &spec.Boot}
 	if err := c.check(); err != nil {
@@ -65,7 +67,7 @@ func (s *Service) Add(ctx context.Context, actor string, spec Spec) (n Node, err
 		return Node{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	n.Group, n.VNFS, n.Enabled, n.Debug, n.Boot = *c.Group, spec.VNFS, spec.Enabled, spec.Debug, *c.Boot
-	err = s.cfg.Store.Update(ctx, func(tx Tx) error { return s.add(tx, actor, &n) })
+	err = s.cfg.Store.Update(ctx, func(tx Tx) error { return s.add(tx, actor, &n, isAsked) })
 	return n, err
 }
 
@@ -75,7 +77,7 @@ func (s *Service) newNode(actor, name string) Node {
 	return Node{Name: name, Enabled: true, Boot: BootProvision, Created: now, Approved: now, ApprovedBy: actor}
 }
 
-func (s *Service) add(tx Tx, actor string, n *Node) error {
+func (s *Service) add(tx Tx, actor string, n *Node, isAsked bool) error {
 	err := checkMACsFree(tx, "", n.MACs())
 	if err == nil {
 		err = checkIPsFree(tx, "", n.fixedIPs())
@@ -99,6 +101,11 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 	}
 	if err := s.ensureRoom(tx, *n); err != nil {
 		return err
+	}
+	if n.Boot == BootProvision {
+		if err := armNode(tx, n, isAsked); err != nil {
+			return err
+		}
 	}
 	if err := tx.PutNode(*n); err != nil {
 		return err
@@ -167,9 +174,13 @@ func (s *Service) Set(ctx context.Context, actor string, names []string, c Chang
 		return nil, err
 	}
 	var ended []string
+	armed := make(map[string]bool) // The transaction may be repeated.
 	out, err := s.changeNodes(ctx, actor, "node.set", c.String(), names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
 		before := *n
 		err := s.apply(n, c, g)
+		if err == nil && c.setsProvision() {
+			err = armNode(tx, n, true)
+		}
 		if err == nil {
 			err = checkMACsFree(tx, n.Name, c.MACs)
 		}
@@ -181,6 +192,14 @@ func (s *Service) Set(ctx context.Context, actor string, names []string, c Chang
 		}
 		if endsBoot(&before, n) {
 			ended = append(ended, n.Name)
+		}
+		if armsMachine(&before, n) {
+			armed[n.Name] = true
+		}
+		if isLast := n.Name == names[len(names)-1]; isLast {
+			if err := checkConfirmed(slices.Sorted(maps.Keys(armed)), len(names), c.Confirmed); err != nil {
+				return false, err
+			}
 		}
 		return true, save(tx, &before, n)
 	})

@@ -23,8 +23,14 @@ type Change struct {
 	Description *string
 	BMC         BMCChange
 
+	// Confirmed is the number that Set needs to arm several enrolled machines.
+	Confirmed int
+
 	cardIPs map[string]string // check moves the addresses out of MACs to here
 }
+
+// setsProvision reports whether the change sets the boot mode BootProvision.
+func (c *Change) setsProvision() bool { return c.Boot != nil && *c.Boot == BootProvision }
 
 // maxDescription is how long a description may be, in bytes.
 const maxDescription = 1000
@@ -136,7 +142,7 @@ func differences(before, n *Node) (pairs []string) {
 	add("vnfs", before.VNFS, n.VNFS)
 	add("enabled", strconv.FormatBool(before.Enabled), strconv.FormatBool(n.Enabled))
 	add("debug", strconv.Itoa(before.Debug), strconv.Itoa(n.Debug))
-	add("boot", string(before.Boot), string(n.Boot))
+	add("boot", string(before.DecideBoot()), string(n.DecideBoot()))
 	add("desc", before.Description, n.Description)
 	add("bmc", before.BMC.URL, n.BMC.URL)
 	add("bmc_user", before.BMC.User, n.BMC.User)
@@ -166,8 +172,11 @@ func (s *Service) apply(n *Node, c Change, g *regrouping) error {
 	set(&n.Description, c.Description)
 	if c.Boot != nil {
 		n.Boot, n.Failures, n.FailureReason = *c.Boot, 0, ""
-		if n.Boot == BootProvision {
+		switch n.Boot {
+		case BootProvision:
 			n.Installed = time.Time{}
+		case BootLocal:
+			n.WasProvisioned = false
 		}
 	}
 	if err := s.changeBMC(n, c.BMC); err != nil {
@@ -202,7 +211,8 @@ func save(tx Tx, before, n *Node) error {
 
 // endsBoot reports whether an operator's change outdates the node's boot.
 func endsBoot(before, n *Node) bool {
-	return before.Boot != n.Boot || before.Stopped() != n.Stopped() || lostMAC(before, n)
+	hasNewMode := before.Boot != n.Boot || before.DecideBoot() != n.DecideBoot()
+	return hasNewMode || before.Stopped() != n.Stopped() || lostMAC(before, n)
 }
 
 // forgetFailures makes the running boot of a node its first attempt.

@@ -30,14 +30,14 @@ func (s *Service) decideBoot(v View, hwaddr string, from netip.Addr) (n Node, ou
 	if err != nil || !ok {
 		return n, out, stepMeet, err
 	}
-	if n.held() || n.Boot != BootProvision || n.Stopped() {
+	if mode := n.DecideBoot(); n.held() || mode != BootProvision || n.Stopped() {
 		switch {
 		case n.held():
 			out.Why = holdApproval + hwaddr
 		case n.Stopped():
 			out.Node, out.Why = n.Name, n.whyStopped()
 		default:
-			out.Boot, out.Node = n.Boot, n.Name
+			out.Boot, out.Node = mode, n.Name
 			out.Why = "set to hold. To provision it, run: dominion node set " + n.Name + " boot=provision" + holdOrLocal
 		}
 		if n.Addr != from || now.Sub(n.Contact).Abs() >= contactEvery {

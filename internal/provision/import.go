@@ -12,6 +12,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/text/input"
+	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
 )
 
@@ -20,6 +21,9 @@ type ImportRow struct {
 	Name   string // empty: the node that has one of the MAC addresses, or the next free name
 	Origin string // such as "nodes.csv:12", for errors; may be empty
 	Change
+	// BootIfNew reports whether Boot is the operator's answer for the nodes that the import adds, and not a part of
+	// this node's description. Only that answer arms an enrolled machine.
+	BootIfNew bool
 }
 
 // The outcomes of an ImportRow.
@@ -41,8 +45,11 @@ type Imported struct {
 var errDryRun = errors.New("dry run")
 
 // Import adds and updates nodes in one transaction, and returns one result for each row. New nodes are
-// approved; held ones stay held. If it refuses a row, it changes nothing. Codes: Invalid, Busy.
-func (s *Service) Import(ctx context.Context, actor string, rows []ImportRow, dry bool) (out []Imported, err error) {
+// approved, and need a boot mode. Held ones stay held, and no known node is armed. confirmed is as in Change. If Import
+// refuses a row, it changes nothing. Codes: Invalid, Busy.
+func (s *Service) Import(
+	ctx context.Context, actor string, rows []ImportRow, dry bool, confirmed int,
+) (out []Imported, err error) {
 	if len(rows) > MaxNodes {
 		return nil, call.Errorf(call.Invalid, "the import has %d nodes, but the limit for an overlord is %d",
 			len(rows), MaxNodes)
@@ -54,6 +61,9 @@ func (s *Service) Import(ctx context.Context, actor string, rows []ImportRow, dr
 		}
 		if out = im.out; dry {
 			return cmp.Or(im.groups.do(tx), errDryRun) // the groups may refuse, too
+		}
+		if err := checkConfirmed(im.armed, len(rows), confirmed); err != nil {
+			return err
 		}
 		return im.write(tx)
 	})
@@ -74,6 +84,8 @@ type importer struct {
 	problems map[int]string   // by row
 	out      []Imported
 	groups   regrouping
+	modeless []string // the new nodes without a boot mode
+	armed    []string // the enrolled machines that will be provisioned
 }
 
 // plan computes the result of each row, and refuses the import if any row has a problem.
@@ -108,13 +120,41 @@ func (im *importer) plan(tx Tx) error {
 		}
 		if im.refuse(i, im.apply(i, name)); im.out[i].Outcome == ImportAdded {
 			count++
+			if err := im.chooseBoot(tx, i); err != nil {
+				return err
+			}
 		}
 	}
 	im.checkUnique(all)
 	if len(im.problems) == 0 && count > MaxNodes {
 		return errTooManyNodes()
 	}
+	if len(im.problems) == 0 && len(im.modeless) > 0 {
+		return call.Errorf(call.Invalid, "nothing was imported, because these new nodes have no boot mode: %s; add "+
+			"--boot local if they boot from their disks, or --boot provision to provision them at their next "+
+			"network boot", phrase.FoldedNames(im.modeless))
+	}
 	return im.refusal()
+}
+
+// chooseBoot settles the boot mode of a new node.
+func (im *importer) chooseBoot(tx Tx, i int) error {
+	row, n := &im.rows[i], &im.out[i].Node
+	if row.Boot == nil {
+		im.modeless = append(im.modeless, n.Name)
+	}
+	if !row.setsProvision() {
+		return nil
+	}
+
+	if err := armNode(tx, n, row.BootIfNew); err != nil {
+		return err
+	}
+	row.Boot = &n.Boot // for the audit log
+	if armsMachine(&Node{}, n) {
+		im.armed = append(im.armed, n.Name)
+	}
+	return nil
 }
 
 // refuse notes the first problem of a row. err may be nil.
@@ -179,9 +219,9 @@ func (im *importer) apply(i int, name string) error {
 	old := im.known[name]
 	if old != nil {
 		r.Node, r.before = *old, *old
-	}
-	if c.Boot != nil && *c.Boot == r.Node.Boot { // a repeated import must not restart a stopped node
-		c.Boot = nil
+		if im.rows[i].BootIfNew || c.setsProvision() { // A repeated import must not reinstall a node.
+			c.Boot = nil
+		}
 	}
 	if err := im.s.apply(&r.Node, c, &im.groups); err != nil {
 		return err

@@ -74,6 +74,10 @@ func (s *Service) token(ctx context.Context, p proof, name string) (string, erro
 		if err != nil {
 			return err
 		}
+		n.WasProvisioned = true
+		if err := tx.PutNode(n); err != nil {
+			return err
+		}
 		nonce.Token = id
 		if err := tx.PutNonce(nonce); err != nil {
 			return err

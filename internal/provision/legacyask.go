@@ -100,7 +100,7 @@ func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error)
 		return n, stepNone, denied(n.Name, "its machine has enrolled, and asks by provision/1")
 	case a.State != StateInit:
 		return n, stepNone, nil
-	case n.Boot != BootProvision:
+	case n.DecideBoot() != BootProvision:
 		return n, stepNone, denied(n.Name, "the node is not set to provision")
 	case n.Stopped():
 		return n, stepNone, denied(n.Name, "the node is stopped after failed boots")
@@ -182,6 +182,7 @@ func (s *Service) legacyHand(ctx context.Context, a legacyAsk, made *nodescript.
 			if err := s.legacyBoot(tx, n, a.from); err != nil {
 				return err
 			}
+			n.WasProvisioned = true
 		}
 		n.Addr, n.State, n.Contact, n.Script, n.Failure = a.from, a.State, now, made.SHA256[:], truncate.Bytes(made.Failure, 1000)
 		if err := tx.PutNode(n); err != nil {

@@ -115,6 +115,8 @@ func (t memoryTx) NonceOf(node string) (Nonce, bool, error) {
 
 func (t memoryTx) Nonces() ([]Nonce, error) { return slices.Collect(maps.Values(t.m.nonces)), nil }
 
+func (t memoryTx) EnrolledKey(name string) (string, error) { return t.m.nodes[name].Key, nil }
+
 func (t memoryTx) PutNode(n Node) error { t.m.nodes[n.Name] = n; return nil }
 
 func (t memoryTx) DeleteNode(name string) error {

@@ -38,8 +38,8 @@ type Node struct {
 	Group       string     // its primary group; empty: none
 	VNFS        string     // its capsule; empty: none
 	Enabled     bool
-	Debug       int // 0 to 9
-	Boot        Boot
+	Debug       int  // 0 to 9
+	Boot        Boot // as it is set; see DecideBoot
 	Description string
 	Created     time.Time
 	Source      netip.Addr // of its first contact; invalid: an operator added it
@@ -58,6 +58,14 @@ type Node struct {
 	FailureReason string    // of the last one
 	Installed     time.Time // when its script reported an installation to disk; zero: none did
 	BMC           BMC
+
+	// Key is the fingerprint of the machine that is enrolled under this name, or empty. It is not stored with the
+	// node: the store looks it up if DependsOnKey.
+	Key string
+	// AskedKey is what Key was when an operator last asked for provisioning.
+	AskedKey string
+	// WasProvisioned reports whether the node got an init script or a boot's token since it was last set to BootLocal.
+	WasProvisioned bool
 }
 
 // MACs returns all MAC addresses of the node in a new slice, HWAddr first.

@@ -20,7 +20,7 @@ const MaxFailures = 3
 const maxReason = 300
 
 // Stopped reports whether the node has failed too often, and waits for an operator.
-func (n *Node) Stopped() bool { return n.Boot == BootProvision && n.Failures >= MaxFailures }
+func (n *Node) Stopped() bool { return n.DecideBoot() == BootProvision && n.Failures >= MaxFailures }
 
 // whyStopped returns the text for the screen of a stopped node.
 func (n *Node) whyStopped() string {
@@ -89,11 +89,15 @@ func (s *Service) settle(tx Tx, n *Node, nonce *Nonce, outcome, reason string) e
 	}
 	now, wasStopped := s.cfg.Now(), n.Stopped()
 	nonce.Outcome = outcome
+	if !n.Installed.IsZero() { // This outcome takes back the installation.
+		n.WasProvisioned = true
+	}
 	n.Boot, n.Installed, n.Failures, n.FailureReason = BootProvision, time.Time{}, 0, ""
 	rec := &auditpb.Record{TimeMs: now.UnixMilli(), Actor: "node/" + n.Name, Subject: n.Name}
 	switch {
 	case outcome == wire.Installed:
 		n.Boot, n.Installed = BootLocal, now
+		n.WasProvisioned = false
 		rec.Action, rec.Detail = "node.installed", "it boots from its disk from now on"
 	case outcome == wire.Failed && n.Enabled: // a disabled node fails on purpose
 		n.Failures, n.FailureReason = nonce.Failures+1, cmp.Or(truncate.Line(reason, maxReason), "no reason was reported")

@@ -35,7 +35,7 @@ func (s Status) FindRunning() string {
 }
 
 // IsDiskless reports whether the node was provisioned at its last boot, and will be at its next.
-func (s Status) IsDiskless() bool { return s.Node.Boot == BootProvision && s.wasProvisioned() }
+func (s Status) IsDiskless() bool { return s.Node.DecideBoot() == BootProvision && s.wasProvisioned() }
 
 func (s Status) wasProvisioned() bool { return !s.Nonce.Used.IsZero() || s.FindRunning() != "" }
 

@@ -30,7 +30,9 @@ func (s *Service) Replace(ctx context.Context, actor, which, by string) (n Node,
 		}
 		if !slices.ContainsFunc(before.MACs(), n.HasMAC) { // with a card in common, it is the same machine
 			if !n.Installed.IsZero() && n.Boot == BootLocal {
-				n.Boot = BootProvision
+				if err := armNode(tx, &n, true); err != nil {
+					return err
+				}
 			}
 			n.Installed = time.Time{}
 		}

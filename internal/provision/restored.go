@@ -24,7 +24,7 @@ func ListMaybeInstalled(v View) (names []string, _ error) {
 		isDiskless[boot.Node] = boot.Outcome == wire.Finished
 	}
 	for _, n := range nodes {
-		if n.Boot == BootProvision && !isDiskless[n.Name] {
+		if n.DecideBoot() == BootProvision && !isDiskless[n.Name] {
 			names = append(names, n.Name)
 		}
 	}

@@ -138,6 +138,7 @@ func (s *Service) recordScript(
 	return s.cfg.Store.Update(ctx, func(tx Tx) error {
 		n, err := s.authenticate(tx, r, req, p)
 		if err == nil && req.State == StateInit {
+			n.WasProvisioned = true
 			err = tx.UpdateBooted(n.Name, func(b *Booted) { b.Image, b.At = vnfs, s.cfg.Now() })
 		}
 		if err != nil {

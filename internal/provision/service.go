@@ -318,7 +318,7 @@ func (s *Service) booting(v View, p proof) (Node, Nonce, error) {
 		return Node{}, Nonce{}, denied(node.Name, "the nonce belongs to another MAC address")
 	case node.held():
 		return Node{}, Nonce{}, denied(node.Name, "the node is not approved")
-	case node.Boot != BootProvision && nonce.Outcome != wire.Installed:
+	case node.DecideBoot() != BootProvision && nonce.Outcome != wire.Installed:
 		return Node{}, Nonce{}, denied(node.Name, "the node is not set to provision")
 	}
 	return node, nonce, nil

@@ -57,6 +57,8 @@ type NodeTx interface {
 	PutNode(n Node) error
 	// DeleteNode removes a node with its nonce.
 	DeleteNode(name string) error
+	// EnrolledKey returns Node.Key for a name, which need not be that of a node.
+	EnrolledKey(name string) (string, error)
 	// Join adds nodes to a group, and creates the group if it is missing. Leave removes them from one
 	// group, LeaveAll from all. All three are idempotent.
 	Join(group string, nodes ...string) error

@@ -48,6 +48,30 @@ func (r *Reader) CertsOf(ctx context.Context, role, name string) ([]enrol.Cert, 
 	return scan.All(ctx, r.q, certColumns.Scan, certColumns.Selection()+" FROM certs WHERE role = $1 AND name = $2 ORDER BY not_before_ms DESC, granted_ms DESC, serial", role, name)
 }
 
+// EnrolledKeys returns the fingerprint of each named machine that is a member of the fleet, by its name.
+func (r *Reader) EnrolledKeys(ctx context.Context, names []string) (map[string]string, error) {
+	query := selectCertsWithoutDER() + " WHERE role = 'minion' AND name"
+	certs, err := scan.Among(ctx, r.q, certColumns.Scan, query, names)
+	members := make(map[string]enrol.Membership)
+	for _, c := range certs {
+		member := members[c.Identity.Name]
+		member.Add(c)
+		members[c.Identity.Name] = member
+	}
+
+	keys := make(map[string]string)
+	for name, member := range members {
+		if c, ok := member.Cert(); ok {
+			keys[name] = c.Fingerprint
+		}
+	}
+	return keys, err
+}
+
+func selectCertsWithoutDER() string {
+	return strings.Replace(certColumns.Selection(), " der,", " NULL,", 1) + " FROM certs"
+}
+
 // RevokedCerts returns the revoked certificates that expire after the given time.
 func (r *Reader) RevokedCerts(ctx context.Context, after time.Time) ([]enrol.Cert, error) {
 	return scan.All(ctx, r.q, certColumns.Scan, certColumns.Selection()+" FROM certs WHERE revoked_ms > 0 AND not_after_ms > $1", column.Millis(after))
@@ -56,7 +80,7 @@ func (r *Reader) RevokedCerts(ctx context.Context, after time.Time) ([]enrol.Cer
 // EachCert yields the certificates of a role (empty: every role), unordered and without their DER, which
 // is most of a row. The loop holds a connection, so the caller must not be slow.
 func (r *Reader) EachCert(ctx context.Context, role string) iter.Seq2[enrol.Cert, error] {
-	return scan.Each(ctx, r.q, certColumns.Scan, strings.Replace(certColumns.Selection(), " der,", " NULL,", 1)+" FROM certs WHERE $1 IN ('', role)", role)
+	return scan.Each(ctx, r.q, certColumns.Scan, selectCertsWithoutDER()+" WHERE $1 IN ('', role)", role)
 }
 
 // CertsAt returns the certificates that are neither revoked nor expired at now, unordered.

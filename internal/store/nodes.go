@@ -48,8 +48,36 @@ var nodeColumns = column.List[provision.Node](func(n *provision.Node) []column.C
 		column.Of("bmc_pin", &n.BMC.Pin),
 		column.Of("bmc_password", &n.BMC.Password),
 		column.Of("card_ips", column.Words(&n.CardIPs)),
+		column.Of("asked_key", &n.AskedKey),
+		column.Of("was_provisioned", column.Flag(&n.WasProvisioned)),
 	}
 })
+
+// findNode returns the node that the rest of a query selects, with its Key.
+func (r *Reader) findNode(ctx context.Context, what, rest, value string) (provision.Node, error) {
+	n, err := scan.One(ctx, r.q, nodeColumns.Scan, what, nodeColumns.Selection()+" FROM provision_nodes "+rest, value)
+	if err != nil {
+		return n, err
+	}
+	nodes := []provision.Node{n}
+	err = r.addKeys(ctx, nodes)
+	return nodes[0], err
+}
+
+// addKeys sets the Key of the nodes whose boot depends on it.
+func (r *Reader) addKeys(ctx context.Context, nodes []provision.Node) error {
+	var names []string
+	for i := range nodes {
+		if nodes[i].DependsOnKey() {
+			names = append(names, nodes[i].Name)
+		}
+	}
+	keys, err := r.EnrolledKeys(ctx, names)
+	for i := range nodes {
+		nodes[i].Key = keys[nodes[i].Name]
+	}
+	return err
+}
 
 // SealKey returns the key for the passwords of BMCs. All hosts of the overlord have it, and the database lacks it.
 func (db *DB) SealKey() seal.Key { return db.sealKey }
@@ -87,19 +115,18 @@ func (tx *Tx) DeleteNode(ctx context.Context, name string) error {
 
 // Node returns one node.
 func (r *Reader) Node(ctx context.Context, name string) (provision.Node, error) {
-	return scan.One(ctx, r.q, nodeColumns.Scan, "node "+name, nodeColumns.Selection()+" FROM provision_nodes WHERE name = $1", name)
+	return r.findNode(ctx, "node "+name, "WHERE name = $1", name)
 }
 
 // NodeOf returns the node that has a MAC address, on any of its cards.
 func (r *Reader) NodeOf(ctx context.Context, hwaddr string) (provision.Node, error) {
-	return scan.One(ctx, r.q, nodeColumns.Scan, "node of "+hwaddr,
-		nodeColumns.Selection()+" FROM provision_nodes WHERE name = (SELECT node FROM provision_macs WHERE mac = $1)", hwaddr)
+	return r.findNode(ctx, "node of "+hwaddr, "WHERE name = (SELECT node FROM provision_macs WHERE mac = $1)", hwaddr)
 }
 
 // NodeAt returns the most recently seen approved node whose last contact came from address.
 func (r *Reader) NodeAt(ctx context.Context, address string) (provision.Node, error) {
-	return scan.One(ctx, r.q, nodeColumns.Scan, "node at "+address,
-		nodeColumns.Selection()+" FROM provision_nodes WHERE address = $1 AND approved_ms > 0 ORDER BY contact_ms DESC, name LIMIT 1", address)
+	return r.findNode(ctx, "node at "+address,
+		"WHERE address = $1 AND approved_ms > 0 ORDER BY contact_ms DESC, name LIMIT 1", address)
 }
 
 // NodeCounts says how many nodes there are.
@@ -119,7 +146,11 @@ func (r *Reader) NodeCounts(ctx context.Context) (NodeCounts, error) {
 
 // Nodes returns every node, sorted by name.
 func (r *Reader) Nodes(ctx context.Context) ([]provision.Node, error) {
-	return scan.All(ctx, r.q, nodeColumns.Scan, nodeColumns.Selection()+" FROM provision_nodes ORDER BY name")
+	nodes, err := scan.All(ctx, r.q, nodeColumns.Scan, nodeColumns.Selection()+" FROM provision_nodes ORDER BY name")
+	if err != nil {
+		return nil, err
+	}
+	return nodes, r.addKeys(ctx, nodes)
 }
 
 // CountNodes returns how many nodes there are.

@@ -36,7 +36,8 @@ func (a *app) importCmd() *cobra.Command {
 		`  # See what would be imported from Func
   dominion import func /mnt/old --dry-run
   # The same for Perceus
-  dominion import perceus /mnt/old nodes.txt --dry-run`, a.importFuncCmd(), nodes.ImportPerceusCommand(a.App))
+  dominion import perceus /mnt/old nodes.txt --boot provision --dry-run`,
+		a.importFuncCmd(), nodes.ImportPerceusCommand(a.App))
 }
 
 // funcImport is one run of dominion import func.

@@ -11,6 +11,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/admin"
+	"dominion/internal/provision"
 	"dominion/internal/text/input"
 	"dominion/target"
 )
@@ -67,8 +68,8 @@ first card.
 A MAC address may have colons, dashes, Cisco's dots, no separators, or PXE's 01- in
 front.
 
-A node is provisioned at its next network boot. If NAME is an enrolled machine, add
-therefore asks on a terminal, and warns in a script, unless --boot is given.`,
+A node is provisioned at its next network boot. If NAME is an enrolled machine, it
+boots from its disk instead, unless you give --boot provision.`,
 		Example: `  # With an automatic name
   dominion node add 52:54:00:12:34:56
   # With name, group and image
@@ -85,9 +86,6 @@ therefore asks on a terminal, and warns in a script, unless --boot is given.`,
 			req.Name = words[1]
 		}
 		req.Boot = input.Lower(mode)
-		if err := confirmEnrolled(ctx, a.App, conn, true, &apipb.NodeImport{Name: req.Name, Boot: &mode}); err != nil {
-			return err
-		}
 		resp, err := conn.Nodes.AddNode(ctx, req)
 		if err != nil {
 			return err
@@ -96,12 +94,15 @@ therefore asks on a terminal, and warns in a script, unless --boot is given.`,
 		if a.Output != cli.OutText {
 			return a.Document(nodeInfoOf(resp.GetNode()))
 		}
+		if req.Boot == "" && resp.GetNode().GetBoot() == string(provision.BootLocal) {
+			return a.Text("added %s, which is enrolled and boots from its disk\n", resp.GetNode().GetName())
+		}
 		return a.Text("added %s\n", resp.GetNode().GetName())
 	})
 	fl := cmd.Flags()
 	fl.StringVar(&group, "group", "", "the node's primary `GROUP`; the node is added to it")
 	fl.StringVar(&vnfs, "vnfs", "", "the node's capsule (`VNFS` image)")
-	addBootFlag(cmd, &mode, "the node's boot `MODE`: provision (the default), local or hold")
+	addBootFlag(cmd, &mode, "the node's boot `MODE`: provision, local or hold")
 	fl.BoolVar(&enabled, "enabled", true, "if false, the standard node scripts refuse to provision the node")
 	fl.Uint32Var(&debug, "debug", 0, "the debug `LEVEL` of the node's scripts, 0 to 9")
 	a.CompleteFlag(cmd, "group", func(ctx context.Context, conn *client.Conn) ([]string, error) { return cli.GroupNames(ctx, conn, "") })

@@ -21,8 +21,9 @@ import (
 
 // importFlags are the flags of node import.
 type importFlags struct {
-	dry                       bool
-	format, group, vnfs, boot string
+	dry                 bool
+	format, group, vnfs string
+	boot                importBoot
 }
 
 func (a *app) nodeImportCmd() *cobra.Command {
@@ -49,12 +50,14 @@ xCAT's tables, Cobbler's profiles. Import prints a note about settings that it
 does not import.
 
 A node without a name gets the next free name. If a node of that name exists,
-the MAC addresses in the file replace its current ones. New nodes are
-provisioned at their next network boot, unless the file or --boot says
-otherwise. If that affects an enrolled machine, import asks on a terminal, and
-warns in a script.`,
-		Example: `  # See what would happen
-  dominion node import nodes.csv --dry-run
+the MAC addresses in the file replace its current ones.
+
+A new node needs a boot mode, from the file or from --boot. If both give one,
+local or hold in the file wins, and otherwise --boot. Only --boot provision lets
+an enrolled machine be provisioned. Import never sets a node that already exists
+to provision; use "dominion node set" for that.`,
+		Example: `  # See what would happen with new hardware
+  dominion node import nodes.csv --boot provision --dry-run
   # Take over installed machines without provisioning them again
   dominion node import /etc/dhcp/dhcpd.conf --boot local
   # Change many nodes in a spreadsheet
@@ -70,7 +73,7 @@ warns in a script.`,
 	fl.StringVar(&f.format, "format", "", "the `FORMAT` of the files (default: detected)")
 	fl.StringVar(&f.group, "group", "", "put all nodes into this `GROUP`, overriding the files")
 	fl.StringVar(&f.vnfs, "vnfs", "", "assign this `VNFS` capsule to all nodes, overriding the files")
-	addBootFlag(cmd, &f.boot, "set the boot `MODE` of all nodes: provision, local or hold")
+	f.boot.addFlags(cmd)
 	a.CompleteFlag(cmd, "group", func(ctx context.Context, conn *client.Conn) ([]string, error) { return cli.GroupNames(ctx, conn, "") })
 	a.CompleteFlag(cmd, "vnfs", func(ctx context.Context, conn *client.Conn) ([]string, error) { return remoteCapsules(ctx, conn, "") })
 	completeWith(cmd, "format", nodefile.Formats()...)
@@ -118,19 +121,20 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 	if err != nil {
 		return err
 	}
-	req := &apipb.ImportNodesRequest{DryRun: f.dry}
+	req := &apipb.ImportNodesRequest{DryRun: f.dry, Confirmed: f.boot.yesCount}
+	overrides := map[nodefile.Field]string{nodefile.Group: cli.GroupName(f.group), nodefile.VNFS: f.vnfs}
 	var unbootable []string
 	for _, n := range list.Nodes {
 		if len(n.Cards) > 0 && mac.IsInfiniBand(n.Cards[0].MAC) {
 			unbootable = append(unbootable, cmp.Or(n.Name, n.Origin))
 			continue
 		}
-		for field, value := range map[nodefile.Field]string{nodefile.Group: cli.GroupName(f.group), nodefile.VNFS: f.vnfs, nodefile.Boot: f.boot} {
+		for field, value := range overrides {
 			if cmd.Flags().Changed(string(field)) {
 				n.Fields[field] = value
 			}
 		}
-		req.Nodes = append(req.Nodes, ImportRow(n))
+		req.Nodes = append(req.Nodes, f.boot.makeRow(n))
 	}
 	if len(unbootable) > 0 {
 		a.Note("left out, because a node cannot boot by InfiniBand: %s", phrase.FoldedNames(unbootable))
@@ -144,13 +148,11 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 		return err
 	}
 	defer conn.Close()
-	if err := confirmEnrolled(ctx, a.App, conn, !f.dry, req.GetNodes()...); err != nil {
-		return err
-	}
-	resp, err := conn.NodeControl.ImportNodes(ctx, req)
+	resp, err := sendConfirmed(ctx, a.App, conn.NodeControl.ImportNodes, req, &req.Confirmed)
 	if err != nil {
 		return err
 	}
+	noteKeptModes(a.App, req, resp)
 	for _, name := range resp.GetMissingVnfs() {
 		a.missingVNFS(name)
 	}

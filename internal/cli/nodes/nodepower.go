@@ -5,9 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -164,12 +161,11 @@ func (p *powerRun) confirm(ctx context.Context, names []string, guarded bool) er
 		return cli.Usagef("to power %s %s, confirm the number with --yes-count %d; nothing was switched", p.action, nodes, len(names))
 	}
 	p.Note("power %s %s: %s", p.action, nodes, target.Fold(names))
-	fmt.Fprint(p.Stderr, "Type the number of nodes to continue: ")
-	line, err := cli.ReadTyped(ctx, int(p.Stdin.Fd()), cli.MaxTyped)
-	if err != nil && !errors.Is(err, io.EOF) {
+	count, err := askCount(ctx, p.App, "nodes")
+	if err != nil {
 		return err
 	}
-	if strings.TrimSpace(line) != strconv.Itoa(len(names)) {
+	if int(count) != len(names) {
 		return errors.New("not confirmed; nothing was switched")
 	}
 	return nil

@@ -21,7 +21,8 @@ import (
 const nodeKeys = "group, vnfs, enabled, debug, boot, desc, mac, ip, bmc, bmc_user, bmc_password, bmc_pin"
 
 func (a *app) nodeSetCmd() *cobra.Command {
-	return withForce(&cobra.Command{
+	var yesCount uint32
+	cmd := withForce(&cobra.Command{
 		Use: "set TARGET KEY=VALUE...", Short: "Change the settings of nodes",
 		Long: `Set changes the settings of nodes. An empty value removes a setting.
 
@@ -42,6 +43,7 @@ func (a *app) nodeSetCmd() *cobra.Command {
   bmc_password=@FILE  the file with the password; @- is standard input, or a prompt
   bmc_pin=SHA256      the fingerprint of a Redfish BMC's certificate
 
+To set several enrolled machines to boot=provision, you must confirm their number.
 If you set only one key, you may also write KEY VALUE instead of KEY=VALUE.`,
 		Example: `  # Choose a group's image
   dominion node set '@web' vnfs=debian13 debug=1
@@ -54,11 +56,15 @@ If you set only one key, you may also write KEY VALUE instead of KEY=VALUE.`,
   # Store the BMCs of many nodes
   dominion node set 'n*' 'bmc=ipmi://{name}-bmc' bmc_user=admin bmc_password=@-`,
 		Args: cli.Args(2, -1, "a target and KEY=VALUE"), ValidArgsFunction: a.completeNodeSet,
-		RunE: a.changeNodes(a.setNodes),
+		RunE: a.changeNodes(func(ctx context.Context, conn *client.Conn, words []string) error {
+			return a.setNodes(ctx, conn, words, yesCount)
+		}),
 	})
+	addArmedCountFlag(cmd, &yesCount)
+	return cmd
 }
 
-func (a *app) setNodes(ctx context.Context, conn *client.Conn, words []string) error {
+func (a *app) setNodes(ctx context.Context, conn *client.Conn, words []string, yesCount uint32) error {
 	req, err := nodeChange(words)
 	if err != nil {
 		return err
@@ -70,7 +76,8 @@ func (a *app) setNodes(ctx context.Context, conn *client.Conn, words []string) e
 		}
 		req.Bmc.Password = &password
 	}
-	resp, err := conn.Nodes.SetNodes(ctx, req)
+	req.Confirmed = yesCount
+	resp, err := sendConfirmed(ctx, a.App, conn.Nodes.SetNodes, req, &req.Confirmed)
 	if err != nil {
 		return cli.NoNode(err)
 	}

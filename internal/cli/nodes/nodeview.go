@@ -207,9 +207,9 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 
 func (a *app) nodeListCmd() *cobra.Command {
 	return a.nodeViewCmd("list", "List nodes with their MAC addresses",
-		`List shows each node's MAC addresses, its boot mode, and any problem. VNFS is the
-capsule that is set. RUNNING is the one that the node has booted, if its agent is
-connected.`,
+		`List shows each node's MAC addresses, what its next network boot does, and any
+problem. VNFS is the capsule that is set. RUNNING is the one that the node has
+booted, if its agent is connected.`,
 		func(docs []nodeInfo) error {
 			noteAt := 3 // Scripts expect it there. On a terminal it comes last, because it is long.
 			if a.OutTerm {

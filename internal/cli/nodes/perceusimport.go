@@ -28,7 +28,7 @@ import (
 type siteImport struct {
 	a                 *cli.App
 	dry, replace, run bool
-	isConfirmed       bool // isConfirmed reports whether confirmEnrolled has passed.
+	boot              importBoot
 
 	site    *perceussite.Site
 	conn    *client.Conn         // nil in a dry run without an overlord
@@ -66,6 +66,9 @@ state directory, or a copy of the old master's /. NODES is a file with the
 output of "perceus node show", or - for standard input. DIR is not changed, and
 the import is safe to repeat.
 
+Nodes that Perceus booted from their disks keep doing so. All other new nodes get
+the mode of --boot; with provision, they boot as they did under Perceus.
+
 With the setting "rules: perceus-1.9.3", each node should get the same scripts
 that Perceus gave it. The import checks this, and exits with status 3 if a node
 would get different scripts.
@@ -78,9 +81,9 @@ scripts that fail. Note that some modules of Perceus change files when they run.
   perceus node show >nodes.txt
 
   # On the overlord's host: look first, then import
-  dominion import perceus /mnt/old/var/lib/perceus nodes.txt --dry-run
+  dominion import perceus /mnt/old/var/lib/perceus nodes.txt --boot provision --dry-run
   # Import it
-  dominion import perceus /mnt/old/var/lib/perceus nodes.txt`,
+  dominion import perceus /mnt/old/var/lib/perceus nodes.txt --boot provision`,
 		Args: cli.Args(2, 2, `the state directory of Perceus, and a file with the output of "perceus node show"`),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
@@ -96,6 +99,7 @@ scripts that fail. Note that some modules of Perceus change files when they run.
 	fl.BoolVar(&s.dry, "dry-run", false, "only report what would be imported; this also works without an overlord")
 	fl.BoolVar(&s.replace, "replace", false, "overwrite scripts and files that differ")
 	fl.BoolVar(&s.run, "run", false, "run the imported scripts under both rule sets, and compare their output")
+	s.boot.addFlags(cmd)
 	return cmd
 }
 
@@ -256,9 +260,9 @@ func (s *siteImport) reportFiles(plan perceussite.Plan, outcomes []perceussite.O
 // sendNodes returns the names of the nodes by outcome.
 func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]string, error) {
 	byOutcome := make(map[string][]string)
-	req := &apipb.ImportNodesRequest{DryRun: dry}
+	req := &apipb.ImportNodesRequest{DryRun: dry, Confirmed: s.boot.yesCount}
 	for _, n := range s.site.Nodes {
-		req.Nodes = append(req.Nodes, ImportRow(n.Node))
+		req.Nodes = append(req.Nodes, s.boot.makeRow(n.Node))
 		if s.conn == nil {
 			byOutcome["added"] = append(byOutcome["added"], n.Name)
 		}
@@ -266,13 +270,7 @@ func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]stri
 	if s.conn == nil {
 		return byOutcome, nil
 	}
-	if !s.isConfirmed {
-		if err := confirmEnrolled(ctx, s.a, s.conn, !s.dry, req.GetNodes()...); err != nil {
-			return nil, err
-		}
-		s.isConfirmed = true
-	}
-	resp, err := s.conn.NodeControl.ImportNodes(ctx, req)
+	resp, err := sendConfirmed(ctx, s.a, s.conn.NodeControl.ImportNodes, req, &req.Confirmed)
 	if err != nil {
 		return nil, err
 	}
@@ -280,6 +278,7 @@ func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]stri
 		byOutcome[r.GetOutcome()] = append(byOutcome[r.GetOutcome()], r.GetNode().GetName())
 	}
 	if !dry {
+		noteKeptModes(s.a, req, resp)
 		for _, name := range resp.GetMissingVnfs() {
 			s.report("capsule", name, didTodo, "this capsule is assigned to nodes, but was not found in the "+
 				"Perceus site")

@@ -319,14 +319,15 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 			return failedf("Node not added to database")
 		}
 	}
-	if err := confirmEnrolled(ctx, p.a.App, p.conn, true, &apipb.NodeImport{Name: req.Name}); err != nil {
-		return err
-	}
 	resp, err := p.conn.Nodes.AddNode(ctx, req)
 	if err != nil {
 		code, text := cli.Verdict(cli.Ran(err))
 		p.fail("%s", text)
 		return cli.ExitWith(code, "Node not added to database")
+	}
+	if n := resp.GetNode(); n.GetBoot() == "local" {
+		p.warn("'%s' is enrolled, so it boots from its disk; to provision it, run: perceus node set boot perceus %[1]s",
+			n.GetName())
 	}
 	return p.info("Node '%s' has been added to Perceus", resp.GetNode().GetName())
 }

@@ -44,6 +44,7 @@ func (p *perceus) set(ctx context.Context, words []string, pick picker) error {
 	done, err := 0, error(nil)
 	if req, why := perceusChange(key, value); why == "" {
 		req.Target = expression(nodes)
+		req.Confirmed = uint32(len(nodes))
 		var resp *apipb.SetNodesResponse
 		if resp, err = p.conn.Nodes.SetNodes(ctx, req); err != nil {
 			return cli.NoNode(err)

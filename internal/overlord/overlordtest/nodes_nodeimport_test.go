@@ -31,10 +31,10 @@ func TestImportNodes(t *testing.T) {
 	s.AddNode(&apipb.AddNodeRequest{Name: "b", Hwaddr: overlordtest.MAC2})
 	login := &apipb.BMCChange{Url: new("ipmi://{name}.invalid"), User: new("u"), Password: new("hunter2")}
 	rows := []*apipb.NodeImport{
-		{Macs: []string{mac3}, Group: new("web")},
+		{Macs: []string{mac3}, Group: new("web"), Boot: new("provision")},
 		{Name: "A", Macs: []string{overlordtest.MAC2}, Bmc: login}, // a and b swap their cards
 		{Name: "b", Macs: []string{overlordtest.MAC1}, Ip: new("192.0.2.2")},
-		{Name: "n0000", Macs: []string{mac4, "5254.0000.0005"}},
+		{Name: "n0000", Macs: []string{mac4, "5254.0000.0005"}, Boot: new("local")},
 	}
 	const want = "n0001 added []\na changed [mac=" + overlordtest.MAC2 + " bmc=ipmi://a.invalid bmc_user=u bmc_password=***]\nb changed [mac=" + overlordtest.MAC1 + " ip=192.0.2.2]\nn0000 added []\n"
 	for _, dry := range []bool{true, false} {
@@ -81,6 +81,7 @@ func TestImportManyNodes(t *testing.T) {
 	rows := make([]*apipb.NodeImport, night.Or(300, 10_000))
 	for i := range rows {
 		rows[i] = &apipb.NodeImport{Macs: []string{fmt.Sprintf("5254.0000.%04x", i), fmt.Sprintf("5254.0001.%04x", i)}, Group: new(fmt.Sprint("rack", i/40))}
+		rows[i].Boot = new("provision")
 	}
 	for _, outcome := range []string{"added", "unchanged"} {
 		began := time.Now()

@@ -155,6 +155,7 @@ func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 	}
 	enrolled, foreign := s.Enrol("m01", minion.Config{}), s.Enrol("m02", minion.Config{})
 	s.Await(2)
+	overlordtest.Do(t, s.Conn.Nodes.SetNodes, &apipb.SetNodesRequest{Target: "m01", Boot: new("provision")})
 	nobody, booting := s.Metal(overlordtest.MAC1, "127.0.0.2", nil), s.Metal(overlordtest.MAC1, "127.0.0.2", nil)
 	if booting.Boot(); booting.Nonce == "" {
 		t.Fatal("no nonce")

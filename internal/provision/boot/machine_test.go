@@ -107,7 +107,8 @@ type lab struct {
 	port   int    // of its sessions; that of /boot is higher by two
 	daemon *exec.Cmd
 
-	panicArg string // panicArg is a part of provision.kernel_args.
+	panicArg     string // panicArg is a part of provision.kernel_args.
+	moreSettings string // moreSettings is a further line below provision.
 }
 
 // newHost returns a lab without a network.
@@ -210,7 +211,8 @@ provision:
   kernel_args: |
     console=ttyS0 %[7]s
     memmap=4K$0x100000000
-`, l.state, master, l.files, l.name, l.port, l.port+2, l.panicArg), 0o600)
+  %[8]s
+`, l.state, master, l.files, l.name, l.port, l.port+2, l.panicArg, l.moreSettings), 0o600)
 	l.daemon = exec.CommandContext(l.t.Context(), l.binary,
 		append([]string{"overlord", "--config", config}, flags...)...)
 	l.start("overlord", l.daemon)

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"dominion/internal/testing/fleettest/night"
-	"dominion/internal/testing/fleettest/wait"
 )
 
 const examples = "../../../examples/"
@@ -178,10 +177,7 @@ func TestBootExampleInstallerLeavesASystemThatEnrols(t *testing.T) {
 	l.run("sed", "-i", "s,/etc/,"+l.dir+"/,", config)
 	l.start("agent",
 		exec.CommandContext(t.Context(), l.binary, "minion", "--config", config, "--state", l.dir+"/agent"))
-	wait.Within(t, bootTime, "db1 answers", func() bool {
-		_, err := l.try(l.binary, "--state", l.state, "ping", "db1")
-		return err == nil
-	})
+	l.awaitPing("db1")
 	l.says(0, "node show db1", "boot=local")
 }
 

@@ -3,8 +3,10 @@ package schema_test
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"dominion/internal/provision"
 	"dominion/internal/store"
 	"dominion/internal/store/scan"
 	"dominion/internal/store/schema"
@@ -16,6 +18,57 @@ func TestMigrateNodes(t *testing.T) {
 	for _, version := range []int{7, 8, 9} {
 		t.Run(fmt.Sprint("sqlite/", version), func(t *testing.T) { migrateNodes(t, filepath.Join(t.TempDir(), "store.db"), version) })
 	}
+}
+
+// An enrolled node that 0.6.0 has provisioned boots as before. One that it has only armed boots from its disk.
+func TestMigrationKeepsProvisionedNodesBooting(t *testing.T) {
+	t.Parallel()
+	const nonce = "INSERT INTO provision_nonces VALUES ('n1', x'01', '192.0.2.1', 1, 2, %d, '', 0, '%s', 0, '')"
+	const booted = `INSERT INTO meta VALUES ('booted/n1', '{"kernel":"v","image":"","at":"%s-01-01T00:00:00Z"}')`
+	for history, want := range map[string]provision.Boot{
+		"UPDATE provision_nodes SET state = ''":                           provision.BootLocal,
+		"UPDATE provision_nodes SET state = 'ready'":                      provision.BootLocal,
+		fmt.Sprintf(nonce, 0, "card") + ";" + fmt.Sprintf(booted, "0001"): provision.BootLocal,
+		"UPDATE certs SET revoked_ms = 1":                                 provision.BootProvision,
+		"UPDATE provision_nodes SET state = 'init'":                       provision.BootProvision,
+		"UPDATE provision_nodes SET ended_state = 'init'":                 provision.BootProvision,
+		fmt.Sprintf(nonce, 1, "card"):                                     provision.BootProvision,
+		fmt.Sprintf(nonce, 0, ""):                                         provision.BootProvision,
+		fmt.Sprintf(booted, "2026"):                                       provision.BootProvision,
+	} {
+		if got := decideAfterMigration(t, history); got != want {
+			t.Errorf("after %s, the node boots with %s; want %s", history, got, want)
+		}
+	}
+}
+
+func decideAfterMigration(t *testing.T, history string) provision.Boot {
+	t.Helper()
+	const releasedSchema = 15
+	const enrolledNode = `INSERT INTO certs VALUES ('1', 'minion', 'n1', 'key', x'', 1, 2, 'token/a', 1, 0, '');
+		INSERT INTO provision_nodes VALUES ('n1', '52:54:00:00:00:01', '', 'v', 1, 0, 'provision', '', 1, '', 1, 'rule',
+		'', '', 0, x'', '', '', 0, '', 0, 0, 0, '', '', '', 0, '', 0, '', '', '', NULL, '');`
+	ctx := t.Context()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	e, err := store.EngineOf(filepath.Join(t.TempDir(), "store.db"))
+	check(err)
+	l, err := e.Connect(ctx)
+	check(err)
+	defer l.Close()
+	steps, err := schema.Steps(0)
+	check(err)
+
+	released := e.TranslateDDL(strings.Join(steps[:releasedSchema], "\n"))
+	check(schema.Step(ctx, l.Raw(), released+enrolledNode+history, releasedSchema))
+	check(schema.Migrate(ctx, e, l.Raw()))
+	n, err := store.NewReader(scan.On(l.Raw())).Node(ctx, "n1")
+	check(err)
+	return n.DecideBoot()
 }
 
 func migrateNodes(t *testing.T, place string, version int) {

@@ -162,5 +162,9 @@ func testNonces(t *testing.T, db *store.DB) {
 		if taken, err := db.NameTaken(ctx, "n1"); err != nil || taken != (role == "minion") {
 			t.Errorf("NameTaken with a certificate of role %s = %t, %v", role, taken, err)
 		}
+		keys, err := db.EnrolledKeys(ctx, []string{"n1", "n2"})
+		if err != nil || (len(keys) == 1) != (role == "minion") {
+			t.Errorf("EnrolledKeys with a certificate of role %s = %q, %v", role, keys, err)
+		}
 	}
 }

@@ -74,7 +74,7 @@ func startRack(t *testing.T, binary string, nodes int, hangs string) (*site, *ra
 	for i := 1; i <= nodes; i++ {
 		list += fmt.Sprintf("n%03d,52:54:00:00:%02x:%02x\n", i, i/256, i%256)
 	}
-	s.root.do("node import " + s.write("nodes.csv", list))
+	s.root.do("node import --boot provision " + s.write("nodes.csv", list))
 	s.root.do(fmt.Sprintf("node set n* bmc=%s/redfish/v1/Systems/{name} bmc_pin=%s bmc_user=u bmc_password=@%s",
 		b.URL, b.Pin, s.write("password", bmctest.Password)))
 	return s, k

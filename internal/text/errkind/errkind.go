@@ -18,9 +18,10 @@ type Kind string
 
 // These are the kinds.
 const (
-	Standby    Kind = "standby"      // This host of the overlord is not the active one.
-	NewKeyFits Kind = "new-key-fits" // The key is revoked, and the request's token admits another one.
-	DeniedOn   Kind = "denied-on"    // The policy forbids a call. The subject has the folded machines.
+	Standby     Kind = "standby"      // This host of the overlord is not the active one.
+	NewKeyFits  Kind = "new-key-fits" // The key is revoked, and the request's token admits another one.
+	DeniedOn    Kind = "denied-on"    // The policy forbids a call. The subject has the folded machines.
+	Unconfirmed Kind = "unconfirmed"  // A change needs the number of the machines that the subject names.
 )
 
 type markedError struct {

@@ -24,7 +24,7 @@ func TestKindDecidesAndTextIsOnlyTheFallback(t *testing.T) {
 		"a later kind":    {Mark(standby, "later"), "", ""},
 		"text alone":      {Mark(standby, ""), "", ""},
 	} {
-		for _, kind := range []Kind{Standby, NewKeyFits, DeniedOn} {
+		for _, kind := range []Kind{Standby, NewKeyFits, DeniedOn, Unconfirmed} {
 			subject, ok := Find(tt.err, kind)
 			if ok != (kind == tt.kind) || ok && subject != tt.subject {
 				t.Errorf("%s: Find(%s) = %q, %t; want %q with %q", name, kind, subject, ok, tt.kind, tt.subject)

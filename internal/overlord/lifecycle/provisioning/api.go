@@ -133,7 +133,8 @@ func (ns *Service) names(ctx context.Context, s *provision.Service, expr string)
 
 func nodePB(n provision.Node, boot provision.Nonce) *apipb.Node {
 	return &apipb.Node{
-		Name: n.Name, Hwaddr: n.HWAddr, Group: n.Group, Vnfs: n.VNFS, Enabled: n.Enabled, Debug: uint32(n.Debug), Boot: string(n.Boot),
+		Name: n.Name, Hwaddr: n.HWAddr, Group: n.Group, Vnfs: n.VNFS, Enabled: n.Enabled, Debug: uint32(n.Debug),
+		Boot:        string(n.DecideBoot()),
 		Description: n.Description, CreatedMs: apipb.Millis(n.Created), Source: apipb.Address(n.Source), ApprovedMs: apipb.Millis(n.Approved), ApprovedBy: n.ApprovedBy,
 		Address: apipb.Address(n.Addr), State: n.State, ContactMs: apipb.Millis(n.Contact), ScriptSha256: n.Script, Failure: n.Failure,
 		Claim: apipb.Address(n.Claim), ClaimMs: apipb.Millis(n.ClaimAt), EndedState: n.Ended.State, EndedMs: apipb.Millis(n.Ended.At), EndedExit: uint32(n.Ended.Exit),
@@ -217,6 +218,7 @@ func (ns *Service) admit(ctx context.Context, action policy.Action, subject stri
 // SetNodes implements NodeServiceHandler.
 func (ns *Service) SetNodes(ctx context.Context, m *apipb.SetNodesRequest) (*apipb.SetNodesResponse, error) {
 	change := settingsPB{m.Group, m.Vnfs, m.Boot, m.Description, m.Ip, m.Enabled, m.Debug, m.Bmc}.change()
+	change.Confirmed = int(m.Confirmed)
 	if m.Macs != nil {
 		change.MACs = []string{*m.Macs}
 	}

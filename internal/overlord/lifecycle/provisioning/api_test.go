@@ -81,7 +81,7 @@ func (s *scene) request(procedure, target string) error {
 	case "ReplaceNode":
 		return try(s, s.ReplaceNode, &apipb.ReplaceNodeRequest{Name: target, By: mac3})
 	case "ImportNodes":
-		rows := []*apipb.NodeImport{{Name: "n2", Macs: []string{mac2}}}
+		rows := []*apipb.NodeImport{{Name: "n2", Macs: []string{mac2}, Boot: new("local")}}
 		return try(s, s.ImportNodes, &apipb.ImportNodesRequest{Nodes: rows})
 	case "Power":
 		return try(s, s.Power, &apipb.PowerRequest{Target: target, Action: "off", Confirmed: 1})
@@ -120,6 +120,7 @@ func TestImportOfABMCNeedsTheRightToPower(t *testing.T) {
 	req := &apipb.ImportNodesRequest{Nodes: []*apipb.NodeImport{row}}
 	s.wantError("with a BMC", try(s, s.ImportNodes, req), call.Denied, "node.power")
 	row.Bmc = nil
+	row.Boot = new("local")
 	s.must(try(s, s.ImportNodes, req))
 }
 
@@ -172,8 +173,8 @@ func TestMissingCapsuleIsNamedOnlyIfThatIsCertain(t *testing.T) {
 	s.putFile("vnfs/here/vnfs.img", "")
 	missing := func() []string {
 		return do(s, s.ImportNodes, &apipb.ImportNodesRequest{DryRun: true, Nodes: []*apipb.NodeImport{
-			{Name: "n2", Macs: []string{mac2}, Vnfs: new("here")},
-			{Name: "n3", Macs: []string{mac3}, Vnfs: new("later")},
+			{Name: "n2", Macs: []string{mac2}, Vnfs: new("here"), Boot: new("local")},
+			{Name: "n3", Macs: []string{mac3}, Vnfs: new("later"), Boot: new("local")},
 		}}).MissingVnfs
 	}
 	if got := missing(); !slices.Equal(got, []string{"later"}) {

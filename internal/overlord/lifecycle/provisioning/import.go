@@ -44,7 +44,7 @@ func (ns *Service) ImportNodes(ctx context.Context, r *apipb.ImportNodesRequest)
 		if len(m.Macs) > 0 {
 			change.MACs = slices.Concat(m.Macs, m.CardIps)
 		}
-		rows[i] = provision.ImportRow{Name: m.Name, Origin: m.Origin, Change: change}
+		rows[i] = provision.ImportRow{Name: m.Name, Origin: m.Origin, Change: change, BootIfNew: m.BootIfNew}
 		capsules[m.GetVnfs()], hasBMC = true, hasBMC || change.BMC != provision.BMCChange{}
 	}
 	if hasBMC {
@@ -52,7 +52,7 @@ func (ns *Service) ImportNodes(ctx context.Context, r *apipb.ImportNodesRequest)
 			return nil, err
 		}
 	}
-	results, err := s.Import(ctx, c.Actor(), rows, r.DryRun)
+	results, err := s.Import(ctx, c.Actor(), rows, r.DryRun, int(r.Confirmed))
 	if err != nil {
 		return nil, err
 	}

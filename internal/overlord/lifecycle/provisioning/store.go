@@ -167,6 +167,12 @@ func (t provTx) DeleteNode(name string) error {
 	return t.tx.DeleteNode(t.ctx, name)
 }
 
+// EnrolledKey implements provision.NodeTx.
+func (t provTx) EnrolledKey(name string) (string, error) {
+	keys, err := t.tx.EnrolledKeys(t.ctx, []string{name})
+	return keys[name], err
+}
+
 // Booted implements provision.NonceTx.
 func (t provTx) Booted(node string) (provision.Booted, error) {
 	booted, _, err := storage.MetaBooted.At(node).Get(t.ctx, t.tx)
@@ -258,7 +264,7 @@ func (ns *Service) CertLife(tx enrol.Tx, machine string) (time.Duration, error) 
 		return 0, nil
 	case err != nil:
 		return 0, err
-	case n.Boot == provision.BootProvision:
+	case n.DecideBoot() == provision.BootProvision:
 		return pki.ShortLife, nil
 	}
 	return 0, nil

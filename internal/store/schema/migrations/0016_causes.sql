@@ -15,3 +15,12 @@ CREATE TABLE job_reruns (
     origin BYTEA NOT NULL
 );
 CREATE INDEX job_reruns_origin ON job_reruns (origin);
+
+ALTER TABLE provision_nodes ADD COLUMN asked_key TEXT NOT NULL DEFAULT '';
+ALTER TABLE provision_nodes ADD COLUMN was_provisioned BIGINT NOT NULL DEFAULT 0;
+-- Each of these shows that a node got its init script or its token. A boot by Perceus's protocol has no cards.
+UPDATE provision_nodes SET was_provisioned = 1 WHERE boot <> 'local' AND (
+    state = 'init' OR ended_state = 'init'
+    OR name IN (SELECT node FROM provision_nonces WHERE claimed_ms > 0 OR outcome = 'finished' OR cards = '')
+    OR 'booted/' || name IN (SELECT m.name FROM meta m WHERE m.value LIKE '%"at":"2%')
+);
