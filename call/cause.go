@@ -20,6 +20,8 @@ const (
 	Unchecked     Cause = "unchecked"      // The call succeeded, and the machine's health was not checked.
 	Unhealthy     Cause = "unhealthy"      // The call succeeded, and the machine then failed its health check.
 	ServiceFailed Cause = "service failed" // It is Unhealthy, with a detail that names services.
+
+	NotKept Cause = "not kept" // The call succeeded, and the overlord has not kept its answer. The client gives this one.
 )
 
 // Ran says whether a call ran on its machine.
@@ -36,7 +38,7 @@ const (
 // Ran says whether the call ran. It is RanWell even if the machine has failed its health check afterwards.
 func (r Result) Ran() Ran {
 	switch r.Cause {
-	case Unchecked, Unhealthy, ServiceFailed:
+	case Unchecked, Unhealthy, ServiceFailed, NotKept:
 		return RanWell
 	case Unreadable, Restored:
 		return RanUnknown

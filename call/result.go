@@ -66,7 +66,7 @@ type Result struct {
 	Cause   Cause
 	Detail  string        // for people; when Code is OK, a warning or empty
 	Output  []byte        // JSON, at most 1 MiB kept; nil when there is none
-	Cut     uint64        // bytes of output that were not kept
+	Cut     uint64        // bytes of output that were not kept; Output then has at most its small fields
 	Took    time.Duration // at the minion; zero when it never ran
 }
 

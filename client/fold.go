@@ -18,6 +18,12 @@ type Folder struct {
 
 // Add adds g's machines. It keeps neither g itself nor its durations.
 func (f *Folder) Add(g *Group) {
+	for _, part := range g.SplitUnproven(g.Output) {
+		f.merge(part)
+	}
+}
+
+func (f *Folder) merge(g *Group) {
 	key := g.key()
 	if have, ok := f.byKey[key]; ok {
 		have.Names = append(have.Names, g.Names...)
@@ -58,6 +64,8 @@ func (g *Group) key() [sha256.Size]byte {
 	if g.Withheld {
 		put(math.MaxUint64) // No detail has this length.
 	}
+	put(uint64(len(g.Omitted)))
+	h.Write([]byte(g.Omitted))
 	put(uint64(len(g.Cause)))
 	h.Write([]byte(g.Cause))
 	put(uint64(len(g.Detail)))

@@ -37,11 +37,13 @@ type Group struct {
 	Cause  call.Cause
 	Detail string          // readable text; when Code is OK, a warning or empty
 	Output []byte          // JSON; nil when there is none
-	Cut    uint64          // bytes of output that were not kept
+	Cut    uint64          // bytes of output that were not kept; Output then has at most its small fields
 	Took   []time.Duration // of each machine, in the order of Names; empty when not known
 
 	// Withheld reports whether Output is left out, because only the job's signer and root may see it.
 	Withheld bool
+	// Omitted identifies what Output lacks, so groups in which it differs are not equal. SplitUnproven sets it.
+	Omitted string
 }
 
 // Progress reports how far a job has come.
@@ -312,7 +314,7 @@ func (j *Job) closed(c *apipb.Closed) (Event, error) {
 }
 
 // Results yields results as they arrive, one for each machine and each unknown name. An error ends the
-// sequence.
+// sequence. A success whose answer was not kept comes as a failure with the cause call.NotKept.
 func (j *Job) Results() iter.Seq2[call.Result, error] {
 	return func(yield func(call.Result, error) bool) {
 		for e, err := range j.Events() {
@@ -324,7 +326,7 @@ func (j *Job) Results() iter.Seq2[call.Result, error] {
 			if !ok {
 				continue
 			}
-			for r := range g.Results() {
+			for r := range g.FailIfAnswerMissing().Results() {
 				if !yield(r, nil) {
 					return
 				}
@@ -362,7 +364,7 @@ func (g *Group) Results() iter.Seq[call.Result] {
 }
 
 // Groups waits for the job's end and returns the results merged by a Folder: machines with equal results
-// form one group. After an error it also returns the groups so far.
+// form one group. After an error it also returns the groups so far. A missing answer is a failure, as in Results.
 func (j *Job) Groups() ([]*Group, error) {
 	var f Folder
 	for e, err := range j.Events() {
@@ -370,7 +372,7 @@ func (j *Job) Groups() ([]*Group, error) {
 			return f.Groups(), err
 		}
 		if g, ok := e.(*Group); ok {
-			f.Add(g)
+			f.Add(g.FailIfAnswerMissing())
 		}
 	}
 	return f.Groups(), nil

@@ -138,6 +138,9 @@ func (c *Conn) readFinalResults(ctx context.Context, info *JobInfo) (map[string]
 
 	results := make(map[string]call.Result)
 	keep := func(res call.Result) {
+		if res.Cause == call.NotKept {
+			res = call.Result{Machine: res.Machine}
+		}
 		res.Output = nil
 		results[res.Machine] = res
 	}

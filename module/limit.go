@@ -1,6 +1,11 @@
 package module
 
-import "unicode/utf8"
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"hash"
+	"unicode/utf8"
+)
 
 // Limit is a bounded buffer. It keeps the first bytes written and only counts the rest, so memory does not
 // grow with output. It is not safe for concurrent use. Write never fails.
@@ -13,6 +18,7 @@ type Limit struct {
 	cost int
 	full bool
 	cut  uint64
+	sum  hash.Hash // It is nil until something is cut.
 }
 
 // Write keeps what fits.
@@ -29,7 +35,22 @@ func (l *Limit) Write(p []byte) (int, error) {
 	}
 	l.kept = append(l.kept, p[:n]...)
 	l.cut += uint64(len(p) - n)
+	if l.full {
+		if l.sum == nil {
+			l.sum = sha256.New()
+			l.sum.Write(l.kept)
+		}
+		l.sum.Write(p[n:])
+	}
 	return len(p), nil
+}
+
+// WholeSum returns the SHA-256 of all written bytes in hex, or "" if none was cut.
+func (l *Limit) WholeSum() string {
+	if l.sum == nil {
+		return ""
+	}
+	return hex.EncodeToString(l.sum.Sum(nil))
 }
 
 // jsonCost is an upper bound on the bytes that encoding/json writes for one byte of valid UTF-8.

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dominion/audit"
@@ -58,6 +59,7 @@ type Options struct {
 
 	Reserve   int64 // bytes reserved beside a SQLite file for Urgent writes, at most 1/16 of its disk; 0: none
 	MaxOutput int64 // bytes of output kept for closed jobs, beyond which the oldest are dropped; 0: 2 GiB
+	KeepFree  int64 // bytes of a SQLite file's disk, at most a quarter, for which the oldest outputs are dropped too
 
 	commit func(ctx context.Context, commit func(context.Context) error) error // wraps the commit, so that tests can inject disk faults
 }
@@ -106,6 +108,7 @@ type DB struct {
 	scrubs    chan chan error // The writer answers each request of Scrub.
 
 	shrinks chan chan error // The writer answers each request of Shrink.
+	wanted  atomic.Int64    // It counts the bytes that calls of MakeRoom ask for.
 
 	keeping sync.Mutex // held while a checkpoint is kept outside
 

@@ -39,8 +39,9 @@ func (tx *Tx) AddLate(ctx context.Context, jobID call.JobID, r call.Result, sent
 	if redacted && mayQuote(r.Code, r.Detail) {
 		r.Detail = redactedDetail
 	}
-	if redacted && r.Cut == 0 {
-		r.Output, r.Cut = nil, uint64(len(r.Output))
+	if redacted {
+		r.Cut += uint64(len(r.Output))
+		r.Output = nil
 	}
 	g := job.Group{
 		Number: int(number), Folded: r.Machine, Count: 1, Status: r.Status(), Code: r.Code, Detail: r.Detail,

@@ -196,8 +196,11 @@ func (tx *Tx) redactJob(ctx context.Context, actor string, done *Redaction) erro
 	if err := tx.redactSettings(ctx, done.Job); err != nil {
 		return err
 	}
-	jobs, err := scan.All(ctx, tx, scanJobOutputs,
-		"SELECT num, output_bytes, id FROM jobs WHERE id = $1 AND "+droppable, done.Job[:])
+	// The small fields of dropped outputs do not count in output_bytes.
+	const withOutputs = "SELECT num, output_bytes, id FROM jobs WHERE id = $1 AND NOT " + isTerminalDigest + ` AND EXISTS
+		(SELECT 1 FROM results WHERE results.id >= jobs.num * 1048576 AND results.id < (jobs.num + 1) * 1048576
+			AND length(output) > 0)`
+	jobs, err := scan.All(ctx, tx, scanJobOutputs, withOutputs, done.Job[:])
 	if err != nil || len(jobs) == 0 {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/store/scan"
 	"dominion/internal/text/errtext"
 	"dominion/internal/work/job"
+	"dominion/internal/work/steps"
 )
 
 // MaxGroups is how many groups of results one job may have.
@@ -124,15 +125,28 @@ func storedResult(g *job.Group, sum audit.Hash) audit.StoredResult {
 type storedGroup struct {
 	job.Group
 	sum audit.Hash
+	// dropped is 0 while the output counts towards the limit. Afterwards it is 1 plus the bytes that were removed, or
+	// just 1 if their number is unknown.
+	dropped uint64
+}
+
+// countRemoved returns the group for a reader, whose Cut includes what was removed later.
+func (g *storedGroup) countRemoved() job.Group {
+	group := g.Group
+	if g.Dropped && sha256.Sum256(g.Output) != g.sum {
+		group.Cut += max(g.dropped-1, 1)
+	}
+	return group
 }
 
 func scanResult(s scan.Row) (storedGroup, error) {
 	var g storedGroup
 	var id int64
 	var sum, took []byte
-	err := s.Scan(&id, &g.Record, &g.Count, &g.Status, &g.Code, &g.Cut, column.Flag(&g.Dropped), &sum, &g.Folded,
+	err := s.Scan(&id, &g.Record, &g.Count, &g.Status, &g.Code, &g.Cut, &g.dropped, &sum, &g.Folded,
 		&g.Detail, &took, &g.Output, &g.Cause)
 	g.Number, g.sum, g.Took = int(id&(MaxGroups-1)), hashOf(sum), unpackTook(took)
+	g.Dropped = g.dropped > 0
 	if g.Cause == causeInDetail {
 		g.Cause = errtext.ReadCause(g.Result())
 	}
@@ -162,7 +176,7 @@ func (r *Reader) results(ctx context.Context, jobID call.JobID, first int, late 
 			return scan.All(ctx, r.q, scanResult, "SELECT "+resultColumns+" FROM results WHERE id >= $1 AND id < $2 AND late = $3 ORDER BY id LIMIT $4",
 				at, (num+1)<<20, column.Bit(late), resultsPerPage)
 		}) {
-			if !yield(g.Group, err) {
+			if !yield(g.countRemoved(), err) {
 				return
 			}
 		}
@@ -210,7 +224,10 @@ func (r *Reader) StoredResults(ctx context.Context, size int64) (int64, error) {
 
 // droppable selects the jobs whose outputs may be removed. The small output of a terminal stays as long as its job,
 // because it holds the digest of the recording.
-const droppable = "output_bytes > 0 AND NOT (method = 'terminal.open' AND output_bytes <= 1024)"
+const (
+	droppable        = "output_bytes > 0 AND NOT " + isTerminalDigest
+	isTerminalDigest = "(method = 'terminal.open' AND output_bytes BETWEEN 1 AND 1024)"
+)
 
 // oldestOutputs finds the jobs whose outputs are dropped next. An operator with more than $1 bytes loses
 // outputs first, and so cannot push out those of others.
@@ -220,12 +237,12 @@ const oldestOutputs = `SELECT num, output_bytes, id FROM jobs WHERE closed_ms > 
 ), operator) ORDER BY closed_ms LIMIT 64`
 
 const outputSizes = `SELECT id, length(output) FROM results WHERE id >= $1 AND id < $2 AND length(output) > 0
-	ORDER BY id LIMIT $3`
+	AND dropped = 0 ORDER BY id LIMIT $3`
 
-// dropOldest removes the outputs of the oldest closed jobs until excess bytes are freed or the budget is used up.
-// The rows stay, marked as dropped, and an audit record notes the removal.
-func (tx *Tx) dropOldest(ctx context.Context, excess int64, left pruneBudget) error {
-	jobs, err := scan.All(ctx, tx, scanJobOutputs, oldestOutputs, tx.w.db.opt.MaxOutput/2)
+// dropOldest abridges the outputs of the oldest closed jobs until excess bytes are freed or the budget is used up.
+// The rows stay, marked as dropped, and an audit record notes the removal. share is that of one operator.
+func (tx *Tx) dropOldest(ctx context.Context, excess, share int64, left pruneBudget) error {
+	jobs, err := scan.All(ctx, tx, scanJobOutputs, oldestOutputs, share)
 	if err != nil {
 		return err
 	}
@@ -242,7 +259,11 @@ func (tx *Tx) dropOldest(ctx context.Context, excess int64, left pruneBudget) er
 		if end < to { // The next transaction drops the rest.
 			j.size = before - left.bytes
 		}
-		if err := tx.dropOutputsBefore(ctx, j, end, "overlord/"+tx.w.db.opt.Overlord, "to make room"); err != nil {
+		hasRemoved, err := tx.abridgeOutputs(ctx, from, end)
+		if err != nil {
+			return err
+		}
+		if err := tx.recordDrop(ctx, j, hasRemoved, "overlord/"+tx.w.db.opt.Overlord, "to make room"); err != nil {
 			return err
 		}
 		excess -= j.size
@@ -261,18 +282,46 @@ func scanJobOutputs(s scan.Row) (j jobOutputs, err error) {
 	return j, err
 }
 
-func (tx *Tx) dropOutputs(ctx context.Context, j jobOutputs, actor, why string) error {
-	return tx.dropOutputsBefore(ctx, j, (j.num+1)<<20, actor, why)
+// abridgeOutputs leaves only the small fields of the outputs in the rows from from up to end. It reports whether any
+// had more.
+func (tx *Tx) abridgeOutputs(ctx context.Context, from, end int64) (hasRemoved bool, _ error) {
+	const selectRows = "SELECT id FROM results WHERE id >= $1 AND id < $2 AND length(output) > 0 AND dropped = 0"
+	ids, err := scan.All(ctx, tx, scan.Int, selectRows, from, end)
+	if err != nil {
+		return false, err
+	}
+
+	for _, id := range ids {
+		output, err := scan.One(ctx, tx, scan.Bytes, "output", "SELECT output FROM results WHERE id = $1", id)
+		if err != nil {
+			return false, err
+		}
+		kept := steps.Abridge(output)
+		removed := int64(len(output) - len(kept))
+		hasRemoved = hasRemoved || removed > 0
+		err = tx.exec(ctx, "UPDATE results SET output = $1, dropped = $2 WHERE id = $3", kept, 1+removed, id)
+		if err != nil {
+			return false, err
+		}
+	}
+	return hasRemoved, nil
 }
 
-// dropOutputsBefore drops those outputs of a job whose rows come before end. They have j.size bytes.
-func (tx *Tx) dropOutputsBefore(ctx context.Context, j jobOutputs, end int64, actor, why string) error {
-	const dropRows = "UPDATE results SET output = NULL, dropped = 1 WHERE id >= $1 AND id < $2 AND output IS NOT NULL"
-	if err := tx.exec(ctx, dropRows, j.num<<20, end); err != nil {
+// dropOutputs removes all outputs of a job, with their small fields.
+func (tx *Tx) dropOutputs(ctx context.Context, j jobOutputs, actor, why string) error {
+	const dropRows = `UPDATE results SET output = NULL,
+		dropped = CASE WHEN dropped = 0 THEN 1 ELSE dropped END + length(output)
+		WHERE id >= $1 AND id < $2 AND output IS NOT NULL`
+	if err := tx.exec(ctx, dropRows, j.num<<20, (j.num+1)<<20); err != nil {
 		return err
 	}
-	const markJob = "UPDATE jobs SET output_bytes = output_bytes - $1, dropped = 1 WHERE num = $2"
-	if err := tx.exec(ctx, markJob, j.size, j.num); err != nil {
+	return tx.recordDrop(ctx, j, true, actor, why)
+}
+
+// recordDrop takes j.size bytes off the outputs of a job. hasRemoved is false if they were all small, and so stay.
+func (tx *Tx) recordDrop(ctx context.Context, j jobOutputs, hasRemoved bool, actor, why string) error {
+	const markJob = "UPDATE jobs SET output_bytes = output_bytes - $1, dropped = dropped | $2 WHERE num = $3"
+	if err := tx.exec(ctx, markJob, j.size, column.Bit(hasRemoved), j.num); err != nil {
 		return err
 	}
 	tx.outputBytes -= j.size

@@ -63,15 +63,19 @@ func (db *DB) describeFullDisk() string {
 // ErrBeingRead says that a reader has kept the store from freeing space, so that another attempt may free more.
 var ErrBeingRead = errors.New("a reader keeps the store from freeing space")
 
-// Shrink is for a full or crowded disk. It drops the outputs beyond MaxOutput, and gives the space of all deleted
+// Shrink is for a full or crowded disk. It drops the outputs beyond their limit, and gives the space of all deleted
 // rows of an SQLite store back to the disk. It returns ErrBeingRead if a reader was in its way, or in that of a
 // deletion since the last call.
 func (db *DB) Shrink(ctx context.Context) error { return askWriter(ctx, db.shrinks) }
 
+// minRelease is the least number of bytes for which Shrink does any work.
+const minRelease = 256 << 10
+
 // A shrinker is a link that can give space back to its disk. Only SQLite's is one.
 type shrinker interface {
 	wiper
-	HoldsFreePages(ctx context.Context) bool
+	MeasureFreePages(ctx context.Context) int64
+	MeasureLog() int64
 	ReleaseFreePages(ctx context.Context) error
 }
 
@@ -79,7 +83,7 @@ func (w *writer) shrink(ctx context.Context) (err error) {
 	for w.dropSomeOutputs(ctx) {
 		w.group(ctx, w.gather(nil)) // A stop must not wait for all of them.
 	}
-	if link, ok := w.link.(shrinker); ok && link.HoldsFreePages(ctx) {
+	if link, ok := w.link.(shrinker); ok && w.holdsUnusedSpace(ctx, link) {
 		err = w.borrowReserve(ctx, link, func() {})
 	}
 
@@ -95,6 +99,11 @@ func (w *writer) shrink(ctx context.Context) (err error) {
 	}
 	w.hasMetReader = false
 	return err
+}
+
+func (w *writer) holdsUnusedSpace(ctx context.Context, link shrinker) bool {
+	isLogInTheWay := w.db.wanted.Load() > 0 && link.MeasureLog() >= minRelease
+	return isLogInTheWay || link.MeasureFreePages(ctx) >= minRelease
 }
 
 // retryDeletions runs a group that hit a full disk again, if it has a write that deletes. Only that write gets room
@@ -153,36 +162,4 @@ func (w *writer) restoreReserve(size int64) {
 	if sqlite.AllocateReserve(w.reservePath(), size) != nil {
 		w.reserved = false
 	}
-}
-
-// makeRoom drops the outputs of old jobs while they exceed MaxOutput. On a full disk it leaves that to Shrink, which
-// is not repeated after every write.
-func (w *writer) makeRoom(ctx context.Context) {
-	for w.outputBytes > w.db.opt.MaxOutput && w.db.DiskProblem() == "" {
-		if !w.dropSomeOutputs(ctx) {
-			return
-		}
-	}
-}
-
-// dropSomeOutputs drops outputs in one transaction if they exceed MaxOutput, and reports whether it dropped any.
-func (w *writer) dropSomeOutputs(ctx context.Context) bool {
-	before := w.outputBytes
-	if w.away != nil || before <= w.db.opt.MaxOutput || w.db.AuditProblem() != "" {
-		return false
-	}
-
-	o := &op{deletes: true, done: make(chan struct{})}
-	o.fn = func(tx *Tx) error {
-		// The write-ahead log gets a page for each one that is cleared.
-		steps := max(w.db.measureFreeSpace()/4/pruneBytes, 1)
-		left := pruneBudget{rows: steps * pruneRows, bytes: steps * pruneBytes}
-		return tx.dropOldest(ctx, before-w.db.opt.MaxOutput/10*9, left)
-	}
-	w.group(ctx, []*op{o})
-
-	if o.err != nil && w.db.Problem() == "" { // Otherwise the problem is in the log already.
-		w.db.log.Error("cannot remove the output of old jobs", "error", o.err)
-	}
-	return o.err == nil && w.outputBytes < before
 }

@@ -96,6 +96,8 @@ type writer struct {
 
 	reserveFound int64 // reserveFound is the most bytes that the reserve has had when the disk was full.
 
+	releaseFailed time.Time // releaseSpace has last failed then.
+
 	isBorrowing  bool // isBorrowing is set while borrowReserve runs.
 	hasMetReader bool // hasMetReader is set if a reader has stopped borrowReserve since the last shrink.
 	reserved     bool // the reserve is full

@@ -44,8 +44,8 @@ class Answer:
 
     @property
     def ok(self) -> bool:
-        """Whether the method succeeded."""
-        return self.status == "answered"
+        """Whether the method succeeded, and its whole result is here."""
+        return self.status == "answered" and not self.cut
 
     @property
     def stdout(self) -> str:
@@ -69,7 +69,7 @@ class Answers(Iterator[Answer]):
     def __next__(self) -> Answer:
         first, self._first = self._first, None
         answer = first or next(self._source)
-        if not answer.ok or answer.cut:
+        if not answer.ok:
             self._missing[answer.machine] = answer.reason or "the result was not kept"
         return answer
 

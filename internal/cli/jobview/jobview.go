@@ -59,6 +59,7 @@ type View struct {
 	Seen       LiveBytes                   // It counts the bytes that Aside has shown.
 	rolling    *rollout.Progress           // It is the last state of a rollout that was shown.
 	question   func()                      // It cancels the open prompt, and is nil if there is none.
+	notKept    []string                    // The successes of these machines have come without their answers.
 	problem    string                      // It is the last problem of the overlord's disk that was shown.
 	outputLost bool                        // Live output has ended with a broken connection.
 	rawMissing int64                       // It counts the bytes of the result that raw output has not brought.
@@ -250,6 +251,9 @@ func (v *View) output(o *client.Output) error {
 }
 
 func (v *View) group(g *client.Group) error {
+	if g.IsAnswerMissing() {
+		v.notKept = append(v.notKept, g.Names...)
+	}
 	if v.Reshape != nil {
 		v.Reshape(g)
 	}
@@ -284,7 +288,7 @@ func (v *View) group(g *client.Group) error {
 	return v.App.Flush()
 }
 
-// end shows the buffered results. It returns an error unless every machine answered.
+// end shows the buffered results. It returns an error unless the answer of every machine is here.
 func (v *View) end(job *client.Job, why string, isOpen bool) error {
 	v.Bar.Clear()
 	if v.Aside != nil {
@@ -323,7 +327,19 @@ func (v *View) end(job *client.Job, why string, isOpen bool) error {
 	if err := v.App.Flush(); err != nil {
 		return err
 	}
-	return ExplainIncomplete(job.Counts(), groups)
+
+	incomplete := ExplainIncomplete(job.Counts(), groups)
+	if len(v.notKept) == 0 {
+		return incomplete
+	}
+	slices.Sort(v.notKept)
+	text := "the call succeeded on " + phrase.ReadableNames(v.notKept) + ", but the overlord has not kept the answer; " +
+		"to keep more, raise retention.outputs or free some space there"
+	if incomplete == nil {
+		return cli.ExitWith(cli.ExitIncomplete, text)
+	}
+	v.Tell("%s", text)
+	return incomplete
 }
 
 func (v *View) show(groups []*client.Group) error {

@@ -39,6 +39,8 @@ func RenderGroup(g *client.Group, body func([]byte) []string, p ui.Painter, w ph
 		reason := ui.TextLines(text)
 		b.WriteString(" " + p.Paint(ui.Red, reason[0]))
 		lines = append(reason[1:], lines...)
+	case g.Cut > 0:
+		b.WriteString(" done, but the answer was not kept")
 	case len(lines) == 1:
 		b.WriteString(" " + lines[0])
 		lines = nil
@@ -50,7 +52,7 @@ func RenderGroup(g *client.Group, body func([]byte) []string, p ui.Painter, w ph
 		b.WriteString(strings.TrimRight(groupIndent+l, " "))
 		b.WriteByte('\n')
 	}
-	if g.Cut > 0 {
+	if g.Cut > 0 && len(g.Output) > 0 {
 		fmt.Fprintf(&b, "    (%d more bytes were not kept)\n", g.Cut)
 	}
 	return b.String()

@@ -2,6 +2,7 @@ package jobview
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -103,8 +104,12 @@ func (v *View) foldSteps(groups []*client.Group) error {
 			if o.Status == steps.Unknown {
 				one.Code = call.Unknown
 			}
-			if !v.App.Quiet || one.Status != call.Answered || o.CleanupMissing {
-				folders[i].Add(one)
+			if v.App.Quiet && one.Status == call.Answered && !o.CleanupMissing {
+				continue
+			}
+			answer, _ := json.Marshal(o) // Decoded JSON always encodes.
+			for _, part := range one.SplitUnproven(answer) {
+				folders[i].Add(part)
 			}
 		}
 	}

@@ -111,7 +111,7 @@ func (v *View) folded(all []*client.Group) error {
 	largest := -1
 	if v.Flags.diff {
 		for i, g := range groups {
-			if largest < 0 || len(g.Names) > len(groups[largest].Names) {
+			if g.Cut == 0 && (largest < 0 || len(g.Names) > len(groups[largest].Names)) {
 				largest = i
 			}
 		}
@@ -126,8 +126,9 @@ func (v *View) folded(all []*client.Group) error {
 	}
 	for i, g := range groups {
 		shows := body
-		if largest >= 0 && i > 0 {
-			shows = func(output []byte) []string { return differing(base, body(output), p) }
+		if largest >= 0 && i > 0 && g.Cut == 0 {
+			isPartial := g.Omitted != groups[0].Omitted
+			shows = func(output []byte) []string { return differing(base, body(output), isPartial, p) }
 		}
 		text := v.App.Refold(RenderGroup(g, shows, p, v.App.Wording()), g.Names)
 		if err := v.App.Write([]byte(text)); err != nil {
@@ -137,10 +138,14 @@ func (v *View) folded(all []*client.Group) error {
 	return nil
 }
 
-// differing returns the diff of lines against base, the most frequent answer.
-func differing(base, lines []string, p ui.Painter) []string {
+// differing returns the diff of lines against base, the most frequent answer. isPartial says that the answers may also
+// differ in a part that was truncated.
+func differing(base, lines []string, isPartial bool, p ui.Painter) []string {
 	out := ui.Unified(base, lines, p)
-	if len(out) == 0 {
+	switch {
+	case len(out) == 0 && isPartial:
+		return []string{"may differ in the part that was truncated"}
+	case len(out) == 0:
 		return []string{"the same output"}
 	}
 	return append([]string{"differs:"}, out...)

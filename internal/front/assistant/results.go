@@ -37,7 +37,7 @@ type resultKey struct {
 
 func computeResultKey(g *client.Group, isLate bool) resultKey {
 	sum := sha256.New()
-	fmt.Fprintf(sum, "%d:%s", len(g.Detail), g.Detail)
+	fmt.Fprintf(sum, "%d:%s%s:", len(g.Detail), g.Detail, g.Omitted)
 	sum.Write(g.Output)
 	return resultKey{g.Status, g.Code, isLate, g.Cut, [sha256.Size]byte(sum.Sum(nil))}
 }
@@ -121,6 +121,11 @@ func (r *foldedResult) buildRow(room int) resultRow {
 func (c *session) readGroups(
 	ctx context.Context, info *client.JobInfo, take func(g *client.Group, isLate bool),
 ) (job *client.Job, isClosed bool, _ error) {
+	pass := func(g *client.Group, isLate bool) {
+		for _, part := range g.SplitUnproven(g.Output) {
+			take(part.FailIfAnswerMissing(), isLate)
+		}
+	}
 	job, err := c.conn.Watch(ctx, info.ID, client.WatchOptions{Now: true})
 	if err != nil {
 		return nil, false, err
@@ -129,7 +134,7 @@ func (c *session) readGroups(
 
 	closed, err := order.Follow(job, func(e client.Event) error {
 		if g, ok := e.(*client.Group); ok {
-			take(g, false)
+			pass(g, false)
 		}
 		return nil
 	})
@@ -138,7 +143,7 @@ func (c *session) readGroups(
 	}
 	late, err := c.conn.LateResults(ctx, info)
 	for _, g := range late {
-		take(g, true)
+		pass(g, true)
 	}
 	return job, closed != nil, err
 }

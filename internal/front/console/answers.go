@@ -38,7 +38,8 @@ type answerLine struct{ Class, Text string }
 func sortAnswers(groups []client.Group) (usual *client.Group) {
 	rank := map[call.Status]int{call.DidFail: -3, call.Unreachable: -2, call.Skipped: -1}
 	slices.SortStableFunc(groups, func(a, b client.Group) int { return rank[a.Status] - rank[b.Status] })
-	if at := slices.IndexFunc(groups, func(g client.Group) bool { return g.Status == call.Answered }); at >= 0 {
+	isWhole := func(g client.Group) bool { return g.Status == call.Answered && g.Cut == 0 }
+	if at := slices.IndexFunc(groups, isWhole); at >= 0 {
 		return new(groups[at])
 	}
 	return nil
@@ -72,7 +73,8 @@ func describeAnswers(job call.JobID, method string, groups []client.Group, usual
 			a.Machines = link("/machines", "q", folded)
 		}
 		lines := answerLines(method, g.Output)
-		if len(base) > 3 && g.Status == call.Answered && !slices.Contains(lines, "diff:") {
+		isComparable := len(base) > 3 && g.Status == call.Answered && g.Cut == 0
+		if isComparable && !slices.Contains(lines, "diff:") {
 			diff := ui.Unified(base, lines, false)
 			if a.Differs = slices.ContainsFunc(diff, func(l string) bool { return strings.HasPrefix(l, " ") }); a.Differs {
 				lines = diff

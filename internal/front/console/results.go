@@ -84,7 +84,9 @@ func (j *jobResults) take(e client.Event) {
 		if !j.kept[digest] && len(g.Output) > 0 {
 			g.Output = fmt.Appendf(nil, `"The job has too much output for one page; use Full output (%x)."`, digest[:4])
 		}
-		j.folder.Add(&g)
+		for _, part := range g.SplitUnproven(e.Output) {
+			j.folder.Add(part)
+		}
 		for _, name := range g.Names {
 			delete(j.recent, name)
 		}

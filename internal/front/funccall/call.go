@@ -179,7 +179,7 @@ func (j *Job) Results() iter.Seq2[Result, error] {
 				}
 				continue
 			}
-			for r := range g.Results() {
+			for r := range g.FailIfAnswerMissing().Results() {
 				if v, ok := j.value(r); ok && !yield(Result{r.Machine, v}, nil) {
 					return
 				}
@@ -210,8 +210,6 @@ func (j *Job) value(r call.Result) (any, bool) {
 	switch {
 	case r.Code != call.OK:
 		return funcd.ErrorOf(&call.Error{Code: r.Code, Detail: r.Detail}, trace), true
-	case r.Cut > 0:
-		return funcd.ErrorOf(funcd.Raise("the response was %d bytes over the limit", r.Cut), trace), true
 	case len(r.Output) == 0:
 		return nil, true
 	}

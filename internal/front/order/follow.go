@@ -49,12 +49,14 @@ type Results struct {
 	kept []document.Result
 }
 
-// Split yields a document for each machine of a group.
+// Split yields a document for each machine of a group. A success without its answer is a failure there.
 func (r *Results) Split(g *client.Group) iter.Seq[document.Result] {
+	g = g.FailIfAnswerMissing()
 	return func(yield func(document.Result) bool) {
 		for result := range g.Results() {
 			doc := document.ResultOf(result, g.Status)
 			if late := r.Late[result.Machine]; late != nil {
+				late = late.FailIfAnswerMissing()
 				doc.Late = new(document.ResultOf(slices.Collect(late.Results())[0], late.Status))
 			}
 			if !yield(doc) {

@@ -74,6 +74,9 @@ type Result struct {
 	StdoutTailBase64 string `json:"stdout_tail_base64,omitempty" doc:"stdout_tail in base64, if it is not valid UTF-8"`
 	StderrTail       string `json:"stderr_tail,omitempty" doc:"if stderr was truncated: the last 16 KiB of the omitted part"`
 	StderrTailBase64 string `json:"stderr_tail_base64,omitempty" doc:"stderr_tail in base64, if it is not valid UTF-8"`
+
+	StdoutSum string `json:"stdout_whole_sha256,omitempty" doc:"if stdout was truncated: the SHA-256 of all of it"`
+	StderrSum string `json:"stderr_whole_sha256,omitempty" doc:"if stderr was truncated: the SHA-256 of all of it"`
 }
 
 func runProgram(ctx context.Context, env *module.Env, in RunIn) (Result, error) {

@@ -37,6 +37,8 @@ func (t runner) run(ctx context.Context, env *module.Env, argv []string, opt cal
 	res := Result{Exit: r.Exit, Signal: r.Signal}
 	res.Stdout, res.StdoutBase64, res.StdoutCut = text(&r.Stdout)
 	res.Stderr, res.StderrBase64, res.StderrCut = text(&r.Stderr)
+	res.StdoutSum = r.Stdout.WholeSum()
+	res.StderrSum = r.Stderr.WholeSum()
 	ends.addTo(&res)
 	return res, err
 }

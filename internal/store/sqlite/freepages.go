@@ -12,19 +12,25 @@ import (
 	"dominion/internal/sys/linux"
 )
 
-// minRelease is the least number of bytes for which ReleaseFreePages does any work.
-const minRelease = 256 << 10
+// MeasureLog returns the bytes of the write-ahead log.
+func (l *sqliteLink) MeasureLog() int64 {
+	info, err := os.Stat(l.path + "-wal")
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
 
-// HoldsFreePages reports whether deleted rows have left pages that still take space on the disk.
-func (l *sqliteLink) HoldsFreePages(ctx context.Context) bool {
+// MeasureFreePages returns the bytes of the pages that deleted rows have left, and that still take space on the disk.
+func (l *sqliteLink) MeasureFreePages(ctx context.Context) int64 {
 	const query = "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size"
 	var unused int64
 	var file syscall.Stat_t
 	if l.conn.QueryRowContext(ctx, query).Scan(&unused) != nil || syscall.Stat(l.path, &file) != nil {
-		return false
+		return 0
 	}
 	holes := max(file.Size-file.Blocks*512, 0)
-	return unused-holes >= minRelease
+	return max(unused-holes, 0)
 }
 
 // ReleaseFreePages gives the space of the write-ahead log and of the free pages back to the disk. VACUUM would need

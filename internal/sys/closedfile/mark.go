@@ -31,6 +31,16 @@ func RemoveMarks(output []byte) []byte {
 	return output
 }
 
+// CopyMarks adds to a shortened result the marks that only the whole one has.
+func CopyMarks(shortened, whole []byte) []byte {
+	for _, m := range []Mark{Shown, Written} {
+		if m.IsIn(whole) && !m.IsIn(shortened) {
+			shortened = addMark(shortened, m)
+		}
+	}
+	return shortened
+}
+
 type notes struct{ shown, written atomic.Bool }
 
 type notesKey struct{}

@@ -1,6 +1,8 @@
 package job
 
 import (
+	"bytes"
+	"strings"
 	"testing"
 
 	"dominion/api/fleetpb"
@@ -29,11 +31,21 @@ func TestOutputsThatAreNotKeptStillFoldIfTheyAreEqual(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := newFolder(&Plan{Scope: scope})
-	for at, output := range []string{"1", "2", "1"} {
-		f.add([]int32{int32(at)}, call.Result{Output: []byte(output)}, func(int) bool { return false })
+	full := &outputAccount{budget: new(Budget), inMemory: MaxJobOutput}
+	for at, text := range []string{"1", "2", "1"} {
+		output := `{"exit":0,"stdout":"` + strings.Repeat(text, 1000) + `"}`
+		f.add([]int32{int32(at)}, call.Result{Output: []byte(output)}, full)
 	}
-	if got := f.fold(0); len(got) != 2 || got[0].Folded != "a,c" || got[0].Cut != 1 || got[0].Output != nil {
-		t.Errorf("the groups are %+v; want a and c in one, without output", got)
+	got := f.fold(0)
+	if len(got) != 2 || got[0].Folded != "a,c" || got[0].Cut < 900 || !bytes.Contains(got[0].Output, []byte(`"exit":0`)) {
+		t.Errorf("the groups are %+v; want a and c in one, with only the small fields", got)
+	}
+
+	for at := range 2 {
+		f.add([]int32{int32(at)}, call.Result{Cut: 1000}, full)
+	}
+	if got := f.fold(0); len(got) != 2 {
+		t.Errorf("the groups are %+v; want two, since nothing shows that their outputs were equal", got)
 	}
 }
 

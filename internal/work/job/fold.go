@@ -25,13 +25,13 @@ type Group struct {
 	Code   call.Code
 	Cause  call.Cause
 	Detail string
-	Output []byte            // JSON; nil when there is none, or it was not kept
+	Output []byte            // JSON; nil when there is none; with Cut, at most what steps.Abridge leaves
 	Cut    uint64            // bytes of output that were not kept
 	Sum    [sha256.Size]byte // of the output as the machines sent it; zero: of Output. Only the audit record keeps it
 	Took   []time.Duration   // per machine, in the order of Names; read-only
 
 	Record  int64 // index of its audit record; the store sets it
-	Dropped bool  // the store has removed the output to make room
+	Dropped bool  // the store has removed or abridged the output
 }
 
 // Result returns the result that the machines share, with the longest of their times.
@@ -77,8 +77,8 @@ func newFolder(p *Plan) *folder {
 func (f *folder) places() int { return len(f.plan.Machines()) + len(f.plan.Unknown) }
 
 // add adds the machines at the given places to the group of r, and may retain at. The caller has set their
-// times. A new group keeps r.Output if keep allows that many bytes; otherwise it only counts them.
-func (f *folder) add(at []int32, r call.Result, keep func(n int) bool) {
+// times. A new group keeps r.Output if the account has room for it, and otherwise abridges it.
+func (f *folder) add(at []int32, r call.Result, account *outputAccount) {
 	h := maphash.Bytes(f.seed, r.Output) ^ maphash.String(f.seed, r.Detail) ^ uint64(r.Code)
 	for _, g := range f.byHash[h] {
 		hasSameEnd := g.Code == r.Code && g.Cause == r.Cause && g.Status == r.Status()
@@ -94,17 +94,21 @@ func (f *folder) add(at []int32, r call.Result, keep func(n int) bool) {
 		Group: Group{Status: r.Status(), Code: r.Code, Cause: r.Cause, Detail: r.Detail, Output: r.Output, Cut: r.Cut},
 		at:    slices.Clip(at),
 	}
-	if len(r.Output) > 0 && !keep(len(r.Output)) {
+	if len(r.Output) > 0 && !account.reserve(len(r.Output)) {
 		g.Sum = sha256.Sum256(r.Output)
-		g.Output, g.Cut = nil, r.Cut+uint64(len(r.Output))
+		g.Group = g.abridge()
+		account.charge(len(g.Output))
 	}
 	f.byHash[h] = append(f.byHash[h], g)
 	f.groups = append(f.groups, g)
 }
 
 func (g *Group) sameOutput(r call.Result) bool {
-	if g.Output == nil && g.Cut > r.Cut {
-		return g.Cut == r.Cut+uint64(len(r.Output)) && g.Sum == sha256.Sum256(r.Output)
+	switch {
+	case r.Cut > 0 && len(r.Output) == 0: // A sub-overlord has kept nothing that could be compared.
+		return false
+	case g.Cut > r.Cut:
+		return g.Sum == sha256.Sum256(r.Output)
 	}
 	return g.Cut == r.Cut && bytes.Equal(g.Output, r.Output)
 }

@@ -130,12 +130,12 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) (*End, error) {
 	var cut int64
 	whole, began := groups, time.Now()
 	if err := r.retryWrite(ctx, "results", func() error {
-		groups, cut = r.output.budget.fitDisk(whole, kept)
+		groups, cut = r.output.budget.fitStore(ctx, whole, kept)
 		if cut > 0 {
 			if r.awaitsRoom(began) {
 				return errNoRoom
 			}
-			groups, cut = r.output.budget.fitDisk(whole, kept) // A full disk may have been cleared just now.
+			groups, cut = r.output.budget.fitStore(ctx, whole, kept) // A full disk may have been cleared just now.
 		}
 		if counts.Done() == counts.Targeted && !r.Plan.Stream {
 			end = &End{counts, r.reason(dropped + cut)}
@@ -146,6 +146,11 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) (*End, error) {
 	}
 	r.mu.Lock()
 	r.output.drop(cut)
+	for i, g := range whole {
+		if groups[i].Cut > g.Cut {
+			r.holdForReadersLocked(g, maxUnread)
+		}
+	}
 	r.stored.problem = ""
 	r.stored.groups = append(r.stored.groups, groups...)
 	if r.output.inMemory > maxHeld {
@@ -177,6 +182,9 @@ func (r *Run) evictGroupsLocked() {
 			}
 		}
 		r.output.release(int64(len(g.Output)))
+		if len(r.unread.readers) > 0 { // The store may drop the output as soon as the job is closed.
+			r.holdForReadersLocked(g, maxUnread/2)
+		}
 	}
 	r.stored.base += len(r.stored.groups)
 	r.stored.groups = nil // snapshots still share the old slice
@@ -218,7 +226,7 @@ func (r *Run) retryWrite(ctx context.Context, what string, do func() error) erro
 	return nil
 }
 
-// reason returns the explanation that is shown with the closed job, or "". The disk had no room for dropped bytes.
+// reason returns the explanation that is shown with the closed job, or "". The store had no room for dropped bytes.
 func (r *Run) reason(dropped int64) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -230,7 +238,7 @@ func (r *Run) reason(dropped int64) string {
 		parts = append(parts, lost)
 	}
 	if dropped > 0 {
-		parts = append(parts, fmt.Sprintf("%d bytes of output were not saved because the overlord's disk was full",
+		parts = append(parts, fmt.Sprintf("%d bytes of output were not saved, because the overlord had no room",
 			dropped))
 	}
 	return strings.Join(r.Routes.appendForeignLocked(parts), "; ")

@@ -114,7 +114,7 @@ func (r *Run) selectNeededBefore(next int) map[string]probe.Report {
 
 // holdSuccessLocked keeps a success back until its machines are known to be healthy.
 func (r *Run) holdSuccessLocked(at []int32, res call.Result) {
-	r.rolling.held.add(at, res, r.output.reserve)
+	r.rolling.held.add(at, res, &r.output)
 	r.rolling.heldCount += len(at)
 	await.Notify(r.rolling.reported)
 }

@@ -77,3 +77,36 @@ func TestOutputIsKeptIfRoomComesDuringTheCheck(t *testing.T) {
 		}
 	})
 }
+
+func TestReaderGetsOutputsThatAreNotStoredWithinALimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared := &job.Shared{Budget: job.Budget{Spare: func() int64 { return 0 }}}
+		output := make([]byte, 100<<20)
+		runJob := func() (*job.Reader, job.Group) {
+			p, err := job.NewPlan(request(t, time.Hour, nil, "large"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			r := job.NewRun(p, shared, slog.New(slog.DiscardHandler))
+			reader := r.OpenReader(0)
+			go func() { _ = r.Do(t.Context(), patient{}, new(shelf)) }()
+			synctest.Wait()
+			r.Deliver(call.Result{Machine: "large", Output: output})
+			time.Sleep(time.Minute)
+			return reader, r.Watch(0).Groups[0]
+		}
+
+		slow, stored := runJob()
+		gone, _ := runJob()
+		if beyond, g := runJob(); beyond.Complete(g).Cut == 0 {
+			t.Error("300 MiB are held for readers")
+		}
+		gone.Close()
+		if next, g := runJob(); next.Complete(g).Cut != 0 {
+			t.Error("the output for a reader that has left is still held")
+		}
+		if whole := slow.Complete(stored); stored.Cut == 0 || whole.Cut != 0 || len(whole.Output) != len(output) {
+			t.Errorf("the store lacks %d bytes and the reader %d; want only the store to lack any", stored.Cut, whole.Cut)
+		}
+	})
+}

@@ -14,7 +14,7 @@ import (
 
 // Limits on the output that is kept of a job.
 const (
-	MaxJobOutput = 256 << 20 // bytes per job; the rest is counted
+	MaxJobOutput = 256 << 20 // bytes per job, in memory and in the store; the rest is abridged
 	maxAllOutput = 1 << 30   // bytes held by all open jobs of the process
 	alwaysKept   = 16 << 10  // bytes per job, even on a disk that is nearly full
 	maxHeld      = 1 << 20   // bytes of stored output that a job holds for its watchers
@@ -31,8 +31,11 @@ type Budget struct {
 	Spare func() int64
 	// Full reports whether that disk has no room at all. Nil means never.
 	Full func() bool
+	// MakeRoom asks the store to drop old outputs, so that its disk can take n more bytes. It may be nil.
+	MakeRoom func(ctx context.Context, n int64)
 
-	used atomic.Int64
+	used   atomic.Int64
+	unread atomic.Int64 // It counts the bytes of all unreadOutputs.
 }
 
 func (b *Budget) take(n int) bool {
@@ -127,6 +130,7 @@ type Run struct {
 	counts        call.Counts // They include the results that are not stored yet.
 	output        outputAccount
 	stored        storedResults
+	unread        unreadOutputs
 	failureLogged time.Time // A failed write was last logged then.
 }
 
@@ -262,7 +266,7 @@ func (r *Run) addFinalLocked(at []int32, res call.Result) {
 	if res.Detail != "" && r.Plan.MaskError != nil && res.Code != call.NoSession && res.Code != call.Cancelled {
 		res.Detail = r.Plan.MaskError(res.Detail)
 	}
-	r.fold.add(at, res, r.output.reserve)
+	r.fold.add(at, res, &r.output)
 	r.counts.Add(res.Status(), len(at))
 	r.countFailuresLocked(at, res, res.Status())
 	r.countKnownLocked(at)

@@ -446,9 +446,10 @@ func TestOutputBudget(t *testing.T) {
 		account(t, r, s)
 		kept, cut := 0, 0
 		for _, g := range s.groups {
-			kept += len(g.Output)
 			if g.Cut > 0 {
 				cut++
+			} else {
+				kept += len(g.Output)
 			}
 		}
 		if kept > job.MaxJobOutput || cut == 0 {

@@ -41,6 +41,8 @@ type Outcome struct {
 	Cut     []string        `json:"cut,omitempty" doc:"fields of result that were too long and were truncated; for a string, the end is kept"`
 	Earlier bool            `json:"earlier,omitempty" doc:"whether the step was already done by the earlier job that this one continues"`
 
+	WholeSum string `json:"whole_sha256,omitempty" doc:"with cut: the SHA-256 of the whole result"`
+
 	CleanupMissing bool `json:"cleanup_missing,omitempty" doc:"true for a cleanup step (one marked always) that did not succeed, although an earlier step had run"`
 
 	Code string `json:"code,omitempty" doc:"for a failed or unknown step: the kind of error, such as failed or cancelled"`
@@ -65,6 +67,7 @@ func (o *Outcome) trim(room int) {
 	if len(o.Result) <= room {
 		return
 	}
+	o.noteDigest()
 	members := membersOf(o.Result)
 	names := slices.Sorted(maps.Keys(members))
 	slices.SortStableFunc(names, func(a, b string) int { return len(members[a]) - len(members[b]) })
@@ -86,6 +89,9 @@ func (o *Outcome) trim(room int) {
 		room -= len(value) + len(name) + len(`"":,`)
 	}
 	o.Result = encode(members)
+	if len(o.Cut) == 0 {
+		o.WholeSum = ""
+	}
 }
 
 // Heading names a step, as progress and logs do.

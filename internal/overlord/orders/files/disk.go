@@ -16,6 +16,8 @@ const (
 	keepFreeLeast = 1 << 30 // bytes kept free for the store; a tenth of the disk if that is more
 	// smallCache is what the cache may take out of that tenth, so that settings and upgrades still reach the machines.
 	smallCache = 512 << 20
+	// leastCache is what the cache may take on any disk, as long as that leaves as much room to the store.
+	leastCache = 16 << 20
 )
 
 // blobDisk is the disk that holds the blob store.
@@ -43,7 +45,9 @@ func (d blobDisk) computeSpare(free, total, used int64) int64 {
 	if d.keepFree != 0 {
 		return free - d.keepFree
 	}
-	return min(free-keepFreeLeast, max(free-total/10, smallCache-used))
+	usual := min(free-keepFreeLeast, max(free-total/10, smallCache-used))
+	least := min(leastCache, (free+used-store.FullBelow)/2)
+	return max(usual, least-used)
 }
 
 // DropCacheIfFull removes all cached files that no job or node needs, if their disk is full.

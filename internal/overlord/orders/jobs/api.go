@@ -119,12 +119,15 @@ type eventSender interface {
 func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) error {
 	tick, stopTicks := r.progressTicker()
 	defer stopTicks()
+	reader := r.Run.OpenReader(w.Seen)
+	defer reader.Close()
+	send := func(g job.Group) error { return sendGroup(ctx, reader.Complete(g), out) }
 	var quiet <-chan struct{} // closed when all live output has been forwarded
 	var told rollout.Progress // the rollout progress that was sent last
 	for seen := w.Seen; ; {
 		snap := r.Run.Watch(seen)
 		if seen < snap.Base {
-			if err := r.jm.SendStored(ctx, r.Run.Plan.ID, seen, snap.Base, out); err != nil {
+			if err := r.jm.readStored(ctx, r.Run.Plan.ID, seen, snap.Base, send); err != nil {
 				return err
 			}
 			seen = snap.Base
@@ -133,7 +136,7 @@ func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) e
 			serving.SkipFlushes(ctx)
 		}
 		for _, g := range snap.Groups {
-			if err := sendGroup(ctx, g, out); err != nil {
+			if err := send(g); err != nil {
 				return err
 			}
 		}
@@ -331,6 +334,10 @@ func sendAccepted(id call.JobID, c call.Counts, recent bool, out eventSender) er
 
 // SendStored sends a job's stored groups from number first up to, but not including, last.
 func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last int, out eventSender) error {
+	return jm.readStored(ctx, id, first, last, func(g job.Group) error { return sendGroup(ctx, g, out) })
+}
+
+func (jm *Manager) readStored(ctx context.Context, id call.JobID, first, last int, take func(job.Group) error) error {
 	for g, err := range jm.Storage.DB.Results(ctx, id, first) {
 		if err != nil {
 			return err
@@ -338,7 +345,7 @@ func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last in
 		if g.Number >= last {
 			return nil
 		}
-		if err := sendGroup(ctx, g, out); err != nil {
+		if err := take(g); err != nil {
 			return err
 		}
 	}

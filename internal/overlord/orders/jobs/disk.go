@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"context"
 	"math"
 
 	"dominion/internal/sys/diskfree"
@@ -16,6 +17,13 @@ func (jm *Manager) spareForOutputs() int64 {
 		return math.MaxInt64 / 2
 	}
 	return free - min(total/10, outputsLeave)
+}
+
+// makeRoomForOutputs drops old outputs in favour of n bytes of new ones.
+func (jm *Manager) makeRoomForOutputs(ctx context.Context, n int64) {
+	if err := jm.Storage.DB.MakeRoom(ctx, n); err != nil {
+		jm.Log.Debug("cannot make room for the output of a job", "error", err)
+	}
 }
 
 // DiskProblem returns a text for status if the store's disk is full, or "".

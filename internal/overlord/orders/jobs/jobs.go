@@ -77,6 +77,7 @@ func New(
 		resultsTotal: co.Counter("dominion_results_total", "Results received from machines."),
 	}
 	jm.shared.Budget.Spare = jm.spareForOutputs
+	jm.shared.Budget.MakeRoom = jm.makeRoomForOutputs
 	jm.shared.Budget.Full = func() bool { return jm.DiskProblem() != "" }
 	return jm
 }

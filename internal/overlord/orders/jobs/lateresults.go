@@ -19,6 +19,7 @@ import (
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 	"dominion/internal/work/job"
+	"dominion/internal/work/steps"
 	"dominion/target"
 )
 
@@ -112,7 +113,8 @@ func (jm *Manager) collectLate(s *session.Session, id, order call.JobID) {
 func (jm *Manager) keepLate(ctx context.Context, id call.JobID, machine string, told session.JobResult) error {
 	r := call.Result{Machine: machine, Code: call.Code(told.Code), Detail: truncate.Bytes(mask.Text(told.Detail), session.MaxDetail), Output: told.Output, Took: job.Micros(told.TookUs)}
 	if n := len(r.Output); n > maxResult || 2*int64(n) > jm.spareForOutputs() {
-		r.Output, r.Cut = nil, uint64(n)
+		r.Output = steps.Abridge(r.Output)
+		r.Cut = uint64(n - len(r.Output))
 	}
 	r, err := jm.explainTimeout(ctx, id, job.FromMachine(r))
 	if err != nil {
@@ -208,7 +210,7 @@ func (jm *Manager) LateForParent(ctx context.Context, raw []byte) (session.LateR
 			if err != nil || size > maxResult {
 				return out, err
 			}
-			if g.Code.Unheard() || g.Dropped || g.Cut > 0 || len(g.Output) > 0 && !json.Valid(g.Output) {
+			if g.Code.Unheard() || g.Cut > 0 || len(g.Output) > 0 && !json.Valid(g.Output) {
 				continue
 			}
 			names, _ := target.Unfold(g.Folded) // the store folded them

@@ -28,11 +28,27 @@ func RoomPart(co *core.Core) core.Part {
 
 type roomWatch struct {
 	*core.Core
-	warnings atomic.Value // It holds a []*apipb.Notice.
+	needs atomic.Pointer[backupNeeds]
 }
 
-func (w *roomWatch) listNotices() []*apipb.Notice {
-	warnings, _ := w.warnings.Load().([]*apipb.Notice)
+// backupNeeds is what the next two backups take of each disk, with a store of so many bytes.
+type backupNeeds struct {
+	store int64
+	disks []diskNeed
+}
+
+// listNotices measures the free space itself, so that a warning ends with its cause.
+func (w *roomWatch) listNotices() (warnings []*apipb.Notice) {
+	needs := w.needs.Load()
+	if needs == nil {
+		return nil
+	}
+	for _, need := range needs.disks {
+		free, total, ok := diskfree.Of(need.dir)
+		if ok && need.isAtRisk(free, total) {
+			warnings = append(warnings, need.warn(free, total, needs.store))
+		}
+	}
 	return warnings
 }
 
@@ -47,14 +63,15 @@ func (w *roomWatch) measure(ctx context.Context) error {
 		lastArchive = info.Size()
 	}
 
-	var warnings []*apipb.Notice
+	needs := &backupNeeds{store: size}
 	for _, need := range listNeeds(w.Dir.Path(), h, size, lastArchive) {
 		free, total, ok := diskfree.Of(need.dir)
-		if ok && need.isAtRisk(free, total) {
-			warnings = append(warnings, need.warn(free, total, size))
+		// Another disk may be a network mount that hangs, so status looks at it only to end a warning.
+		if need.dir == w.Dir.Path() || ok && need.isAtRisk(free, total) {
+			needs.disks = append(needs.disks, need)
 		}
 	}
-	w.warnings.Store(warnings)
+	w.needs.Store(needs)
 	return nil
 }
 

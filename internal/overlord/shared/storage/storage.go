@@ -31,7 +31,10 @@ import (
 	"dominion/internal/wire/session"
 )
 
-const storeReserve = 8 << 20 // bytes for revocations on a full disk
+const (
+	storeReserve  = 8 << 20   // bytes for revocations on a full disk
+	storeKeepFree = 768 << 20 // bytes for new orders and their outputs, for which old outputs go
+)
 
 // Found turns store.ErrNotFound into a false result.
 func Found[T any](row T, err error) (T, bool, error) {
@@ -121,6 +124,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 		MayCreate:    func() error { return checkMayCreate(dir) },
 		Standby:      standby,
 		Reserve:      storeReserve,
+		KeepFree:     storeKeepFree,
 	})
 	if err != nil {
 		return nil, err
