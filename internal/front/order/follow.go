@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
 )
@@ -81,6 +82,12 @@ func (r *Results) Sorted() []document.Result {
 // Document returns the whole job with the kept results. Set its Reason or Open if they apply.
 func (r *Results) Document(job *client.Job, method string) document.JobResults {
 	doc := document.JobResults{Method: method, Counts: document.CountsOf(job.Counts()), Results: r.Sorted()}
+	for _, result := range doc.Results {
+		if result.Cause == call.NotKept {
+			doc.Counts.Answered--
+			doc.Counts.Failed++
+		}
+	}
 	doc.Maintenance, doc.Offline = document.MaintenanceOf(job.Maintenance), job.Offline
 	if !job.ID.IsZero() {
 		doc.Job = job.ID.String()

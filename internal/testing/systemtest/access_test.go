@@ -28,9 +28,7 @@ func TestFleetCopyLargerThanTheDisk(t *testing.T) {
 			if left, _ := filepath.Glob(filepath.Join(s.state, "blobs", "*")); len(left) > 0 {
 				t.Errorf("the upload is still there: %q", left)
 			}
-			if config != "" {
-				bob.run("copy", s.write("small", "x"), to).exits(0)
-			}
+			bob.run("copy", s.write("small", "x"), to).exits(0)
 		})
 	}
 }

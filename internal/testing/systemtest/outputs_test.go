@@ -1,26 +1,122 @@
-//go:build system && night
+//go:build system
 
 package systemtest_test
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/sys/diskfree"
+	"dominion/internal/testing/fleettest/night"
+	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/testing/fleettest/smalldisk"
 )
+
+const answerNotKept = "the overlord has not kept the answer"
+
+// moveToSmallDisk puts the state of an overlord that has not started yet on a disk of 48 MiB.
+func (s *site) moveToSmallDisk() (disk string) {
+	disk = smalldisk.New(s.t, "48m")
+	s.state = filepath.Join(disk, "o")
+	s.root = s.user("root", "DOMINION_STATE="+s.state)
+	return disk
+}
+
+func leaveFree(t *testing.T, disk string, bytes int64) {
+	t.Helper()
+	free, _, _ := diskfree.Of(disk)
+	noError(t, os.WriteFile(filepath.Join(disk, "other"), make([]byte, free-bytes), 0o600))
+}
 
 func TestFleetOutputsLargerThanTheDisk(t *testing.T) {
 	t.Parallel()
-	s, _ := onSmallDisk(t, "")
-	bob, file, cut := s.login("bob"), s.write("large", strings.Repeat("x", 512<<10)), 0
-	for range 130 {
-		if strings.Contains(bob.run("call", "m01", "file.read", file, "limit=524288", "-o", "jsonl").exits(0).out.String(), `"result":null,"cut":`) {
-			cut++
+	s := newSite(t, program.Today(t))
+	disk := s.moveToSmallDisk()
+	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", withoutHooks(t, "")))
+	s.minion("m01")
+	s.await(1)
+
+	jobs := storeOutputs(s, night.Or(100, 2000))
+	free, _, _ := diskfree.Of(disk)
+	t.Logf("figure: after %d outputs of 512 KiB on a disk of 48 MiB, %d MiB are free", len(jobs), free>>20)
+	for _, job := range jobs[len(jobs)-10:] {
+		s.root.do("job results -o json", job).prints("xxxxxxxx")
+	}
+	s.root.ends(3, "job results -o json "+jobs[0]).prints(`"not kept"`, `"size"`).lacks("xxxxxxxx").tells(answerNotKept)
+	s.root.do("copy", s.write("small", strings.Repeat("x", 2<<20)), "m01:"+filepath.Join(s.dir, "copied"))
+	s.root.do("status").lacks("are not kept")
+	s.root.do("audit verify")
+
+	// A redaction also removes the small fields that have stayed.
+	s.root.do("audit redact", jobs[0])
+	s.root.ends(3, "job results -o json "+jobs[0]).lacks(`"size"`)
+	s.root.do("audit verify")
+}
+
+func TestFleetAnswersThatCannotBeStored(t *testing.T) {
+	t.Parallel()
+	top := newSite(t, program.Today(t))
+	topDisk := top.moveToSmallDisk()
+	top.up("--autosign", "m*", "--config", top.write("overlord.yaml", withoutHooks(t, "")))
+	top.minion("m01")
+	top.minion("m02")
+	_, token := top.token("low.sub", "--role", "overlord", "--name", "low")
+	low, flags := top.below("low", "--token-file", token)
+	lowDisk := low.moveToSmallDisk()
+	low.up(flags...)
+	low.minion("low-1")
+	top.root.sees("ping m01,m02,low-1", "(3): alive")
+	leaveFree(t, topDisk, 2<<20)
+	leaveFree(t, lowDisk, 2<<20)
+
+	t.Run("only a waiting caller gets the answer", func(t *testing.T) {
+		waiting := top.root.do("run m01,m02,low-1 -o json --shell --", "seq 50000; echo $$").tells("were not saved")
+		if n := strings.Count(waiting.out.String(), `\n49999\n`); n != 3 {
+			t.Errorf("%d of 3 answers are whole", n)
 		}
-	}
-	t.Logf("figure: 130 outputs of 512 KiB on a disk of 64 MiB: %d not kept", cut)
-	if cut == 0 || cut > 70 {
-		t.Errorf("%d of 130 outputs were not kept; want those that do not fit", cut)
-	}
-	s.root.run("run", "m01", "--", "echo", "still here").exits(0).prints("still here")
-	s.root.run("status").prints("large outputs of jobs are not kept")
-	s.root.run("audit", "verify").exits(0)
+		job := waiting.account("low-1", "m01", "m02").Job
+		for _, format := range []string{"--diff", "-o json", "-o jsonl", "-o csv", "-q"} {
+			top.root.ends(3, "job results "+job+" "+format).lacks("49999", "(2)", "(3)", "the same").tells(answerNotKept)
+		}
+		top.root.ends(3, "job watch -o jsonl "+job).prints(`"exit":0`, `"ran":"yes"`)
+
+		id, _ := call.ParseJobID(job)
+		conn := top.login("bob").dial()
+		watched, err := conn.Watch(t.Context(), id, client.WatchOptions{})
+		noError(t, err)
+		defer watched.Close()
+		results, err := watched.ByMachine()
+		if r := results["m01"]; err != nil || r.Code == call.OK || r.Cause != call.NotKept {
+			t.Errorf("a Go program gets %v with the cause %q, %v; want a failure", r.Code, r.Cause, err)
+		}
+		rerun, err := conn.PlanRerun(t.Context(), job, client.RerunOptions{Repeat: true})
+		if err != nil || rerun.Names != nil {
+			t.Errorf("PlanRerun = %+v, %v; want no machine, since all have succeeded", rerun, err)
+		}
+	})
+
+	t.Run("a rerun continues at the failed step", func(t *testing.T) {
+		ready := filepath.Join(top.dir, "ready")
+		list := top.write("steps.yaml", "- run: seq 50000\n- run: test -e "+ready+"\n")
+		job := top.root.ends(3, "run m01 -o json --steps "+list).tells("were not saved").account("m01").Job
+		top.write("ready", "")
+		top.root.do("job rerun --from-failed --steps", list, job).tells("from step 2: m01")
+	})
+
+	t.Run("outputs that the machines truncate", func(t *testing.T) {
+		const middle = "seq 100000; printf '%010d' $1; seq 20000"
+		top.root.do("run m01,m02 --diff --shell --", strings.Replace(middle, "$1", "$$", 1)).
+			prints("may differ in the part that was truncated").lacks("(2)")
+		top.root.do("run m01,m02 --shell --", strings.Replace(middle, "$1", "7", 1)).prints("m[01-02] (2)")
+	})
+
+	top.root.do("copy", top.write("small", strings.Repeat("x", 22<<10)), "low-1:"+filepath.Join(top.dir, "copied"))
+	top.root.do("status").prints("large outputs of jobs are not kept")
+	noError(t, os.Remove(filepath.Join(topDisk, "other")))
+	top.root.do("status").lacks("are not kept", "MiB free")
+	top.root.do("audit verify")
 }

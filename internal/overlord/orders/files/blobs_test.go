@@ -218,12 +218,13 @@ func TestSmallCacheWorksOnALargeDiskWithLessThanATenthFree(t *testing.T) {
 	t.Parallel()
 	const gib = 1 << 30
 	for name, tt := range map[string]struct{ keepFree, free, used, want int64 }{
-		"a tenth stays free":              {free: 150 * gib, want: 50 * gib},
-		"an empty cache gets a start":     {free: 20 * gib, want: smallCache},
-		"a small cache gets the rest":     {free: 20 * gib, used: 100 << 20, want: smallCache - 100<<20},
-		"a large cache has to shrink":     {free: 20 * gib, used: 2 * gib, want: smallCache - 2*gib},
-		"the last gigabyte is never used": {free: gib + 5, want: 5},
-		"the setting has no exception":    {keepFree: 21 * gib, free: 20 * gib, want: -gib},
+		"a tenth stays free":               {free: 150 * gib, want: 50 * gib},
+		"an empty cache gets a start":      {free: 20 * gib, want: smallCache},
+		"a small cache gets the rest":      {free: 20 * gib, used: 100 << 20, want: smallCache - 100<<20},
+		"a large cache has to shrink":      {free: 20 * gib, used: 2 * gib, want: smallCache - 2*gib},
+		"the last gigabyte gives little":   {free: gib + 5, want: leastCache},
+		"the store keeps half of the rest": {free: 3 << 20, want: 1 << 20},
+		"the setting has no exception":     {keepFree: 21 * gib, free: 20 * gib, want: -gib},
 	} {
 		if got := (blobDisk{keepFree: tt.keepFree}).computeSpare(tt.free, 1000*gib, tt.used); got != tt.want {
 			t.Errorf("%s: %d bytes are spare; want %d", name, got, tt.want)

@@ -204,7 +204,7 @@ type BlobConfig struct {
 	// Maximum size of the cache. When it is full, the least recently used files are deleted first.
 	// Default: `20G`. Example: `100G`.
 	Max Bytes `yaml:"max"`
-	// Disk space that the cache leaves free. If this is not set, the cache may take up to 512M out of the tenth.
+	// Disk space that the cache leaves free. If this is not set, it may take 512M out of the tenth, and 16M on any disk.
 	// Default: a tenth of the disk, and at least 1G. Example: `5G`.
 	KeepFree Bytes `yaml:"keep_free"`
 }

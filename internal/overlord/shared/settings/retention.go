@@ -16,7 +16,7 @@ type RetentionConfig struct {
 	// How long closed jobs, their results and the history of inventory changes are kept; 0 keeps them for ever.
 	// Default: `365d`. Example: `90d`.
 	Results *Period `yaml:"results"`
-	// Maximum total size of the outputs of all jobs. Above it, the overlord deletes old outputs.
+	// Maximum total size of the outputs of all jobs. Above it, or if the disk runs short, the oldest are deleted.
 	// Default: `2G`. Example: `20G`.
 	Outputs Bytes `yaml:"outputs"`
 	// How long the content of audit records is kept; afterwards only their hashes remain. It must be at least as long
