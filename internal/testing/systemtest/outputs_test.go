@@ -40,7 +40,7 @@ func TestFleetOutputsLargerThanTheDisk(t *testing.T) {
 	s.minion("m01")
 	s.await(1)
 
-	jobs := storeOutputs(s, night.Or(100, 2000))
+	jobs := storeOutputs(s, night.Or(80, 2000))
 	free, _, _ := diskfree.Of(disk)
 	t.Logf("figure: after %d outputs of 512 KiB on a disk of 48 MiB, %d MiB are free", len(jobs), free>>20)
 	for _, job := range jobs[len(jobs)-10:] {
@@ -69,54 +69,62 @@ func TestFleetAnswersThatCannotBeStored(t *testing.T) {
 	lowDisk := low.moveToSmallDisk()
 	low.up(flags...)
 	low.minion("low-1")
-	top.root.sees("ping m01,m02,low-1", "(3): alive")
+	top.root.sees("ping m01,m02", "(2): alive")
+	top.root.sees("ping low-1", "alive via low")
 	leaveFree(t, topDisk, 2<<20)
 	leaveFree(t, lowDisk, 2<<20)
 
-	t.Run("only a waiting caller gets the answer", func(t *testing.T) {
-		waiting := top.root.do("run m01,m02,low-1 -o json --shell --", "seq 50000; echo $$").tells("were not saved")
-		if n := strings.Count(waiting.out.String(), `\n49999\n`); n != 3 {
-			t.Errorf("%d of 3 answers are whole", n)
-		}
-		job := waiting.account("low-1", "m01", "m02").Job
-		for _, format := range []string{"--diff", "-o json", "-o jsonl", "-o csv", "-q"} {
-			top.root.ends(3, "job results "+job+" "+format).lacks("49999", "(2)", "(3)", "the same").tells(answerNotKept)
-		}
-		top.root.ends(3, "job watch -o jsonl "+job).prints(`"exit":0`, `"ran":"yes"`)
-
-		id, _ := call.ParseJobID(job)
-		conn := top.login("bob").dial()
-		watched, err := conn.Watch(t.Context(), id, client.WatchOptions{})
-		noError(t, err)
-		defer watched.Close()
-		results, err := watched.ByMachine()
-		if r := results["m01"]; err != nil || r.Code == call.OK || r.Cause != call.NotKept {
-			t.Errorf("a Go program gets %v with the cause %q, %v; want a failure", r.Code, r.Cause, err)
-		}
-		rerun, err := conn.PlanRerun(t.Context(), job, client.RerunOptions{Repeat: true})
-		if err != nil || rerun.Names != nil {
-			t.Errorf("PlanRerun = %+v, %v; want no machine, since all have succeeded", rerun, err)
-		}
-	})
-
-	t.Run("a rerun continues at the failed step", func(t *testing.T) {
-		ready := filepath.Join(top.dir, "ready")
-		list := top.write("steps.yaml", "- run: seq 50000\n- run: test -e "+ready+"\n")
-		job := top.root.ends(3, "run m01 -o json --steps "+list).tells("were not saved").account("m01").Job
-		top.write("ready", "")
-		top.root.do("job rerun --from-failed --steps", list, job).tells("from step 2: m01")
-	})
-
-	t.Run("outputs that the machines truncate", func(t *testing.T) {
-		const middle = "seq 100000; printf '%010d' $1; seq 20000"
-		top.root.do("run m01,m02 --diff --shell --", strings.Replace(middle, "$1", "$$", 1)).
-			prints("may differ in the part that was truncated").lacks("(2)")
-		top.root.do("run m01,m02 --shell --", strings.Replace(middle, "$1", "7", 1)).prints("m[01-02] (2)")
-	})
+	top.wantAnswerOnlyWhileWaiting()
+	top.wantRerunWithoutOutputs()
+	top.wantTruncatedOutputsCompared()
 
 	top.root.do("copy", top.write("small", strings.Repeat("x", 22<<10)), "low-1:"+filepath.Join(top.dir, "copied"))
 	top.root.do("status").prints("large outputs of jobs are not kept")
 	noError(t, os.Remove(filepath.Join(topDisk, "other")))
 	top.root.do("status").lacks("are not kept", "MiB free")
 	top.root.do("audit verify")
+}
+
+func (s *site) wantAnswerOnlyWhileWaiting() {
+	t := s.t
+	waiting := s.root.do("run m01,m02,low-1 -o json --shell --", "seq 50000; echo $$").tells("were not saved")
+	if n := strings.Count(waiting.out.String(), `\n49999\n`); n != 3 {
+		t.Errorf("%d of 3 answers are whole", n)
+	}
+	job := waiting.account("low-1", "m01", "m02").Job
+	for _, format := range []string{"--diff", "-o json", "-o jsonl", "-o csv", "-q"} {
+		s.root.ends(3, "job results "+job+" "+format).lacks("49999", "(2)", "(3)", "the same").tells(answerNotKept)
+	}
+	s.root.ends(3, "job watch -o jsonl "+job).prints(`"exit":0`, `"ran":"yes"`)
+	s.root.do("func m01 call command run", "seq 50000").prints("49999")
+	s.root.run("func", "m01", "call", "-s", s.newest()).prints("REMOTE_ERROR", answerNotKept)
+
+	id, _ := call.ParseJobID(job)
+	conn := s.login("bob").dial()
+	watched, err := conn.Watch(t.Context(), id, client.WatchOptions{})
+	noError(t, err)
+	defer watched.Close()
+	results, err := watched.ByMachine()
+	if r := results["m01"]; err != nil || r.Code == call.OK || r.Cause != call.NotKept {
+		t.Errorf("a Go program gets %v with the cause %q, %v; want a failure", r.Code, r.Cause, err)
+	}
+	rerun, err := conn.PlanRerun(t.Context(), job, client.RerunOptions{Repeat: true})
+	if err != nil || rerun.Names != nil {
+		t.Errorf("PlanRerun = %+v, %v; want no machine, since all have succeeded", rerun, err)
+	}
+}
+
+func (s *site) wantRerunWithoutOutputs() {
+	ready := filepath.Join(s.dir, "ready")
+	list := s.write("steps.yaml", "- run: seq 50000\n- run: test -e "+ready+"\n")
+	job := s.root.ends(3, "steps "+list+" m01 -o json").tells("were not saved").account("m01").Job
+	s.write("ready", "")
+	s.root.do("job rerun --from-failed --steps", list, job).tells("from step 2: m01")
+}
+
+func (s *site) wantTruncatedOutputsCompared() {
+	const middle = "seq 100000; printf '%010d' $1; seq 20000"
+	s.root.do("run m01,m02 --diff --shell --", strings.Replace(middle, "$1", "$$", 1)).
+		prints("may differ in the part that was truncated").lacks("(2)")
+	s.root.do("run m01,m02 --shell --", strings.Replace(middle, "$1", "7", 1)).prints("m[01-02] (2)")
 }

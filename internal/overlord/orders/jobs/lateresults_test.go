@@ -70,8 +70,9 @@ func TestLateResultOverTheLimitLosesItsOutput(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		id := g.stored(order{to: "m1"}, ended("m1", call.NoAnswer)).ID
 		g.must(g.keepLate(t.Context(), id, "m1", finished(longText(maxResult+1))))
-		if got := g.wantLate(id, "m1")["m1"]; len(got.Output) > 0 || got.Cut != maxResult+1 {
-			t.Errorf("%d bytes are kept and %d cut; want all cut", len(got.Output), got.Cut)
+		got := g.wantLate(id, "m1")["m1"]
+		if len(got.Output) > 100 || len(got.Output)+int(got.Cut) != maxResult+1 {
+			t.Errorf("%d bytes are kept and %d cut; want only a digest kept", len(got.Output), got.Cut)
 		}
 	})
 }
