@@ -79,9 +79,12 @@ func TestFleetAnswersThatCannotBeStored(t *testing.T) {
 	top.wantTruncatedOutputsCompared()
 
 	top.root.do("copy", top.write("small", strings.Repeat("x", 22<<10)), "low-1:"+filepath.Join(top.dir, "copied"))
-	top.root.do("status").prints("large outputs of jobs are not kept")
-	noError(t, os.Remove(filepath.Join(topDisk, "other")))
-	top.root.do("status").lacks("are not kept", "MiB free")
+	low.root.do("status").prints("large outputs of jobs are not kept")
+	if night.Or(false, true) { // The first warning about backups takes a minute.
+		low.root.sees("status", "backups will soon fail")
+	}
+	noError(t, os.Remove(filepath.Join(lowDisk, "other")))
+	low.root.do("status").lacks("are not kept", "backups will soon fail")
 	top.root.do("audit verify")
 }
 
