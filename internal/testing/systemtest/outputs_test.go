@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/call"
 	"dominion/client"
@@ -81,6 +82,8 @@ func TestFleetAnswersThatCannotBeStored(t *testing.T) {
 	top.root.do("copy", top.write("small", strings.Repeat("x", 22<<10)), "low-1:"+filepath.Join(top.dir, "copied"))
 	low.root.do("status").prints("large outputs of jobs are not kept")
 	if night.Or(false, true) { // The first warning about backups takes a minute.
+		began := time.Now()
+		low.until("half of that has passed", func() bool { return time.Since(began) > 30*time.Second })
 		low.root.sees("status", "backups will soon fail")
 	}
 	noError(t, os.Remove(filepath.Join(lowDisk, "other")))
