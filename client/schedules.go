@@ -22,7 +22,7 @@ import (
 )
 
 // ScheduleTimes say when a schedule runs; see docs/daily/schedules.md. SetSchedule sets From, and takes a zero Until
-// for one year.
+// for five years, or for one year if the fleet has a roster.
 type ScheduleTimes = schedules.Times
 
 // Schedule is a schedule as the overlord keeps it. Its names are folded.
@@ -283,7 +283,13 @@ func (c *Client) draftSchedule(
 	if err != nil && call.CodeOf(err) != call.NotFound {
 		return nil, err
 	}
-	times.From, times.Until = time.Now(), cmp.Or(times.Until, time.Now().AddDate(1, 0, 0)).UTC().Truncate(time.Second)
+	if times.Until.IsZero() {
+		if times.Until, err = c.conn.chooseScheduleEnd(ctx); err != nil {
+			return nil, err
+		}
+	}
+	times.From = time.Now()
+	times.Until = times.Until.UTC().Truncate(time.Second)
 	if _, err := times.Compile(); err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -307,6 +313,16 @@ func (c *Client) draftSchedule(
 	}
 	d.doc.Overlord = status.GetName()
 	return d, nil
+}
+
+// chooseScheduleEnd returns the default end. With a roster it is earlier, because only the end keeps a compromised
+// overlord from bringing a removed schedule back.
+func (c *Conn) chooseScheduleEnd(ctx context.Context) (time.Time, error) {
+	v, err := c.Roster(ctx)
+	if v != nil {
+		return time.Now().AddDate(1, 0, 0), err
+	}
+	return time.Now().AddDate(5, 0, 0), err
 }
 
 // confirmDraft has the number of machines confirmed, as for an order.

@@ -83,6 +83,7 @@ func (o *Overlord) prepareRegistrar() error {
 		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
 		Vacate: o.ephemeral.Vacate, IsTakenBelow: o.Directory.IsTakenBelow,
 		CheckAdmission: o.hosts.CheckAdmission,
+		OnReturned:     o.certs.OnReturned, Cutoffs: o.Storage.Cutoffs, IsSiteBehind: o.targets.Records.IsSiteBehind,
 		JudgeToken: func(tx enrol.Tx, t enrol.Token) (string, error) {
 			own := tx.(storage.EnrolTx)
 			return o.access.JudgeToken(own.Ctx, &own.Tx.Reader, t)

@@ -167,6 +167,7 @@ func (o *Overlord) reloadPolicy(ctx context.Context, mode reload.Mode) reload.Ou
 	}
 
 	var refused, unstored error
+	listStopped := o.AllParts.WatchSignedWork(ctx)
 	o.recovery.RunWitnessed(ctx, func() { // The task that repeats the write may be the first to make it.
 		refused = load()
 		o.jobs.Review()
@@ -176,12 +177,13 @@ func (o *Overlord) reloadPolicy(ctx context.Context, mode reload.Mode) reload.Ou
 	case refused != nil:
 		return reload.Outcome{Refused: []string{refused.Error()}}
 	case unstored != nil:
-		return reload.Outcome{Refused: []string{"the policy is in force on this host, but not stored yet, so a " +
-			"failover would undo it; the overlord keeps trying: " + unstored.Error()}}
+		why := "the policy is in force on this host, but not stored yet, so a failover would undo it; the overlord " +
+			"keeps trying: " + unstored.Error()
+		return reload.Outcome{Refused: []string{why}, Warnings: listStopped()}
 	}
 	o.hosts.WarnOfPolicy()
 	return reload.Outcome{
-		Warnings:    o.access.ListWarnings(o.access.OwnPolicy()),
+		Warnings:    slices.Concat(o.access.ListWarnings(o.access.OwnPolicy()), listStopped()),
 		Unconfirmed: o.targets.Records.AwaitConfirmation(ctx, o.Directory.Now().ListSites()),
 	}
 }

@@ -67,8 +67,9 @@ func (a *app) operatorRemoveCmd() *cobra.Command {
 	return RemoveCmd(a.App, &cobra.Command{
 		Short: "Remove an operator permanently",
 		Long: `Remove revokes the operator's keys and tokens, cancels the operator's running
-jobs, and stops the monitoring rules that the operator signed. It does not edit
-the policy file.`,
+jobs, and stops the schedules and monitoring rules that the operator signed. It
+lists them, each with the command that takes it over. It does not edit the
+policy file.`,
 		Example: `  # Preview what would be revoked or cancelled
   dominion operator remove alice --dry-run
   # Remove the operator

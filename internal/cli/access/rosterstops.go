@@ -10,6 +10,7 @@ import (
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/shellword"
 	"dominion/internal/trust/roster"
+	"dominion/internal/work/schedules"
 )
 
 // listStops describes the work that a version would stop or start. It is the overlord's word, and must not keep a
@@ -58,7 +59,7 @@ func describeStop(w *apipb.StoppedWork) string {
 	what, advice := w.Kind+" "+w.Name, ""
 	switch w.Kind {
 	case roster.Schedule:
-		advice = "; see: dominion schedule show " + shellword.Quote(w.Name)
+		advice = "; " + schedules.DescribeTakeover(shellword.Quote(w.Name), true)
 	case roster.Rules:
 		what = "rules for " + w.Name
 		advice = "; anyone who is authorised by the new version can sign them again with: dominion rule sign " +

@@ -52,7 +52,8 @@ and the agent on this host.
 
 The exit status is 1 if a daemon refuses its policy or its configuration. A
 changed key that needs a restart, or an unknown method in a policy, causes only
-a warning.
+a warning. So does each schedule or group of rules that the new policy stops,
+with the command that takes it over.
 
 An overlord stores its policy, and an agent keeps a copy of its own, so a
 missing file changes nothing. To run without a policy, remove the file and use

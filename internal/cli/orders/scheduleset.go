@@ -107,7 +107,7 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl.StringVar(&f.command.stdin, "stdin", "", "give `FILE` to each run as standard input; it is read now")
 	fl.StringVar(&f.options.Comment, "comment", "", "record `TEXT` with each run")
 	fl.BoolVar(&f.options.Private, "private", false, "keep the arguments out of jobs and logs")
-	f.registerSigning(cmd, "1y")
+	f.registerSigning(cmd, "5y, or 1y with a roster")
 	cli.ForceFlag(cmd)
 	return cmd
 }

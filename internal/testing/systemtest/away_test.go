@@ -15,7 +15,7 @@ import (
 	"dominion/internal/trust/pki"
 )
 
-// Machines and overlords that are off for longer than their certificates last.
+// Machines, overlords and operators that are away for longer than their certificates last.
 func TestFleetAway(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
@@ -24,6 +24,7 @@ func TestFleetAway(t *testing.T) {
 	}{
 		{"AMachine", testMachineAway},
 		{"ASubOverlord", testSubOverlordAway},
+		{"AllOperators", testOperatorsAway},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			t.Parallel()
@@ -78,9 +79,9 @@ func testMachineAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.minion("lab2", "--token-file", file)
-	s.until("both wait", func() bool { return len(s.waiting()) == 2 })
-	s.root.run("cert", "sign", "lab[12]").exits(0)
 	s.await(2)
+	s.root.sees("events --open", "machines remove lab1")
+	s.root.sees("events --open", "machines remove lab2").prints("dominion.returned")
 	s.root.run("call", "lab[1-2]", "test.ping").exits(0)
 
 	now.Pass(25 * time.Hour) // until then it may be the clock by which its certificate has ended
@@ -99,7 +100,7 @@ func testMachineAway(t *testing.T) {
 }
 
 // A sub-overlord is off for longer than two years, and its machine, too. Both come back by
-// the signature of an operator.
+// themselves.
 func testSubOverlordAway(t *testing.T) {
 	now := clock.New(t, tenMinutes)
 	s := newSite(t, program.Clock(t), now.Env())
@@ -116,11 +117,10 @@ func testSubOverlordAway(t *testing.T) {
 
 	low.launch()
 	low.minion("low-1")
-	s.until("the sub-overlord waits", func() bool { return s.waiting()["low"] != "" })
-	s.root.run("cert", "sign", "overlord/low", "--fingerprint", s.waiting()["low"]).exits(0)
 	s.until("the sub-overlord is connected", func() bool { m := s.machine("low"); return m != nil && m.Connected && m.Overlord })
+	s.root.sees("events --open", "machines remove low").prints("dominion.returned")
 	low.answers()
-	low.await(1) // by its rule
+	low.await(1)
 	b, err := os.ReadFile(filepath.Join(low.dir, "low-1.log"))
 	if err != nil || strings.Contains(string(b), "; check the clock") {
 		t.Errorf("the machine below was given a certificate that had ended; %v", err)

@@ -139,9 +139,7 @@ func TestFleetScheduleRunsOnceEachNight(t *testing.T) {
 		"echo ran >>"+y.dir+"/$DOMINION_MACHINE.ran")
 	for n := 1; n <= nights; n++ {
 		y.passNight(day.AddDate(0, 0, n))
-		if y.makeTrouble(n); n > 8 && n%5 == 0 {
-			alice.do("schedule list") // That renews her certificate.
-		}
+		y.makeTrouble(n)
 	}
 	log := y.root.do("audit list --limit 10000").out.String()
 	if got := strings.Count(log, " schedule.run "); got != nights {

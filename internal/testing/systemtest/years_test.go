@@ -102,24 +102,19 @@ func (y *lasting) off(names ...string) {
 	}
 }
 
-// back switches machines on again. Those whose certificate has ended meanwhile wait for an
-// operator.
+// back switches machines on again. Their certificates may have expired meanwhile.
 func (y *lasting) back(names ...string) {
 	y.t.Helper()
-	root := y.hosts[y.active].root
 	for _, name := range names {
 		y.on(name)
 		y.hosts[0].until(name+" is back", func() bool {
-			if strings.Contains(root.run("cert", "pending").out.String(), name) {
-				root.run("cert", "sign", name)
-			}
 			return strings.Contains(y.alice.run("ping", name).out.String(), "alive")
 		})
 	}
 }
 
-// subBack starts the sub-overlord again. When its certificate has ended meanwhile, it waits for
-// an operator at the host of the root's key.
+// subBack starts the sub-overlord again. If its certificate has expired meanwhile, it needs the host of the
+// root's key.
 func (y *lasting) subBack() {
 	y.t.Helper()
 	if y.active != 0 {
@@ -128,9 +123,6 @@ func (y *lasting) subBack() {
 	y.low.launch()
 	y.low.answers()
 	wait.Within(y.t, 3*wait.Patience, "the sub-overlord and its machines are back", func() bool {
-		if key := y.hosts[0].waiting()["low"]; key != "" {
-			y.hosts[0].root.run("cert", "sign", "overlord/low", "--fingerprint", key).exits(0)
-		}
 		st := y.low.status()
 		return st.Connected == uint64(lastingBelow) && st.Parent.GetConnected()
 	})

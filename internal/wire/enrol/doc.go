@@ -11,9 +11,9 @@
 //	the key has another name                        held; an operator's is rejected
 //	the key's certificate is not valid yet, or
 //	its issuing CA has been replaced                granted
-//	the key's newest certificate was a short one,
-//	was granted less than 90 days ago, and its
-//	machine is not retired                          granted
+//	the key has a member's newest certificate,
+//	which has expired since the [Cutoffs], and
+//	its machine is not retired                      granted
 //	the request has a valid token                   granted; an ephemeral one yields to a rejection
 //	it has another token, and the key never had a
 //	certificate of that name                        the token is refused
@@ -23,6 +23,6 @@
 //
 // A minion's name that another key uses is signed only if a token or an operator says to replace the old
 // certificate, or if an ephemeral token takes the name of a retired machine of its pool. A machine whose certificate
-// expired while it was offline is held, not refused, if its token is no longer valid. Each change is one transaction
+// expired before the cutoffs is held, not refused, if its token is no longer valid. Each change is one transaction
 // together with its record in the audit log.
 package enrol

@@ -121,7 +121,7 @@ func (r *Registrar) renewOverlord(tx Tx, a *asking) (Decision, error) {
 		return r.grantReplacement(tx, a)
 	}
 	return Decision{}, call.Errorf(call.Denied, "%s has no valid certificate for this key; it will request a new "+
-		"one after a few minutes offline; sign that request", a.Identity)
+		"one after a few minutes offline", a.Identity)
 }
 
 // complete adds an overlord's issuing CA and the statement about its log key to a granted leaf. It reuses

@@ -102,6 +102,15 @@ type Config struct {
 	// overlord it is called only if that overlord asked here directly. May be nil.
 	OnGranted func(id pki.Identity)
 
+	// OnReturned is called after a machine or overlord has replaced a certificate that had expired. It leaves out short
+	// certificates that would still be valid with the usual life. May be nil.
+	OnReturned func(ctx context.Context, id pki.Identity, expired time.Time)
+	// Cutoffs returns the present ones. Nil means that there are none.
+	Cutoffs func() Cutoffs
+	// IsSiteBehind reports whether some sub-overlord may lack the newest revocation list. It is called during a
+	// transaction. Nil means never.
+	IsSiteBehind func() bool
+
 	// Vacate retires the ephemeral machine with a name, if it has been offline long enough for a successor. It is not
 	// called during a transaction. May be nil.
 	Vacate func(ctx context.Context, name string) error
@@ -165,6 +174,9 @@ func New(cfg Config) (*Registrar, error) {
 	}
 	if cfg.Look == nil {
 		cfg.Look = func() (time.Time, bool) { return cfg.Now(), true }
+	}
+	if cfg.Cutoffs == nil {
+		cfg.Cutoffs = func() Cutoffs { return Cutoffs{} }
 	}
 	if cfg.OnUnlisted == nil {
 		cfg.OnUnlisted = func([]pki.Revoked, []pki.Identity) {}

@@ -79,6 +79,8 @@ type asking struct {
 	by          string // the authority for the grant; empty: not granted, or granted earlier
 	refused     string // refusalKey of a recorded refusal; empty: none
 
+	expired time.Time // expired is when the certificate of a returning member had expired, or zero.
+
 	ephemeral        EphemeralMachine // ephemeral is the record of the name, or zero.
 	takesName        bool             // takesName reports whether it succeeds a retired machine of its token's pool.
 	awaitsName       bool             // awaitsName reports whether it will once that machine is gone.
@@ -132,6 +134,9 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 	}
 	if d.State == StateGranted && (a.over == nil || len(a.over.via) == 0) {
 		r.notifyGranted(a.Identity)
+	}
+	if !a.expired.IsZero() && r.cfg.OnReturned != nil {
+		r.cfg.OnReturned(ctx, a.Identity, a.expired)
 	}
 	if o.revoked != nil && a.isBoot && r.cfg.RelayRevoke != nil {
 		r.listNow(ctx, a.by, o.revoked.names)
@@ -263,8 +268,8 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 		return d, nil, nil, err
 	}
 	conflict := r.conflict(a)
-	if lapsed(a, conflict, now) && !a.ephemeral.IsRetired() { // The disk of a retired machine must become worthless.
-		d, err = r.granted(tx, a, "renewal")
+	if conflict == "" && r.mayReturn(a) {
+		d, err = r.grantReturn(tx, a)
 		return d, nil, nil, err
 	}
 	conflict = a.noteReplacement(conflict)

@@ -219,7 +219,7 @@ func (r *Registrar) nextList(tx Tx, entries []pki.Revoked, limit int) (*revoking
 	var list *pki.RevocationList
 	now, sure := r.cfg.Look()
 	if sure {
-		list = old.Prune(now, entries...)
+		list = old.Prune(now, slices.Concat(entries, r.prolongKeysBelow(old, now))...)
 	} else {
 		list = old.Add(now, entries...)
 	}

@@ -9,6 +9,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"dominion/api/auditpb"
@@ -145,10 +146,32 @@ func (r *Registrar) listKeyBelow(m *Removal, reason string) []pki.Revoked {
 	if !isValid {
 		return nil
 	}
-	return []pki.Revoked{{
-		Serial: []byte(rand.Text()[:20]), Identity: m.Identity.String(), Key: key,
-		NotAfter: r.cfg.Now().Add(pki.MinionLife + 48*time.Hour), Reason: reason,
-	}}
+	return []pki.Revoked{r.dateKeyBelow(pki.Revoked{Identity: m.Identity.String(), Key: key, Reason: reason})}
+}
+
+// keyBelowSerial is the length of the serial number of such an entry. That of a certificate is shorter.
+const keyBelowSerial = 20
+
+// dateKeyBelow gives such an entry a serial number and an expiry.
+func (r *Registrar) dateKeyBelow(e pki.Revoked) pki.Revoked {
+	e.Serial = []byte(rand.Text()[:keyBelowSerial])
+	e.NotAfter = r.cfg.Now().Add(pki.MinionLife + 48*time.Hour)
+	return e
+}
+
+// prolongKeysBelow returns successors for those entries of listKeyBelow that are about to be pruned, if a site may
+// never have seen them. That site would renew the key's expired certificate.
+func (r *Registrar) prolongKeysBelow(list *pki.RevocationList, now time.Time) (successors []pki.Revoked) {
+	for _, e := range list.Entries() {
+		isKeyBelow := len(e.Serial) == keyBelowSerial && strings.HasPrefix(e.Identity, string(pki.Minion)+"/")
+		if isKeyBelow && e.NotAfter.Add(pki.RevokedKept).Before(now) {
+			successors = append(successors, r.dateKeyBelow(e))
+		}
+	}
+	if successors == nil || r.cfg.IsSiteBehind == nil || !r.cfg.IsSiteBehind() {
+		return nil
+	}
+	return successors
 }
 
 // checkMachineKey returns an error unless a key that a sub-overlord names can be a machine's.

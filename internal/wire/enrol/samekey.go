@@ -64,7 +64,7 @@ func (r *Registrar) otherNames(tx Tx, id pki.Identity, fingerprint string) (held
 			return nil, nil, err
 		}
 		for _, c := range membershipCerts(certs) {
-			if c.Fingerprint == fingerprint && (r.mayCount(c) || c.renewsAfterExpiry(r.cfg.Now())) {
+			if c.Fingerprint == fingerprint && (r.mayCount(c) || r.renewsAfterExpiry(c)) {
 				held = append(held, c)
 			}
 		}

@@ -43,7 +43,7 @@ func endKinds() map[string]endKind {
 		"log-key":        {"the certificate of the audit log key", "without it machines refuse this overlord's orders"},
 		"sub-overlords": {"sub-overlord", "without a certificate, a sub-overlord and the machines below it are " +
 			"unreachable"},
-		"machines": {"machine", "without a certificate, a machine must enrol again"},
+		"machines": {"machine", "without a certificate, a machine gets no orders"},
 		"operators": {"operator", "without a certificate, an operator must log in with a new token; running " +
 			"any command before it expires renews it"},
 	}

@@ -52,6 +52,7 @@ func (cm *Manager) watchCertificates(ctx context.Context) {
 				cm.RenewOwn(ctx, time.Now())
 			}
 			cm.CheckExpiries(ctx, time.Now())
+			cm.syncReturns(ctx)
 		case <-relist:
 			cm.Relist(ctx)
 		case <-look:

@@ -65,6 +65,7 @@ func (s *Service) SetLabels(ctx context.Context, r *apipb.SetLabelsRequest) (*ap
 	if err != nil {
 		return nil, err
 	}
+	listStopped := s.AllParts.WatchSignedWork(ctx)
 	// Changing a label is a way to stop work, so it may use the store's reserve.
 	changed, err := s.Storage.ChangeLabels(store.Important(ctx), c.Actor(), changes, r.DryRun)
 	if err != nil {
@@ -82,6 +83,7 @@ func (s *Service) SetLabels(ctx context.Context, r *apipb.SetLabelsRequest) (*ap
 	}
 	return &apipb.SetLabelsResponse{
 		Changed: target.Fold(changed), Unknown: target.Fold(s.Directory.Now().SelectUnknown(names)),
+		Hints: listStopped(),
 	}, err
 }
 

@@ -90,8 +90,9 @@ func findRefusal(r removalRequest, s nameState) refusal {
 	hasSomething := call.CodeOf(s.certs.Err) != call.NotFound // That may be only a token.
 	hasCerts := hasSomething && len(s.certs.Certs) > 0
 	takesLeftovers := r.isRemoval && r.serial == ""
+	hasSignedWork := len(s.work.Schedules)+len(s.work.Rules) > 0 // It outlasts the operator's certificates.
 	switch {
-	case hasCerts, s.certs.KeyBelow != "":
+	case hasCerts, s.certs.KeyBelow != "", hasSignedWork && r.serial == "":
 		return notRefused
 	case s.isBelow:
 		return refusedBelow
@@ -104,7 +105,7 @@ func findRefusal(r removalRequest, s nameState) refusal {
 	}
 
 	// Any other name may be about to enrol, and keeps its labels and groups.
-	hasWork := len(s.work.Jobs)+len(s.work.Schedules) > 0
+	hasWork := len(s.work.Jobs) > 0
 	isKnown := s.hadCerts || s.hasLeft || s.isAwaited || s.isRetired || s.isStray || hasWork
 	if !isKnown {
 		return refusedUnknown

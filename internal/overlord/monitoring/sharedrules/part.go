@@ -15,6 +15,7 @@ func (k *Keeper) Part() core.Part {
 	return k.sender.AddTo(core.Part{
 		Load:       k.Load,
 		Notices:    k.Notices,
+		SignedWork: k.listSignedWork,
 		FromParent: []session.Route{core.AnswerParent(session.MethodRules, k.answerParent)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewRuleServiceHandler(k, options))

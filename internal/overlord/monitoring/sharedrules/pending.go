@@ -2,10 +2,13 @@ package sharedrules
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"dominion/internal/minion/rules"
 	"dominion/internal/overlord/permissions/recheck"
+	"dominion/internal/overlord/shared/core"
+	"dominion/internal/text/shellword"
 )
 
 // ListPending returns the rules in force, by group. below has the machines of the sub-overlords.
@@ -19,6 +22,27 @@ func (k *Keeper) ListPending(ctx context.Context, below []string) (list []rechec
 		list = append(list, recheck.Pending{
 			Work: workOf(d), Name: d.Group, Machines: members, IsHidden: !k.isVisible(ctx, d.Group),
 		})
+	}
+	return list
+}
+
+// listSignedWork returns this overlord's own rules, by group. The right to set them does not depend on machines.
+func (k *Keeper) listSignedWork(ctx context.Context) (list []core.SignedWork) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, group := range slices.Sorted(maps.Keys(k.own)) {
+		d := k.own[group]
+		if len(d.Rules) == 0 {
+			continue
+		}
+		w := core.SignedWork{
+			What: "the rules for " + group, Signer: d.Signer.Identity.Name, IsHidden: !k.isVisible(ctx, group),
+			Advice: "to keep them: dominion rule sign " + shellword.Quote(group),
+		}
+		if k.whyNot(d, true) == nil {
+			w.Machines = []string{core.AllMachines}
+		}
+		list = append(list, w)
 	}
 	return list
 }

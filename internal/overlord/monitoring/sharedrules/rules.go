@@ -299,7 +299,7 @@ func (k *Keeper) saveLocked(ctx context.Context, d groupRules, actor string) err
 		rule = append(rule, r.Name+": "+strings.TrimSpace(r.When+" "+r.Critical))
 	}
 	if d.revoked {
-		rule = []string{"ended, since " + d.Signer.Identity.String() + " was revoked"}
+		rule = []string{revokedDetail + d.Signer.Identity.String() + " was revoked"}
 	} else if d.deleted {
 		rule = []string{"stopped, since " + errDeleted.Detail}
 	}

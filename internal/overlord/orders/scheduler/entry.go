@@ -36,10 +36,11 @@ type shared struct {
 	book       atomic.Pointer[book]
 	comparison atomic.Pointer[comparison]   // comparison is the last result of compareTargets.
 	window     atomic.Pointer[closedWindow] // window caches the answer of findClosedWindow, and may be nil.
+	lacksLogin atomic.Bool                  // lacksLogin reports whether the signer had no valid login at the last look.
 
 	// Keeper.writing guards the following fields.
-	renewAt time.Time        // renewAt is the time of the next attempt to renew the lease.
-	newest  map[string]int64 // newest has the Unix time of the slot that decides each machine's event.
+	checkedAt time.Time        // checkedAt is when the signer was last looked up without a new lease.
+	newest    map[string]int64 // newest has the Unix time of the slot that decides each machine's event.
 }
 
 func newShared(b book) *shared {

@@ -25,7 +25,8 @@ import (
 // site is a Keeper with a real store, two machines without sessions, and ann's daily schedule ping.
 type site struct {
 	*Keeper
-	t *testing.T
+	t     *testing.T
+	teams []string // teams makes ann's next certificate one of single sign-on.
 }
 
 func (s *site) must(err error) {
@@ -71,12 +72,12 @@ func (s *site) set(name string, life time.Duration) error {
 	return s.setSteps(name, life, `{"steps":[{"call":"test.ping"}]}`)
 }
 
-// setSteps signs with a certificate that the store does not know, so no lease is renewed.
+// setSteps signs with a certificate that the store does not know, so ann has no valid login.
 func (s *site) setSteps(name string, life time.Duration, args string) error {
 	ann, now := pki.Identity{Role: pki.Operator, Name: "ann"}, time.Now()
 	key, err := pki.NewKey()
 	s.must(err)
-	cert, err := s.Keys.Root.Sign(pki.Template{Identity: ann, PublicKey: key.Public()}, now)
+	cert, err := s.Keys.Root.Sign(pki.Template{Identity: ann, PublicKey: key.Public(), Teams: s.teams}, now)
 	s.must(err)
 	signed, err := schedules.Sign(schedules.Document{
 		Overlord: s.Config.Name, Name: name, Serial: uint64(now.Unix()), Target: "m*",
@@ -136,14 +137,45 @@ func TestLateResultClosesTheEvent(t *testing.T) {
 	})
 }
 
-func TestScheduleLapsesWithoutItsSignerAfterAWarning(t *testing.T) {
-	withSite(t, func(t *testing.T, s *site) {
-		for _, want := range []string{"active false", "active true", "lapsed true"} {
+func (s *site) wantState(state, notice string) {
+	s.t.Helper()
+	if got := s.find("ping").State; got != state || !strings.Contains(fmt.Sprint(s.Notices()), notice) {
+		s.t.Errorf("ping is %s, with %v; want %s, with %q", got, s.Notices(), state, notice)
+	}
+}
+
+func TestScheduleOutlastsTheLoginOfItsSigner(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		for range 5 {
 			s.pass(11 * day)
-			if got := fmt.Sprint(s.find("ping").State, " ", len(s.Notices()) > 0); got != want {
-				t.Errorf("state and warning are %s; want %s: %v", got, want, s.Notices())
-			}
+			s.wantState(active, "who has no valid login; it runs until you remove")
 		}
+		s.pass(100 * day) // The overlord was down.
+		s.wantState(active, "who has no valid login")
+	})
+}
+
+func TestScheduleOfASingleSignOnLapsesAfterAWarning(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		s.teams = []string{"db"}
+		s.pass(time.Second)
+		s.must(s.set("ping", 365*day))
+		s.pass(11 * day)
+		s.wantState(active, "who has no valid login; without one, it runs until")
+		s.pass(11 * day)
+		s.wantState(active, "runs only until")
+		s.pass(11 * day)
+		s.wantState(lapsed, "runs only until")
+	})
+}
+
+func TestScheduleThatHadLapsedBeforeTheUpgradeStaysLapsed(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		lease, err := schedules.SignLease(s.Keys.Root, s.find("ping").ID, time.Now().Add(-31*day))
+		s.must(err)
+		s.change(func(d *draft) { d.findEntry("ping").setLease(d.Trust.Root(), lease) })
+		s.pass(day)
+		s.wantState(lapsed, "dominion schedule sign ping")
 	})
 }
 

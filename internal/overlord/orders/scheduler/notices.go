@@ -8,6 +8,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
+	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 	"dominion/internal/work/schedules"
 )
@@ -77,6 +78,8 @@ func (k *Keeper) publishNotices() {
 		}
 		if text := k.describeEnd(p, e, time.Now()); text != "" {
 			warn("%s %s", e.Name, text)
+		} else if e.State == active && e.lacksLogin.Load() {
+			list = append(list, e.describeMissingLogin())
 		}
 		if text := p.describeOverlooked(e); text != "" {
 			warn("%s %s", e.Name, text)
@@ -94,7 +97,9 @@ func (k *Keeper) publishNotices() {
 		for _, machines := range e.unable {
 			unable += len(machines)
 		}
-		if unable > 0 {
+		if e.isDenied {
+			warn("%s is stopped, because the policy denies it to %s%s", e.Name, e.Operator(), p.describeTakeover(e))
+		} else if unable > 0 {
 			warn("%s does not run on %s; see: dominion schedule show %[1]s", e.Name, phrase.Plural(unable, "machine"))
 		}
 	}
@@ -132,6 +137,11 @@ func (p *plan) describeRenewal(e *entry, flags string) string {
 	return fmt.Sprintf("; to keep it, %s runs: dominion schedule sign %s%s", e.Operator(), e.Name, flags)
 }
 
+// describeTakeover says how another operator keeps a schedule.
+func (p *plan) describeTakeover(e *entry) string {
+	return "; " + schedules.DescribeTakeover(e.Name, p.Roster != nil)
+}
+
 // isUnreached reports whether machines may still run a schedule, and are not just about to confirm its end.
 func (k *Keeper) isUnreached(p *plan, e *entry) bool {
 	if e.MayRun == "" {
@@ -155,6 +165,17 @@ func (e *entry) describePause() *apipb.Notice {
 	return &apipb.Notice{Subject: "schedules", Level: apipb.NoticeInfo, Text: fmt.Sprintf(
 		"%s was paused at %s by %s; to resume it: dominion schedule resume %[1]s",
 		e.Name, phrase.StampOf(&e.Pause.At), who)}
+}
+
+// describeMissingLogin returns a reminder. It is no problem, because the schedule runs.
+func (e *entry) describeMissingLogin() *apipb.Notice {
+	text := fmt.Sprintf("%s is signed by %s, who has no valid login; ", e.Name, e.Operator())
+	if pki.IsSignOn(e.Signer.Leaf) {
+		text += "without one, it runs until " + e.lease.End().Format(time.DateOnly)
+	} else {
+		text += "it runs until you remove the schedule or that operator"
+	}
+	return &apipb.Notice{Subject: "schedules", Level: apipb.NoticeInfo, Text: text}
 }
 
 // describeDifferences completes sentences about a schedule that is not signed for the machines that were meant.

@@ -21,6 +21,7 @@ func (k *Keeper) Part() core.Part {
 		Notices:        k.Notices,
 		Collect:        k.ledger.collectMetrics,
 		RestoreEffects: k.listRestoreEffects,
+		SignedWork:     k.listSignedWork,
 		Tasks: []core.Task{
 			core.Every(time.Second, "maintain the schedules", k.Tend),
 			core.Every(time.Second, "forward the results of schedules", k.Forward),

@@ -3,9 +3,11 @@ package scheduler
 import (
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"dominion/internal/overlord/permissions/recheck"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/work/schedules"
 )
 
@@ -40,4 +42,27 @@ func sampleSlots(s *schedules.Opened, after time.Time) iter.Seq[time.Time] {
 			}
 		}
 	}
+}
+
+// listSignedWork returns the schedules that run, or would after a pause.
+func (k *Keeper) listSignedWork(ctx context.Context) (list []core.SignedWork) {
+	if len(k.plan.Load().entries) == 0 {
+		return nil
+	}
+
+	p := k.readPlan()
+	for _, e := range p.entries {
+		if e.State != active && e.State != paused {
+			continue
+		}
+		advice := schedules.DescribeTakeover(e.Name, p.Roster != nil)
+		if !p.isTop {
+			advice = "it is managed on the top overlord"
+		}
+		list = append(list, core.SignedWork{
+			What: "the schedule " + e.Name, Signer: e.Operator(), Advice: advice,
+			Machines: slices.Concat(e.allowed, e.pausedOn), IsHidden: !k.isVisible(ctx, e),
+		})
+	}
+	return list
 }

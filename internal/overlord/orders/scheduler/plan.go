@@ -60,7 +60,8 @@ type placement struct {
 	unable          map[string][]string // unable has the machines that do not run the version, by the reason.
 	cloned          []string            // cloned has the machines that are denied only because they are cloned.
 	pausedOn        []string            // pausedOn has the machines that would be allowed if it were not paused.
-	isBlocked       bool                // isBlocked reports whether the roster stops it on all its machines.
+	isDenied        bool                // isDenied reports whether the signer has lost the right on all its machines.
+	isBlocked       bool                // isBlocked reports whether that or the roster stops it on all its machines.
 }
 
 // makePlan decides which machines run which version. It changes neither argument, and takes the time from the view.
@@ -131,6 +132,7 @@ func (p *plan) placeEntry(e *entry) {
 	}
 	if e.State != active {
 		e.allowed, e.cloned, e.unable, e.isBlocked = nil, nil, nil, false
+		e.isDenied = false
 	}
 }
 
@@ -155,6 +157,9 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 	for _, r := range e.refusals {
 		e.unable[r.Why.Detail] = append(e.unable[r.Why.Detail], r.Machines...)
 		e.denied = append(e.denied, r.Machines...)
+		if r.Ground == recheck.RightWithdrawn && len(r.Machines) == len(machines) && len(machines) > 0 {
+			e.isDenied = true
+		}
 	}
 
 	slices.Sort(e.denied)
@@ -183,6 +188,7 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 		e.unable[whyDisputed] = disputed
 	}
 	p.markStopped(e, machines, causes)
+	e.isBlocked = e.isBlocked || e.isDenied
 }
 
 // listLiteralNames returns the sorted names that the schedule's target spells out.

@@ -69,11 +69,14 @@ func (d *draft) reviewEntry(e *entry, lease []byte) {
 	}
 }
 
-// signLease returns a new lease each day while the signer has a valid certificate with the same teams, or else nil.
+// signLease returns a new lease each day while the signer is admitted, or else nil. It also notes whether the signer
+// has a valid login.
 func (k *Keeper) signLease(ctx context.Context, e *entry) ([]byte, error) {
 	now, _ := k.TrustedTime()
-	isDue := e.isLive() && now.Sub(e.lease.From).Abs() > day && now.After(e.renewAt)
-	if !isDue || k.Keys.Root == nil || k.Storage.Held() {
+	isDue := now.Sub(e.lease.From).Abs() > day && k.Keys.Root != nil
+	mayLackLogin := now.After(e.Signer.Leaf.NotAfter) && k.Parent == nil
+	needsCheck := (isDue || mayLackLogin) && now.Sub(e.checkedAt).Abs() >= time.Minute
+	if !needsCheck || !e.isLive() || k.Storage.Held() {
 		return nil, nil
 	}
 
@@ -81,10 +84,26 @@ func (k *Keeper) signLease(ctx context.Context, e *entry) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	vouches := func(c enrol.Cert) bool { return c.Live(now) && c.HasTeamsOf(e.Signer.Leaf) }
-	if e.Operator() != caller.Root && !slices.ContainsFunc(certs, vouches) {
-		e.renewAt = now.Add(time.Minute)
-		return nil, nil
+	isLogin := func(c enrol.Cert) bool { return c.Live(now) && c.HasTeamsOf(e.Signer.Leaf) }
+	hasLogin := e.Operator() == caller.Root || slices.ContainsFunc(certs, isLogin)
+	e.lacksLogin.Store(!hasLogin)
+
+	if isAdmitted := hasLogin || k.outlastsLogin(e, certs); isDue && isAdmitted {
+		return schedules.SignLease(k.Keys.Root, e.ID, now)
 	}
-	return schedules.SignLease(k.Keys.Root, e.ID, now)
+	e.checkedAt = now
+	return nil, nil
+}
+
+// outlastsLogin reports whether a schedule goes on while its signer has no valid login. certs are the signer's.
+func (k *Keeper) outlastsLogin(e *entry, certs []enrol.Cert) bool {
+	if pki.IsSignOn(e.Signer.Leaf) { // Nothing else shows that the provider has removed the person.
+		return false
+	}
+
+	key := pki.FingerprintOf(e.Signer.Leaf)
+	revokesKey := func(c enrol.Cert) bool {
+		return c.Fingerprint == key && !c.Revoked.IsZero() && c.Reason != pki.Replaced
+	}
+	return e.lease.End().After(k.Storage.Cutoffs().Upgrade) && !slices.ContainsFunc(certs, revokesKey)
 }

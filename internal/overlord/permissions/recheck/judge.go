@@ -79,6 +79,7 @@ type Work struct {
 type Refusal struct {
 	Machines []string // Machines is sorted.
 	Why      *call.Error
+	Ground   Ground
 	// Unreachable reports whether the machines will never answer again.
 	Unreachable bool
 	// AllowsCleanup reports whether the steps with always may still run, because nobody is distrusted.
@@ -122,6 +123,7 @@ func (j Moment) Refusals(w *Work, machines []string) (out []Refusal) {
 		if len(r.Machines) == 0 {
 			continue
 		}
+		r.Ground = g.name
 		out = append(out, r)
 		if g.name != Cancellation || !w.HasSteps {
 			machines = filter(machines, func(m string) bool { return !nameset.Contains(r.Machines, m) })

@@ -54,6 +54,8 @@ type Part struct {
 	// ReviewWork stops the waiting work that is no longer allowed. It returns when a direct sub-overlord has heard
 	// of that. sub may be empty.
 	ReviewWork func(ctx context.Context, sub string) error
+	// SignedWork returns the part's work that a change of rights can stop.
+	SignedWork func(context.Context) []SignedWork
 	// OnJobStart is told of each new job, once that is in the table of open jobs.
 	OnJobStart func(order call.JobID)
 	// OnAnswer is told of each result that a machine sends.

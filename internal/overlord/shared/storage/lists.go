@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
 
 	"dominion/api/auditpb"
@@ -49,7 +50,11 @@ func (k *Storage) StoreList(ctx context.Context, ch ListChange) (next pki.Signed
 		if err := ch.withdrawListed(t, before, next.List); err != nil {
 			return err
 		}
-		for _, c := range certs {
+		expired, err := t.listExpiredOfNewKeys(before, next.List, ended)
+		if err != nil {
+			return err
+		}
+		for _, c := range slices.Concat(certs, expired) {
 			leaf, err := x509.ParseCertificate(c.DER)
 			if err != nil {
 				return fmt.Errorf("stored certificate %s: %w", c.Serial, err)
@@ -80,6 +85,34 @@ func (k *Storage) StoreList(ctx context.Context, ch ListChange) (next pki.Signed
 		})
 	})
 	return next, ids, err
+}
+
+// listExpiredOfNewKeys returns the unrevoked certificates that had expired at a time, and whose key list revokes and
+// before does not. They would be renewed once the entry has left the list.
+func (t EnrolTx) listExpiredOfNewKeys(before, list *pki.RevocationList, at time.Time) (out []enrol.Cert, _ error) {
+	seen := make(map[string]bool)
+	for _, e := range list.Entries() {
+		key := e.Fingerprint()
+		if e.Identity == "" || before.Names(e.Serial) || seen[key] {
+			continue
+		}
+		seen[key] = true
+
+		owners, err := t.NamesOfKey(key)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range owners {
+			certs, err := t.Certs(id)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, slices.DeleteFunc(certs, func(c enrol.Cert) bool {
+				return c.Fingerprint != key || !c.Revoked.IsZero() || c.NotAfter.After(at)
+			})...)
+		}
+	}
+	return out, nil
 }
 
 // withdrawListed calls enrol.Withdraw for the identities that list revokes and before does not.

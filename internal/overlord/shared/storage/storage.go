@@ -72,6 +72,8 @@ type Storage struct {
 	logKey     audit.LogKey
 	Recorded   time.Time // time of the newest audit record at startup; the start time if there is none
 
+	renewsSince time.Time // renewsSince is the value of metaRenewsSince.
+
 	members members
 	keys    keyIndex
 	Groups  GroupCache
@@ -151,6 +153,9 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	}
 	k.rootCert = func() *x509.Certificate { return keys.RootCert }
 	if err := k.loadRestore(ctx, keys.Root == nil && keys.Sub == nil); err != nil {
+		return nil, errors.Join(err, k.Close())
+	}
+	if err := k.loadRenewsSince(ctx); err != nil {
 		return nil, errors.Join(err, k.Close())
 	}
 	if w := k.DB.Warning(ctx); w != "" {

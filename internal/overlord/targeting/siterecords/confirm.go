@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -236,4 +237,13 @@ func (k *Keeper) listUnconfirmed(paths []string, since time.Time) (unconfirmed [
 		}
 	}
 	return unconfirmed, mayChange
+}
+
+// IsSiteBehind reports whether some site may lack the revocation list in force. It does not use the store.
+func (k *Keeper) IsSiteBehind() bool {
+	return slices.ContainsFunc(k.Fleet.Subs(), func(sub string) bool {
+		c := k.findConfirmation(sub)
+		isBehind := c.Revocations < k.access.Revocations().Number() || c.Unconfirmed != ""
+		return isBehind && !c.TakesNone
+	})
 }

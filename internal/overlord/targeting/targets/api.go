@@ -97,6 +97,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *apipb.SetGroupRequest) (*ap
 		return nil, err
 	}
 
+	listStopped := tr.AllParts.WatchSignedWork(ctx)
 	ctx = store.Important(ctx) // Narrowing a group is a way to stop work.
 	out := &apipb.SetGroupResponse{Unknown: target.Fold(req.unknown), Unchanged: tr.isGroupSet(ctx, req)}
 	var members []string
@@ -126,7 +127,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *apipb.SetGroupRequest) (*ap
 	}
 	atSites, err := tr.checkMembersAtSites(ctx, caller.Header(ctx), req, false)
 	tr.Records.ConfirmChange(ctx, req.listConcerned())
-	out.Hints = append(out.Hints, atSites...)
+	out.Hints = slices.Concat(out.Hints, atSites, listStopped())
 	return out, err
 }
 
@@ -223,6 +224,7 @@ func (tr *Resolver) DeleteGroup(ctx context.Context, r *apipb.DeleteGroupRequest
 	if err != nil {
 		return nil, err
 	}
+	listStopped := tr.AllParts.WatchSignedWork(ctx)
 	missing := tr.Storage.DeleteGroup(store.Important(ctx), c, r.Name)
 	if missing != nil && call.CodeOf(missing) != call.NotFound {
 		return nil, missing
@@ -235,5 +237,5 @@ func (tr *Resolver) DeleteGroup(ctx context.Context, r *apipb.DeleteGroupRequest
 	}
 	err = tr.checkGroupAtSites(ctx, caller.Header(ctx), r.Name, false)
 	tr.Records.ConfirmChange(ctx, nil)
-	return &apipb.DeleteGroupResponse{}, cmp.Or(err, missing)
+	return &apipb.DeleteGroupResponse{Hints: listStopped()}, cmp.Or(err, missing)
 }

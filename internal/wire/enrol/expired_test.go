@@ -1,6 +1,7 @@
 package enrol_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -41,8 +42,7 @@ func TestManyBoots(t *testing.T) {
 }
 
 // A machine with a short certificate that ended while the overlord was down gets another by
-// its key, without a token and without an operator; not for ever, and not when another key
-// has its name.
+// its key, without a token and without an operator; not when another key has its name.
 func TestShortCertificateLapsed(t *testing.T) {
 	w := short(t)
 	key := newKey(t)
@@ -53,18 +53,62 @@ func TestShortCertificateLapsed(t *testing.T) {
 	w.pass(5 * 24 * time.Hour)
 	w.must(enrol.StateGranted)(w.ask("minion/n1", key, ""))
 	w.pass(pki.MinionLife + time.Hour)
-	w.must(enrol.StateWaiting)(w.ask("minion/n1", key, ""))
+	w.must(enrol.StateGranted)(w.ask("minion/n1", key, ""))
 
+	key = newKey(t)
 	w.must(enrol.StateGranted)(w.ask("minion/n2", key, w.token(enrol.TokenSpec{Name: "n2"})))
 	w.must(enrol.StateGranted)(w.ask("minion/n2", newKey(t), w.token(enrol.TokenSpec{Name: "n2", Replace: true})))
 	w.pass(5 * 24 * time.Hour)
 	w.must(enrol.StateWaiting)(w.ask("minion/n2", key, ""))
 
 	// One that was revoked while it was away stays away.
+	key = newKey(t)
 	w.must(enrol.StateGranted)(w.ask("minion/n3", key, w.token(enrol.TokenSpec{Name: "n3"})))
 	w.pass(5 * 24 * time.Hour)
 	if done, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/n3"), "", "stolen"); err != nil || len(done.Serials()) != 1 {
 		t.Fatalf("revoked %q, %v", done.Serials(), err)
 	}
 	w.must(enrol.StateRejected)(w.ask("minion/n3", key, ""))
+}
+
+func TestExpiredCertificateIsRenewedUnlessSomebodyHasToDecide(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for name, x := range map[string]struct {
+		id        string
+		meanwhile func(w *world, c *enrol.Cutoffs)
+		want      enrol.State
+	}{
+		"a machine":   {"minion/m1", func(*world, *enrol.Cutoffs) {}, enrol.StateGranted},
+		"an operator": {"operator/m1", func(*world, *enrol.Cutoffs) {}, enrol.StateWaiting},
+		"an upgrade and a restore before the expiry": {"minion/m1", func(w *world, c *enrol.Cutoffs) {
+			*c = enrol.Cutoffs{Upgrade: w.now(), Restore: w.now()}
+		}, enrol.StateGranted},
+		"an upgrade after the expiry": {"minion/m1", func(w *world, c *enrol.Cutoffs) {
+			c.Upgrade = w.now().Add(year)
+		}, enrol.StateWaiting},
+		"a restore after the expiry": {"minion/m1", func(w *world, c *enrol.Cutoffs) {
+			c.Restore = w.now().Add(year)
+		}, enrol.StateWaiting},
+		"another key after the expiry": {"minion/m1", func(w *world, _ *enrol.Cutoffs) {
+			w.pass(year)
+			w.must(enrol.StateGranted)(w.ask("minion/m1", newKey(t), w.token(enrol.TokenSpec{Name: "m1", Replace: true})))
+		}, enrol.StateWaiting},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var cutoffs enrol.Cutoffs
+			hasReturned := false
+			w := newWorld(t, func(c *enrol.Config) {
+				c.Cutoffs = func() enrol.Cutoffs { return cutoffs }
+				c.OnReturned = func(context.Context, pki.Identity, time.Time) { hasReturned = true }
+			})
+			id, key := ident(t, x.id), newKey(t)
+			w.must(enrol.StateGranted)(w.ask(x.id, key, w.token(enrol.TokenSpec{Name: id.Name, Role: id.Role})))
+			x.meanwhile(w, &cutoffs)
+			w.pass(year + time.Hour)
+			w.must(x.want)(w.ask(x.id, key, ""))
+			if hasReturned != (x.want == enrol.StateGranted) {
+				t.Errorf("OnReturned was called: %v", hasReturned)
+			}
+		})
+	}
 }

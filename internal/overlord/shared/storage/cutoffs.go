@@ -1,0 +1,38 @@
+package storage
+
+import (
+	"context"
+	"time"
+
+	"dominion/internal/store"
+	"dominion/internal/store/meta"
+	"dominion/internal/wire/enrol"
+)
+
+// metaRenewsSince holds the first start of a release that renews expired certificates and leases, in Unix milliseconds.
+var metaRenewsSince = meta.NewKey[int64]("renews_since_ms", meta.Decimal, meta.Warn)
+
+// Cutoffs returns the times before which whatever has expired waits for an operator.
+func (k *Storage) Cutoffs() enrol.Cutoffs {
+	restore := k.Restore()
+	if restore.Held() {
+		return enrol.Cutoffs{Upgrade: k.renewsSince, Restore: time.Now()}
+	}
+	return enrol.Cutoffs{Upgrade: k.renewsSince, Restore: restore.Ended}
+}
+
+// loadRenewsSince reads the time of the upgrade, or stores that it is now.
+func (k *Storage) loadRenewsSince(ctx context.Context) error {
+	stored, isStored, err := metaRenewsSince.Get(ctx, k.DB)
+	if err != nil || isStored {
+		k.renewsSince = time.UnixMilli(stored)
+		return err
+	}
+
+	k.renewsSince = time.Now()
+	save := func(tx *store.Tx) error { return metaRenewsSince.Set(ctx, tx, k.renewsSince.UnixMilli()) }
+	if err := k.DB.Update(ctx, save); err != nil { // The overlord must start on a full disk too.
+		k.log.Warn("cannot store the time of the upgrade; the next start tries again", "error", err)
+	}
+	return nil
+}
