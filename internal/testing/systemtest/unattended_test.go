@@ -55,11 +55,11 @@ func (u *unattended) awaitRuns(before map[string]int) {
 	}
 }
 
-// wantRule waits until some machines evaluate the rule.
+// wantRule waits until some machines have the rule's event open. A machine closes it when it loses the rule.
 func (u *unattended) wantRule(names ...string) {
 	u.t.Helper()
 	for _, name := range names {
-		u.root.sees("call "+name+" events.rules", "always")
+		u.root.sees("events --open "+name, "always")
 	}
 }
 

@@ -15,7 +15,12 @@ import (
 
 const longAway = pki.MinionLife + 10*24*time.Hour
 
-// A machine whose certificate ended while it was away is held for an operator, whatever
+// justRestored makes each expired certificate wait for an operator.
+func justRestored(c *enrol.Config) {
+	c.Cutoffs = func() enrol.Cutoffs { return enrol.Cutoffs{Restore: c.Now()} }
+}
+
+// A machine whose certificate had expired before a restore is held for an operator, whatever
 // has become of the token that it still shows.
 func TestRequestAfterALongAbsence(t *testing.T) {
 	for _, x := range []struct {
@@ -27,7 +32,7 @@ func TestRequestAfterALongAbsence(t *testing.T) {
 		{"none", nil},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			w := newWorld(t, nil)
+			w := newWorld(t, justRestored)
 			key, token := newKey(t), w.token(enrol.TokenSpec{Name: "*", Uses: 2})
 			w.must(enrol.StateGranted)(w.ask("minion/web1", key, token))
 			w.pass(longAway)
@@ -53,7 +58,7 @@ func TestRequestAfterALongAbsence(t *testing.T) {
 
 // A whole site comes back at once, by one address.
 func TestManyAfterALongAbsence(t *testing.T) {
-	w := newWorld(t, nil)
+	w := newWorld(t, justRestored)
 	token := w.token(enrol.TokenSpec{Name: "*", Uses: 100})
 	keys := make([]crypto.Signer, enrol.MaxSource+5)
 	for i := range keys {
@@ -69,7 +74,7 @@ func TestManyAfterALongAbsence(t *testing.T) {
 }
 
 func TestRequestAfterALongAbsenceByRule(t *testing.T) {
-	w := newWorld(t, nil)
+	w := newWorld(t, justRestored)
 	key, token := newKey(t), w.token(enrol.TokenSpec{Name: "*"})
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, token))
 	if err := w.SetAutosign([]enrol.Rule{{Name: "web*"}}); err != nil {
@@ -149,6 +154,7 @@ func TestDenialsOfOneKey(t *testing.T) {
 func TestRemoveAMachineThatIsAway(t *testing.T) {
 	var removed []string
 	w := newWorld(t, func(c *enrol.Config) {
+		justRestored(c)
 		c.Root = nil
 		c.OnRemoved = func(ids []pki.Identity) { removed = append(removed, ids[0].String()) }
 	})

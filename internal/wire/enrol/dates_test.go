@@ -208,7 +208,7 @@ func TestRenewAfterAClockBehind(t *testing.T) {
 // A machine that asked while its certificate seemed to have ended does not wait for an operator
 // once it has not.
 func TestNobodyWaitsAfterAWrongClock(t *testing.T) {
-	w := newWorld(t, nil)
+	w := newWorld(t, justRestored)
 	key := newKey(t)
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, w.token(enrol.TokenSpec{Name: "*"})))
 	w.wrong(95*day, func() { w.must(enrol.StateWaiting)(w.ask("minion/web1", key, "")) })

@@ -102,7 +102,11 @@ func TestExpiredCertificateIsRenewedUnlessSomebodyHasToDecide(t *testing.T) {
 				c.OnReturned = func(context.Context, pki.Identity, time.Time) { hasReturned = true }
 			})
 			id, key := ident(t, x.id), newKey(t)
-			w.must(enrol.StateGranted)(w.ask(x.id, key, w.token(enrol.TokenSpec{Name: id.Name, Role: id.Role})))
+			token := w.token(enrol.TokenSpec{Name: id.Name})
+			if id.Role == pki.Operator {
+				token, _, _ = w.AddOperator(t.Context(), "operator/root", id.Name, 0) // Without it, the next line fails.
+			}
+			w.must(enrol.StateGranted)(w.ask(x.id, key, token))
 			x.meanwhile(w, &cutoffs)
 			w.pass(year + time.Hour)
 			w.must(x.want)(w.ask(x.id, key, ""))

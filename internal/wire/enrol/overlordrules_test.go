@@ -14,7 +14,7 @@ import (
 	"dominion/internal/wire/enrol"
 )
 
-// An overlord whose certificate has ended is let in again by an operator, with the
+// An overlord whose certificate has ended is let in again without an operator, with the
 // same keys and the same log.
 func TestOverlordExpired(t *testing.T) {
 	w, _ := topAndMid(t)
@@ -24,10 +24,6 @@ func TestOverlordExpired(t *testing.T) {
 	w.pass(pki.OverlordLife + time.Hour)
 	_, err = w.Request(t.Context(), n.renews())
 	wantCode(t, err, call.Denied, "no valid certificate for this key")
-	w.must(enrol.StateWaiting)(w.Request(t.Context(), n.asks("")))
-	if _, err := w.Sign(t.Context(), "operator/alice", "overlord/low", pki.Fingerprint(n.key.Public()), false); err != nil {
-		t.Fatal(err)
-	}
 	d, err = w.Request(t.Context(), n.asks(""))
 	n.got(w, d, err)
 }

@@ -54,9 +54,9 @@ func TestRequestWaitsForAnOperator(t *testing.T) {
 	if got := w.actions(); !slices.Equal(got, []string{"enrolled web1"}) {
 		t.Errorf("audit log %q", got)
 	}
-	// After the end of its life the key is nobody special.
+	// The decision outlasts the certificate.
 	w.pass(pki.MinionLife + time.Hour)
-	w.must(enrol.StateWaiting)(w.ask("minion/web1", key, ""))
+	w.must(enrol.StateGranted)(w.ask("minion/web1", key, ""))
 }
 
 func TestRequestRefusesMalformed(t *testing.T) {

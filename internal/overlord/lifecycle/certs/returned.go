@@ -32,7 +32,7 @@ func (cm *Manager) syncReturns(ctx context.Context, returns ...eventstore.Proble
 	}
 	if len(returns) == 0 {
 		scope.DescribeEnd = func(open *eventstore.OpenProblem) string {
-			if time.Since(open.RaisedAt) < returnOpen {
+			if time.Since(open.RaisedAt).Abs() < returnOpen {
 				return ""
 			}
 			return "returned more than a day ago"

@@ -48,9 +48,10 @@ func TestPauseMissesNoRunAndOutlastsARestart(t *testing.T) {
 
 		s.must(s.resumePing())
 		s.pass(time.Hour)
-		if d := s.describePing(); d.State != active || len(d.Runs)+len(s.Notices()) > 0 {
+		if d := s.describePing(); d.State != active || len(d.Runs) > 0 || len(s.Notices()) != 1 {
 			t.Errorf("after the pause: %s, runs %v, notices %v", d.State, d.Runs, s.Notices())
 		}
+		s.wantInNotices("ann, who has no valid login", true)
 	})
 }
 
@@ -68,7 +69,12 @@ func TestRunThatAPauseCutShortIsNotMissed(t *testing.T) {
 func TestNeitherResumeNorSignatureUndoesTheOtherStop(t *testing.T) {
 	for name, end := range map[string]func(*site){
 		"revocation": func(s *site) { s.Revoke(s.t.Context(), []string{"ping"}) },
-		"lease":      func(s *site) { s.pass(31 * day) },
+		"lease": func(s *site) {
+			s.teams = []string{"db"}
+			s.pass(time.Second)
+			s.must(s.set("ping", 365*day))
+			s.pass(31 * day)
+		},
 		"expiry": func(s *site) {
 			s.pass(time.Second)
 			s.must(s.set("ping", 2*day))

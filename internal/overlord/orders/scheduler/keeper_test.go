@@ -137,7 +137,7 @@ func TestLateResultClosesTheEvent(t *testing.T) {
 	})
 }
 
-func (s *site) wantState(state, notice string) {
+func (s *site) wantNotice(state, notice string) {
 	s.t.Helper()
 	if got := s.find("ping").State; got != state || !strings.Contains(fmt.Sprint(s.Notices()), notice) {
 		s.t.Errorf("ping is %s, with %v; want %s, with %q", got, s.Notices(), state, notice)
@@ -148,10 +148,10 @@ func TestScheduleOutlastsTheLoginOfItsSigner(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
 		for range 5 {
 			s.pass(11 * day)
-			s.wantState(active, "who has no valid login; it runs until you remove")
+			s.wantNotice(active, "who has no valid login; it runs until you remove")
 		}
 		s.pass(100 * day) // The overlord was down.
-		s.wantState(active, "who has no valid login")
+		s.wantNotice(active, "who has no valid login")
 	})
 }
 
@@ -161,21 +161,20 @@ func TestScheduleOfASingleSignOnLapsesAfterAWarning(t *testing.T) {
 		s.pass(time.Second)
 		s.must(s.set("ping", 365*day))
 		s.pass(11 * day)
-		s.wantState(active, "who has no valid login; without one, it runs until")
+		s.wantNotice(active, "who has no valid login; without one, it runs until")
 		s.pass(11 * day)
-		s.wantState(active, "runs only until")
+		s.wantNotice(active, "runs only until")
 		s.pass(11 * day)
-		s.wantState(lapsed, "runs only until")
+		s.wantNotice(lapsed, "runs only until")
 	})
 }
 
 func TestScheduleThatHadLapsedBeforeTheUpgradeStaysLapsed(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
-		lease, err := schedules.SignLease(s.Keys.Root, s.find("ping").ID, time.Now().Add(-31*day))
-		s.must(err)
-		s.change(func(d *draft) { d.findEntry("ping").setLease(d.Trust.Root(), lease) })
+		time.Sleep(31 * day)
+		s.Storage.RenewsSince = time.Now()
 		s.pass(day)
-		s.wantState(lapsed, "dominion schedule sign ping")
+		s.wantNotice(lapsed, "dominion schedule sign ping")
 	})
 }
 
@@ -199,7 +198,7 @@ func TestScheduleWarnsBeforeItsEnd(t *testing.T) {
 		if s.pass(9*day + time.Hour); !strings.Contains(fmt.Sprint(s.Notices()), "short expires at") {
 			t.Error(s.Notices())
 		}
-		if s.pass(day); s.find("short").State != ended || len(s.Notices()) > 0 {
+		if s.pass(day); s.find("short").State != ended || strings.Contains(fmt.Sprint(s.Notices()), "short") {
 			t.Error(s.find("short").State, s.Notices())
 		}
 	})

@@ -71,7 +71,7 @@ func TestBegunSlotOutlastsRestartVersionAndRename(t *testing.T) {
 
 func TestResultCausesNoOffer(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
-		s.pass(day)
+		s.pass(day + time.Second) // The lease is renewed.
 		a := s.connect("m1")
 		s.wantOffers(a, "1/0", "1/1")
 		s.report("m1", "m1", call.OK)

@@ -16,21 +16,24 @@ var metaRenewsSince = meta.NewKey[int64]("renews_since_ms", meta.Decimal, meta.W
 func (k *Storage) Cutoffs() enrol.Cutoffs {
 	restore := k.Restore()
 	if restore.Held() {
-		return enrol.Cutoffs{Upgrade: k.renewsSince, Restore: time.Now()}
+		return enrol.Cutoffs{Upgrade: k.RenewsSince, Restore: time.Now()}
 	}
-	return enrol.Cutoffs{Upgrade: k.renewsSince, Restore: restore.Ended}
+	return enrol.Cutoffs{Upgrade: k.RenewsSince, Restore: restore.Ended}
 }
 
 // loadRenewsSince reads the time of the upgrade, or stores that it is now.
 func (k *Storage) loadRenewsSince(ctx context.Context) error {
 	stored, isStored, err := metaRenewsSince.Get(ctx, k.DB)
 	if err != nil || isStored {
-		k.renewsSince = time.UnixMilli(stored)
+		k.RenewsSince = time.UnixMilli(stored)
 		return err
 	}
 
-	k.renewsSince = time.Now()
-	save := func(tx *store.Tx) error { return metaRenewsSince.Set(ctx, tx, k.renewsSince.UnixMilli()) }
+	k.RenewsSince = time.Now()
+	if k.LogSize() == 0 { // A new store has nothing that has expired, and its host's clock may not be set yet.
+		k.RenewsSince = time.UnixMilli(0)
+	}
+	save := func(tx *store.Tx) error { return metaRenewsSince.Set(ctx, tx, k.RenewsSince.UnixMilli()) }
 	if err := k.DB.Update(ctx, save); err != nil { // The overlord must start on a full disk too.
 		k.log.Warn("cannot store the time of the upgrade; the next start tries again", "error", err)
 	}

@@ -72,7 +72,7 @@ type Storage struct {
 	logKey     audit.LogKey
 	Recorded   time.Time // time of the newest audit record at startup; the start time if there is none
 
-	renewsSince time.Time // renewsSince is the value of metaRenewsSince.
+	RenewsSince time.Time // RenewsSince is the value of metaRenewsSince.
 
 	members members
 	keys    keyIndex
