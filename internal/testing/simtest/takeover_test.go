@@ -8,7 +8,7 @@ import (
 
 // takeOver types each command that follows "to keep" in a text.
 func (u *user) takeOver(text string) {
-	u.t.Helper()
+	u.site.t.Helper()
 	typed := 0
 	for line := range strings.Lines(text) {
 		if _, advice, hasAdvice := strings.Cut(line, "to keep "); hasAdvice {
@@ -19,7 +19,7 @@ func (u *user) takeOver(text string) {
 		}
 	}
 	if typed == 0 {
-		u.t.Fatalf("no command takes the work over:\n%s", text)
+		u.site.t.Fatalf("no command takes the work over:\n%s", text)
 	}
 }
 
@@ -29,6 +29,7 @@ const bobsLine = `- {operators: bob, methods: "@admin", targets: "*"}
 
 // startAlicesWork lets alice sign a schedule and a rule for two machines.
 func startAlicesWork(s *site) (bob *user) {
+	s.config.Policy = s.write("policy.yaml", bobsLine)
 	s.start(0)
 	s.minion("m1")
 	s.minion("m2")
