@@ -101,3 +101,16 @@ func TestChangeOfAGroupOrLabelListsTheWorkThatItStops(t *testing.T) {
 		})
 	}
 }
+
+func TestDeletionOfAGroupListsItsRules(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		bob := startAlicesWork(s)
+		bob.do("group set db m1")
+		s.root.do("rule set db second --when true")
+		bob.do("group add db m2").neverTells("this stops")
+		bob.do("group delete db").tells("this stops the rules for the deleted group db, signed by root")
+		s.awaitRules("m1", "always")
+		bob.do("group set db m1")
+		s.awaitRules("m1", "always", "second")
+	})
+}

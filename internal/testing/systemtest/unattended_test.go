@@ -5,7 +5,6 @@ package systemtest_test
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
@@ -23,35 +22,33 @@ type unattended struct {
 // passDays lets time pass in steps that are shorter than a lease. After each, all agents must have run the schedule.
 func (u *unattended) passDays(days int) {
 	u.t.Helper()
-	step := night.Or(28, 7)
+	const step = 28
 	for ; days > 0; days -= step {
 		before := make(map[string]int)
 		for name := range u.agents {
 			before[name] = len(u.ledger(name + ".ran").lines())
 		}
-		u.clock.Pass(time.Duration(step-1) * day)
+		u.clock.Pass(step * day)
 		u.until("the lease is renewed", func() bool {
 			s, err := u.conn.Schedule(u.t.Context(), "daily")
 			return err == nil && s.State == "active" && s.LeaseEnd.After(u.clock.Now().Add(29*day))
 		})
-		u.clock.Pass(day)
 		u.awaitRuns(before)
 	}
 }
 
-// awaitRuns waits until each agent has run more often than before. A machine may have missed its slot while it renewed
-// its certificate, so more days may pass.
+// awaitRuns waits until each agent has run more often than before, and has renewed a certificate that was due.
 func (u *unattended) awaitRuns(before map[string]int) {
 	u.t.Helper()
 	for name := range u.agents {
-		since := time.Now()
 		u.until(name+" has run the schedule", func() bool {
-			if time.Since(since) > 5*time.Second {
-				since = time.Now()
-				u.clock.Pass(day)
-			}
 			return len(u.ledger(name+".ran").lines()) > before[name]
 		})
+		at, overlord := u.site, "overlord"
+		if strings.HasPrefix(name, "low") {
+			at, overlord = u.low, "low"
+		}
+		at.awaitValidCertificate(u.agents[name], overlord, u.clock.Now().Add(14*day))
 	}
 }
 
@@ -70,9 +67,11 @@ func (u *unattended) switchOff(names ...string) {
 	}
 }
 
-// Three years pass. A machine and a site are off for the second one, and so are two machines that are revoked.
+// Three years pass, which are shorter by day. A machine and a site are off for the second one, and so are some machines
+// that are revoked.
 func testOperatorsAway(t *testing.T) {
-	u := &unattended{clock: clock.New(t, waitsDivided), agents: make(map[string]*daemon)}
+	daysOfYear := night.Or(112, 365) // That is longer than a machine's certificate, and than its entry in the list.
+	u := &unattended{clock: clock.New(t, 10*waitsDivided), agents: make(map[string]*daemon)}
 	u.site = newSite(t, program.Clock(t), u.clock.Env())
 	u.up("--autosign", "m*")
 	u.low = u.sub(u.site, "low")
@@ -88,18 +87,17 @@ func testOperatorsAway(t *testing.T) {
 	alice := u.login("alice")
 	alice.do("schedule set daily m*,low-* --every 24h --shell --", "echo ran >>"+u.dir+"/$DOMINION_MACHINE.ran")
 	alice.do("rule set * always --when true")
-	u.passDays(365)
+	u.passDays(daysOfYear)
 	u.root.sees("status", "daily is signed by alice, who has no valid login")
 
 	u.switchOff("m2", "m3", "m4", "m5", "low-1", "low-2")
 	u.low.overlord.stop()
 	u.root.run("cert", "revoke", "m3").prints("revoked")
 	u.root.run("cert", "revoke", "low-2").prints("revoked the key of low-2")
-	u.passDays(182)
+	u.passDays(daysOfYear)
 	u.root.run("cert", "revoke", "m5").prints("removed m5")
 	u.login("bob")
-	u.root.do("cert revoke operator/bob") // The new list has dropped what has expired.
-	u.passDays(182)
+	u.root.change("cert revoke operator/bob") // The new list has dropped what has expired.
 
 	u.low.up()
 	u.agents["m2"] = u.minion("m2")
@@ -109,9 +107,11 @@ func testOperatorsAway(t *testing.T) {
 	u.minion("m3").awaitSaid("this key was revoked")
 	u.minion("m5").awaitSaid("this key was revoked")
 	u.low.minion("low-2").awaitSaid("this key was revoked")
-	u.passDays(365)
+	u.passDays(daysOfYear)
 	u.wantRule("m1", "m2", "low-1")
-	u.root.sees("events", "returned more than a day ago")
+	u.until("the events of the returns are closed", func() bool {
+		return !strings.Contains(u.root.do("events --open").out.String(), "dominion.returned")
+	})
 
 	u.checkRestoreBringsNobodyBack()
 }
@@ -119,7 +119,7 @@ func testOperatorsAway(t *testing.T) {
 // checkRestoreBringsNobodyBack restores a backup that lacks the removal of m4, of which no revocation list tells.
 func (u *unattended) checkRestoreBringsNobodyBack() {
 	u.copyByHand()
-	u.root.do("machines remove m4")
+	u.root.change("machines remove m4")
 	u.overlord.kill()
 	u.shell(putBackByHand)
 	u.up()
@@ -131,6 +131,6 @@ func (u *unattended) checkRestoreBringsNobodyBack() {
 	if listed := u.root.do("cert pending").out.String(); strings.Contains(listed, "m3") {
 		u.t.Errorf("the revoked m3 can be signed:\n%s", listed)
 	}
-	u.root.do("cert revoke operator/alice").prints("alice has no valid certificate", "rules for *")
+	u.root.change("cert revoke operator/alice").prints("alice has no valid certificate", "rules for *")
 	u.root.sees("status", "the rules for * are not in force")
 }

@@ -43,6 +43,19 @@ func (k *Keeper) listSignedWork(ctx context.Context) (list []core.SignedWork) {
 			w.Machines = []string{core.AllMachines}
 		}
 		list = append(list, w)
+		if w.Machines != nil {
+			list = append(list, k.describeNeedOfGroup(w, group))
+		}
 	}
 	return list
+}
+
+// describeNeedOfGroup returns rules in force as work that stops when their stored group is deleted.
+func (k *Keeper) describeNeedOfGroup(w core.SignedWork, group string) core.SignedWork {
+	w.What = "the rules for the deleted group " + group
+	w.Advice = "they apply again when you create the group"
+	if _, isFixed := k.Storage.Group(group); !isFixed && k.Storage.LiveGroup(group) == nil {
+		w.Machines = nil
+	}
+	return w
 }
