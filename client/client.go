@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -16,6 +15,7 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 	"dominion/target"
 )
@@ -432,13 +432,10 @@ func encodeArgs(args any) ([]byte, error) {
 	case json.RawMessage:
 		raw = args
 	default:
-		var b bytes.Buffer
-		enc := json.NewEncoder(&b)
-		enc.SetEscapeHTML(false)
-		if err := enc.Encode(args); err != nil {
-			return nil, call.Errorf(call.Invalid, "arguments: %v", err)
+		var err error
+		if raw, err = callargs.Encode(args); err != nil {
+			return nil, err
 		}
-		raw = bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 	}
 	if len(raw) > call.MaxArgs {
 		return nil, call.Errorf(call.Invalid, "the arguments are too large: %d bytes (the limit is %d)",

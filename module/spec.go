@@ -233,6 +233,9 @@ func (f *fieldSpec) wants() string {
 
 // refuse returns the error for a field's invalid value, given as JSON or as a word.
 func (s *spec) refuse(f *fieldSpec, given string) error {
+	if !utf8.ValidString(given) && f.Type != "bytes" {
+		return s.invalid("field %q: %v", f.Name, input.ErrNotUTF8)
+	}
 	if f.Secret {
 		given = "an invalid value, which is not shown"
 	} else if what := input.Pasted(given); what != "" && f.Type != "bytes" {

@@ -3,11 +3,9 @@ package module
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"dominion/call"
 	"dominion/internal/text/input"
@@ -165,48 +163,11 @@ func members(raw []byte) (list []member, problem string) {
 // checkText refuses what encoding/json would silently repair, or report without a position: bad UTF-8, bad
 // syntax, lone surrogates.
 func checkText(b []byte) error {
-	if !utf8.Valid(b) {
-		return errors.New("not valid UTF-8; pass binary data in a field that accepts base64")
+	if err := input.CheckJSONText(b); err != nil {
+		return err
 	}
 	if !json.Valid(b) {
 		return fmt.Errorf("not JSON: %w", input.CheckJSON(b))
 	}
-	if lone := loneSurrogate(b); lone >= 0 {
-		return fmt.Errorf("byte %d: unpaired UTF-16 surrogate", lone)
-	}
 	return nil
-}
-
-// loneSurrogate returns the offset of an unpaired escape \ud800 to \udfff in valid JSON, or -1.
-func loneSurrogate(b []byte) int {
-	for i := 0; i < len(b); i++ {
-		if b[i] != '\\' {
-			continue
-		}
-		i++
-		r := escaped(b[i-1:])
-		switch {
-		case r < 0xd800 || r > 0xdfff:
-		case r < 0xdc00:
-			if low := escaped(b[i+5:]); low < 0xdc00 || low > 0xdfff {
-				return i - 1
-			}
-			i += 6
-		default:
-			return i - 1
-		}
-	}
-	return -1
-}
-
-// escaped returns the value of a \uXXXX escape at the start of b, or 0 if there is none.
-func escaped(b []byte) uint64 {
-	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
-		return 0
-	}
-	n, err := strconv.ParseUint(string(b[2:6]), 16, 32)
-	if err != nil {
-		return 0
-	}
-	return n
 }

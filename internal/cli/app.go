@@ -107,7 +107,7 @@ func (a *App) Main(ctx context.Context, args []string) int {
 		found = root
 	}
 	readValuesAsWritten(cmp.Or(found, root))
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteContextC(context.WithValue(ctx, appKey{}, a))
 	err = cmp.Or(err, a.helpErr)
 	if ferr := a.Stdout.Flush(); ferr != nil && err == nil {
 		err = Ran(fmt.Errorf("cannot write the output: %w", ferr))

@@ -150,7 +150,11 @@ func readHosts(cmd *cobra.Command, file string) ([]string, error) {
 	if err != nil {
 		return nil, Usagef("--hosts-from %s: %v", file, err)
 	}
-	names, skipped, err := label.ReadMachines(string(b))
+	known := cmd.Context().Value(appKey{}).(*App).dialKnownMachines(cmd.Context())
+	names, skipped, err := label.ReadMachines(string(b), known.Has)
+	if known.Err != nil {
+		return nil, known.Err
+	}
 	if err != nil {
 		return nil, Usagef("--hosts-from %s: %v", file, err)
 	}

@@ -138,6 +138,8 @@ type Config struct {
 
 	// File is where the keys were read from. It is empty without a file.
 	File string `yaml:"-"`
+	// Misread is that of config.File. The agent starts despite it and raises an event, so that an order can mend the file.
+	Misread error `yaml:"-"`
 
 	// Token is a join token. It takes precedence over TokenFile.
 	Token string `yaml:"-"`
@@ -221,7 +223,11 @@ func (c Confd) Address() (string, error) {
 
 // LoadConfig reads a configuration file; see package config for its errors. It does not validate the
 // result, because flags may still change it. Check and Run do that.
-func LoadConfig(path string) (Config, error) { return config.Load[Config](path) }
+func LoadConfig(path string) (Config, error) {
+	f, err := config.Load[Config](path)
+	f.Value.Misread = f.Misread
+	return f.Value, err
+}
 
 // settings is a Config that has been checked.
 type settings struct {

@@ -1,9 +1,11 @@
 package minion
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"dominion/internal/machine/event"
@@ -25,12 +27,7 @@ const (
 
 // reloads reads the policy, the configuration, the access lists and the site's modules again on each signal.
 func (d *daemon) reloads(ctx context.Context, signals <-chan os.Signal) {
-	var problems []string
-	if d.hasLostPolicyFile() {
-		problems = []string{d.describeLostPolicyFile()}
-	}
-	d.reportFile(EventPolicy, event.Critical, problems)
-	d.reportFile(EventConfig, event.Warning, nil)
+	d.reportFilesAtStart()
 	for {
 		select {
 		case <-ctx.Done():
@@ -42,6 +39,25 @@ func (d *daemon) reloads(ctx context.Context, signals <-chan os.Signal) {
 			reload.Answer(s, d.reload(s))
 		}
 	}
+}
+
+func (d *daemon) reportFilesAtStart() {
+	var ofPolicy, ofConfig []string
+	if d.hasLostPolicyFile() {
+		ofPolicy = append(ofPolicy, d.describeLostPolicyFile())
+	}
+	if err := d.agent.Policy().Misread(); err != nil {
+		ofPolicy = append(ofPolicy, fmt.Sprintf("a line of %s grants nothing: %v", d.cfg.policy, err))
+	}
+	if err := d.started.Misread; err != nil {
+		ofConfig = append(ofConfig, "the configuration is in force, but not as it is written: "+err.Error())
+	}
+
+	for _, problem := range slices.Concat(ofPolicy, ofConfig) {
+		d.log.Warn("started with a warning", "warning", problem)
+	}
+	d.reportFile(EventPolicy, event.Critical, ofPolicy)
+	d.reportFile(EventConfig, event.Warning, ofConfig)
 }
 
 func (d *daemon) reload(s os.Signal) reload.Outcome {
@@ -80,6 +96,7 @@ func (d *daemon) reloadPolicy(mode reload.Mode) reload.Outcome {
 	d.agent.Reload()
 	await.Notify(d.again)
 	p, err := d.cfg.readPolicy()
+	err = cmp.Or(err, p.Misread())
 	old := d.agent.Policy()
 	isFileLost := err == nil && p == nil && old != nil
 	if isFileLost && mode != reload.WithoutPolicy {
@@ -108,7 +125,7 @@ func (d *daemon) reloadConfig() reload.Outcome {
 		return reload.Outcome{}
 	}
 	c, err := d.started.Reread()
-	if err != nil {
+	if err = cmp.Or(err, c.Misread); err != nil {
 		d.log.Error("configuration not reloaded", "error", err)
 		return reload.Outcome{Refused: []string{"the configuration was refused, and the old one stays in use: " + err.Error()}}
 	}
@@ -136,7 +153,7 @@ func PolicyWarningsOf(c Config) ([]string, error) {
 		return nil, err
 	}
 	p, err := s.readPolicy()
-	if err != nil {
+	if err = cmp.Or(err, p.Misread()); err != nil {
 		return nil, err
 	}
 	unknown, err := UnknownMethods(p, s.modulesDir, nil)

@@ -91,6 +91,8 @@ func (r *reloads) checkFiles(s os.Signal) (out reload.Outcome) {
 		out.Refused = append(out.Refused, "this host could not become active: "+err.Error())
 	} else if p == nil && r.started.Policy != "" {
 		out.Refused = append(out.Refused, "this host could not become active: cannot find the policy file "+path)
+	} else if p.Misread() != nil {
+		out.Refused = append(out.Refused, "a line of "+path+" would grant nothing: "+p.Misread().Error())
 	}
 	_, restart, err := r.reread()
 	if err != nil {

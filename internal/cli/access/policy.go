@@ -245,10 +245,11 @@ func (a *app) checkPolicy(ctx context.Context, conn *client.Conn, req *apipb.Che
 // checkDraft parses the file here too, so that a mistake is reported with the file's name.
 func (a *app) checkDraft(ctx context.Context, conn *client.Conn, req *apipb.CheckPolicyRequest, file string) error {
 	draft, err := cli.ReadInput(a.Stdin, file, policy.MaxFile)
+	var p *policy.Policy
 	if err == nil {
-		_, err = policy.Parse(draft)
+		p, err = policy.Parse(draft)
 	}
-	if err != nil {
+	if err = cmp.Or(err, p.Misread()); err != nil {
 		return cli.Usagef("--draft %s: %v", file, err)
 	}
 

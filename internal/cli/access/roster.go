@@ -13,6 +13,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/trust/roster"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -110,7 +111,7 @@ func prepareAdoption(ctx context.Context, o *jobview.Ordering) (barred string, _
 		o.View.Tell("%s", text)
 	}
 	o.Request.Arguments = func(module.Schema) ([]byte, error) {
-		return document.Marshal(map[string]any{"version": module.Bytes(v.Encode()), "digest": v.Digest})
+		return callargs.Encode(map[string]any{"version": module.Bytes(v.Encode()), "digest": v.Digest})
 	}
 	return o.Sender.NarrowAdoption(ctx, &o.Request, v)
 }

@@ -71,7 +71,7 @@ func (p *proposal) action(run func(context.Context, []string) error) func(*cobra
 func (p *proposal) parse(text []byte) (*client.Roster, error) {
 	r, err := roster.Parse(text)
 	if err == nil {
-		err = r.Policy.CheckArguments(builtin.Complete(nil))
+		err = cmp.Or(r.Misread, r.Policy.CheckArguments(builtin.Complete(nil)))
 	}
 	if err != nil {
 		return nil, cli.Usagef("%v", err)

@@ -10,13 +10,13 @@ import (
 	"dominion/call"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/front/document"
 	"dominion/internal/front/logcompare"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/minion"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/shellword"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -106,7 +106,7 @@ func (a *app) prepareExplanation(ctx context.Context, o *jobview.Ordering, since
 		return fmt.Errorf("the log of %s has no missing results to explain; nothing was done", machine)
 	}
 
-	o.Request.Arguments = func(module.Schema) ([]byte, error) { return document.Marshal(gap.Explanation) }
+	o.Request.Arguments = func(module.Schema) ([]byte, error) { return callargs.Encode(gap.Explanation) }
 	if gap.Count == confirmed {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -29,8 +30,8 @@ label list, machines and call.
 
 An empty cell leaves that label unchanged, unless you use --remove-empty. A row
 that is not about a machine, such as a patch panel in NetBox, is skipped with a
-note. If any other line has an error, the command lists all errors and changes
-no label.
+note. If any other line has an error, such as a total or a second table, the
+command lists all errors and changes no label.
 
 Headings are converted to keys: "Position (U)" becomes position_u, and a heading
 without Latin letters or digits becomes a key such as column_3. --columns also
@@ -65,7 +66,7 @@ func (a *app) labelImportCmd() *cobra.Command {
 	fl.StringSliceVar(&f.table.Columns, "columns", nil,
 		"read only the columns in `LIST`, each as HEADING or KEY=HEADING (default: all)")
 	fl.StringVar(&f.table.NameColumn, "name-column", "",
-		"take the machine names from the column `HEADING` (default: name, machine, hostname or host)")
+		"take the machine names from the column `HEADING` (default: name, host, server or the like)")
 	fl.BoolVar(&f.enrolled, "enrolled", false, "skip the rows of machines that are not enrolled")
 	fl.BoolVar(&f.table.RemoveEmpty, "remove-empty", false, "remove a label whose cell is empty or a dash")
 	cli.PreviewFlag(cmd, &f.dryRun)
@@ -91,9 +92,11 @@ func (a *app) importLabels(
 			return unknown, overlordErr
 		}
 	}
+	known := cli.NewKnownMachines(ctx, conn)
+	f.table.IsMachine = known.Has
 	table, err := label.ReadTable(text, f.table)
-	if overlordErr != nil {
-		return overlordErr
+	if err := cmp.Or(overlordErr, known.Err); err != nil {
+		return err
 	}
 
 	prefix := cmd.CommandPath() + ": " + file

@@ -14,9 +14,9 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/deploy/install"
-	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/text/nameset"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 )
@@ -146,7 +146,7 @@ func sendMove(ctx context.Context, o *jobview.Ordering, address string, logins b
 	}
 	reportMissingHosts(ctx, strings.Split(address, ","), status.GetHosts())
 	o.Request.Arguments = func(module.Schema) ([]byte, error) {
-		return document.Marshal(map[string]any{"overlord": status.GetName(), "addresses": strings.Split(address, ",")})
+		return callargs.Encode(map[string]any{"overlord": status.GetName(), "addresses": strings.Split(address, ",")})
 	}
 	out, err := o.Send(ctx)
 	if err != nil || out.IsDryRun || !logins {

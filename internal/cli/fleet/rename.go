@@ -13,12 +13,12 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/machine/where"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/input"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 	"dominion/target"
@@ -64,7 +64,7 @@ reports each schedule that no longer covers the machine, until you sign it again
 			}
 		}
 		r := order.Request{Target: words[0], Method: session.OrderRename}
-		r.Arguments = func(module.Schema) ([]byte, error) { return document.Marshal(map[string]string{"name": words[1]}) }
+		r.Arguments = func(module.Schema) ([]byte, error) { return callargs.Encode(map[string]string{"name": words[1]}) }
 		if err := how.Set(cmd, &r.Options); err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/funccall"
 	"dominion/internal/front/ui"
+	"dominion/internal/machine/label"
 )
 
 // toolRoot makes cmd the root command of a program with an old name.
@@ -107,10 +108,17 @@ func (t *funcTool) confirms(cmd *cobra.Command) {
 }
 
 // target joins --host and --hosts-from-file into one target. The default is "*".
-func (t *funcTool) target() (string, error) {
+func (t *funcTool) target(ctx context.Context) (string, error) {
 	hosts := slices.Clone(t.hosts)
 	if t.hostsFrom != "" {
 		b, err := cli.ReadText(t.a.Stdin, t.hostsFrom, cli.MaxHosts)
+		known := cli.NewKnownMachines(ctx, t.conn)
+		if err == nil {
+			err = label.CheckList(string(b), known.Has)
+		}
+		if known.Err != nil {
+			return "", known.Err
+		}
 		if err != nil {
 			return "", cli.Usagef("--hosts-from-file %s: %v", t.hostsFrom, err)
 		}
@@ -169,7 +177,7 @@ func (t *funcTool) tell(format string, words ...any) {
 
 // call calls a method on the selected machines, prints their errors, and returns the other answers.
 func (t *funcTool) call(ctx context.Context, method string, args ...any) (map[string]any, error) {
-	target, err := t.target()
+	target, err := t.target(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ exit status is 0 even if there are such machines.`,
 		Args: cli.Args(0, 0, "options only"),
 	}, 10, func(ctx context.Context, t *funcTool, _ []string) error {
 		t.down.ignore = true
-		target, err := t.target()
+		target, err := t.target(ctx)
 		if err != nil {
 			return err
 		}

@@ -103,7 +103,7 @@ func (a *app) checkConfig(ctx context.Context, kind, file string) error {
 	switch kind {
 	case "minion":
 		cfg, err := minion.LoadConfig(file)
-		if err != nil {
+		if err = cmp.Or(err, cfg.Misread); err != nil {
 			return cli.BadConfig(err)
 		}
 		if err := cmp.Or(cfg.Check(), cli.CheckLoginFile("proxy_login_file", cfg.ProxyLoginFile)); err != nil {

@@ -86,7 +86,8 @@ func (a *app) showPolicyWarnings(file string, warnings []string, err error) erro
 
 // checkPolicyFile checks a policy as the overlord on this host would read it.
 func (a *app) checkPolicyFile(ctx context.Context, file string) error {
-	if p, err := minion.LoadPolicy(file); errors.Is(err, policy.ErrPolicy) {
+	p, err := minion.LoadPolicy(file)
+	if err = cmp.Or(err, p.Misread()); errors.Is(err, policy.ErrPolicy) {
 		return cli.Usagef("%v", err)
 	} else if p == nil {
 		return cmp.Or(err, errors.New("file not found: "+file))

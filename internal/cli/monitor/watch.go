@@ -16,11 +16,11 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/front/document"
 	"dominion/internal/front/gauge"
 	"dominion/internal/front/order"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -163,7 +163,7 @@ func (v *watchView) arguments(looks int) ([]byte, error) {
 	if v.by != nil {
 		names = append(names, v.by.Asked)
 	}
-	return document.Marshal(map[string]any{"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String()})
+	return callargs.Encode(map[string]any{"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String()})
 }
 
 // watchJob sends one order and shows its job until the job ends or the user quits.

@@ -16,12 +16,12 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/modules/check"
 	"dominion/internal/text/input"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -108,7 +108,7 @@ func (a *app) runPlugin(ctx context.Context, opt client.Options, words []string)
 	o := jobview.NewOrdering(a.App, "dominion check", new(jobview.OrderFlags), order.Request{
 		Target: machine, Method: "check.run", Options: opt,
 		Arguments: func(module.Schema) ([]byte, error) {
-			return document.Marshal(map[string]any{"plugin": words[1], "args": words[2:]})
+			return callargs.Encode(map[string]any{"plugin": words[1], "args": words[2:]})
 		},
 	})
 	if err := o.Connect(ctx); err != nil {

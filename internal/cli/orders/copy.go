@@ -152,11 +152,7 @@ type copying struct {
 }
 
 func (c *copying) arguments(module.Schema) ([]byte, error) {
-	b, err := json.Marshal(c.in)
-	if err != nil {
-		return nil, fmt.Errorf("encode the arguments: %w", err)
-	}
-	return b, nil
+	return callargs.Encode(c.in)
 }
 
 // upload sends the files to the overlord, then orders the copy.

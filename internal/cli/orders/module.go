@@ -11,9 +11,9 @@ import (
 	"dominion/call"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/modules/site"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -125,7 +125,7 @@ func (a *app) moduleOrder(cmd *cobra.Command, method string, arguments func(word
 		if err != nil {
 			return err
 		}
-		raw, err := document.Marshal(in)
+		raw, err := callargs.Encode(in)
 		if err != nil {
 			return err
 		}

@@ -22,6 +22,7 @@ import (
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/wire/stream"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 )
@@ -247,7 +248,7 @@ func (f *runFlags) arguments(ctx context.Context, in io.Reader, command []string
 		cli.ReportEmptyInput(ctx, "--stdin", f.stdin, b)
 		m["stdin"] = inputBytes(b)
 	}
-	b, err := document.Marshal(m)
+	b, err := callargs.Encode(m)
 	if err != nil {
 		return "", nil, err
 	}

@@ -12,9 +12,9 @@ import (
 
 	"dominion/call"
 	"dominion/internal/cli"
-	"dominion/internal/front/document"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/wire/stream"
+	"dominion/internal/work/callargs"
 )
 
 // exitNoTerminal is the exit status for a terminal that did not open or was cut, as with ssh. The lower
@@ -92,7 +92,7 @@ func terminalArguments(a *cli.App, f ProcessFlags, argv []string, record bool) (
 	if err := f.AddArguments(shared); err != nil {
 		return nil, err
 	}
-	raw, err := document.Marshal(shared)
+	raw, err := callargs.Encode(shared)
 	if err != nil {
 		return nil, err
 	}

@@ -46,6 +46,9 @@ func decodeArguments(raw json.RawMessage, schema *jsonschema.Schema, to any) err
 	if len(raw) == 0 {
 		raw = json.RawMessage("{}")
 	}
+	if err := input.CheckJSONText(raw); err != nil {
+		return call.Errorf(call.Invalid, "the arguments: %v", err)
+	}
 	var given map[string]any
 	if json.Unmarshal(raw, &given) != nil {
 		return call.Errorf(call.Invalid, "the arguments must be a JSON object")

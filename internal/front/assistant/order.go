@@ -7,10 +7,10 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -33,7 +33,7 @@ func (c *session) prepareCall(
 
 	args := []byte("{}")
 	if values != nil {
-		args, _ = document.Marshal(values) // They have come from JSON. Sorted keys make equal arguments equal bytes.
+		args, _ = callargs.Encode(values) // They have come from JSON. Sorted keys make equal arguments equal bytes.
 	}
 	if args, err = module.PlainArgs(versions, args); err != nil {
 		return nil, advise(err, fmt.Sprintf("Call the \"methods\" tool with the name %s to see its arguments.", method))

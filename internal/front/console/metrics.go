@@ -14,11 +14,11 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/front/document"
 	"dominion/internal/front/gauge"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/sys/await"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 	"dominion/target"
 )
@@ -108,7 +108,7 @@ func (s *sampler) encodeArguments(module.Schema) ([]byte, error) {
 	for _, g := range s.gauges {
 		names = append(names, g.Asked)
 	}
-	return document.Marshal(map[string]any{
+	return callargs.Encode(map[string]any{
 		"names": slices.Compact(names), "interval": sampleEvery.String(), "for": sampleLife.String(),
 	})
 }

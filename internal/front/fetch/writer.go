@@ -1,7 +1,6 @@
 package fetch
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"dominion/client"
 	"dominion/internal/modules/copy"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/callargs"
 )
 
 // Writer writes the files of one fetch to disk, each machine's into its own directory.
@@ -80,9 +80,9 @@ func (f *Writer) Arguments() ([]byte, error) {
 			in.Resume[copy.HaveKey(name)] = c.have
 		}
 	}
-	b, err := json.Marshal(in)
+	b, err := callargs.Encode(in)
 	if err != nil {
-		return nil, fmt.Errorf("encode the arguments: %w", err)
+		return nil, err
 	}
 	return b, nil
 }

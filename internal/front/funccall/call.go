@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/func/funcd"
+	"dominion/internal/text/input"
 	"dominion/module"
 )
 
@@ -68,6 +69,9 @@ func Start(ctx context.Context, conn *client.Conn, target string, opt Options, m
 	}
 	if opt.Plain {
 		schemas = slices.DeleteFunc(schemas, func(s module.Schema) bool { return s.Name != method })
+	}
+	if err := input.CheckStrings(map[string]any{"arguments": args}); err != nil {
+		return nil, call.Errorf(call.Invalid, "%s: %v", method, err)
 	}
 	order, doc, err := funcd.Ask(schemas, method, opt.Facts, args)
 	if errors.As(err, new(*funcd.Exception)) || err != nil && opt.RefusalsAreValues && isRefusal(err) {

@@ -7,7 +7,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/front/document"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 	"dominion/rollout"
 )
@@ -28,7 +28,7 @@ func withDryRun(args []byte) ([]byte, error) {
 		return nil, call.Errorf(call.Invalid, "the arguments are not a JSON object: %v", err)
 	}
 	m[dryRunField] = json.RawMessage("true")
-	return document.Marshal(m)
+	return callargs.Encode(m)
 }
 
 // asksDryRun reports whether the arguments of a call set dryRunField.

@@ -14,9 +14,9 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/deploy/upgrade"
-	"dominion/internal/front/document"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/consent"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 	"dominion/target"
@@ -77,7 +77,7 @@ func (u *Upgrade) Send(ctx context.Context) (Outcome, error) {
 		return Outcome{}, NoMachineError("the target matches only sub-overlords")
 	}
 	r := u.Request
-	r.Arguments = func(module.Schema) ([]byte, error) { return document.Marshal(arguments) }
+	r.Arguments = func(module.Schema) ([]byte, error) { return callargs.Encode(arguments) }
 	if u.filtered { // otherwise the job shows the target as it was given
 		r.Options = u.narrow(r.Options, u.names)
 		r.Options.Among = slices.Concat(u.names, unknown)

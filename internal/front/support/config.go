@@ -52,8 +52,8 @@ func filterConfig(content []byte, isAgent bool) []byte {
 	if len(content) > config.MaxSize {
 		return out.Bytes()
 	}
-	if doc, _ := config.Document(content); doc != nil {
-		writeKeys(&out, doc, kind, "")
+	if tree, _ := config.ParseTree(content); tree != nil && tree.Root != nil {
+		writeKeys(&out, tree.Root, kind, "")
 	}
 	return out.Bytes()
 }

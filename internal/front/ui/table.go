@@ -89,12 +89,19 @@ func alignRows(rows [][]string, right map[int]bool) []string {
 	widths, lines := columnWidths(rows), make([]string, len(rows))
 	for i, row := range rows {
 		var b strings.Builder
+		owed := 0 // Spaces are written only before a text, or each line would be as wide as the widest.
 		for j, c := range row {
-			gap := strings.Repeat(" ", widths[j]-utf8.RuneCountInString(c))
+			gap := widths[j] - utf8.RuneCountInString(c)
 			if right[j] {
-				c, gap = gap+c, ""
+				owed += gap
+				gap = 0
 			}
-			b.WriteString(c + gap + "  ")
+			if c != "" {
+				b.WriteString(strings.Repeat(" ", owed))
+				b.WriteString(c)
+				owed = 0
+			}
+			owed += gap + columnGap
 		}
 		lines[i] = strings.TrimRight(b.String(), " ")
 	}

@@ -12,6 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dominion/internal/func/xmlrpc"
+	"dominion/internal/text/config"
+	"dominion/internal/text/input"
 )
 
 // MaxDocument limits the size of a document, in bytes.
@@ -22,6 +24,10 @@ var ErrDocument = errors.New("bad document")
 
 // ReadJSON parses one JSON document of at most MaxDocument bytes.
 func ReadJSON(b []byte) (any, error) {
+	if err := input.CheckJSONText(b); err != nil {
+		return nil, fmt.Errorf("%w: %v", ErrDocument, err)
+	}
+
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
 	return read(b, d.Decode, func() error {
@@ -33,24 +39,24 @@ func ReadJSON(b []byte) (any, error) {
 // ReadYAML is ReadJSON for YAML. Dates stay the texts that they are, and keys become texts. So do numbers
 // below textKeys at the top of the document, where 010 is a name and not 8.
 func ReadYAML(b []byte, textKeys ...string) (any, error) {
-	d := yaml.NewDecoder(bytes.NewReader(b))
 	decode := func(v any) error {
-		var doc yaml.Node
-		if err := d.Decode(&doc); err != nil {
+		top, err := config.Document(b)
+		if e, ok := errors.AsType[*config.Error](err); ok {
+			return fmt.Errorf("line %d: %w", max(e.Line, 1), e.Err)
+		}
+		if top == nil {
+			return io.EOF
+		}
+		if err := keepText(top, false, textKeys); err != nil {
 			return err
 		}
-		for _, top := range doc.Content {
-			if err := keepText(top, false, textKeys); err != nil {
-				return err
-			}
-		}
-		err := doc.Decode(v)
+		err = top.Decode(v)
 		if e, ok := errors.AsType[*yaml.TypeError](err); ok {
 			return errors.New(e.Errors[0])
 		}
 		return err
 	}
-	return read(b, decode, func() error { return d.Decode(new(yaml.Node)) })
+	return read(b, decode, func() error { return io.EOF })
 }
 
 // keepText marks the dates in n as texts, and with numbers its numbers too. It refuses keys that are not

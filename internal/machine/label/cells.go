@@ -3,7 +3,12 @@ package label
 import (
 	"fmt"
 	"slices"
+
+	"dominion/internal/text/input"
 )
+
+// maxMistakes limits the cells that are named as likely mistakes.
+const maxMistakes = 10
 
 const dashMistake = `a cell that contains only a dash sets the label to "-"; ` +
 	`add --remove-empty to remove such labels, or use '- for a literal dash`
@@ -24,6 +29,9 @@ func (r *tableReader) readCells(row row) Set {
 	}
 	for _, c := range r.columns {
 		value := r.readValue(row.cellAt(c.at))
+		if input.IsErrorValue(value) && len(r.table.Mistakes) < maxMistakes {
+			r.table.Mistakes = append(r.table.Mistakes, fmt.Sprintf("line %d: "+input.ErrorValue, row.line, value))
+		}
 		var words Set
 		if c.heading == wordsHeading && c.key == wordsHeading {
 			words = parseWords(value)

@@ -1,6 +1,7 @@
 package label
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,17 +44,44 @@ func (s *sheet) readNames(r row) ([]string, error) {
 	return []string{name}, nil
 }
 
+// openMachineSheet returns nil for a list. A list may begin with a machine whose name is a heading, such as server.
+func openMachineSheet(text string, has IsMachine) (*sheet, error) {
+	own := []string{"machine", "machines", "name"} // In Dominion's own tables, name may be that of a package.
+	s := openSheet(text, append(own, input.ListNameHeadings()...), 1)
+	if s == nil {
+		return nil, nil
+	}
+
+	heading := s.header.cells[s.nameAt]
+	if slices.Contains(own, input.HeadingKey(heading)) || !slices.ContainsFunc(s.header.cells, has.isIn) {
+		return s, s.checkHeader(has)
+	}
+	isNoMachine := func(cell string) bool { return cell != "" && !has.isIn(cell) && !hasDigit(cell) }
+	if slices.ContainsFunc(s.header.cells, isNoMachine) {
+		return nil, fmt.Errorf("line %d has both machines and headings; write one machine on each line, or change "+
+			`the heading %.40q to "name"`, s.header.line, heading)
+	}
+	return nil, nil
+}
+
 // ReadMachines returns the sorted machines of a text, which is a CSV table or else a list for target.ReadList. The
 // other cells of a table are no names, even if they look so.
-func ReadMachines(text string) (names []string, skipped []SkippedRow, err error) {
-	s := openSheet(text, []string{"machine", "machines", "name", "hostname"}, 1)
+func ReadMachines(text string, has IsMachine) (names []string, skipped []SkippedRow, err error) {
+	s, err := openMachineSheet(text, has)
+	if err != nil {
+		return nil, nil, err
+	}
 	if s == nil {
+		if err := CheckList(text, has); err != nil {
+			return nil, nil, err
+		}
 		names, err = target.ReadList(text)
 		return names, nil, err
 	}
 
 	for r := range s.readRows {
 		some, err := s.readNames(r)
+		err = cmp.Or(s.checkRow(r, has), err)
 		switch {
 		case len(names)+len(some) > MaxChanges || len(skipped) > MaxMachines:
 			return nil, nil, errors.New("the table has too many rows; split the file")

@@ -1,6 +1,7 @@
 package label
 
 import (
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"dominion/internal/text/input"
 )
 
 // The limits of a CSV file.
@@ -30,6 +33,8 @@ type row struct {
 	line  int
 	cells []string
 	err   error
+
+	followsGap bool // followsGap reports whether an empty row is between this one and the one before.
 }
 
 func (r row) cellAt(column int) string {
@@ -81,6 +86,7 @@ func splitRows(text string, comma rune) iter.Seq[row] {
 		reader.TrimLeadingSpace = comma != '\t'
 		reader.ReuseRecord = true
 
+		followsGap := false
 		for line := 1; ; {
 			source.beginRow()
 			start := reader.InputOffset()
@@ -93,9 +99,10 @@ func splitRows(text string, comma rune) iter.Seq[row] {
 				if passed[0] != '#' && passed != "\n" {
 					break
 				}
-				if strings.ContainsRune(passed, comma) && !yield(row{line: r.line, err: errComment}) {
+				if err := explainComment(passed, comma); err != nil && !yield(row{line: r.line, err: err}) {
 					return
 				}
+				followsGap = followsGap || passed == "\n"
 				r.line++
 			}
 
@@ -113,20 +120,35 @@ func splitRows(text string, comma rune) iter.Seq[row] {
 				}
 				r.cells = cells
 			}
-			if (r.err != nil || r.countValues() > 0) && !yield(r) {
+			r.followsGap = followsGap
+			followsGap = r.err == nil && r.countValues() == 0
+			if !followsGap && !yield(r) {
 				return
 			}
 		}
 	}
 }
 
+// explainComment returns an error for a line that the CSV reader has passed over, and that could be a row.
+func explainComment(line string, comma rune) error {
+	first, _, hasCells := strings.Cut(strings.TrimSpace(line), string(comma))
+	switch {
+	case input.IsErrorValue(first):
+		return fmt.Errorf(input.ErrorValue, first)
+	case hasCells:
+		return errComment
+	}
+	return nil
+}
+
 // A sheet is a CSV text whose header has been found.
 type sheet struct {
-	text     string
-	comma    rune
-	header   row
-	nameAt   int  // nameAt is the index of the column of machines.
-	hasTitle bool // hasTitle reports whether there is text above the header.
+	text   string
+	comma  rune
+	header row
+	nameAt int // nameAt is the index of the column of machines.
+	// titleWords has the first word of each row above the header.
+	titleWords []string
 }
 
 // openSheet finds the separator and the header, which has at least minWidth headings, and one of nameHeadings. It
@@ -147,22 +169,22 @@ func openSheet(text string, nameHeadings []string, minWidth int) (first *sheet) 
 
 // findHeader passes over a title. A header is wider than its title, so a row with the value "host" is none.
 func (s *sheet) findHeader(nameHeadings []string, minWidth int) bool {
-	titleRows, titleWidth := 0, minWidth-1
+	titleWidth := minWidth - 1
 	for r := range splitRows(s.text, s.comma) {
 		if errors.Is(r.err, errComment) {
 			continue
 		}
-		if titleRows > maxTitleRows || len(r.cells) > maxColumns {
+		if len(s.titleWords) > maxTitleRows {
 			break
 		}
 
 		s.header = r
 		s.nameAt = s.findNameColumn(nameHeadings)
 		if s.nameAt >= 0 && r.countValues() > titleWidth {
-			s.hasTitle = titleRows > 0
 			return true
 		}
-		titleRows++
+		word, _, _ := strings.Cut(cmp.Or(r.cells...), " ")
+		s.titleWords = append(s.titleWords, word)
 		titleWidth = max(titleWidth, r.countValues())
 	}
 	return false
@@ -175,8 +197,16 @@ func (s *sheet) findNameColumn(headings []string) int {
 	if s.isInventory() {
 		return s.findColumn("machine")
 	}
+
+	keys := make([]string, len(s.header.cells))
+	for i, cell := range s.header.cells {
+		keys[i] = input.HeadingKey(cell)
+	}
 	for _, heading := range headings {
 		if at := s.findColumn(heading); at >= 0 {
+			return at
+		}
+		if at := slices.Index(keys, heading); at >= 0 && heading != "" {
 			return at
 		}
 	}
@@ -190,8 +220,12 @@ func (s *sheet) findColumn(heading string) int {
 
 // readRows yields the rows below the header. Files that were joined repeat their header, which is no row.
 func (s *sheet) readRows(yield func(row) bool) {
+	followsHeader := true
 	for r := range splitRows(s.text, s.comma) {
-		if r.line > s.header.line && !slices.Equal(r.cells, s.header.cells) && !yield(r) {
+		isHeader := r.line <= s.header.line || slices.Equal(r.cells, s.header.cells)
+		r.followsGap = r.followsGap && !followsHeader
+		followsHeader = isHeader
+		if !isHeader && !yield(r) {
 			return
 		}
 	}

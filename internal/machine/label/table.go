@@ -1,6 +1,7 @@
 package label
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,7 +28,7 @@ var (
 
 // TableOptions are the flags of dominion label import.
 type TableOptions struct {
-	// NameColumn is the heading of the machines. Empty means name, machine, hostname or host.
+	// NameColumn is the heading of the machines. Empty means input.ListNameHeadings.
 	NameColumn string
 	// Columns are those to read, each as HEADING or KEY=HEADING. Empty means all.
 	Columns []string
@@ -35,6 +36,8 @@ type TableOptions struct {
 	RemoveEmpty bool
 	// FindUnknown returns those of the sorted machines whose rows are to be left out. It may be nil.
 	FindUnknown func(machines []string) ([]string, error)
+	// IsMachine tells a machine from a heading or a total.
+	IsMachine IsMachine
 }
 
 // Table is what a CSV file says.
@@ -106,7 +109,7 @@ func (r *tableReader) joinErrors() error {
 }
 
 func (r *tableReader) readHeader(text string) error {
-	headings := []string{"name", "machine", "hostname", "host"}
+	headings := input.ListNameHeadings()
 	if r.options.NameColumn != "" {
 		headings = []string{r.options.NameColumn}
 	}
@@ -116,7 +119,10 @@ func (r *tableReader) readHeader(text string) error {
 			"if the machine names are in a different column, use --name-column", headings[0])
 	}
 
-	if r.hasTitle {
+	if err := r.checkHeader(r.options.IsMachine); err != nil {
+		return err
+	}
+	if len(r.titleWords) > 0 {
 		r.addNote("the header is in line %d; the text above it is ignored", r.header.line)
 	}
 	if r.isLabelList() || r.isInventory() {
@@ -209,6 +215,7 @@ func (r *tableReader) readLabels() (map[string]Set, error) {
 		if err == nil {
 			err = r.checkAnswer(row)
 		}
+		err = cmp.Or(r.checkRow(row, r.options.IsMachine), err)
 		names = slices.DeleteFunc(names, func(name string) bool {
 			_, isWanted := r.sizes[name]
 			return !isWanted

@@ -3,7 +3,6 @@ package where
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -153,7 +152,7 @@ func (c *Condition) Judge(ctx context.Context, doc []byte) (holds bool, figures 
 		return false, "", nil, context.Cause(ctx)
 	}
 	if err != nil {
-		return false, "", errors.New(oneLine(err.Error())), nil
+		return false, "", explainFailure(err), nil
 	}
 	return out == types.True, c.figures(details), nil, nil
 }

@@ -13,6 +13,7 @@ import (
 	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/types"
+	"cel.dev/cel-go/interpreter"
 
 	"dominion/module"
 )
@@ -306,9 +307,21 @@ func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err e
 		return false, nil, context.Cause(ctx)
 	}
 	if err != nil {
-		return false, errors.New(oneLine(err.Error())), nil
+		return false, explainFailure(err), nil
 	}
 	return out == types.True, nil, nil
+}
+
+// ErrTooCostly is the reason of an evaluation that has passed a limit.
+var ErrTooCostly = fmt.Errorf("the condition needs more than its limit of %d steps or %d MiB; simplify it", maxCost,
+	maxMemory>>20)
+
+// explainFailure words the error of an evaluation whose context has not ended.
+func explainFailure(err error) error {
+	if _, isOverLimit := errors.AsType[interpreter.EvalCancelledError](err); isOverLimit {
+		return ErrTooCostly
+	}
+	return errors.New(oneLine(err.Error()))
 }
 
 // refusal is the error for an invalid expression.

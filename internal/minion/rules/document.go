@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/internal/text/config"
+	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 	"dominion/target"
@@ -103,6 +104,9 @@ func (s Signed) sum() []byte {
 // Sign signs a document with an operator's key.
 func Sign(d Document, key crypto.Signer, cert []byte) (s Signed, err error) {
 	s.Cert = cert
+	if err := input.CheckStrings(d); err != nil {
+		return s, err
+	}
 	if s.Body, err = json.Marshal(d); err == nil {
 		s.Signature, err = crypto.SignMessage(key, rand.Reader, append([]byte(documentPrefix), s.Body...), crypto.SHA256)
 	}

@@ -73,6 +73,9 @@ type Command struct {
 	Line  int
 }
 
+// IsCommand makes package config refuse a command that spans lines by accident.
+func (*Command) IsCommand() {}
+
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (c *Command) UnmarshalYAML(n *yaml.Node) error {
 	c.Line = n.Line

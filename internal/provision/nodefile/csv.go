@@ -1,13 +1,13 @@
 package nodefile
 
 import (
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"unicode"
 
 	"dominion/internal/provision/mac"
 	"dominion/internal/text/input"
@@ -23,9 +23,8 @@ const (
 	cardsColumn Field = "card_ips"
 )
 
-// headerSpellings has the headers of each column, in lower case and without blanks or punctuation.
-const headerSpellings = `name: name hostname host node nodename machine machinename server servername system computername fqdn
-ip: ip ipaddr ipaddress ipv4 ipv4address fixedaddress
+// headerSpellings has the headers of each column but that of the names, in the form of input.HeadingKey.
+const headerSpellings = `ip: ip ipaddr ipaddress ipv4 ipv4address fixedaddress
 card_ips: cardips
 group: group groupname
 vnfs: vnfs vnfsname capsule image imagename
@@ -48,28 +47,18 @@ var (
 	addrWord = lazyregexp.New(`ip(?:v4)?(?:addr(?:ess)?)?([0-9]*)$|^ip(?:v4)?(?:addr(?:ess)?)?`)
 )
 
-// headerKey returns a header in lower case, and without blanks or punctuation.
-func headerKey(header string) string {
-	return strings.Map(func(c rune) rune {
-		if unicode.IsLetter(c) || unicode.IsDigit(c) {
-			return unicode.ToLower(c)
-		}
-		return -1
-	}, header)
-}
-
 // pairColumns finds the columns with the address of one card, such as ADMIN_IP beside ADMIN_MAC. It returns
 // their numbers by those of the MAC columns.
 func pairColumns(header []string) map[int]int {
 	macOf, pairs := make(map[string]int), make(map[int]int)
 	for i, h := range header {
 		if columnOf(h) == macColumn {
-			macOf[macWord().ReplaceAllString(headerKey(h), "")] = i
+			macOf[macWord().ReplaceAllString(input.HeadingKey(h), "")] = i
 		}
 	}
 	for i, h := range header {
-		card := addrWord().ReplaceAllString(headerKey(h), "$1")
-		if j, ok := macOf[card]; ok && card != headerKey(h) && columnOf(h) == "" {
+		card := addrWord().ReplaceAllString(input.HeadingKey(h), "$1")
+		if j, ok := macOf[card]; ok && card != input.HeadingKey(h) && columnOf(h) == "" {
 			pairs[j] = i
 			delete(macOf, card)
 		}
@@ -79,7 +68,10 @@ func pairColumns(header []string) map[int]int {
 
 // columnOf returns the meaning of a header, or "".
 func columnOf(header string) Field {
-	key := headerKey(header)
+	if input.IsNameHeading(header) {
+		return nameColumn
+	}
+	key := input.HeadingKey(header)
 	for line := range strings.Lines(headerSpellings) {
 		if field, spellings, _ := strings.Cut(line, ":"); slices.Contains(strings.Fields(spellings), key) {
 			return Field(field)
@@ -146,13 +138,26 @@ func (r *reader) csv(text string) {
 		case header == nil:
 			header, pairs = cells, pairColumns(cells)
 			columns = r.columns(line, cells, pairs)
+		case input.IsErrorValue(cells[0]):
+			r.fail(line, input.ErrorValue, cells[0])
 		case columns == nil, slices.Equal(cells, header), strings.HasPrefix(cells[0], "#"):
+		case !slices.ContainsFunc(cells, isMAC) && input.IsTotal(cmp.Or(cells...)):
+			r.fail(line, input.TotalRow, cmp.Or(cells...))
+		case isSecondHeader(cells, header):
+			r.fail(line, input.SecondTable, cmp.Or(cells...))
+			columns = nil
 		case len(cells) > len(columns) && strings.Join(cells[len(columns):], "") != "":
 			r.fail(line, "the row has %d cells, and the header has %d; put a cell that contains %q in double quotes", len(cells), len(columns), comma)
 		default:
 			r.addRow(line, columns, pairs, cells)
 		}
 	})
+}
+
+// isSecondHeader reports whether a row is the header of another table. A row with a MAC address is a node's.
+func isSecondHeader(cells, header []string) bool {
+	isNameHeading := func(cell string) bool { return slices.Contains(header, cell) && input.IsNameHeading(cell) }
+	return !slices.ContainsFunc(cells, isMAC) && (slices.ContainsFunc(cells, isNameHeading) || isHeader(cells))
 }
 
 // rows calls take for each row that is not empty, with trimmed cells. first is the number of text's first line.
@@ -212,6 +217,9 @@ func (r *reader) addRow(line int, columns []Field, pairs map[int]int, cells []st
 	for i, cell := range cells[:min(len(cells), len(columns))] {
 		switch c := columns[i]; {
 		case c == "" || cell == "":
+		case input.IsErrorValue(cell):
+			r.fail(line, input.ErrorValue, cell)
+			return
 		case cell == "-" && (c == Group || c == VNFS || c == Description || c == BMC):
 			e.fields[c] = ""
 		case cell == "-":

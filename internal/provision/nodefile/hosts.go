@@ -28,6 +28,10 @@ func (r *reader) hosts(text string) {
 			plain = append(plain, line)
 			continue
 		}
+		if len(r.entries) == before && len(words) > 1 && !strings.ContainsAny(l, ":0123456789") {
+			r.fail(line, "the line looks like the headings of a table; name the columns as in name,mac,group")
+			return
+		}
 		e, err := hostsEntry(words)
 		if e.line = line; err != nil {
 			r.fail(line, "%v", err)

@@ -13,6 +13,7 @@
 package nodefile
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
@@ -155,12 +156,13 @@ func (r *reader) decode(f File) {
 	case err != nil:
 		r.fail(0, "%v", err)
 		return
+	case !utf8.Valid(b):
+		lines := bytes.Split(b, []byte("\n"))
+		r.fail(1+slices.IndexFunc(lines, func(l []byte) bool { return !utf8.Valid(l) }),
+			"the line is not UTF-8; save the file as UTF-8")
+		return
 	}
 	text := string(b)
-	if !utf8.Valid(b) {
-		text = latin1(b)
-		r.note(0, "the file is not UTF-8, and was read as Latin-1")
-	}
 	if strings.Contains(text, "\x1b") {
 		text = colourCode().ReplaceAllString(text, "")
 	}
@@ -201,14 +203,6 @@ func (r *reader) readSources() {
 			r.hosts(f.text)
 		}
 	}
-}
-
-func latin1(b []byte) string {
-	var s strings.Builder
-	for _, c := range b {
-		s.WriteRune(rune(c))
-	}
-	return s.String()
 }
 
 // at names a line of the current file. Line 0 stands for the whole file.

@@ -8,26 +8,16 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"dominion/internal/text/input"
+	"dominion/internal/text/config"
 )
 
 // parseYAML returns the top of a document, or nil after a failure.
 func (r *reader) parseYAML(text string) *yaml.Node {
-	var doc yaml.Node
-	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
-		hint := ""
-		if what := input.Pasted(text); what != "" {
-			hint = "; the file contains " + what
-		} else if strings.Contains(text, "\n\t") {
-			hint = "; YAML must be indented with spaces, not tabs"
-		}
-		r.fail(0, "the file is not valid YAML: %s%s", strings.TrimPrefix(err.Error(), "yaml: "), hint)
-		return nil
+	top, err := config.Document([]byte(text))
+	if bad, ok := errors.AsType[*config.Error](err); ok {
+		r.fail(bad.Line, "%v", bad.Err)
 	}
-	if len(doc.Content) == 0 {
-		return nil
-	}
-	return doc.Content[0]
+	return top
 }
 
 // decodeYAML decodes the value of a key. The decoder's messages name Go types and may quote a password, so

@@ -15,7 +15,14 @@ import (
 
 // fitter checks a YAML tree against a Go type, and rewrites values to the forms that the decoder reads. The
 // decoder's own rules differ from package input (010 is 8 there), and its errors name Go types.
-type fitter struct{ visited int }
+type fitter struct {
+	tree    *Tree
+	visited int
+	misread error // misread becomes File.Misread.
+}
+
+// A command is a value whose words are a program and its arguments.
+type command interface{ IsCommand() }
 
 // fit returns a copy of n that decodes into t. key is the key that n stands under.
 func (f *fitter) fit(n *yaml.Node, t reflect.Type, key, unit string) (*yaml.Node, error) {
@@ -29,6 +36,9 @@ func (f *fitter) fit(n *yaml.Node, t reflect.Type, key, unit string) (*yaml.Node
 	out := *n
 	var err error
 	own, hasOwn := reflect.New(t).Interface().(yaml.Unmarshaler)
+	if _, isCommand := own.(command); isCommand && f.misread == nil && f.tree.JoinsLines(n) {
+		f.misread = &Error{Line: line, Key: key, Err: errJoinedCommand}
+	}
 	switch f.visited++; {
 	case f.visited > MaxSize:
 		err = errors.New("YAML aliases expand to too many values")
@@ -51,6 +61,9 @@ func (f *fitter) fit(n *yaml.Node, t reflect.Type, key, unit string) (*yaml.Node
 	}
 	return &out, err
 }
+
+var errJoinedCommand = errors.New("YAML joins the lines of this value into one command; if you mean that, begin it " +
+	"with >, or else give each command its own entry")
 
 var errOneValue = errors.New("expected a single value, not a list or a mapping; quote a string that contains " +
 	"brackets or \": \"")

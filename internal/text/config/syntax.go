@@ -13,9 +13,21 @@ import (
 	"dominion/internal/text/input"
 )
 
-// Document parses a file that holds one YAML document. The node is nil if the file is empty. The error is an
-// *Error without a path.
+// Document parses a file that a person has written, which holds one YAML document. The node is nil if the file is
+// empty. The error is an *Error without a path.
 func Document(b []byte) (*yaml.Node, error) {
+	t, err := ParseTree(b)
+	if err == nil {
+		err = t.CheckBangs(t.Root)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t.Root, nil
+}
+
+// ParseTree is Document without Tree.CheckBangs, for text that must open because it is stored or signed.
+func ParseTree(b []byte) (*Tree, error) {
 	b, err := input.Text(b)
 	if err != nil {
 		return nil, &Error{Err: err}
@@ -23,7 +35,7 @@ func Document(b []byte) (*yaml.Node, error) {
 	dec := yaml.NewDecoder(bytes.NewReader(b))
 	var doc, rest yaml.Node
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil, nil
+		return new(Tree), nil
 	} else if err != nil {
 		return nil, syntaxError(string(b), err)
 	}
@@ -31,24 +43,33 @@ func Document(b []byte) (*yaml.Node, error) {
 		return nil, &Error{Line: rest.Line, Err: errors.New("found a second YAML document; the file may contain " +
 			"only one")}
 	}
-	return doc.Content[0], nil
+	return &Tree{Root: doc.Content[0], text: string(b)}, nil
 }
 
 // syntaxError replaces the parser's message, which speaks of tokens, by the likely cause.
 func syntaxError(text string, err error) *Error {
 	out, reason := &Error{Line: 1}, err.Error()
 	named, _ := fmt.Sscanf(reason, "yaml: line %d:", &out.Line) // the parser names no line for the first
-	number := 0
+	has := func(s string) bool { return strings.Contains(reason, s) }
+	var tab *Error
+	number, tabIndent := 0, len(text)
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
-		// The parser may name the line before the mistake, or the one after it.
-		if number++; number < out.Line-1 || number > out.Line+1 {
+		number++
+		isNear := number >= out.Line-1 && number <= out.Line+1 // The parser may be off by a line.
+		isInValue := number > out.Line && has("tab character") // It names the first line of a long value.
+
+		// Tabs that are indented further may belong to the value.
+		indent := len(line) - len(strings.TrimLeft(line, " "))
+		if (isNear || isInValue) && indent < tabIndent && strings.HasPrefix(line[indent:], "\t") {
+			tab = &Error{Line: number, Err: fmt.Errorf("character %d is a tab; indent with spaces", indent+1)}
+			tabIndent = indent
+		}
+		if !isNear || tab != nil {
 			continue
 		}
+
 		key, _, _ := strings.Cut(line, ": ")
-		if indent := len(line) - len(strings.TrimLeft(line, " ")); strings.HasPrefix(line[indent:], "\t") {
-			return &Error{Line: number, Err: fmt.Errorf("character %d is a tab; indent with spaces", indent+1)}
-		}
 		if strings.HasPrefix(line, "```") {
 			return &Error{Line: number, Err: errors.New("remove the lines with ```")}
 		}
@@ -58,7 +79,10 @@ func syntaxError(text string, err error) *Error {
 			}
 		}
 	}
-	has := func(s string) bool { return strings.Contains(reason, s) }
+	if tab != nil {
+		return tab
+	}
+
 	// The library counts lines from 0 for mistakes of structure, and from 1 for those within a word.
 	if named > 0 && (has("',' or") || has("node content") || has("expected key") || has("'-' indicator") || has("<document")) {
 		out.Line = min(out.Line+1, number)
@@ -72,6 +96,8 @@ func syntaxError(text string, err error) *Error {
 		reason = "a quote is not closed"
 	case has("',' or"), has("node content"):
 		reason = "a bracket or a comma is missing"
+	case has("Unicode character escape"):
+		reason = input.ErrSurrogate.Error()
 	case has("escape"):
 		reason = "a value that contains a backslash must be in single quotes"
 	case has("UTF-8"), has("control char"), has("Unicode"):

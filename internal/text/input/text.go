@@ -2,36 +2,26 @@ package input
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // Decode removes a byte-order mark, and converts UTF-16 with such a mark to UTF-8. It changes nothing else.
 func Decode(b []byte) ([]byte, error) {
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(b, []byte("\xff\xfe")):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(b, []byte("\xfe\xff")):
-		order = binary.BigEndian
-	default:
-		return bytes.TrimPrefix(b, []byte("\xef\xbb\xbf")), nil
-	}
-	if len(b)%2 != 0 {
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
+	replacement := []byte(string(utf8.RuneError))
+	if err != nil || bytes.Contains(text, replacement) && !bytes.Contains(b, replacement) {
 		return nil, errors.New("the file has a UTF-16 byte-order mark, but is not valid UTF-16; save it as UTF-8")
 	}
-	units := make([]uint16, len(b)/2-1)
-	for i := range units {
-		units[i] = order.Uint16(b[2+2*i:])
-	}
-	return []byte(string(utf16.Decode(units))), nil
+	return text, nil
 }
 
 // Text reads the content of a text file. It does what Decode does, and turns every line end into "\n".

@@ -100,16 +100,18 @@ func checkOwn(f *os.File) error {
 }
 
 // Parse reads the text of a policy file, at most MaxFile bytes and MaxLines lines of policy. An empty text
-// denies everything. Every error wraps ErrPolicy and names the line of the file and the key.
+// denies everything. Every error wraps ErrPolicy and names the line of the file and the key. For new text,
+// the caller must also check Policy.Misread.
 func Parse(text []byte) (*Policy, error) {
 	if len(text) > MaxFile {
 		return nil, fmt.Errorf("%w: too large: %d bytes (the limit is %d)", ErrPolicy, len(text), MaxFile)
 	}
 	p := &Policy{text: text, digest: digestOf(text)}
-	root, err := config.Document(text)
-	if e, ok := errors.AsType[*config.Error](err); ok {
-		return nil, wrong(&yaml.Node{Line: max(e.Line, 1)}, e.Err.Error())
+	tree, err := config.ParseTree(text)
+	if err != nil {
+		return nil, wrapYAMLError(err)
 	}
+	root := tree.Root
 	if root == nil || root.Kind == yaml.ScalarNode && root.ShortTag() == "!!null" {
 		return p, nil
 	}
@@ -122,12 +124,35 @@ func Parse(text []byte) (*Policy, error) {
 	language := sync.OnceValue(func() *where.Calls { return where.NewCalls(nil) })
 	for _, n := range root.Content {
 		l, err := parseLine(n, keys, language)
-		if err != nil {
-			return nil, err
+		misread := wrapYAMLError(tree.CheckBangs(n))
+		switch {
+		case err != nil:
+			return nil, cmp.Or(misread, err)
+		case misread != nil:
+			p.misread = cmp.Or(p.misread, misread)
+		default:
+			p.add(l)
 		}
-		p.add(l)
 	}
 	return p, nil
+}
+
+// Misread returns an ErrPolicy for the first line from which YAML has dropped a !. Such a line grants nothing, because
+// it would allow the opposite of what it says. The other lines count, so that a stored policy locks nobody out. p may
+// be nil.
+func (p *Policy) Misread() error {
+	if p == nil {
+		return nil
+	}
+	return p.misread
+}
+
+// wrapYAMLError turns an error of package config into an ErrPolicy.
+func wrapYAMLError(err error) error {
+	if e, ok := errors.AsType[*config.Error](err); ok {
+		return wrong(&yaml.Node{Line: max(e.Line, 1)}, e.Err.Error())
+	}
+	return err
 }
 
 func (p *Policy) add(l line) {

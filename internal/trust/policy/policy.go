@@ -62,6 +62,7 @@ type Policy struct {
 	live   LiveGroups                                    // nil: no group is live
 
 	teams      []line // These lines give teams their members.
+	misread    error  // See Misread.
 	readsTime  bool
 	readsSites bool
 	findSites  func(machines []string) Sites // It is nil on a machine.

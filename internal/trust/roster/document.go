@@ -49,6 +49,9 @@ type Roster struct {
 	Stay, Exempt *target.Expr
 	policy.Members
 	Policy *policy.Policy
+	// Misread names the first value from which YAML has dropped a !, or is nil. A new version must not have one, but a
+	// signed version opens. Policy lacks the lines that have such a value.
+	Misread error
 
 	owners  map[sshsig.Key]string
 	message *sshsig.Message // It is Text.
@@ -109,23 +112,36 @@ func (r *Roster) read() error {
 	if at := findInvisible(r.Text); at >= 0 {
 		return fmt.Errorf("line %d: contains an invisible character", 1+bytes.Count(r.Text[:at], []byte("\n")))
 	}
-	root, err := config.Document(r.Text)
-	if e, ok := errors.AsType[*config.Error](err); ok {
-		return fmt.Errorf("line %d: %w", max(e.Line, 1), e.Err)
+	tree, err := config.ParseTree(r.Text)
+	if err != nil {
+		return addLine(err)
 	}
+	r.Misread = addLine(tree.CheckBangs(tree.Root))
+
 	values := make(map[string]*yaml.Node)
-	err = eachPair(root, func(key string, value *yaml.Node) error {
+	err = eachPair(tree.Root, func(key string, value *yaml.Node) error {
 		if values[key] = value; !slices.Contains(keys, key) {
 			return errors.New("unknown key; " + input.Hint(key, keys))
 		}
 		return nil
 	})
+	if lines := values["policy"]; lines != nil && lines.Kind == yaml.SequenceNode {
+		lines.Content = slices.DeleteFunc(lines.Content, func(n *yaml.Node) bool { return tree.CheckBangs(n) != nil })
+	}
 	for i := 0; err == nil && i < len(keys); i++ {
 		if value := values[keys[i]]; !isEmpty(value) {
 			err = locate(value, keys[i], r.set(keys[i], value))
 		}
 	}
 	return cmp.Or(err, r.checkWhole())
+}
+
+// addLine words an error of package config like the others. It returns nil for nil.
+func addLine(err error) error {
+	if e, ok := errors.AsType[*config.Error](err); ok {
+		return fmt.Errorf("line %d: %w", max(e.Line, 1), e.Err)
+	}
+	return err
 }
 
 // findInvisible returns the place of the first character that a keeper could not see, or -1.

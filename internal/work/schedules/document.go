@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/input"
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
@@ -71,6 +72,9 @@ func (s Signed) WithoutSteps() Signed {
 
 // Sign signs a document for some steps, with this computer's rules for its zone.
 func Sign(d Document, salt, args []byte, key crypto.Signer, cert []byte) (s Signed, err error) {
+	if err := input.CheckStrings(d); err != nil {
+		return s, call.Errorf(call.Invalid, "%v", err)
+	}
 	if d.Zone != "" {
 		if d.Offsets, err = d.ListOffsets(); err != nil {
 			return s, err

@@ -1,7 +1,6 @@
 package steps
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -100,7 +99,7 @@ func (r *fileReader) readWords(n *yaml.Node, f module.Field) (out []string, err 
 		if err := n.Decode(&value); err != nil {
 			return nil, err
 		}
-		text, err := json.Marshal(value)
+		text, err := callargs.Encode(value)
 		return []string{string(text)}, err
 	case n.Kind == yaml.SequenceNode && strings.HasPrefix(f.Type, "[]"):
 		if items, prefixes = n.Content, make([]string, len(n.Content)); len(items) == 0 {

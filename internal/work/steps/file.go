@@ -35,7 +35,7 @@ type File struct {
 type fileReader struct {
 	path    string
 	dir     string
-	lines   []string
+	tree    *config.Tree
 	methods map[string][]module.Schema
 	list    List
 	uploads []Upload
@@ -65,13 +65,13 @@ func ReadFile(path string, content io.Reader, methods map[string][]module.Schema
 func (r *fileReader) read(content io.Reader) (*File, error) {
 	text, err := readAtMost(content, config.MaxSize)
 	if err == nil {
-		text, err = input.Text(text)
+		r.tree, err = config.ParseTree(text)
 	}
 	if err != nil {
 		return nil, err
 	}
-	doc, err := config.Document(text)
-	switch r.lines = strings.Split(string(text), "\n"); {
+	doc := r.tree.Root
+	switch err := r.tree.CheckBangs(doc); {
 	case err != nil:
 		return nil, err
 	case doc == nil || doc.Kind != yaml.SequenceNode || len(doc.Content) == 0:
@@ -96,7 +96,8 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 			return nil, entries[i].mistakeAt(n, key, err)
 		}
 		m := entries[i]
-		for _, text := range slices.Concat(p.findMistakes(i), m.findSplitArguments(), r.findUnexpanded(m)) {
+		for _, text := range slices.Concat(p.findMistakes(i), m.findSplitArguments(), r.findUnexpanded(m),
+			r.findJoinedLines(m)) {
 			f.Mistakes = append(f.Mistakes, fmt.Sprintf("%s:%d: %s", r.path, n.Line, text))
 		}
 	}
@@ -178,7 +179,7 @@ func (r *fileReader) readText(n *yaml.Node) (string, error) {
 	switch n = resolveAlias(n); {
 	case n.Kind != yaml.ScalarNode:
 		return "", errors.New("expected a single value; quote a string that contains brackets, braces or colons")
-	case n.Style&yaml.TaggedStyle != 0 || r.beginsWithBang(n): // YAML would drop it, and so invert a condition.
+	case n.Style&yaml.TaggedStyle != 0: // Not even the tags of YAML itself are decoded here.
 		return "", errors.New("put a value that begins with ! in quotes")
 	case n.Value == "" && n.Style == 0:
 		return "", errors.New("a value is required")
@@ -187,20 +188,6 @@ func (r *fileReader) readText(n *yaml.Node) (string, error) {
 		return "", errTooLarge
 	}
 	return n.Value, nil
-}
-
-func (r *fileReader) beginsWithBang(n *yaml.Node) bool {
-	const longest = 4 << 10 // People write no longer lines, and counting in them would be slow.
-	if n.Line > len(r.lines) || n.Column > longest {
-		return false
-	}
-	column := 0
-	for _, c := range r.lines[n.Line-1] {
-		if column++; column == n.Column {
-			return c == '!'
-		}
-	}
-	return false
 }
 
 func (r *fileReader) addStep(n *yaml.Node, m mapping) error {

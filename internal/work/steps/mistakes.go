@@ -1,6 +1,7 @@
 package steps
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -12,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dominion/internal/machine/where"
+	"dominion/internal/text/config"
 	"dominion/internal/text/lazyregexp"
 )
 
@@ -147,6 +149,21 @@ func hasPlaceholder(value *yaml.Node) bool {
 	return slices.ContainsFunc(append([]*yaml.Node{value}, value.Content...), func(n *yaml.Node) bool {
 		return slices.ContainsFunc(placeholder().FindAllStringSubmatch(resolveAlias(n).Value, -1), isVariable)
 	})
+}
+
+// findJoinedLines returns the likely mistakes of a step whose command or arguments have lost their line ends. Any
+// argument of a site's module may be a command or a file's content.
+func (r *fileReader) findJoinedLines(m mapping) (mistakes []string) {
+	values := m.listArguments()
+	values["run"] = cmp.Or(m["run"], values["run"])
+	joinsLines := func(n *yaml.Node) bool { return r.tree.JoinsLines(resolveAlias(n)) }
+
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if n := values[name]; n != nil && (joinsLines(n) || slices.ContainsFunc(n.Content, joinsLines)) {
+			mistakes = append(mistakes, fmt.Sprintf("%s: %v", name, config.ErrJoinedLines))
+		}
+	}
+	return mistakes
 }
 
 // findSplitArguments returns the likely mistakes in a step's lists of arguments for a program.

@@ -1,15 +1,15 @@
 package ansible
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"dominion/internal/text/config"
 	"dominion/internal/text/input"
 	"dominion/internal/text/lazyregexp"
 )
@@ -17,41 +17,16 @@ import (
 // vaultHeader begins a file or a value that ansible-vault has encrypted.
 const vaultHeader = "$ANSIBLE_VAULT"
 
-// parseYAML returns the top node of a YAML text, which is empty for an empty text.
-func parseYAML(text []byte) (*yaml.Node, error) {
-	var doc, second yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	err := dec.Decode(&doc)
-	if err == nil {
-		err = dec.Decode(&second)
-	}
-	switch {
-	case err != nil && !errors.Is(err, io.EOF):
-		return nil, syntaxError(string(text), err)
-	case len(second.Content) > 0 && !isNull(second.Content[0]):
-		return nil, atLine(second.Line, errors.New("a second YAML document begins here; merge the two documents"))
-	case len(doc.Content) == 0:
-		return &doc, nil
-	}
-	return doc.Content[0], nil
-}
+// emptyDocument matches the end of a file, which Ansible accepts as the only further document.
+var emptyDocument = lazyregexp.New(`\n---\s*(#.*\s*)*\z`)
 
-// syntaxError names a cause that the eye misses, or else repeats the parser's words.
-func syntaxError(text string, err error) error {
-	n := 0
-	for line := range strings.Lines(text) {
-		n++
-		line, _, _ = strings.Cut(line, "#")
-		switch what := input.Pasted(line); {
-		case strings.HasPrefix(strings.TrimLeft(line, " "), "\t") && strings.TrimSpace(line) != "":
-			return atLine(n, errors.New("the line is indented with a tab; YAML needs spaces"))
-		case strings.HasPrefix(line, "```"):
-			return atLine(n, errors.New("this line is a Markdown code fence; delete it"))
-		case what != "":
-			return atLine(n, fmt.Errorf("the line contains %s; YAML error: %v", what, err))
-		}
+// parseYAML returns the top node of a YAML text, which is empty for an empty text. Tags such as !vault are Ansible's.
+func parseYAML(text []byte) (*yaml.Node, error) {
+	tree, err := config.ParseTree(emptyDocument().ReplaceAll(text, []byte("\n")))
+	if bad, ok := errors.AsType[*config.Error](err); ok {
+		return nil, atLine(max(bad.Line, 1), bad.Err)
 	}
-	return errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+	return cmp.Or(tree.Root, new(yaml.Node)), nil
 }
 
 func isNull(n *yaml.Node) bool { return n.IsZero() || n.ShortTag() == "!!null" }

@@ -188,6 +188,10 @@ func (k *Keeper) Notices() (out []*apipb.Notice) {
 	if newest != nil && !slices.Contains(newest.Roots, k.Keys.Pin()) {
 		say(apipb.NoticeWarning, "the roster does not name this overlord's root key; see: dominion roster move --help")
 	}
+	if newest != nil && newest.Misread != nil {
+		say(apipb.NoticeFailure, fmt.Sprintf("the roster is not in force as it is written: %v; correct it with: "+
+			"dominion roster edit", newest.Misread))
+	}
 	for _, text := range slices.Concat(k.reviewMachines(newest), k.describeRemoved(newest)) {
 		say(apipb.NoticeWarning, text)
 	}

@@ -111,6 +111,9 @@ func (ac *Control) OpenPolicy(ctx context.Context) error {
 	if problem != nil {
 		ac.Log.Warn("the policy file is not the policy in force", "error", problem)
 	}
+	if err := ac.OwnPolicy().Misread(); err != nil {
+		ac.Log.Warn("a line of the policy grants nothing", "error", err)
+	}
 	if err := ac.SavePolicy(ctx); err != nil {
 		ac.Log.Warn("cannot store the policy; retrying", "error", err)
 	}
@@ -128,7 +131,7 @@ func (ac *Control) loadPolicy(t trigger) error {
 	s := &ac.policyState
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err != nil {
+	if err = cmp.Or(err, file.Misread()); err != nil {
 		return ac.refuseFileLocked(err)
 	}
 

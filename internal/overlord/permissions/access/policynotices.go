@@ -75,6 +75,9 @@ func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 	for _, text := range p.UnknownGroups() {
 		add(apipb.NoticeWarning, "%s", text)
 	}
+	if err := p.Misread(); err != nil {
+		add(apipb.NoticeFailure, "a line grants nothing: %v; after you fix the file, run: dominion reload", err)
+	}
 	if idle := p.DescribeIdleLines(); idle != "" {
 		add(apipb.NoticeWarning, "%s", idle)
 	}

@@ -45,7 +45,7 @@ func (p *PolicyPreview) PreviewPolicy(
 
 	draft, err := policy.Parse(r.Draft)
 	if err == nil {
-		err = minion.CheckPolicyArguments(draft)
+		err = cmp.Or(draft.Misread(), minion.CheckPolicyArguments(draft))
 	}
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the draft: %v", err)

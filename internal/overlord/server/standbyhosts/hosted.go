@@ -170,7 +170,7 @@ func PolicyWarningsOf(c settings.Config) ([]string, error) {
 		return nil, err
 	}
 	p, err := policy.Load(cmp.Or(c.Policy, filepath.Join(c.State, statedir.Policy)))
-	if err != nil {
+	if err = cmp.Or(err, p.Misread()); err != nil {
 		return nil, err
 	}
 	table, err := module.NewTable(minion.Modules(nil, nil))

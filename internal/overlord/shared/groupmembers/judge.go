@@ -2,6 +2,7 @@ package groupmembers
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"dominion/internal/machine/label"
@@ -63,7 +64,8 @@ func (f *Finder) Judge(ctx context.Context, c Condition, r Route) (out Outcome) 
 		v := judgeMachine(ctx, sieve, m)
 		lacksRecord := m.AreLabelsUnknown || m.AreGroupsUnknown
 		needsSite := c.TrustsMachine() || lacksRecord
-		isUndecided := v.Lacks != nil && (needsSite || ctx.Err() != nil)
+		isCutShort := ctx.Err() != nil || errors.Is(v.Lacks, where.ErrTooCostly)
+		isUndecided := v.Lacks != nil && (needsSite || isCutShort)
 		mayBeExcluded := v.Matches && isStale && c.HasExclusion()
 		switch {
 		case isUndecided, mayBeExcluded:

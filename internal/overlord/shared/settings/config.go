@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -196,6 +195,7 @@ type Config struct {
 	Network sockets.Network `yaml:"-"`
 
 	hostNamed bool            // Name was left out and defaults to the host's name
+	misread   error           // misread is that of config.File. Only WithDefaults refuses it, so that an archive still opens.
 	written   map[string]bool // written has the top-level keys to which the file gives a value, or that are inherited.
 }
 
@@ -248,21 +248,14 @@ type Bytes = config.Bytes
 // LoadConfig reads a configuration file; see package config for its errors. It does not validate the
 // result, because flags may still change it. Check and overlord.Run validate it.
 func LoadConfig(path string) (Config, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return Config{}, fmt.Errorf("read configuration: %w", err)
-	}
-	defer f.Close()
-
-	text, err := io.ReadAll(io.LimitReader(f, config.MaxSize+1))
-	if err != nil {
-		return Config{}, fmt.Errorf("read configuration %s: %w", path, err)
-	}
-	c, err := config.Parse[Config](path, text)
+	f, err := config.Load[Config](path)
 	if err != nil {
 		return Config{}, err
 	}
-	c.written, err = findWrittenKeys(text)
+
+	c := f.Value
+	c.misread = f.Misread
+	c.written, err = findWrittenKeys(f.Root)
 	return c, err
 }
 
@@ -281,7 +274,7 @@ func (c Config) WithDefaults() (Config, error) {
 	c.MaxJobs = cmp.Or(c.MaxJobs, 1000)
 	c.Version = cmp.Or(c.Version, "devel")
 	c.Guard = cmp.Or(c.Guard, defaultGuard)
-	if err := c.refuseFalseSwitches(); err != nil {
+	if err := cmp.Or(c.misread, c.refuseFalseSwitches()); err != nil {
 		return c, err
 	}
 	if err := c.SSO.check(c.Parent != ""); err != nil {

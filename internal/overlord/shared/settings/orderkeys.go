@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 
-	"dominion/internal/text/config"
+	"go.yaml.in/yaml/v3"
 )
 
 const defaultGuard = 100
@@ -15,10 +15,9 @@ const defaultGuard = 100
 type OrderKeys map[string]json.RawMessage
 
 // findWrittenKeys returns the top-level keys to which a valid configuration file gives a value.
-func findWrittenKeys(text []byte) (map[string]bool, error) {
-	document, err := config.Document(text)
+func findWrittenKeys(document *yaml.Node) (map[string]bool, error) {
 	if document == nil {
-		return nil, err
+		return nil, nil
 	}
 	var values map[string]any
 	if err := document.Decode(&values); err != nil {

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/machine/label"
 	"dominion/internal/sys/process"
 	"dominion/internal/text/input"
 	"dominion/target"
@@ -40,6 +41,9 @@ type Options struct {
 	Dir     string        // empty: DefaultDir; it need not exist
 	Life    time.Duration // cache time of an answer that sets none; zero: DefaultLife
 	Timeout time.Duration // of one program; zero: DefaultTimeout
+
+	// IsMachine tells a member from the heading of a table.
+	IsMachine label.IsMachine
 }
 
 // Sources are the programs in a directory. They are safe for concurrent use.
@@ -112,7 +116,10 @@ func (s *Sources) Members(ctx context.Context, source, group string) ([]string, 
 		if err != nil {
 			return nil, 0, err
 		}
-		names, err := target.ReadList(string(out))
+		names, skipped, err := label.ReadMachines(string(out), s.opt.IsMachine)
+		if len(skipped) > 0 { // Nobody would see a note, and the group may be one that is excluded.
+			return nil, 0, fmt.Errorf("line %d: %s", skipped[0].Line, skipped[0].Reason)
+		}
 		return names, s.life(out), err
 	})
 	if err != nil {

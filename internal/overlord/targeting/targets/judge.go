@@ -2,6 +2,7 @@ package targets
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -59,6 +60,9 @@ func (tr *Resolver) Judge(
 		m.Groups, m.Packages = groups[m.Name], packages[m.Name]
 		m.Labels = label.Merge(tr.Storage.Labels.Of(m.Name), above[m.Name])
 		verdict, err := sieve.Judge(ctx, m)
+		if errors.Is(verdict.Lacks, where.ErrTooCostly) {
+			return call.Errorf(call.Invalid, "--where: for %s, %v", m.Name, verdict.Lacks)
+		}
 		if verdict.Lacks != nil {
 			v.Unjudged = append(v.Unjudged, m.Name)
 		} else if verdict.Matches {

@@ -37,6 +37,7 @@ func New(co *core.Core, ac *access.Control) *Resolver {
 	g := co.Config.Groups
 	sources := groupsource.New(groupsource.Options{
 		Dir: g.Dir, Life: time.Duration(g.Life), Timeout: time.Duration(g.Timeout),
+		IsMachine: func(name string) bool { return len(co.Directory.Last().Find(name)) > 0 },
 	})
 	return &Resolver{
 		Core: co, Conditions: where.New(facts.Schema()), Inventories: inventories.New(co),
