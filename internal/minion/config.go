@@ -138,7 +138,7 @@ type Config struct {
 
 	// File is where the keys were read from. It is empty without a file.
 	File string `yaml:"-"`
-	// Misread is that of config.File. The agent starts despite it and raises an event, so that an order can mend the file.
+	// Misread is that of config.File. The agent still starts, so that an order can mend the file.
 	Misread error `yaml:"-"`
 
 	// Token is a join token. It takes precedence over TokenFile.

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/minion/events"
 	. "dominion/internal/minion/miniontest"
 	"dominion/internal/sys/reload"
+	"dominion/internal/trust/policy"
 )
 
 // level returns the level of the newest event of a name.
@@ -51,6 +52,27 @@ func TestReloadReportsWhatIsNotInForce(t *testing.T) {
 		if !strings.Contains(got, step.says) || policy != step.policy || config != step.config {
 			t.Errorf("reload = %s with the events %v and %v; want %+v", got, policy, config, step)
 		}
+	}
+}
+
+func TestAgentStartsWithMisreadFilesAndSaysSo(t *testing.T) {
+	t.Parallel()
+	s := newStation(t)
+	PutFile(t, s.path("policy.yaml"), "- {operators: root, methods: '*', targets: '*'}\n"+
+		"- {operators: bob, methods: '*', targets: ! db1}\n")
+	WantNil(t, s.restart())
+	s.started.Misread = ErrFault
+	s.reportFilesAtStart()
+
+	allows := func(name string) bool { return s.agent.Policy().Allow(policy.Subject{Name: name}, "test.ping", "db1") }
+	if !allows("root") || allows("bob") {
+		t.Errorf("root is allowed: %v, and bob: %v; want only root", allows("root"), allows("bob"))
+	}
+	if s.level(EventPolicy) != event.Critical || s.level(EventConfig) != event.Warning {
+		t.Errorf("the events are %v and %v; want critical and warning", s.level(EventPolicy), s.level(EventConfig))
+	}
+	if s.reloadPolicy(reload.Plain).Refused == nil {
+		t.Error("a reload accepts the policy")
 	}
 }
 

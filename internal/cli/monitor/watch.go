@@ -163,7 +163,9 @@ func (v *watchView) arguments(looks int) ([]byte, error) {
 	if v.by != nil {
 		names = append(names, v.by.Asked)
 	}
-	return callargs.Encode(map[string]any{"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String()})
+	return callargs.Encode(map[string]any{
+		"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String(),
+	})
 }
 
 // watchJob sends one order and shows its job until the job ends or the user quits.

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,4 +94,20 @@ func longestLine(text string) int {
 		longest = max(longest, utf8.RuneCountInString(line))
 	}
 	return longest
+}
+
+func TestTableMemoryFollowsItsOutput(t *testing.T) {
+	table := Table{{"KEY", "MACHINES", "NOTE"}, {"all", strings.Repeat("m,", 10_000), ""}}
+	for i := range 2000 {
+		table = append(table, []string{strconv.Itoa(i), "m", ""})
+	}
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	size := uint64(len(table.String()))
+	runtime.ReadMemStats(&after)
+
+	if used := after.TotalAlloc - before.TotalAlloc; used > 30*size {
+		t.Errorf("a table of %d bytes needs %d", size, used)
+	}
 }

@@ -72,7 +72,7 @@ func CheckList(text string, has IsMachine) error {
 	for line := range strings.Lines(text) {
 		number++
 		line = strings.TrimSpace(line)
-		first := line[:len(line)-len(strings.TrimLeftFunc(line, func(c rune) bool { return !isSeparator(c) }))]
+		first := line[:strings.IndexFunc(line+" ", isSeparator)]
 		if input.IsErrorValue(first) {
 			return fmt.Errorf("line %d: "+input.ErrorValue, number, first)
 		}

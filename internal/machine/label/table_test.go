@@ -3,6 +3,7 @@ package label_test
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -45,7 +46,7 @@ var tables = map[string]string{
 	"machine,name,version\nw1,bash,5":                               "choose one with --name-column",
 
 	"web1,a3":                      "the first line must name the columns",
-	"server,role\nw1,host\nw2,vm":  "the first line must name the columns",
+	"box,role\nw1,host\nw2,vm":     "the first line must name the columns",
 	"name,rack\n":                  "does not set a label on any machine",
 	"name,rack,Rack\nweb1,a,b":     "two columns have the key rack",
 	"name,gr\xf6\xdfe\nweb1,a":     "save the file as UTF-8",
@@ -53,6 +54,7 @@ var tables = map[string]string{
 	"name,rack\nweb1,\"a":          "line 2: a double quote",
 	"name,a\nw1,19\"\nw2,\u202e":   "inside it\nline 3: the value",
 
+	"name" + strings.Repeat(",a", 1024):           "line 1: the table has 1025 columns (the limit is 1024)",
 	"name,rack\nweb1," + strings.Repeat("a", 256): "line 2: the value of rack is too long: 256 bytes",
 }
 
@@ -114,6 +116,7 @@ func TestHugeTablesAreRefusedInLittleMemory(t *testing.T) {
 }
 
 func TestOnlyOneColumnOfATableNamesMachines(t *testing.T) {
+	isMachine := func(name string) bool { return name == "host" }
 	for text, want := range map[string]string{
 		"w[1-2], host\nw3":                           "[host w1 w2 w3] []",
 		"name\nw1":                                   "[w1] []",
@@ -122,7 +125,7 @@ func TestOnlyOneColumnOfATableNamesMachines(t *testing.T) {
 		"key,value,count,machines\na,b,2,\"w[1,2]\"": "[w1 w2] []",
 		"Name;Rack\nw1;a\nPanel w2;a":                "[w1] [line 3 is skipped",
 	} {
-		if got := fmt.Sprint(label.ReadMachines(text)); !strings.HasPrefix(got, want) {
+		if got := fmt.Sprint(label.ReadMachines(text, isMachine)); !strings.HasPrefix(got, want) {
 			t.Errorf("ReadMachines(%q) = %s; want %s", text, got, want)
 		}
 	}
@@ -133,6 +136,9 @@ func FuzzReadTable(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
+		if names, _, err := label.ReadMachines(string(text), nil); err == nil && slices.Contains(names, "") {
+			t.Errorf("%q has the machines %q", text, names)
+		}
 		table, _ := label.ReadTable(text, label.TableOptions{})
 		for name, set := range table.Labels {
 			if err := set.Check(); err != nil || name == "" || len(set) == 0 {

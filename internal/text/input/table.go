@@ -39,15 +39,12 @@ const (
 
 var (
 	total      = lazyregexp.New(`(?i)^((grand |sub)?totals?|sum|summe|gesamt)(:.*| +\(?\d.*)?$`)
-	errorValue = lazyregexp.New(`^(#(N/A|NV|NAME\?|(REF|VALUE|DIV/0|NUM|NULL|SPILL|CALC|ERROR|WERT|BEZUG)!)|Err:\d{3})$`)
+	errorValue = lazyregexp.New(
+		`^(#(N/A|NV|NAME\?|(REF|VALUE|DIV/0|NUM|NULL|SPILL|CALC|ERROR|WERT|BEZUG)!)|Err:\d{3})$`)
 )
 
 // IsTotal reports whether a cell begins the row in which a spreadsheet sums up the others.
-func IsTotal(cell string) bool {
-	return cell != "" && strings.IndexByte("gGsStT", cell[0]) >= 0 && total().MatchString(cell)
-}
+func IsTotal(cell string) bool { return total().MatchString(cell) }
 
 // IsErrorValue reports whether a cell has what a spreadsheet shows for a formula that has failed, such as #N/A.
-func IsErrorValue(cell string) bool {
-	return cell != "" && (cell[0] == '#' || cell[0] == 'E') && errorValue().MatchString(cell)
-}
+func IsErrorValue(cell string) bool { return errorValue().MatchString(cell) }

@@ -107,6 +107,25 @@ func TestBrokenPolicyNeverAllowsEverything(t *testing.T) {
 	h.wantPolicy("alice", apipb.NoticeFailure, "the old one stays in use")
 }
 
+func TestLineThatLostItsBangGrantsNothing(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	h.writePolicy(onlyAlice + "- {operators: bob, methods: '*', targets: ! web1}\n")
+	must(t, h.restart())
+	h.wantPolicy("alice", apipb.NoticeFailure, "line 2: put a value that begins with ! in quotes")
+	if h.LoadPolicy() == nil {
+		t.Error("a reload accepts the line")
+	}
+
+	h.remove(statedir.Policy)
+	must(t, h.restart())
+	h.wantPolicy("alice", apipb.NoticeWarning, "the stored policy stays in force")
+
+	h.writePolicy(onlyAlice + "- {operators: bob, methods: '*', targets: '*!db1'}\n")
+	must(t, h.LoadPolicy())
+	h.wantPolicy("alice bob", apipb.NoticeInfo, "2 lines")
+}
+
 func TestConfiguredPolicyMustExist(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)

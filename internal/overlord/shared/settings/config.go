@@ -195,7 +195,7 @@ type Config struct {
 	Network sockets.Network `yaml:"-"`
 
 	hostNamed bool            // Name was left out and defaults to the host's name
-	misread   error           // misread is that of config.File. Only WithDefaults refuses it, so that an archive still opens.
+	misread   error           // Only WithDefaults refuses config.File.Misread, so that an archive opens.
 	written   map[string]bool // written has the top-level keys to which the file gives a value, or that are inherited.
 }
 

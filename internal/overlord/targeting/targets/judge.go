@@ -61,7 +61,7 @@ func (tr *Resolver) Judge(
 		m.Labels = label.Merge(tr.Storage.Labels.Of(m.Name), above[m.Name])
 		verdict, err := sieve.Judge(ctx, m)
 		if errors.Is(verdict.Lacks, where.ErrTooCostly) {
-			return call.Errorf(call.Invalid, "--where: for %s, %v", m.Name, verdict.Lacks)
+			return refuseCostly(m.Name)
 		}
 		if verdict.Lacks != nil {
 			v.Unjudged = append(v.Unjudged, m.Name)
@@ -97,6 +97,10 @@ func (tr *Resolver) Judge(
 	slices.Sort(v.Fit)
 	slices.Sort(v.Unjudged)
 	return v, nil
+}
+
+func refuseCostly(machine string) error {
+	return call.Errorf(call.Invalid, "--where: for %s, %v", machine, where.ErrTooCostly)
 }
 
 // readPackages returns the packages that a condition names, for the machines whose inventory is known.

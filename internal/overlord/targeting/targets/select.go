@@ -245,6 +245,9 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 	all := groupmembers.Outcome{Fit: here.Fit, Lacking: here.Unjudged}
 	for _, r := range append(slices.Clip(routes), groupmembers.Route{Machines: doubtful}) {
 		out := s.finder.Judge(ctx, prepared, r)
+		if out.TooCostly != "" {
+			return judgement{}, refuseCostly(out.TooCostly)
+		}
 		all.Fit = append(all.Fit, out.Fit...)
 		all.Lacking = append(all.Lacking, out.Lacking...)
 		all.Unknown = append(all.Unknown, out.Unknown...)
