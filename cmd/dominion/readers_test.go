@@ -144,7 +144,7 @@ func TestSignedRosterOpensWithoutItsMisreadLines(t *testing.T) {
 
 	allows := func(name string) bool { return v.Policy.Allow(policy.Subject{Name: name}, "test.ping", "db1") }
 	if !allows("alice") || allows("bob") || v.Misread == nil {
-		t.Errorf("alice is allowed: %v, and bob: %v, with %v; want only alice", allows("alice"), allows("bob"), v.Misread)
+		t.Errorf("alice: %v, bob: %v, with %v; want only alice allowed", allows("alice"), allows("bob"), v.Misread)
 	}
 }
 
@@ -192,7 +192,7 @@ func TestEveryTableReaderFindsTheSameMachines(t *testing.T) {
 		"name" + rows + "# total,2":                      `^\[web1\] <nil>|line 3: the line begins with #`,
 		"name" + rows + "node,52:54:00:00:00:02":         `^\[node web1\] <nil>`,
 		"name" + rows + "sum,52:54:00:00:00:02":          `^\[sum web1\] <nil>`,
-		"box" + rows:                                     `line.1.* headings of a table|first line must name the columns`,
+		"box" + rows:                                     `line.1.* headings of a table|first line must name`,
 		"name" + rows + "\nname,rack\nweb2,a3":           `line.4: "name" looks like the heading of a second table`,
 		"name" + rows + "rack,name\na3,web2":             `line.3: "rack" looks like the heading of a second table`,
 		"name" + rows + "host,group\nweb2,a3":            `line.3: "host" looks like the heading of a second table`,

@@ -18,3 +18,10 @@ for script in r"printf 'caf\351'; printf plain >&2", r"printf plain; printf '\37
     (answer,) = fleet.call("top-1", "command.shell", {"script": script})
     print(answer.ok, answer.stdout, answer.stderr, sorted(key for key in answer.result if key.startswith("std")))
 print([(a.status, a.code, a.stdout) for a in fleet.call("top-1,gone", "test.ping") if not a.ok])
+
+argv = ["touch", b"caf\xe9".decode(errors="surrogateescape")]
+for send in lambda: fleet.call("top-1", "command.run", {"argv": argv}), lambda: fleet.steps("top-1", [{"run": argv}]):
+    try:
+        send()
+    except dominion.Error as e:
+        print("not valid UTF-8" in str(e))

@@ -31,11 +31,11 @@ func TestRead(t *testing.T) {
 		{readYAML, "a: 1\nb: {{ x }}", "bad document: line 2: a list or an object is used as a key"},
 		{readYAML, "a: 1\na: 2", `bad document: line 2: mapping key "a" already defined at line 1`},
 		{ReadJSON, `{} {}`, "unexpected text after"},
-		{readYAML, "a\n---\nb", "unexpected text after"},
+		{readYAML, "a\n---\nb", "second YAML document"},
 		{ReadJSON, ``, "the input is empty"},
 		{readYAML, "", "the input is empty"},
 		{ReadJSON, `{'a': 1}`, "invalid character"},
-		{readYAML, "a: b: c", "mapping values are not allowed"},
+		{readYAML, "a: b: c", "line 1: a line is indented too far"},
 		{ReadJSON, strings.Repeat(" ", MaxDocument+1), "the limit is 4194304 bytes"},
 	} {
 		v, err := c.read([]byte(c.doc))

@@ -78,8 +78,8 @@ func TestStringFunctionsAreBounded(t *testing.T) {
 
 		`OUT.replace("", OUT) == ""`:                      "too long for replace()",
 		`OUT.substring(0, 999).split("").join(OUT) == ""`: "too long for join()",
-		`OUT.indexOf(OUT) == 0`:                           "limit exceeded",
-		`[1, 2, 3, 4].all(i, OUT.trim() != "")`:           "limit exceeded",
+		`OUT.indexOf(OUT) == 0`:                           "limit of 100000 steps",
+		`[1, 2, 3, 4].all(i, OUT.trim() != "")`:           "limit of 100000 steps",
 	} {
 		holds, lacks := judgeOutput(t, strings.ReplaceAll(text, "OUT", "result.stdout"), strings.Repeat("a", 384<<10))
 		if holds != (lacks == nil) || !strings.Contains(fmt.Sprint(lacks), want) {

@@ -159,7 +159,7 @@ func TestCost(t *testing.T) {
 	e := compile(t, many+".all(a, "+many+".all(b, "+many+".all(c, "+many+".all(d, a+b+c+d > 0))))")
 	began := time.Now()
 	ok, lacks, err := e.Judge(t.Context(), where.Machine{Name: "a"})
-	if ok || err != nil || lacks == nil || !strings.Contains(lacks.Error(), "cost") {
+	if ok || err != nil || !errors.Is(lacks, where.ErrTooCostly) {
 		t.Errorf("100^4 rounds = %v, %v, %v; want the cost to be exceeded", ok, lacks, err)
 	}
 	wait.Promise(t, "a costly condition is ended", time.Since(began), 10*time.Second)

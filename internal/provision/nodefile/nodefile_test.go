@@ -87,7 +87,6 @@ func TestSpellings(t *testing.T) {
 		"name, macs, enabled\nn1, \"" + a + ", " + b + "\", NO\nname, macs, enabled\n":                  "n1 0a:00:01 0a:00:02 enabled=false",
 		"name,group,vnfs,boot\nn1,@Web,-,\n":                                                            "n1 group=web vnfs=",
 		"name,mac,ip\nn1," + a + ",10.0.0.1/24\nn1," + b + ",10.0.1.1\n":                                "n1 0a:00:01=10.0.0.1 0a:00:02=10.0.1.1",
-		"name,mac,desc\nn1," + a + ",Z\xfcrich":                                                         "n1 0a:00:01 description=Zürich",
 		"MAC address\n" + a + "\n" + b + "\n" + a:                                                       " 0a:00:01\n 0a:00:02",
 		"name,mac\nn1,\"" + a + "\"  \n":                                                                "n1 0a:00:01",
 		"Name : n1\n\x1b[1mNetboot Enabled\x1b[0m : False\nInterface ===== : eth0\nMAC Address : " + a:  "n1 0a:00:01 boot=local",
@@ -113,7 +112,8 @@ func TestRefusals(t *testing.T) {
 		"dhcp-host=" + a + ",\u00a0n1":                              "a:1: the line contains a no-break space",
 		"dhcp-host=52-54-00-0a-00-01,n1":                            "the line has two names",
 		"Name : n1\nNetboot Enabled : Fals\nInterface ===== : eth0": `a:1: netboot of "n1"`,
-		"nodes:\n\tn1: {}":                                          "not tabs",
+		"nodes:\n\tn1: {}":                                          "a:2: character 1 is a tab",
+		"name,mac,desc\nn1," + a + ",Z\xfcrich":                     "a:2: the line is not UTF-8",
 		"x web1":                                                    `a:1: not a MAC address: "x"`,
 		a + " n1\n52:54:00:0a:00 n2":                                `a:2: not a MAC address: "52:54:00:0a:00"`,
 		a + " n1\n10.0.0.2 n2":                                      "a:2: the line has no MAC address",
@@ -136,7 +136,7 @@ func TestRefusals(t *testing.T) {
 		"nodes:\n  n1:\n    profiles: {a: b}":                       `a:2: "n1" has a repeated key, or a value of the wrong type, in line 3`,
 		`{"name": "n1", "interfaces": {"eth0": {}},`:                "unexpected end of input",
 		"PK\x03\x04\x00":                                            "save it as CSV",
-		strings.Repeat("x y\n", 25):                                 "and 15 more",
+		strings.Repeat("x1 y\n", 25):                                "and 15 more",
 	} {
 		if l, err := read(text); !errors.Is(err, ErrFile) || !strings.Contains(err.Error(), want) || l.Nodes != nil {
 			t.Errorf("Read(%q): %v; want an error with %q", text, err, want)

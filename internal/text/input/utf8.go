@@ -93,8 +93,11 @@ func checkStrings(v reflect.Value, field string) (err error) {
 	case reflect.Struct:
 		for f, member := range v.Fields() {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			if name == "" && !f.Anonymous {
+				name = f.Name
+			}
 			if name != "-" && (f.IsExported() || f.Anonymous) {
-				err = cmp.Or(err, checkStrings(member, cmp.Or(field, name, f.Name)))
+				err = cmp.Or(err, checkStrings(member, cmp.Or(field, name)))
 			}
 		}
 	}

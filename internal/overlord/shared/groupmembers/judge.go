@@ -29,8 +29,8 @@ type Outcome struct {
 	Unknown []string // Unknown has those for which a site's word is missing.
 	// Unconfirmed has those that do not fit by the last records of a silent site. They may be in Lacking too.
 	Unconfirmed []string
-	// TooCostly is one of Unknown for which the condition has passed its limit, or empty.
-	TooCostly string
+	// TooCostly has those of Unknown for which the condition has passed its limit.
+	TooCostly []string
 }
 
 // Judge evaluates a condition for the machines of a route.
@@ -71,7 +71,7 @@ func (f *Finder) Judge(ctx context.Context, c Condition, r Route) (out Outcome) 
 		switch {
 		case errors.Is(v.Lacks, where.ErrTooCostly):
 			out.Unknown = append(out.Unknown, name)
-			out.TooCostly = name
+			out.TooCostly = append(out.TooCostly, name)
 		case isUndecided, mayBeExcluded:
 			out.Unknown = append(out.Unknown, name)
 		case isStale && !v.Matches:

@@ -27,6 +27,9 @@ type Verdicts struct {
 	Unjudged []string // It cannot be evaluated for these. They are sorted.
 	Packages where.SeenPackages
 	Doubts   where.Doubts
+
+	// TooCostly has those of Unjudged for which the condition has passed its limit.
+	TooCostly []string
 }
 
 // Judge evaluates a condition for names, which is sorted. members holds the groups that the condition names.
@@ -61,7 +64,7 @@ func (tr *Resolver) Judge(
 		m.Labels = label.Merge(tr.Storage.Labels.Of(m.Name), above[m.Name])
 		verdict, err := sieve.Judge(ctx, m)
 		if errors.Is(verdict.Lacks, where.ErrTooCostly) {
-			return refuseCostly(m.Name)
+			v.TooCostly = append(v.TooCostly, m.Name)
 		}
 		if verdict.Lacks != nil {
 			v.Unjudged = append(v.Unjudged, m.Name)
@@ -99,8 +102,12 @@ func (tr *Resolver) Judge(
 	return v, nil
 }
 
-func refuseCostly(machine string) error {
-	return call.Errorf(call.Invalid, "--where: for %s, %v", machine, where.ErrTooCostly)
+// refuseCostly fails if a condition has passed its limit for some machines.
+func refuseCostly(machines []string) error {
+	if len(machines) == 0 {
+		return nil
+	}
+	return call.Errorf(call.Invalid, "--where: for %s, %v", slices.Min(machines), where.ErrTooCostly)
 }
 
 // readPackages returns the packages that a condition names, for the machines whose inventory is known.

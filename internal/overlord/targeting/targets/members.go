@@ -78,7 +78,7 @@ func (tr *Resolver) judgeGroup(
 	} else if !g.ByLabels() { // A machine that lacks a label or a fact is plainly no member.
 		undecided = nameset.Subtract(v.Unjudged, tr.Fleet.Names())
 	}
-	return v.Fit, undecided, err
+	return v.Fit, nameset.Sort(slices.Concat(undecided, v.TooCostly)), err
 }
 
 // intersectNames returns those of some names that a set has. Here and below, all lists are sorted.

@@ -109,7 +109,7 @@ func (tr *Resolver) matchBelow(ctx context.Context, in *session.GroupsArgs) *ses
 		return &session.MatchResult{Problem: err.Error()}
 	}
 	v, err := tr.Judge(ctx, cond, tr.Fleet.Names(), members, above)
-	if err != nil {
+	if err = cmp.Or(err, refuseCostly(v.TooCostly)); err != nil {
 		return &session.MatchResult{Problem: err.Error()}
 	}
 	return &session.MatchResult{

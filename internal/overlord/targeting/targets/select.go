@@ -242,15 +242,16 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 	}
 
 	routes := s.listRoutesTo(machines)
-	all := groupmembers.Outcome{Fit: here.Fit, Lacking: here.Unjudged}
+	all := groupmembers.Outcome{Fit: here.Fit, Lacking: here.Unjudged, TooCostly: here.TooCostly}
 	for _, r := range append(slices.Clip(routes), groupmembers.Route{Machines: doubtful}) {
 		out := s.finder.Judge(ctx, prepared, r)
-		if out.TooCostly != "" {
-			return judgement{}, refuseCostly(out.TooCostly)
-		}
+		all.TooCostly = append(all.TooCostly, out.TooCostly...)
 		all.Fit = append(all.Fit, out.Fit...)
 		all.Lacking = append(all.Lacking, out.Lacking...)
 		all.Unknown = append(all.Unknown, out.Unknown...)
+	}
+	if err := refuseCostly(all.TooCostly); err != nil {
+		return judgement{}, err
 	}
 	vetoed := s.finder.ListVetoed(ctx, prepared)
 
