@@ -130,8 +130,8 @@ func (im *importer) plan(tx Tx) error {
 		return errTooManyNodes()
 	}
 	if len(im.problems) == 0 && len(im.modeless) > 0 {
-		return call.Errorf(call.Invalid, "nothing was imported, because these new nodes have no boot mode: %s; add "+
-			"--boot local if they boot from their disks, or --boot provision to provision them at their next "+
+		return call.Errorf(call.Invalid, "nothing was imported, because you must say how these new nodes boot: %s; "+
+			"add --boot local if they boot from their disks, or --boot provision to provision them at their next "+
 			"network boot", phrase.FoldedNames(im.modeless))
 	}
 	return im.refusal()

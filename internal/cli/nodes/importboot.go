@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
 	"dominion/internal/cli"
@@ -34,6 +35,18 @@ func (b *importBoot) makeRow(n nodefile.Node) *apipb.NodeImport {
 		row.BootIfNew = true
 	}
 	return row
+}
+
+// omitFileProvision returns a copy of the request in which only --boot asks for provisioning. A file may list an
+// installed server under a name that the overlord does not know.
+func omitFileProvision(req *apipb.ImportNodesRequest) *apipb.ImportNodesRequest {
+	req = proto.CloneOf(req)
+	for _, row := range req.GetNodes() {
+		if !row.GetBootIfNew() && row.GetBoot() == string(provision.BootProvision) {
+			row.Boot = nil
+		}
+	}
+	return req
 }
 
 // noteKeptModes names the nodes that did not get the boot mode of their rows.

@@ -52,10 +52,9 @@ does not import.
 A node without a name gets the next free name. If a node of that name exists,
 the MAC addresses in the file replace its current ones.
 
-A new node needs a boot mode, from the file or from --boot. If both give one,
-local or hold in the file wins, and otherwise --boot. Only --boot provision lets
-an enrolled machine be provisioned. Import never sets a node that already exists
-to provision; use "dominion node set" for that.`,
+New nodes get the boot mode of --boot, unless the file says local or hold. Import
+never sets a node that already exists to provision; use "dominion node set" for
+that.`,
 		Example: `  # See what would happen with new hardware
   dominion node import nodes.csv --boot provision --dry-run
   # Take over installed machines without provisioning them again
@@ -148,7 +147,8 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 		return err
 	}
 	defer conn.Close()
-	resp, err := sendConfirmed(ctx, a.App, conn.NodeControl.ImportNodes, req, &req.Confirmed)
+	sent := omitFileProvision(req)
+	resp, err := sendConfirmed(ctx, a.App, conn.NodeControl.ImportNodes, sent, &sent.Confirmed)
 	if err != nil {
 		return err
 	}

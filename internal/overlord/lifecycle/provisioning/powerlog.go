@@ -75,7 +75,7 @@ func (l powerLog) update(ctx context.Context, fn func(provTx) error) error {
 		if err := storage.CheckCaller(ctx, tx); err != nil {
 			return err
 		}
-		return fn(provTx{provView: provView{ctx, tx}, tx: tx, ns: l.ns, lastEvent: &lastEvent})
+		return fn(provTx{provView: l.ns.newView(ctx, tx), tx: tx, ns: l.ns, lastEvent: &lastEvent})
 	})
 	if err == nil && lastEvent > 0 {
 		l.ns.events.Stored(lastEvent)

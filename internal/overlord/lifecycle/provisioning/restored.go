@@ -108,7 +108,7 @@ func (ns *Service) loadRestoreState(ctx context.Context) (err error) {
 func (ns *Service) ListRestoreEffects(ctx context.Context) ([]*apipb.RestoreEffect, error) {
 	state := *ns.restore.now.Load()
 	if ns.Storage.Held() {
-		names, err := provision.ListMaybeInstalled(provView{ctx: ctx, r: ns.Storage.DB})
+		names, err := provision.ListMaybeInstalled(ns.newView(ctx, ns.Storage.DB))
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package provisioning
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 	"dominion/internal/machine/event"
 	"dominion/internal/overlord/monitoring/eventstore"
 	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/provision"
 	"dominion/internal/store"
@@ -49,7 +51,7 @@ func (s provStore) update(ctx context.Context, fn func(provTx) error) error {
 		if err := storage.CheckCaller(ctx, tx); err != nil {
 			return err
 		}
-		t := provTx{provView{ctx, tx}, tx, s.ns, &regrouped, &lastEvent}
+		t := provTx{s.ns.newView(ctx, tx), tx, s.ns, &regrouped, &lastEvent}
 		if err := fn(t); err != nil || !isOperator {
 			return err
 		}
@@ -75,7 +77,7 @@ func (s provStore) View(ctx context.Context, fn func(provision.View) error) erro
 	if err := s.checkNotHeld(ctx); err != nil {
 		return err
 	}
-	return fn(provView{ctx, s.ns.Storage.DB})
+	return fn(s.ns.newView(ctx, s.ns.Storage.DB))
 }
 
 // checkNotHeld lets no node boot while the store is on hold: the backup may say that it is approved, or due to be
@@ -102,26 +104,50 @@ type nodeReader interface {
 type provView struct {
 	ctx context.Context //nolint:containedctx // see above
 	r   nodeReader
+	d   *directory.Directory
+}
+
+func (ns *Service) newView(ctx context.Context, r nodeReader) provView {
+	return provView{ctx: ctx, r: r, d: ns.Directory.Last()}
+}
+
+// findKeyBelow returns a stand-in for the key of a site's machine or host, which the store lacks. It is empty for any
+// other name.
+func (v provView) findKeyBelow(name string) string {
+	if v.d.IsBelow(name) || v.d.Hosts.Has(name) {
+		return "below"
+	}
+	return ""
+}
+
+// completeNode takes the store's answer for a node, and lets the machines of sites count as enrolled.
+func (v provView) completeNode(n provision.Node, err error) (provision.Node, bool, error) {
+	n.Key = cmp.Or(n.Key, v.findKeyBelow(n.Name))
+	return storage.Found(n, err)
 }
 
 // Node implements provision.NodeView.
 func (v provView) Node(name string) (provision.Node, bool, error) {
-	return storage.Found(v.r.Node(v.ctx, name))
+	return v.completeNode(v.r.Node(v.ctx, name))
 }
 
 // NodeOf implements provision.NodeView.
 func (v provView) NodeOf(hwaddr string) (provision.Node, bool, error) {
-	return storage.Found(v.r.NodeOf(v.ctx, hwaddr))
+	return v.completeNode(v.r.NodeOf(v.ctx, hwaddr))
 }
 
 // NodeAt implements provision.NodeView.
 func (v provView) NodeAt(addr netip.Addr) (provision.Node, bool, error) {
-	return storage.Found(v.r.NodeAt(v.ctx, addr.String()))
+	return v.completeNode(v.r.NodeAt(v.ctx, addr.String()))
 }
 
 // Nodes implements provision.NodeView.
 func (v provView) Nodes() ([]provision.Node, error) {
-	return v.r.Nodes(v.ctx)
+	nodes, err := v.r.Nodes(v.ctx)
+	for i, n := range nodes {
+		nodes[i].Key = cmp.Or(n.Key, v.findKeyBelow(n.Name))
+	}
+	return nodes, err
 }
 
 // Nonce implements provision.NonceView.
@@ -170,7 +196,7 @@ func (t provTx) DeleteNode(name string) error {
 // EnrolledKey implements provision.NodeTx.
 func (t provTx) EnrolledKey(name string) (string, error) {
 	keys, err := t.tx.EnrolledKeys(t.ctx, []string{name})
-	return keys[name], err
+	return cmp.Or(keys[name], t.findKeyBelow(name)), err
 }
 
 // Booted implements provision.NonceTx.
