@@ -78,6 +78,9 @@ linters:
       # These hang on the daemon's life, or on the session, not on a request.
       - text: (showCheckpoint|sendOutput|announce->notify|find->find\$1->ask|raw->raw|do->do)
         linters: [contextcheck]
+      # It takes the context from its command.
+      - text: ->readHosts
+        linters: [contextcheck]
       # Sites encrypt their backups to ssh and X25519 keys, which must keep working.
       - path: ^internal/overlord/server/backuparchive/
         text: not post-quantum

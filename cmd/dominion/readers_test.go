@@ -101,6 +101,7 @@ func listYAMLReaders(t *testing.T) map[string]yamlReader {
 
 func TestEveryYAMLReaderRefusesWhatItWouldMisread(t *testing.T) {
 	const bang, joined = "begins with ! in quotes", "YAML joins the lines"
+	const comment = "comment would hide the lines"
 	for name, reader := range listYAMLReaders(t) {
 		for _, tt := range []struct {
 			value, want string
@@ -115,12 +116,22 @@ func TestEveryYAMLReaderRefusesWhatItWouldMisread(t *testing.T) {
 			{value: "\n      1 ==\n      1", want: joined},
 			{value: " '1 ==\n      1'", want: joined},
 
+			{value: " >\n      1 == 1 // why\n      && 1 == 2", want: comment},
+			{value: " 1 == 1 // why\n      && 1 == 2", want: comment},
+
+			{value: " |\n      1 == 1 // why\n      && 1 == 2"},
+			{value: " >\n      1 == 1 &&\n      1 == 2 // why && how"},
+			{value: " >\n      'a //b' == \"http://c\"\n      && 1 == 2"},
 			{value: " 1 != 2 # !"},
 			{value: ` "! (1 == 2)"`},
 			{value: "\n      1 == 1"},
 			{value: " >-\n      ! (1 ==\n      2)"},
 			{value: " |-\n      1 ==\n      1"},
 		} {
+			isCondition := strings.HasSuffix(reader.start, "when:") || strings.HasSuffix(reader.start, "if:")
+			if strings.Contains(tt.value, "//") && !isCondition {
+				continue
+			}
 			if tt.want == joined && !reader.isCommand {
 				tt.want = ""
 			}
@@ -128,7 +139,8 @@ func TestEveryYAMLReaderRefusesWhatItWouldMisread(t *testing.T) {
 			err := reader.read(reader.start + tt.value + "\n")
 			got := fmt.Sprint(err)
 			namesLine := strings.Contains(got, fmt.Sprintf("%d: ", line)) || tt.want == joined
-			if (err == nil) != (tt.want == "") || err != nil && !(strings.Contains(got, tt.want) && namesLine) {
+			isExplained := strings.Contains(got, tt.want) && namesLine
+			if (err == nil) != (tt.want == "") || err != nil && !isExplained {
 				t.Errorf("%s with %q: %v; want %q in line %d", name, tt.value, err, tt.want, line)
 			}
 		}
@@ -217,6 +229,18 @@ func TestEveryTableReaderFindsTheSameMachines(t *testing.T) {
 	}
 }
 
+func TestLabelsGoToNoHostOfAGuest(t *testing.T) {
+	const guests = "VM,State,Host\nweb1,on,db1"
+	if names, err := listTableReaders(t)["label import"](guests); err == nil {
+		t.Errorf("labels for %v; want a refusal", names)
+	}
+
+	table, err := label.ReadTable([]byte(guests), label.TableOptions{IsMachine: isTestMachine, NameColumn: "Host"})
+	if err != nil || table.Labels["db1"] == nil {
+		t.Errorf("with the column Host: %v, %v; want labels for db1", table.Labels, err)
+	}
+}
+
 func TestListsPassAndTablesAreNoLists(t *testing.T) {
 	const headings = "looks like the headings of a table"
 	readers := listTableReaders(t)
@@ -230,6 +254,13 @@ func TestListsPassAndTablesAreNoLists(t *testing.T) {
 		"node\nweb1\nsum":             "[node sum web1] <nil>",
 		"node,mail\nweb1,db1":         "[db1 mail node web1] <nil>",
 		"server,replaces\nweb1,db1":   "[web1] <nil>",
+		"# the server list\nweb1,db1": "[db1 web1] <nil>",
+		"rack,host\na3,web1":          "[web1] <nil>",
+		"peer,name\ndb1,web1":         "[web1] <nil>",
+
+		"#,name,backup\n1,web1,db1":  "line 1 " + headings,
+		"# name,peer\nweb1,db1":      "line 1 " + headings,
+		"VM,State,Host\nweb1,on,db1": `line 2: both the columns "VM" and "Host" have machines`,
 
 		"box,replaces\nweb1,db1":          "line 1 " + headings,
 		"box\treplaces\nweb1\tdb1":        "line 1 " + headings,

@@ -44,17 +44,19 @@ func (s *sheet) readNames(r row) ([]string, error) {
 	return []string{name}, nil
 }
 
+// ownHeadings are those of Dominion's own tables, in which name may be that of a package.
+var ownHeadings = []string{"machine", "machines", "name"}
+
 // openMachineSheet returns nil for a list. A list may begin with a machine whose name is a heading, such as server.
 func openMachineSheet(text string, has IsMachine) (*sheet, error) {
-	own := []string{"machine", "machines", "name"} // In Dominion's own tables, name may be that of a package.
-	s := openSheet(text, append(own, input.ListNameHeadings()...), 1)
+	s := openSheet(text, slices.Concat(ownHeadings, input.ListNameHeadings()), 1)
 	if s == nil {
 		return nil, nil
 	}
 
 	heading := s.header.cells[s.nameAt]
-	if slices.Contains(own, input.HeadingKey(heading)) || !slices.ContainsFunc(s.header.cells, has.isIn) {
-		return s, s.checkHeader(has)
+	if slices.Contains(ownHeadings, input.HeadingKey(heading)) || !slices.ContainsFunc(s.header.cells, has.isIn) {
+		return s, cmp.Or(s.checkHeader(has), s.checkFirstColumn(has))
 	}
 	isNoMachine := func(cell string) bool { return cell != "" && !has.isIn(cell) && !hasDigit(cell) }
 	if slices.ContainsFunc(s.header.cells, isNoMachine) {

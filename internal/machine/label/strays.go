@@ -40,6 +40,23 @@ func (s *sheet) checkHeader(has IsMachine) error {
 	return nil
 }
 
+// checkFirstColumn refuses a table that begins with other machines than those of its name column, as a list of guests
+// and their hosts does.
+func (s *sheet) checkFirstColumn(has IsMachine) error {
+	heading := s.header.cells[s.nameAt]
+	if s.nameAt == 0 || slices.Contains(ownHeadings, input.HeadingKey(heading)) {
+		return nil
+	}
+	for r := range s.readRows {
+		first := r.cellAt(0)
+		if !strings.EqualFold(first, r.cellAt(s.nameAt)) && has.isIn(first) {
+			return fmt.Errorf("line %d: both the columns %.40q and %.40q have machines; change the heading of the one "+
+				`that you mean to "name"`, r.line, s.header.cellAt(0), heading)
+		}
+	}
+	return nil
+}
+
 // checkRow refuses a row that a person would not take for a machine's: a total, or the header of another table.
 func (s *sheet) checkRow(r row, has IsMachine) error {
 	name := r.cellAt(s.nameAt)
@@ -68,6 +85,7 @@ func (s *sheet) checkRow(r row, has IsMachine) error {
 // It also refuses a total and a spreadsheet's error value.
 func CheckList(text string, has IsMachine) error {
 	number, heading := 0, 0
+	above := ""
 	mayBeHeading := true // A header is the first line with several words, at the start or after an empty line.
 	for line := range strings.Lines(text) {
 		number++
@@ -77,6 +95,10 @@ func CheckList(text string, has IsMachine) error {
 			return fmt.Errorf("line %d: "+input.ErrorValue, number, first)
 		}
 		mayBeHeading = mayBeHeading || line == ""
+		if mayBeHeading && isHeaderOf(above, line) {
+			return fmt.Errorf("line %d looks like the headings of a table; delete the # at its start", number-1)
+		}
+		above = line
 		if line, _, _ = strings.Cut(line, "#"); line == "" {
 			continue
 		}
@@ -96,6 +118,18 @@ func CheckList(text string, has IsMachine) error {
 		}
 	}
 	return nil
+}
+
+// isHeaderOf reports whether a comment has the headings for the cells of the line below it.
+func isHeaderOf(comment, line string) bool {
+	if !strings.HasPrefix(comment, "#") || strings.HasPrefix(line, "#") {
+		return false
+	}
+	return slices.ContainsFunc([]string{",", ";", "\t", "|"}, func(comma string) bool {
+		headings := strings.Split(comment, comma)
+		fitsLine := len(headings) > 1 && len(headings) == strings.Count(line, comma)+1
+		return fitsLine && slices.ContainsFunc(headings, input.IsNameHeading)
+	})
 }
 
 func isSeparator(c rune) bool { return unicode.IsSpace(c) || strings.ContainsRune(",;|", c) }

@@ -122,6 +122,11 @@ func (r *tableReader) readHeader(text string) error {
 	if err := r.checkHeader(r.options.IsMachine); err != nil {
 		return err
 	}
+	if r.options.NameColumn == "" {
+		if err := r.checkFirstColumn(r.options.IsMachine); err != nil {
+			return err
+		}
+	}
 	if len(r.titleWords) > 0 {
 		r.addNote("the header is in line %d; the text above it is ignored", r.header.line)
 	}

@@ -64,8 +64,8 @@ type File[T any] struct {
 	Value T
 	// Root is nil if the file is empty.
 	Root *yaml.Node
-	// Misread is an *Error if YAML has dropped a ! or joined the lines of a command. The caller must refuse such a
-	// file, unless that would lose a machine or a backup.
+	// Misread is an *Error if Tree.CheckValues fails, or YAML has joined the lines of a command. The caller must
+	// refuse such a file, unless that would lose a machine or a backup.
 	Misread error
 }
 
@@ -88,7 +88,7 @@ func parseFile[T any](path string, b []byte) (File[T], error) {
 	}
 
 	f := File[T]{Root: tree.Root}
-	fitter := &fitter{tree: tree, misread: tree.CheckBangs(tree.Root)}
+	fitter := &fitter{tree: tree, misread: tree.CheckValues(tree.Root)}
 	n, err := fitter.fit(tree.Root, reflect.TypeFor[T](), "", "")
 	if err == nil {
 		err = n.Decode(&f.Value)

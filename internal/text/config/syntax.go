@@ -18,7 +18,7 @@ import (
 func Document(b []byte) (*yaml.Node, error) {
 	t, err := ParseTree(b)
 	if err == nil {
-		err = t.CheckBangs(t.Root)
+		err = t.CheckValues(t.Root)
 	}
 	if err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func Document(b []byte) (*yaml.Node, error) {
 	return t.Root, nil
 }
 
-// ParseTree is Document without Tree.CheckBangs, for text that must open because it is stored or signed.
+// ParseTree is Document without Tree.CheckValues, for text that must open because it is stored or signed.
 func ParseTree(b []byte) (*Tree, error) {
 	b, err := input.Text(b)
 	if err != nil {

@@ -8,9 +8,21 @@ import (
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
+
+	"dominion/internal/text/lazyregexp"
 )
 
-var errBang = errors.New("put a value that begins with ! in quotes")
+var (
+	errBang        = errors.New("put a value that begins with ! in quotes")
+	errLongComment = errors.New("YAML joins the lines of this condition, so its // comment would hide the lines " +
+		"after it; begin the value with |")
+)
+
+// conditionKeys are those whose value is a condition, in any of Dominion's files.
+var conditionKeys = []string{"when", "if", "until", "critical"}
+
+// stringOrComment matches the parts of a condition in which // can stand.
+var stringOrComment = lazyregexp.New(`"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|//.*`)
 
 // ErrJoinedLines describes a value for which Tree.JoinsLines is true.
 var ErrJoinedLines = errors.New("YAML joins the lines of this value into one; begin it with | to keep the lines, " +
@@ -27,18 +39,22 @@ type Tree struct {
 	lineStarts []int
 }
 
-// CheckBangs returns an *Error for the first value in n that begins with an unquoted !. YAML takes that for a tag and
-// drops it, which inverts a condition or a target. YAML's own tags, such as !!str, pass. n may be nil.
-func (t *Tree) CheckBangs(n *yaml.Node) error {
-	if n == nil || !strings.Contains(t.text, "!") {
+// CheckValues returns an *Error for the first value in n of which YAML would drop a part. It takes an unquoted ! for a
+// tag, which inverts a condition or a target; its own tags, such as !!str, pass. And it may join the lines of a
+// condition into a comment. n may be nil.
+func (t *Tree) CheckValues(n *yaml.Node) error {
+	if n == nil || !strings.Contains(t.text, "!") && !strings.Contains(t.text, "//") {
 		return nil
 	}
-	return t.findBang(n, "")
+	return t.findMisread(n, "")
 }
 
-func (t *Tree) findBang(n *yaml.Node, key string) error {
-	if source := t.readFrom(n); hasPrefix(source, "!") && !hasPrefix(source, "!!") {
+func (t *Tree) findMisread(n *yaml.Node, key string) error {
+	switch source := t.readFrom(n); {
+	case hasPrefix(source, "!") && !hasPrefix(source, "!!"):
 		return &Error{Line: n.Line, Key: fmt.Sprintf("%.60s", key), Err: errBang}
+	case slices.Contains(conditionKeys, key) && t.extendsComment(n):
+		return &Error{Line: n.Line, Key: key, Err: errLongComment}
 	}
 
 	for i, child := range n.Content {
@@ -46,11 +62,31 @@ func (t *Tree) findBang(n *yaml.Node, key string) error {
 		if n.Kind == yaml.MappingNode && i%2 == 1 {
 			below = n.Content[i-1].Value
 		}
-		if err := t.findBang(child, below); err != nil {
+		if err := t.findMisread(child, below); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// extendsComment reports whether YAML has joined further lines to a comment in a condition.
+func (t *Tree) extendsComment(n *yaml.Node) bool {
+	if n.Style != yaml.FoldedStyle && !t.JoinsLines(n) {
+		return false
+	}
+
+	rest := t.text
+	for _, part := range stringOrComment().FindAllString(n.Value, -1) {
+		if !strings.HasPrefix(part, "//") {
+			continue
+		}
+		at := strings.Index(rest, part)
+		if at < 0 { // No line of the file has all of it.
+			return true
+		}
+		rest = rest[at:]
+	}
+	return false
 }
 
 // JoinsLines reports whether n is a value of several lines without | or >, of which YAML has made one line.

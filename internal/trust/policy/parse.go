@@ -124,7 +124,7 @@ func Parse(text []byte) (*Policy, error) {
 	language := sync.OnceValue(func() *where.Calls { return where.NewCalls(nil) })
 	for _, n := range root.Content {
 		l, err := parseLine(n, keys, language)
-		misread := wrapYAMLError(tree.CheckBangs(n))
+		misread := wrapYAMLError(tree.CheckValues(n))
 		switch {
 		case err != nil:
 			return nil, cmp.Or(misread, err)
@@ -137,9 +137,9 @@ func Parse(text []byte) (*Policy, error) {
 	return p, nil
 }
 
-// Misread returns an ErrPolicy for the first line from which YAML has dropped a !. Such a line grants nothing, because
-// it would allow the opposite of what it says. The other lines count, so that a stored policy locks nobody out. p may
-// be nil.
+// Misread returns an ErrPolicy for the first line of which YAML has dropped a part. Such a line grants nothing,
+// because it may allow more than it says. The other lines count, so that a stored policy locks nobody out. p may be
+// nil.
 func (p *Policy) Misread() error {
 	if p == nil {
 		return nil

@@ -49,7 +49,7 @@ type Roster struct {
 	Stay, Exempt *target.Expr
 	policy.Members
 	Policy *policy.Policy
-	// Misread names the first value from which YAML has dropped a !, or is nil. A new version must not have one, but a
+	// Misread names the first value of which YAML has dropped a part, or is nil. A new version must not have one, but a
 	// signed version opens. Policy lacks the lines that have such a value.
 	Misread error
 
@@ -116,7 +116,7 @@ func (r *Roster) read() error {
 	if err != nil {
 		return addLine(err)
 	}
-	r.Misread = addLine(tree.CheckBangs(tree.Root))
+	r.Misread = addLine(tree.CheckValues(tree.Root))
 
 	values := make(map[string]*yaml.Node)
 	err = eachPair(tree.Root, func(key string, value *yaml.Node) error {
@@ -126,7 +126,7 @@ func (r *Roster) read() error {
 		return nil
 	})
 	if lines := values["policy"]; lines != nil && lines.Kind == yaml.SequenceNode {
-		lines.Content = slices.DeleteFunc(lines.Content, func(n *yaml.Node) bool { return tree.CheckBangs(n) != nil })
+		lines.Content = slices.DeleteFunc(lines.Content, func(n *yaml.Node) bool { return tree.CheckValues(n) != nil })
 	}
 	for i := 0; err == nil && i < len(keys); i++ {
 		if value := values[keys[i]]; !isEmpty(value) {

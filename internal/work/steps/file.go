@@ -71,7 +71,7 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 		return nil, err
 	}
 	doc := r.tree.Root
-	switch err := r.tree.CheckBangs(doc); {
+	switch err := r.tree.CheckValues(doc); {
 	case err != nil:
 		return nil, err
 	case doc == nil || doc.Kind != yaml.SequenceNode || len(doc.Content) == 0:
