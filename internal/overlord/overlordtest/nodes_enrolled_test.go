@@ -30,7 +30,7 @@ func wantOldClientProvisioned(t *testing.T, s *overlordtest.Site) {
 	}
 }
 
-func TestMachineThatEnrolsAfterItsNodeWasAddedIsProvisionedByNoProtocol(t *testing.T) {
+func TestNoProtocolProvisionsAnEnrolledMachine(t *testing.T) {
 	t.Parallel()
 	s := newSiteWithNode(t)
 	m := s.Metal(overlordtest.MAC1, "", nil)
@@ -54,7 +54,7 @@ func TestMachineThatEnrolsAfterItsNodeWasAddedIsProvisionedByNoProtocol(t *testi
 	wantOldClientProvisioned(t, s)
 }
 
-func TestNodeThatEnrolsAfterItsOwnProvisioningBootsAgain(t *testing.T) {
+func TestDisklessNodeBootsAgain(t *testing.T) {
 	t.Parallel()
 	for name, provision := range map[string]func(*testing.T, *overlordtest.Site) minion.Config{
 		"Perceus's protocol": func(t *testing.T, s *overlordtest.Site) minion.Config {

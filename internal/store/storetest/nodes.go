@@ -157,7 +157,8 @@ func testNonces(t *testing.T, db *store.DB) {
 	}
 	for _, role := range []pki.Role{pki.Operator, pki.Minion} { // in this order
 		Update(t, db, func(tx *store.Tx) error {
-			return tx.PutCert(ctx, enrol.Cert{Serial: string(role), Identity: pki.Identity{Role: role, Name: "n1"}})
+			id := pki.Identity{Role: role, Name: "n1"}
+			return tx.PutCert(ctx, enrol.Cert{Serial: string(role), Identity: id, NotAfter: time.Unix(1, 0)})
 		})
 		if taken, err := db.NameTaken(ctx, "n1"); err != nil || taken != (role == "minion") {
 			t.Errorf("NameTaken with a certificate of role %s = %t, %v", role, taken, err)
