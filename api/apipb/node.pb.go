@@ -509,6 +509,9 @@ type ProvisionInfo struct {
 	Capsules    []string `protobuf:"bytes,11,rep,name=capsules,proto3" json:"capsules,omitempty"`                         // the names of the VNFS capsules on this overlord, sorted
 	// true if more capsules may exist at the overlord above, from which this overlord fetches their files
 	CapsulesAbove bool `protobuf:"varint,12,opt,name=capsules_above,json=capsulesAbove,proto3" json:"capsules_above,omitempty"`
+	ServesPerceus bool `protobuf:"varint,13,opt,name=serves_perceus,json=servesPerceus,proto3" json:"serves_perceus,omitempty"` // true if provision.legacy_listen is set
+	// why node scripts cannot use the files that were imported to /etc/perceus; empty if they can, or if there are none
+	EtcProblem    string `protobuf:"bytes,14,opt,name=etc_problem,json=etcProblem,proto3" json:"etc_problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +621,20 @@ func (x *ProvisionInfo) GetCapsulesAbove() bool {
 		return x.CapsulesAbove
 	}
 	return false
+}
+
+func (x *ProvisionInfo) GetServesPerceus() bool {
+	if x != nil {
+		return x.ServesPerceus
+	}
+	return false
+}
+
+func (x *ProvisionInfo) GetEtcProblem() string {
+	if x != nil {
+		return x.EtcProblem
+	}
+	return ""
 }
 
 // NodeCounts says how many nodes there are.
@@ -2183,7 +2200,7 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\rNodesResponse\x12'\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x11.dominion.v1.NodeR\x05nodes\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x128\n" +
-	"\tprovision\x18\x03 \x01(\v2\x1a.dominion.v1.ProvisionInfoR\tprovision\"\xbc\x02\n" +
+	"\tprovision\x18\x03 \x01(\v2\x1a.dominion.v1.ProvisionInfoR\tprovision\"\x84\x03\n" +
 	"\rProvisionInfo\x12\x1a\n" +
 	"\bstatedir\x18\x01 \x01(\tR\bstatedir\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\x12\x1d\n" +
@@ -2196,7 +2213,10 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\x06states\x18\b \x03(\tR\x06states\x12!\n" +
 	"\fboot_address\x18\t \x01(\tR\vbootAddress\x12\x1a\n" +
 	"\bcapsules\x18\v \x03(\tR\bcapsules\x12%\n" +
-	"\x0ecapsules_above\x18\f \x01(\bR\rcapsulesAbove\"L\n" +
+	"\x0ecapsules_above\x18\f \x01(\bR\rcapsulesAbove\x12%\n" +
+	"\x0eserves_perceus\x18\r \x01(\bR\rservesPerceus\x12\x1f\n" +
+	"\vetc_problem\x18\x0e \x01(\tR\n" +
+	"etcProblem\"L\n" +
 	"\n" +
 	"NodeCounts\x12\x10\n" +
 	"\x03all\x18\x01 \x01(\x04R\x03all\x12\x12\n" +

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"path"
-	"strings"
 	"syscall"
 	"time"
 
@@ -32,7 +31,7 @@ func (s *Service) BootHandler() http.Handler {
 	}
 	legacy := s.handle("node.file", s.legacyFile)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, LegacyPath) { // bypass the mux, which would redirect paths with ".."
+		if _, ok := s.findLegacyName(r); ok { // bypass the mux, which would redirect paths with ".."
 			legacy(w, r)
 			return
 		}

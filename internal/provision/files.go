@@ -29,7 +29,7 @@ func (s *Service) file(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	name := strings.TrimPrefix(r.URL.Path, wire.Path+filesPath)
+	name := collapseSlashes(strings.TrimPrefix(r.URL.Path, wire.Path+filesPath))
 	n, session, err := s.mayRead(r, from)
 	if err != nil {
 		if f, ok := errors.AsType[*Refusal](err); ok {
@@ -43,6 +43,14 @@ func (s *Service) file(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer leave()
 	return s.serveFile(w, r, n, fileAsk{root: s.root, below: name, name: name, session: session, from: from})
+}
+
+// collapseSlashes replaces each run of slashes with one. Scripts make such runs when they join paths.
+func collapseSlashes(name string) string {
+	for strings.Contains(name, "//") {
+		name = strings.ReplaceAll(name, "//", "/")
+	}
+	return name
 }
 
 // fileAsk is a node's authorised request for a file.

@@ -20,6 +20,8 @@ import (
 // Legacy configures the service for nodes that speak the old protocol.
 type Legacy struct {
 	Rules nodescript.Rules // the same as the Assembler's
+	// Prefix is VNFSPREFIX, which the scripts of Perceus put before the paths of their URLs.
+	Prefix string
 	// Neighbour looks up the MAC address of a local IP address in the ARP table.
 	Neighbour func(addr netip.Addr) (hwaddr string, ok bool)
 	// Enrolled reports whether a machine of this name is enrolled.

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/netip"
+	"path"
 	"strings"
 	"sync"
 	"syscall"
@@ -29,6 +30,15 @@ const (
 	lookEvery = 10 * time.Millisecond
 )
 
+// findLegacyName returns the file that a request names below LegacyPath, or below the path of Perceus's web server.
+func (s *Service) findLegacyName(r *http.Request) (string, bool) {
+	asked := collapseSlashes(r.URL.Path)
+	if name, ok := strings.CutPrefix(asked, LegacyPath); ok {
+		return name, true
+	}
+	return strings.CutPrefix(asked, path.Join("/", s.cfg.Legacy.Prefix, "perceus")+"/")
+}
+
 // legacyFile is GET and HEAD /legacy/PATH.
 func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -38,7 +48,7 @@ func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	name := strings.TrimPrefix(r.URL.Path, LegacyPath)
+	name, _ := s.findLegacyName(r)
 	n, err := s.nodeAt(r, from)
 	if err != nil {
 		if f, ok := errors.AsType[*Refusal](err); ok && !f.quiet {

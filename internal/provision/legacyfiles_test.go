@@ -72,7 +72,8 @@ func TestLegacyFilesStayInTheCapsules(t *testing.T) {
 		"vnfs/v/x": 200, "vnfs/v/in": 200, "vnfs/v/y%252fz": 200, "vnfs/v%2fx": 200, "vnfs/v/x?sha256": 200, "vnfs/v/x?other": 200,
 		"top": 403, "boot/kernel": 403, "nodescripts/init/all/10-x": 403, "": 403, "vnfs": 403, "vnfs/": 403, "VNFS/v/x": 403,
 		"vnfs/../top": 403, "vnfs/v/../../top": 403, "vnfs/%2e%2e/top": 403, "vnfs%2f..%2ftop": 403, "vnfs/..%2ftop": 403, "vnfs/v/%2e/x": 403, "../top": 403, "%2e%2e/top": 403,
-		"vnfs//v/x": 403, "/vnfs/v/x": 403, "vnfs/v/x/": 403, "vnfs/v/..\\..\\top": 403, "vnfs/v/x%00": 403,
+		"vnfs//v/x": 200, "/vnfs/v///x": 200, "vnfs//../top": 403, "/nodescripts//init/all/10-x": 403,
+		"vnfs/v/x/": 403, "vnfs/v/..\\..\\top": 403, "vnfs/v/x%00": 403,
 		"vnfs/v/out": 403, "vnfs/v/up": 403, "vnfs/v/scripts/init/all/10-x": 403, "vnfs/v/abs": 403, "vnfs/v/loop": 403,
 		"vnfs/v/none": 404, "vnfs/v/folder": 404, "vnfs/v": 404, "vnfs/v/x/y": 404, "vnfs/" + strings.Repeat("x", 300): 404,
 	} {
@@ -95,6 +96,24 @@ func TestLegacyFilesStayInTheCapsules(t *testing.T) {
 	for _, method := range []string{"POST ", "PUT ", "DELETE "} {
 		if got, _ := b.ask("127.0.0.1", method+LegacyPath+"vnfs/v/x"); got != 405 {
 			t.Errorf("%s: %d", method, got)
+		}
+	}
+}
+
+// The getfile of Perceus asks for http://$VNFSMASTER/$VNFSPREFIX/perceus/PATH.
+func TestLegacyFilesAreAtTheURLOfPerceus(t *testing.T) {
+	for _, prefix := range []string{"", "/export", "a/b/"} {
+		b := newOldBench(t, func(c *Config) { c.Legacy.Prefix = prefix })
+		b.put("vnfs/v/rootfs/boot/k", []byte("good"))
+		b.put("top", []byte("secret"))
+		url := "GET /" + prefix + "/perceus/"
+		if got, text := b.ask("127.0.0.1", url+"vnfs/v/rootfs//boot/k"); got != 200 || text != "good" {
+			t.Errorf("%s: %d %q", url, got, text)
+		}
+		for from, name := range map[string]string{"127.0.0.1": "top", "127.0.0.9": "vnfs/v/rootfs/boot/k"} {
+			if got, _ := b.ask(from, url+name); got != 403 {
+				t.Errorf("%s%s from %s: %d; want 403", url, name, from, got)
+			}
 		}
 	}
 }

@@ -1,15 +1,11 @@
 package nodes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/provision"
 	"dominion/internal/provision/nodefile"
 	"dominion/internal/provision/nodescript"
 	"dominion/internal/provision/perceussite"
@@ -30,12 +27,16 @@ type siteImport struct {
 	dry, replace, run bool
 	boot              importBoot
 
-	site    *perceussite.Site
-	conn    *client.Conn         // nil in a dry run without an overlord
-	how     *apipb.ProvisionInfo // likewise
-	target  perceussite.Target
-	rows    []importRow
-	differs bool // a node gets other scripts than from Perceus
+	site   *perceussite.Site
+	conn   *client.Conn         // nil in a dry run without an overlord
+	how    *apipb.ProvisionInfo // likewise
+	target perceussite.Target
+	inputs *perceussite.Inputs
+	rows   []importRow
+
+	isIncomplete bool            // Something that matters is missing or different.
+	affected     map[string]bool // These nodes would boot differently than under Perceus.
+	provisioned  map[string]bool // These nodes would be provisioned, unless the import holds them.
 }
 
 // importRow is one line of the report.
@@ -54,24 +55,28 @@ const (
 	didDiffer = "differs"
 	didSame   = "same"
 	didTodo   = "to do"
+	didHold   = "held"
+	didUnused = "not used"
 )
 
 // ImportPerceusCommand returns dominion import perceus.
 func ImportPerceusCommand(a *cli.App) *cobra.Command {
-	s := &siteImport{a: a}
+	s := &siteImport{a: a, affected: make(map[string]bool), provisioned: make(map[string]bool)}
 	cmd := &cobra.Command{
 		Use: "perceus DIR NODES", Short: "Import the nodes, groups, capsules and scripts of Perceus",
-		Long: `This command copies a Perceus site to the overlord on this host. DIR is the old
-state directory, or a copy of the old master's /. NODES is a file with the
-output of "perceus node show", or - for standard input. DIR is not changed, and
-the import is safe to repeat.
+		Long: `This command copies a Perceus site to the overlord on this host. DIR is a copy
+of the old master's /, or the state directory var/lib/perceus in that copy.
+NODES is a file with the output of "perceus node show", or - for standard input.
+The old /etc/perceus is copied to /etc/perceus, where scripts keep their state.
+The import is safe to repeat.
 
 Nodes that Perceus booted from their disks keep doing so. All other new nodes get
 the mode of --boot; with provision, they boot as they did under Perceus.
 
-With the setting "rules: perceus-1.9.3", each node should get the same scripts
-that Perceus gave it. The import checks this, and exits with status 3 if a node
-would get different scripts.
+The report accounts for each file and each configuration key. With the setting
+"rules: perceus-1.9.3", each node should get the same scripts that Perceus gave
+it. If something that its scripts use is missing or different, the import sets
+the node to boot=hold instead of provision, and exits with status 3.
 
 The report also names each node whose script would differ under the other rule
 set, "rules: documented". For this comparison the import only reads the scripts.
@@ -131,22 +136,25 @@ func (s *siteImport) do(ctx context.Context, dir, file string) error {
 	if err = s.findTarget(ctx, err); err != nil {
 		return err
 	}
-	// The overlord checks the nodes before any file is copied, and gets them after all their scripts are there.
-	if _, err := s.sendNodes(ctx, true); err != nil {
+	if s.inputs, err = s.site.FindInputs(ctx); err != nil {
+		return fmt.Errorf("read the scripts: %w", err)
+	}
+	// The overlord checks the nodes before any file is copied, and gets them once it is known which must be held.
+	if err := s.checkNodes(ctx); err != nil {
 		return err
 	}
 	if err = s.copy(ctx, plan); err == nil {
-		err = s.importNodes(ctx)
+		err = s.compare(ctx)
 	}
 	if err == nil {
-		err = s.compare(ctx)
+		err = s.importNodes(ctx)
 	}
 	err = errors.Join(err, cli.List(s.a, "import", s.rows, []string{"WHAT", "NAME", "DID", "NOTE"}, func(r importRow) []string {
 		return []string{r.What, r.Name, r.Did, r.Note}
 	}))
-	if err == nil && s.differs {
-		return cli.ExitWith(cli.ExitIncomplete,
-			"some nodes get different scripts than Perceus gave them; see the rows of scripts that differ")
+	if err == nil && s.isIncomplete {
+		return cli.ExitWith(cli.ExitIncomplete, "the site would not work as it did under Perceus; see the rows "+
+			"\"differs\" and \"to do\"")
 	}
 	return err
 }
@@ -174,117 +182,81 @@ func (s *siteImport) findTarget(ctx context.Context, dialed error) error {
 }
 
 func (s *siteImport) report(what, name, did, note string, args ...any) {
-	if s.dry && did == didImport {
-		did = "would be imported"
+	if s.dry && (did == didImport || did == didHold) {
+		did = "would be " + did
 	}
 	s.rows = append(s.rows, importRow{what, name, did, fmt.Sprintf(note, args...)})
 }
 
-// inPlace reports whether the overlord uses the state directory of Perceus itself.
-func (s *siteImport) inPlace() bool {
-	old, errOld := os.Stat(s.site.Dir)
-	now, errNow := os.Stat(s.target.Dir)
-	return errOld == nil && errNow == nil && os.SameFile(old, now)
+// reportGap reports something that is missing or different. It matters if the scripts of any nodes depend on it.
+func (s *siteImport) reportGap(nodes []string, what, name, did, note string, args ...any) {
+	note = fmt.Sprintf(note, args...)
+	if len(nodes) > 0 && name != folded(nodes) {
+		note += "; this affects " + folded(nodes)
+	}
+	s.report(what, name, did, "%s", note)
+	for _, node := range nodes {
+		s.isIncomplete = true
+		s.affected[node] = true
+	}
 }
 
-func (s *siteImport) copy(ctx context.Context, plan perceussite.Plan) error {
-	if s.inPlace() {
-		s.report("files", s.target.Dir, didKeep, "the overlord uses this state directory, so nothing is copied")
+// checkNodes has the overlord check the nodes, and notes which of them would be provisioned.
+func (s *siteImport) checkNodes(ctx context.Context) error {
+	req := s.makeRequest(true)
+	if s.conn == nil {
+		for _, row := range req.GetNodes() {
+			s.provisioned[row.GetName()] = row.Boot == nil || row.GetBoot() == string(provision.BootProvision)
+		}
 		return nil
 	}
-	if rel, err := filepath.Rel(s.site.Dir, s.target.Dir); err == nil && filepath.IsLocal(rel) {
-		return cli.Usagef("the overlord's provision.statedir, %s, is inside the state directory of Perceus", s.target.Dir)
+	resp, err := sendConfirmed(ctx, s.a, s.conn.NodeControl.ImportNodes, req, &req.Confirmed)
+	for _, r := range resp.GetNodes() {
+		s.provisioned[r.GetNode().GetName()] = r.GetNode().GetBoot() == string(provision.BootProvision)
 	}
-	for _, c := range plan.Capsules {
-		if s.conn != nil && s.target.HasCapsule(c.Name) {
-			s.report("capsule", c.Name, didKeep, "the capsule already exists; to copy it again, first run dominion "+
-				"vnfs delete --force %s", c.Name)
-			continue
-		}
-		if !s.dry {
-			if s.a.ErrTerm {
-				s.a.Note("copying the capsule %s", c.Name)
-			}
-			if err := s.target.CopyCapsule(ctx, c); err != nil {
-				return err
-			}
-		}
-		s.report("capsule", c.Name, didImport, "")
-	}
-	outcomes, err := s.target.CopyFiles(ctx, plan.Files)
-	if err != nil {
-		return err
-	}
-	s.reportFiles(plan, outcomes)
-	return nil
+	return err
 }
 
-func (s *siteImport) reportFiles(plan perceussite.Plan, outcomes []perceussite.Outcome) {
-	var tops []string
-	counts := make(map[string][3]int) // by outcome
-	for i, f := range plan.Files {
-		top, _, _ := strings.Cut(f.Name, "/")
-		if outcomes[i] == perceussite.Kept {
-			s.report("files", f.Name, didKeep, "the existing file differs from the Perceus version; use --replace "+
-				"to overwrite it")
+func (s *siteImport) mustHold(node string) bool { return s.affected[node] && s.provisioned[node] }
+
+func (s *siteImport) makeRequest(dry bool) *apipb.ImportNodesRequest {
+	req := &apipb.ImportNodesRequest{DryRun: dry, Confirmed: s.boot.yesCount}
+	for _, n := range s.site.Nodes {
+		row := s.boot.makeRow(n.Node)
+		if s.mustHold(n.Name) {
+			row.Boot = new(string(provision.BootHold))
+			row.BootIfNew = false
 		}
-		if n, ok := counts[top]; !f.Mode.IsDir() {
-			if n[outcomes[i]]++; !ok {
-				tops = append(tops, top)
-			}
-			counts[top] = n
-		}
+		req.Nodes = append(req.Nodes, row)
 	}
-	for _, top := range tops {
-		if n := counts[top][perceussite.Copied]; n > 0 {
-			s.report("files", top, didImport, "%s", phrase.Plural(n, "file"))
-		}
-		if n := counts[top][perceussite.Same]; n > 0 {
-			s.report("files", top, didSame, "%s", phrase.Plural(n, "file"))
-		}
-	}
-	for _, name := range plan.Outside {
-		s.report("files", name, didImport, "the symbolic link points outside the state directory, so its target is "+
-			"copied instead")
-	}
-	for _, name := range plan.Broken {
-		s.report("files", name, didTodo, "the symbolic link is broken on this host; if its target exists on the old "+
-			"master, copy it from there")
-	}
-	for _, name := range plan.LeftOut {
-		s.report("files", name, didLeave, "the file is a special file, links outside the state directory, or has an "+
-			"invalid name")
-	}
+	return req
 }
 
 // sendNodes returns the names of the nodes by outcome.
-func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]string, error) {
-	byOutcome := make(map[string][]string)
-	req := &apipb.ImportNodesRequest{DryRun: dry, Confirmed: s.boot.yesCount}
-	for _, n := range s.site.Nodes {
-		req.Nodes = append(req.Nodes, s.boot.makeRow(n.Node))
-		if s.conn == nil {
-			byOutcome["added"] = append(byOutcome["added"], n.Name)
-		}
-	}
+func (s *siteImport) sendNodes(ctx context.Context) (map[string][]string, error) {
 	if s.conn == nil {
-		return byOutcome, nil
+		return map[string][]string{"added": s.listNodes()}, nil
 	}
+	req := s.makeRequest(s.dry)
 	resp, err := sendConfirmed(ctx, s.a, s.conn.NodeControl.ImportNodes, req, &req.Confirmed)
 	if err != nil {
 		return nil, err
 	}
+	byOutcome := make(map[string][]string)
 	for _, r := range resp.GetNodes() {
 		byOutcome[r.GetOutcome()] = append(byOutcome[r.GetOutcome()], r.GetNode().GetName())
 	}
-	if !dry {
+	if !s.dry && !s.isIncomplete { // The note says how to provision the nodes.
 		noteKeptModes(s.a, req, resp)
-		for _, name := range resp.GetMissingVnfs() {
-			s.report("capsule", name, didTodo, "this capsule is assigned to nodes, but was not found in the "+
-				"Perceus site")
-		}
 	}
 	return byOutcome, nil
+}
+
+func (s *siteImport) listNodes() (names []string) {
+	for _, n := range s.site.Nodes {
+		names = append(names, n.Name)
+	}
+	return names
 }
 
 func folded(names []string) string {
@@ -292,7 +264,7 @@ func folded(names []string) string {
 }
 
 func (s *siteImport) importNodes(ctx context.Context) error {
-	byOutcome, err := s.sendNodes(ctx, s.dry)
+	byOutcome, err := s.sendNodes(ctx)
 	if err != nil {
 		return err
 	}
@@ -329,6 +301,10 @@ func (s *siteImport) importNodes(ctx context.Context) error {
 			s.report("group", group, did, "%s", phrase.Plural(len(members[group]), "node"))
 		}
 	}
+	if held := slices.DeleteFunc(s.listNodes(), func(name string) bool { return !s.mustHold(name) }); len(held) > 0 {
+		s.report("nodes", folded(held), didHold, "these nodes would boot differently; once that is fixed or "+
+			"acceptable, run: dominion node set '%s' boot=provision", folded(held))
+	}
 	return nil
 }
 
@@ -342,12 +318,12 @@ func (s *siteImport) compare(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("compare the scripts: %w", err)
 	}
-	for _, d := range report.Import {
-		s.report("scripts", folded(d.Nodes), didDiffer, "%s", d.Reason)
+	for _, d := range slices.Concat(report.Import, s.site.CompareHost(s.inputs, s.target.Dir)) {
+		s.reportGap(d.Nodes, "scripts", folded(d.Nodes), didDiffer, "%s", d.Reason)
 	}
-	if s.differs = len(report.Import) > 0; !s.differs && !s.dry {
-		s.report("scripts", "all nodes", didSame, "with the rule set perceus-1.9.3, the nodes get the same scripts "+
-			"as from the old master")
+	for _, file := range s.inputs.Renamed.Sorted() {
+		nodes := s.inputs.Renamed[file]
+		s.reportGap(nodes, "scripts", folded(nodes), didDiffer, "%s uses a name that is now in lower case", file)
 	}
 	if s.run {
 		ran, err := s.runScripts(ctx)
@@ -356,12 +332,27 @@ func (s *siteImport) compare(ctx context.Context) error {
 		}
 		report.Rules = append(report.Rules, ran...)
 	}
+	var dependOnRules []string
 	for _, d := range report.Rules {
 		s.report("rules", folded(d.Nodes), didDiffer, "%s", d.Reason)
+		dependOnRules = append(dependOnRules, d.Nodes...)
 	}
-	rest := "other nodes"
-	if len(report.Rules) == 0 {
-		rest = "all nodes"
+	s.reportSettings(dependOnRules)
+	if !s.isIncomplete {
+		s.reportSame(len(report.Rules) > 0)
+	}
+	return nil
+}
+
+// reportSame says what a comparison has shown for which no input was missing.
+func (s *siteImport) reportSame(someDependOnRules bool) {
+	if !s.dry {
+		s.report("scripts", "all nodes", didSame, "with the rule set perceus-1.9.3, the nodes get the same scripts "+
+			"as from the old master")
+	}
+	rest := "all nodes"
+	if someDependOnRules {
+		rest = "other nodes"
 	}
 	if s.run {
 		s.report("rules", rest, didSame, "both rule sets give the same output")
@@ -369,13 +360,6 @@ func (s *siteImport) compare(ctx context.Context) error {
 		s.report("rules", rest, didSame, "both rule sets agree unless a script fails (only perceus-1.9.3 ignores "+
 			"failures); use --run to find failing scripts")
 	}
-	s.reportSettings(report.UseStatedir)
-	if len(report.UseMaster) > 0 {
-		s.report("files", "/etc/perceus", didTodo, "this directory or Perceus's Perl modules must be on this host, "+
-			"because they are used by %s",
-			cli.ShortTarget(strings.Join(report.UseMaster, ", ")))
-	}
-	return nil
 }
 
 func (s *siteImport) runScripts(ctx context.Context) ([]perceussite.Difference, error) {
@@ -389,26 +373,4 @@ func (s *siteImport) runScripts(ctx context.Context) ([]perceussite.Difference, 
 			s.a.Note("ran the scripts of %d of %d nodes", done, len(s.site.Nodes))
 		}
 	})
-}
-
-// reportSettings names the keys of overlord.yaml whose values change the output of scripts.
-func (s *siteImport) reportSettings(useStatedir []string) {
-	need := func(key, have, want, why string) {
-		if want != "" && have != want {
-			s.report("setting", "provision."+key, didTodo, "set it to %s: %s", want, why)
-		}
-	}
-	need("rules", s.how.GetRules(), nodescript.Perceus193.String(), "otherwise nodes may get different scripts than "+
-		"under Perceus")
-	if sh, _ := filepath.EvalSymlinks("/bin/sh"); filepath.Base(sh) != "bash" { // on an error it is not bash
-		need("shell", s.how.GetShell(), cmp.Or(s.how.GetShell(), "/bin/bash"), "Perceus modules expect sh to be bash")
-	}
-	for _, v := range [][2]string{{"method", s.how.GetMethod()}, {"master", s.how.GetMaster()}, {"prefix", s.how.GetPrefix()}} {
-		need("vnfs."+v[0], v[1], s.site.Setting("vnfs transfer "+v[0]), "this is the value in perceus.conf")
-	}
-	if len(useStatedir) > 0 && !s.inPlace() && !strings.HasSuffix(filepath.Clean(s.target.Dir), "/var/lib/perceus") {
-		s.report("setting", "provision.statedir", didTodo, "check %s: $STATEDIR has a different value than on the "+
-			"old master",
-			cli.ShortTarget(strings.Join(useStatedir, ", ")))
-	}
 }

@@ -120,6 +120,55 @@ func TestLegacySlowAssembly(t *testing.T) {
 	}
 }
 
+// All nodes have asked before the first script is ready. They may share an address, as behind a router with NAT.
+func TestLegacyServesAWholeClusterAtOnce(t *testing.T) {
+	t.Parallel()
+	const nodes = 1024
+	for name, sourceOf := range map[string]func(int) net.IP{
+		"one address":   func(int) net.IP { return net.IPv4(127, 0, 0, 2) },
+		"own addresses": func(i int) net.IP { return net.IPv4(127, 1, byte(i/250), byte(1+i%250)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newOldSite(t, func(c *settings.ProvisionConfig) { c.Rules = "perceus-1.9.3" })
+			s.Put("nodescripts/init/all/10-x", "#!/bin/sh\necho echo $NODENAME\n", 0o755)
+			macOf := func(i int) string { return fmt.Sprintf("52:54:00:00:%02x:%02x", i/256, i%256) }
+			req := &apipb.ImportNodesRequest{}
+			for i := range nodes {
+				req.Nodes = append(req.Nodes,
+					&apipb.NodeImport{Name: fmt.Sprint("c", i), Macs: []string{macOf(i)}, Boot: new("provision")})
+			}
+			if _, err := s.Conn.NodeControl.ImportNodes(t.Context(), req); err != nil {
+				t.Fatal(err)
+			}
+
+			conns := make([]net.Conn, nodes)
+			for i := range conns {
+				d := net.Dialer{LocalAddr: &net.TCPAddr{IP: sourceOf(i)}}
+				c, err := d.DialContext(t.Context(), "tcp", s.LegacyAddress())
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				conns[i] = c
+			}
+			for i, c := range conns {
+				_, _ = fmt.Fprintf(c, "init nodeid=%s\n\x00", macOf(i)) // A failure shows in the answer.
+			}
+			missed := 0
+			for i, c := range conns {
+				got, _ := io.ReadAll(c) // The overlord closes every connection in the end.
+				want := fmt.Sprintf("# NODESCRIPT START\necho c%d\n# NODESCRIPT END\n# PROVISIOND END\n", i)
+				if !strings.HasSuffix(string(got), want) {
+					missed++
+				}
+			}
+			if missed > 0 {
+				t.Errorf("%d of %d nodes did not get their whole script", missed, nodes)
+			}
+		})
+	}
+}
+
 // A rack of old machines is switched on: each gets its script before its client
 // gives up.
 func TestLegacyRackAtOnce(t *testing.T) {

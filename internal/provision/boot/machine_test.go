@@ -30,7 +30,7 @@ const (
 // insideEnv says to a test binary that it runs in the network namespace.
 const insideEnv = "DOMINION_BOOT_INSIDE"
 
-// inside runs the test once more, in a network namespace of its own, and says
+// inside runs the test once more, in network and mount namespaces of its own, and says
 // true there. Outside it ends the test with what came out.
 func inside(t *testing.T) bool {
 	t.Helper()
@@ -40,7 +40,9 @@ func inside(t *testing.T) bool {
 	missing(t)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+strings.ReplaceAll(t.Name(), "/", "$/^")+"$", "-test.v", "-test.timeout=30m")
 	cmd.Env = append(os.Environ(), insideEnv+"=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags: syscall.CLONE_NEWNET, Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL,
+	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("in its network namespace: %v\n%s", err, out)

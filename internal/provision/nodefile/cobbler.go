@@ -146,6 +146,7 @@ func (r *reader) addCobblerSystem(item cobblerItem, parents map[string]settings)
 	}
 	r.takeCobblerImage(&e, s, parents)
 	r.takeCobblerInterfaces(&e, s)
+	r.deriveName(&e)
 	switch kind := s["power_type"]; {
 	case kind == "redfish":
 		e.takeBMC(s, kind, "", "power_address", "power_user", "power_pass")

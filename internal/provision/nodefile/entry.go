@@ -20,6 +20,7 @@ import (
 type entry struct {
 	line   int
 	name   string
+	label  string // label is the file's own word for the entry, if name had to be derived from it.
 	cards  []rawCard
 	addr   string // of the node, if the format does not say which card has it
 	fields map[Field]string
@@ -104,10 +105,26 @@ func (r *reader) setImage(e *entry, image string) {
 	e.set(VNFS, name)
 }
 
+// deriveName makes a machine name of an entry's name, for formats in which that is only a label.
+func (r *reader) deriveName(e *entry) {
+	if _, err := input.Name(e.name); err == nil || len(e.cards) == 0 {
+		return
+	}
+	words := strings.FieldsFunc(strings.ToLower(e.name), func(c rune) bool {
+		return (c < 'a' || c > 'z') && (c < '0' || c > '9')
+	})
+	if len(words) > 0 {
+		e.label = e.name
+		e.name = strings.Join(words, "-")
+		r.note(e.line, "the label %.80q is not a valid machine name, so the node is named %.80s", e.label, e.name)
+	}
+}
+
 // checked is an entry whose values are valid.
 type checked struct {
 	Node
 	file            string
+	derivedFrom     string // derivedFrom is entry.label.
 	optional        bool
 	unread, remarks []string
 }
@@ -129,7 +146,9 @@ func (r *reader) add(e entry) {
 		return
 	}
 	n.Origin = r.at(e.line)
-	r.entries = append(r.entries, checked{n, r.file, e.optional, e.unread, e.remarks})
+	r.entries = append(r.entries, checked{
+		Node: n, file: r.file, derivedFrom: e.label, optional: e.optional, unread: e.unread, remarks: e.remarks,
+	})
 }
 
 func (e *entry) check() (n Node, err error) {

@@ -157,6 +157,8 @@ func (r *reader) addISCHost(c *iscConfig, h *iscScope) {
 	}
 	if name := s["option host-name"]; name != "" && !strings.ContainsAny(name, "\n(") { // or else it is an expression
 		e.name = s.take("option host-name")
+	} else {
+		r.deriveName(&e)
 	}
 	addrs := strings.Fields(s.take("fixed-address"))
 	if e.addr = cmp.Or(addrs...); strings.Trim(e.addr, "0123456789.") != "" {

@@ -30,7 +30,13 @@ func (r *reader) join() {
 		}
 		if n == nil {
 			n = &checked{Node: Node{Name: e.Name, Origin: e.Origin, Fields: make(map[Field]string)}, optional: true}
+			n.derivedFrom = e.derivedFrom
 			nodes, byName[e.Name] = append(nodes, n), n
+		}
+		isOtherMachine := len(e.Cards) > 0 && len(n.Cards) > 0 && byMAC[string(e.Cards[0].MAC)] != n
+		if isOtherMachine && n.derivedFrom != e.derivedFrom {
+			r.failAt(e.Origin, "the label %.80q gives the name %s, which another entry has too (%s); rename one of "+
+				"them", cmp.Or(e.derivedFrom, n.derivedFrom), n.Name, n.Origin)
 		}
 		had := len(n.Cards)
 		if err := n.merge(e, byMAC); err != nil {

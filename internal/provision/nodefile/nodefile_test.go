@@ -90,6 +90,10 @@ func TestSpellings(t *testing.T) {
 		"MAC address\n" + a + "\n" + b + "\n" + a:                                                       " 0a:00:01\n 0a:00:02",
 		"name,mac\nn1,\"" + a + "\"  \n":                                                                "n1 0a:00:01",
 		"Name : n1\n\x1b[1mNetboot Enabled\x1b[0m : False\nInterface ===== : eth0\nMAC Address : " + a:  "n1 0a:00:01 boot=local",
+		"host Old_box { hardware ethernet " + a + "; } host n2 { hardware ethernet " + b + "; }":        "old-box 0a:00:01\nn2 0a:00:02",
+		"host a_b { hardware ethernet " + a + "; } host a_b { hardware ethernet " + b + "; }":           "a-b 0a:00:01 0a:00:02",
+		"host a_b { hardware ethernet " + a + "; option host-name n1; }":                                "n1 0a:00:01",
+		"Name : old_box\nNetboot Enabled : False\nInterface ===== : eth0\nMAC Address : " + a:           "old-box 0a:00:01 boot=local",
 		"\"n1\";\"" + a + "\"":     "n1 0a:00:01",
 		"name,desc\nn1,'=spare":    "n1 description==spare",
 		a + " 52540000000e":        "52540000000e 0a:00:01",
@@ -140,6 +144,21 @@ func TestRefusals(t *testing.T) {
 	} {
 		if l, err := read(text); !errors.Is(err, ErrFile) || !strings.Contains(err.Error(), want) || l.Nodes != nil {
 			t.Errorf("Read(%q): %v; want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestDerivedNameIsNotedAndMergesNoMachines(t *testing.T) {
+	first := "host a_b { hardware ethernet " + a + "; }\n"
+	if l, err := read(first); err != nil || !strings.Contains(strings.Join(l.Notes, "\n"), `a:1: the label "a_b"`) {
+		t.Errorf("notes %q, %v; want one about the label", l.Notes, err)
+	}
+	for _, other := range []string{"a-b", "a__b"} {
+		second := "host " + other + " { hardware ethernet " + b + "; }\n"
+		for _, text := range []string{first + second, second + first} {
+			if _, err := read(text); err == nil || !strings.Contains(err.Error(), "gives the name a-b") {
+				t.Errorf("Read(%q): %v; want a collision", text, err)
+			}
 		}
 	}
 }

@@ -168,6 +168,11 @@ func (w *work) assemble(ctx context.Context, candidates []Candidate) (*Script, e
 	if w.node.Missing != "" {
 		return w.report(s, Ran{Path: "vnfs/" + w.node.VNFS, Problem: w.node.Missing}), nil
 	}
+	if err := CheckEtc(w.Statedir, EtcDir); err != nil {
+		ran := Ran{Path: w.state, Problem: err.Error()}
+		w.tell(ran)
+		return w.report(s, ran), nil
+	}
 	if w.OnFailure == Stop { // before anything runs
 		for _, c := range candidates {
 			if c.Does == Fails {

@@ -14,7 +14,6 @@ import (
 
 	"dominion/internal/provision/nodefile"
 	"dominion/internal/provision/nodescript"
-	"dominion/internal/text/lazyregexp"
 )
 
 // Difference is one reason why some nodes get another script.
@@ -50,32 +49,16 @@ type Report struct {
 	Rules []Difference
 	// Import has the differences between the old master and the new state directory, both under perceus-1.9.3.
 	Import []Difference
-	// UseStatedir lists the scripts that mention $STATEDIR, whose output may show that the path has changed.
-	UseStatedir []string
-	// UseMaster lists the scripts that need the configuration or the Perl modules of Perceus on this host.
-	UseMaster []string
 }
 
 // Compare finds the nodes that get other scripts. It runs none, because the scripts of Perceus may change files
 // on the master. imported is the new state directory; if it is empty, Report.Import has only changed names.
 func (s *Site) Compare(ctx context.Context, imported string) (_ Report, err error) {
-	dir, err := os.MkdirTemp("", "dominion-perceus-")
-	if err != nil {
-		return Report{}, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	p := &planner{Site: s, flatten: true}
-	if err := p.add(scripts, filepath.Join(s.Dir, scripts), 0); err != nil {
-		return Report{}, err
-	}
-	if _, err := (Target{Dir: dir}).CopyFiles(ctx, p.plan.Files); err != nil {
-		return Report{}, err
-	}
 	c := &comparison{}
-	if c.old, err = openTree(dir); err != nil {
+	if c.old, err = s.copyOldTree(ctx); err != nil {
 		return Report{}, err
 	}
-	defer c.old.Close()
+	defer func() { err = errors.Join(err, c.old.remove()) }()
 	if imported != "" {
 		if c.imported, err = openTree(imported); err != nil {
 			return Report{}, err
@@ -85,19 +68,30 @@ func (s *Site) Compare(ctx context.Context, imported string) (_ Report, err erro
 	if err := c.nodes(ctx, s.Nodes); err != nil {
 		return Report{}, err
 	}
-	report := Report{Rules: c.rules.all, Import: c.changes.all}
-	for name, text := range c.old.texts {
-		if text.uses("STATEDIR") {
-			report.UseStatedir = append(report.UseStatedir, name)
-		}
-		if text.usesMaster {
-			report.UseMaster = append(report.UseMaster, name)
-		}
-	}
-	slices.Sort(report.UseStatedir)
-	slices.Sort(report.UseMaster)
-	return report, nil
+	return Report{Rules: c.rules.all, Import: c.changes.all}, nil
 }
+
+// copyOldTree makes a temporary state directory with the old master's scripts in place of its links. The caller
+// removes it.
+func (s *Site) copyOldTree(ctx context.Context) (t *tree, err error) {
+	p := &planner{Site: s, flatten: true}
+	if err := p.add(scripts, filepath.Join(s.Dir, scripts), 0); err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp("", "dominion-perceus-")
+	if err != nil {
+		return nil, err
+	}
+	if _, err = (Target{Dir: dir}).CopyFiles(ctx, p.plan.Files); err == nil {
+		t, err = openTree(dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	return t, nil
+}
+
+func (t *tree) remove() error { return errors.Join(t.Close(), os.RemoveAll(t.dir)) }
 
 // tree is a state directory whose scripts are read once.
 type tree struct {
@@ -108,18 +102,9 @@ type tree struct {
 
 // summary is what a comparison needs of a script's text.
 type summary struct {
-	sum        [sha256.Size]byte
-	variables  []string
-	usesMaster bool
+	sum [sha256.Size]byte
+	mentions
 }
-
-var (
-	// variableUse matches a variable of the environment in shell, Perl or Python.
-	variableUse = lazyregexp.New(`(?:\$\{?|ENV\{["']?|(?:environ|getenv)(?:\.get)?[\[(]["'])(STATEDIR|IPADDR|NODENAME|GROUPNAME)\b`)
-	masterUse   = lazyregexp.New(`/etc/perceus\b|Perceus::|Perceus_Include`)
-)
-
-func (s summary) uses(variable string) bool { return slices.Contains(s.variables, variable) }
 
 func openTree(dir string) (*tree, error) {
 	t, err := nodescript.Open(dir)
@@ -131,10 +116,7 @@ func (t *tree) summary(name string) summary {
 	if !ok {
 		text, _ := readStart(filepath.Join(t.dir, scripts, name)) // Explain has reported why a script is unreadable
 		s.sum = sha256.Sum256(text)
-		s.usesMaster = masterUse().Match(text)
-		for _, m := range variableUse().FindAllSubmatch(text, -1) {
-			s.variables = append(s.variables, string(m[1]))
-		}
+		s.mentions = findMentions(text)
 		t.texts[name] = s
 	}
 	return s
@@ -200,7 +182,7 @@ func (c *comparison) nodes(ctx context.Context, nodes []Node) error {
 
 // node returns the reasons for Report.Rules and Report.Import.
 func (c *comparison) node(n Node, state string) (rules, changes []string, err error) {
-	old := nodescript.Node{Name: n.OldName, Group: folderName(n.OldGroup), VNFS: n.Fields[nodefile.VNFS]}
+	old := n.asInPerceus()
 	perceus, err := c.old.Explain(nodescript.Perceus193, old, state)
 	if err != nil {
 		return nil, nil, err
@@ -230,6 +212,11 @@ func (c *comparison) node(n Node, state string) (rules, changes []string, err er
 	}
 	now, err := c.imported.Explain(nodescript.Perceus193, n.ForScripts(), state)
 	return rules, append(changes, c.importReasons(state, perceus, now)...), err
+}
+
+// asInPerceus returns the names by which the old master found the node's scripts.
+func (n Node) asInPerceus() nodescript.Node {
+	return nodescript.Node{Name: n.OldName, Group: folderName(n.OldGroup), VNFS: n.Fields[nodefile.VNFS]}
 }
 
 // ForScripts returns the node as scripts see it after the import.

@@ -25,6 +25,7 @@ const (
 	Copied Outcome = iota
 	Same           // the new state directory has it already
 	Kept           // the new state directory has another one of that name
+	Newer          // an earlier import copied it, and it has been changed or removed since
 )
 
 // Target is a new state directory.
@@ -126,6 +127,26 @@ func putLink(root *os.Root, f File) error {
 func (t Target) HasCapsule(name string) bool {
 	_, err := os.Lstat(filepath.Join(t.Dir, capsules, name))
 	return err == nil
+}
+
+// CompareCapsule returns the files directly in a capsule, such as its settings and its image, that the capsule of
+// the same name in the new state directory lacks.
+func (t Target) CompareCapsule(ctx context.Context, c Capsule) (differing []string, err error) {
+	entries, err := os.ReadDir(c.From)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if !e.Type().IsRegular() {
+			continue
+		}
+		name := path.Join(capsules, c.Name, e.Name())
+		old := digest(os.Open(filepath.Join(c.From, e.Name())))
+		if old == nil || !bytes.Equal(old, digest(os.Open(filepath.Join(t.Dir, name)))) {
+			differing = append(differing, name)
+		}
+	}
+	return differing, context.Cause(ctx)
 }
 
 // CopyCapsule copies a capsule, which appears when it is complete. Nodes may mount its rootfs by NFS, so cp -a

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"dominion/internal/provision/nodefile"
@@ -20,7 +19,8 @@ type Plan struct {
 	Files    []File   // node scripts, modules and other files, each folder before its content
 	Outside  []string // links out of the state directory; Files has copies of their targets
 	Broken   []string // links to nothing
-	LeftOut  []string // files and folders that are not copied
+	LeftOut  []string // files and folders that cannot be copied
+	Unused   []Unused // the parts of Perceus that an overlord does not use
 }
 
 // Capsule is a folder below vnfs, which is copied as it is.
@@ -34,10 +34,22 @@ type File struct {
 	Mode fs.FileMode
 }
 
-// replaced names the parts of Perceus that an overlord does not use. Nodes can read a state directory, so
-// these stay out of it.
-func replaced(name string) bool {
-	return name[0] == '.' || slices.Contains([]string{"database", "tftp", "dhcpd.leases"}, name)
+// Unused is a part of Perceus that an overlord does not use, with the consequence.
+type Unused struct{ Name, Effect string }
+
+// explainUnused returns "" unless an entry of the state directory stays behind. Nodes could read a copy.
+func explainUnused(name string) string {
+	switch {
+	case name == "database":
+		return "no effect: the nodes come from the output of perceus node show"
+	case name == "tftp":
+		return "the overlord has no TFTP server; keep yours, or see dominion boot dhcp-config"
+	case name == "dhcpd.leases":
+		return "the overlord has no DHCP server; a new one may give the nodes other addresses"
+	case name[0] == '.':
+		return "hidden files are not copied"
+	}
+	return ""
 }
 
 // Limits of a plan.
@@ -51,6 +63,7 @@ type planner struct {
 	*Site
 	plan    Plan
 	flatten bool              // copy the target of each link, and keep the old names
+	private bool              // no node can read the copy
 	copied  [][2]string       // the real path and the new name of each copied tree
 	folders map[string]string // group/OLD and node/OLD: the new names
 	taken   map[string]bool   // group/NEW and node/NEW, where that differs from the old name
@@ -88,7 +101,8 @@ func (p *planner) tops() (names []string, err error) {
 	for _, e := range entries {
 		from, _, err := p.resolve(filepath.Join(p.Dir, e.Name()))
 		switch {
-		case replaced(e.Name()):
+		case explainUnused(e.Name()) != "":
+			p.plan.Unused = append(p.plan.Unused, Unused{e.Name(), explainUnused(e.Name()) + listContent(from)})
 		case err != nil: // a capsule on a disk that was not saved must not vanish in silence
 			return nil, err
 		case e.Name() == capsules:
@@ -100,6 +114,15 @@ func (p *planner) tops() (names []string, err error) {
 		}
 	}
 	return names, nil
+}
+
+// listContent names the entries of a folder for the end of a note, and returns "" for any other file.
+func listContent(dir string) string {
+	names, _ := fs.Glob(os.DirFS(dir), "*") // The pattern is valid.
+	if len(names) == 0 {
+		return ""
+	}
+	return " (it has " + strings.Join(names, ", ") + ")"
 }
 
 func (p *planner) findCapsules(dir string) error {
@@ -165,7 +188,7 @@ func (p *planner) add(old, at string, depth int) error {
 			p.plan.Files = append(p.plan.Files, File{Name: name, Link: to})
 			return err
 		}
-		if !strings.HasPrefix(old, scripts+"/") { // nodes could read the copy
+		if !p.private && !strings.HasPrefix(old, scripts+"/") { // nodes could read the copy
 			p.plan.LeftOut = append(p.plan.LeftOut, old)
 			return nil
 		}

@@ -11,15 +11,24 @@ import (
 	"strings"
 	"syscall"
 
-	"dominion/internal/provision/nodefile"
-	"dominion/internal/text/lazyregexp"
+	"dominion/internal/provision/nodescript"
 )
 
 // Site is a saved master of Perceus.
 type Site struct {
-	Dir   string // its state directory, without links
-	Nodes []Node
-	root  string // the master's /, or the copy of it
+	Dir       string // its state directory, without links
+	Nodes     []Node
+	HasConfig bool // HasConfig reports whether its perceus.conf was found.
+	// Menus has the boot menus that are not carried over, each with the nodes that may have used it.
+	Menus []Difference
+
+	root string // the master's /, or the copy of it; empty: only the state directory was saved
+	keys []Key  // the settings that nobody has claimed
+}
+
+// usualPlaces lists where a master has its state directory.
+func usualPlaces() []string {
+	return []string{"/usr/local/var/lib/perceus", "/usr/var/lib/perceus", "/var/lib/perceus"}
 }
 
 // Open finds the state directory: dir itself, or the usual place in a copy of the master's /. It marks the
@@ -27,24 +36,51 @@ type Site struct {
 func Open(dir string, nodes []Node) (*Site, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {
-		abs, err = filepath.EvalSymlinks(abs)
+		_, err = os.Stat(abs)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the state directory of Perceus: %w", err)
 	}
-	s := &Site{Nodes: nodes, root: "/"}
-	for _, usual := range []string{"", "/var/lib/perceus", "/usr/var/lib/perceus", "/usr/local/var/lib/perceus"} {
-		if s.root = abs; usual == "" {
-			s.root = "/"
+	places := append(usualPlaces(), "")
+	slices.Reverse(places)
+	at := slices.IndexFunc(places, func(place string) bool { return exists(filepath.Join(abs, place, scripts)) })
+	if at < 0 {
+		return nil, fmt.Errorf("%s has neither nodescripts nor var/lib/perceus/nodescripts; specify the state "+
+			"directory of Perceus", dir)
+	}
+
+	s := &Site{Nodes: nodes, root: findRoot(abs + places[at])}
+	if s.Dir, err = filepath.EvalSymlinks(abs + places[at]); err != nil {
+		return nil, err
+	}
+	if s.root != "" {
+		if s.root, err = filepath.EvalSymlinks(s.root); err != nil {
+			return nil, err
 		}
-		s.Dir = filepath.Join(abs, usual)
-		if _, err := os.Lstat(filepath.Join(s.Dir, scripts)); err == nil {
-			s.Dir, err = filepath.EvalSymlinks(s.Dir)
-			return s, errors.Join(err, s.markLocal())
+		if err := s.readConfig(); err != nil {
+			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("%s has neither nodescripts nor var/lib/perceus/nodescripts; specify the state directory "+
-		"of Perceus", dir)
+	return s, s.readMenus()
+}
+
+// findRoot returns the master's / above its state directory, or "" if the path does not show it.
+func findRoot(statedir string) (root string) {
+	for _, place := range usualPlaces() {
+		above, ok := strings.CutSuffix(filepath.Clean(statedir), place)
+		if !ok {
+			continue
+		}
+		if root == "" || exists(above+nodescript.EtcDir) {
+			root = above + "/"
+		}
+	}
+	return root
+}
+
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
 }
 
 // Folders of a state directory.
@@ -52,35 +88,6 @@ const (
 	scripts  = "nodescripts"
 	capsules = "vnfs"
 )
-
-// bootsLocal matches the menu that perceus node set boot local writes.
-var bootsLocal = lazyregexp.New(`(?mi)^\s*default\s+local\s*$`)
-
-func (s *Site) markLocal() error {
-	for _, n := range s.Nodes {
-		menu, err := s.read(s.Dir + "/tftp/pxelinux.cfg/01-" + strings.ReplaceAll(n.Cards[0].MAC.String(), ":", "-"))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("read the boot menu of %s: %w", n.Name, err)
-		}
-		if bootsLocal().Match(menu) {
-			n.Fields[nodefile.Boot] = "local"
-		}
-	}
-	return nil
-}
-
-// Setting returns a value of perceus.conf, or "" if the key or the file is missing.
-func (s *Site) Setting(key string) (value string) {
-	text, _ := s.read(filepath.Join(s.root, "etc/perceus/perceus.conf")) // a saved state directory has none
-	for line := range strings.Lines(string(text)) {
-		line, _, _ = strings.Cut(line, "#")
-		if k, v, _ := strings.Cut(line, "="); strings.TrimSpace(k) == key {
-			v, _, _ = strings.Cut(v, ",")
-			value = strings.Trim(v, " \t\r\n\"'")
-		}
-	}
-	return value
-}
 
 // maxText limits a script or a setting that is read into memory, in bytes.
 const maxText = 16 << 20
@@ -150,7 +157,7 @@ func (s *Site) here(old string) string {
 			return filepath.Join(s.Dir, rest)
 		}
 	}
-	return filepath.Join(s.root, old)
+	return filepath.Join("/", s.root, old)
 }
 
 // below returns a path relative to a folder that contains it.

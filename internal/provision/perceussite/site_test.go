@@ -100,9 +100,6 @@ func TestLinks(t *testing.T) {
 			t.Errorf("differences of the rules:\n%s\nwant %q, and none in state ready", got, want)
 		}
 	}
-	if want := []string{"init/node/N1/40-own", "init/node/n2/40-same"}; !slices.Equal(report.UseStatedir, want) || !slices.Equal(report.UseMaster, want) {
-		t.Errorf("%q use STATEDIR and %q the master; want %q", report.UseStatedir, report.UseMaster, want)
-	}
 }
 
 func TestPlanRefuses(t *testing.T) {

@@ -672,6 +672,7 @@ func declareFields() map[string]fields {
 			"prefix":       hostPath,
 			"states":       omittable(word),
 			"boot_address": address,
+			"etc_problem":  text,
 			"capsules":     omittable(word),
 		},
 		"AddNodeResponse": {

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/provision"
+	"dominion/internal/provision/nodescript"
 	"dominion/internal/store"
 	"dominion/internal/sys/limit"
 	"dominion/internal/text/input"
@@ -172,7 +173,11 @@ func (ns *Service) Nodes(ctx context.Context, r *apipb.NodesRequest) (*apipb.Nod
 	out := &apipb.NodesResponse{Unknown: target.Fold(unknown), Provision: &apipb.ProvisionInfo{
 		Statedir: c.Statedir, Rules: cmp.Or(c.Rules, "documented"), OnFailure: c.OnFailure, Shell: c.Shell,
 		Method: c.VNFS.Method, Master: c.VNFS.Master, Prefix: c.VNFS.Prefix, States: c.States, BootAddress: ns.prov.boot, Capsules: capsules, CapsulesAbove: ns.Parent != nil,
+		ServesPerceus: c.LegacyListen != "",
 	}}
+	if err := nodescript.CheckEtc(c.Statedir, nodescript.EtcDir); err != nil {
+		out.Provision.EtcProblem = err.Error()
+	}
 	booted, err := storage.MetaBooted.GetMany(ctx, ns.Storage.DB, listNames(nodes))
 	if err != nil {
 		return nil, err

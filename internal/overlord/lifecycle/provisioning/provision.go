@@ -84,7 +84,10 @@ func (ns *Service) Open() error {
 	}
 	var legacy *provision.Legacy
 	if c.LegacyListen != "" {
-		legacy = &provision.Legacy{Rules: rules, Neighbour: neighbour(arpTable), Enrolled: func(name string) bool { _, is := ns.Fleet.State(name); return is }}
+		legacy = &provision.Legacy{
+			Rules: rules, Prefix: c.VNFS.Prefix, Neighbour: neighbour(arpTable),
+			Enrolled: func(name string) bool { _, is := ns.Fleet.State(name); return is },
+		}
 	}
 	p.service, err = provision.New(provision.Config{
 		Above: above, Labels: ns.listLabels, KernelArgs: c.KernelArgs,

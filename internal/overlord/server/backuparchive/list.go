@@ -18,6 +18,7 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/overlord/targeting/groupsource"
+	"dominion/internal/provision/nodescript"
 	"dominion/internal/sys/hook"
 )
 
@@ -96,7 +97,7 @@ func listFiles(m *Manifest, cfg settings.Config, places backupstatus.Places, cap
 			return nil, err
 		}
 	}
-	for _, p := range usualPaths(cfg, m.Config) {
+	for _, p := range usualPaths(cfg, m.Config, l.nodes) {
 		if _, err := os.Lstat(p); err == nil {
 			if err := l.addOutside(p); err != nil {
 				return nil, err
@@ -127,11 +128,14 @@ func namedPaths(cfg settings.Config, places backupstatus.Places) []string {
 	return slices.DeleteFunc(slices.Compact(paths), func(p string) bool { return p == "" })
 }
 
-// usualPaths returns the folders that count without being named, if they exist.
-func usualPaths(cfg settings.Config, config string) []string {
+// usualPaths returns the folders that count without being named, if they exist. nodes is as in lister.
+func usualPaths(cfg settings.Config, config, nodes string) []string {
 	paths := []string{
 		cmp.Or(cfg.Hooks.Dir, hook.DefaultDir), cmp.Or(cfg.Groups.Dir, groupsource.DefaultDir),
 		cmp.Or(cfg.ModulesDir, site.DefaultDir),
+	}
+	if _, err := os.Lstat(filepath.Join(nodes, nodescript.EtcMark)); err == nil {
+		paths = append(paths, nodescript.EtcDir)
 	}
 	if config == settings.DefaultConfig {
 		for _, unit := range []string{"dominion-overlord.service", "dominion-backup.service", backupstatus.Timer} {
