@@ -379,7 +379,9 @@ func networkBoot() []page {
 		},
 	}, {
 		path:   "docs/migrate/perceus.md",
-		before: "mkdir -p /mnt/old/var/lib/perceus/{nodescripts/init/all,vnfs,database}; rm -r /var/lib/dominion/overlord/perceus/nodescripts/*",
+		before: `mkdir -p /mnt/old/etc/perceus /mnt/old/var/lib/perceus/{nodescripts/init/all,vnfs,database}
+			echo 'vnfs transfer method = http' >/mnt/old/etc/perceus/perceus.conf
+			rm -r /var/lib/dominion/overlord/perceus/nodescripts/*`,
 		notes: map[string]note{
 			"provision:":  {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
 			"node status": {says: "p1"},

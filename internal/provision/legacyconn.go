@@ -97,7 +97,7 @@ func (l *legacyServer) message(ctx context.Context, c *legacyConn, req LegacyReq
 	c.finish()
 }
 
-// errCrowded refuses a request at maxLegacyWork or maxLegacyOfNode.
+// errCrowded refuses a request at maxLegacyCrowd or maxLegacyOfNode.
 var errCrowded = errors.New("too many concurrent requests over the legacy Perceus protocol")
 
 // script answers a request for a script.

@@ -13,15 +13,14 @@ import (
 	"dominion/internal/sys/limit"
 )
 
-// Limits of the old protocol. At maxLegacyConns a new connection evicts the oldest idle one, which is
-// either waiting for its request or lingering after a refusal.
+// Limits of the old protocol.
 const (
-	maxLegacyConns  = 1024
-	maxLegacySource = 64                     // connections from one address
-	maxLegacyWork   = 256                    // requests in progress
 	maxLegacyOfNode = 4                      // requests in progress for one node
 	legacyRetry     = 100 * time.Millisecond // after a failed Accept
 	legacyWait      = "# WAIT\n"
+	// maxLegacyCrowd is the number of nodes that may ask at once, even from one address. A request only waits for
+	// its turn at the Assembler, which limits the real work.
+	maxLegacyCrowd = 4096
 )
 
 // legacyTimes are the timeouts of one connection.
@@ -129,15 +128,17 @@ func addrOf(a net.Addr) netip.Addr {
 	return ap.Addr().Unmap()
 }
 
-// enter tracks a new connection, and evicts an idle one if need be. On false the caller closes it.
+// enter tracks a new connection. On false the caller closes it. There is room for two crowds, of which only one can
+// be at work or from one address. Beyond that it evicts the oldest idle connection, which is either waiting for its
+// request or lingering after its answer.
 func (l *legacyServer) enter(c *legacyConn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ends || l.from[c.from] >= maxLegacySource {
+	if l.ends || l.from[c.from] >= l.s.crowd {
 		return false
 	}
-	if len(l.conns) >= maxLegacyConns {
-		first, _ := l.idle.Front().Value.(*legacyConn) // some are always idle: see maxLegacyWork
+	if len(l.conns) >= 2*l.s.crowd {
+		first, _ := l.idle.Front().Value.(*legacyConn) // at least half are idle
 		l.leaveLocked(first)
 		first.Close()
 	}
@@ -171,7 +172,7 @@ func (l *legacyServer) leaveLocked(c *legacyConn) {
 func (l *legacyServer) begin(c *legacyConn, node string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, is := l.conns[c]; !is || l.ends || !l.work.Take(node, maxLegacyWork, maxLegacyOfNode) {
+	if _, is := l.conns[c]; !is || l.ends || !l.work.Take(node, l.s.crowd, maxLegacyOfNode) {
 		return false
 	}
 	l.idle.Remove(c.place)

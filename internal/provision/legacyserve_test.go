@@ -96,6 +96,7 @@ const oldStart = "# PERCEUSD START\n"
 // away, and a node gets its script all the same.
 func TestLegacyFlood(t *testing.T) {
 	b := newOldBench(t, func(c *Config) { c.Legacy.Rules = nodescript.Perceus193 })
+	b.crowd = 512
 	addr, stop := b.serveOld(t, 0)
 	before := runtime.NumGoroutine()
 	const flood, each = 2000, 50
@@ -123,12 +124,12 @@ func TestLegacyFlood(t *testing.T) {
 				newest = i == flood-1
 			}
 		}
-		if open <= maxLegacyConns || time.Now().After(deadline) { // news of the end may be on its way
+		if open <= 2*b.crowd || time.Now().After(deadline) { // news of the end may be on its way
 			break
 		}
 	}
 	t.Logf("figure: of %d connections that say nothing %d are kept, %d goroutines", flood, open, runtime.NumGoroutine()-before)
-	if open > maxLegacyConns || open < maxLegacyConns/2 || !newest {
+	if open > 2*b.crowd || open < b.crowd || !newest {
 		t.Errorf("%d connections are kept, the newest: %v", open, newest)
 	}
 	stop()
@@ -137,8 +138,9 @@ func TestLegacyFlood(t *testing.T) {
 // One address has its share, and no more.
 func TestLegacyConnectionsOfOneAddress(t *testing.T) {
 	b := newOldBench(t, nil)
+	b.crowd = 64
 	addr, _ := b.serveOld(t, 0)
-	conns := make([]net.Conn, maxLegacySource+20)
+	conns := make([]net.Conn, b.crowd+20)
 	greeted := 0
 	for i := range conns {
 		conns[i] = dialOld(t, addr, "127.0.3.1")
@@ -150,7 +152,7 @@ func TestLegacyConnectionsOfOneAddress(t *testing.T) {
 			greeted++
 		}
 	}
-	if greeted != maxLegacySource {
+	if greeted != b.crowd {
 		t.Errorf("%d connections of one address", greeted)
 	}
 	if got := askOld(t, addr, "127.0.0.1", "ping x\n"); got != oldStart+"x\n" {

@@ -123,6 +123,7 @@ type Service struct {
 
 	approve  atomic.Pointer[approval]
 	times    legacyTimes
+	crowd    int          // crowd is maxLegacyCrowd, except in tests.
 	old      seen[string] // refusals of the old client, which retries every six seconds
 	at       addresses
 	looks    *rate.Limiter       // limits lookups of nodes by address
@@ -168,6 +169,7 @@ func New(cfg Config) (*Service, error) {
 		cfg: cfg, root: root, meets: rate.NewLimiter(rate.Every(meetEvery), meetBurst), looks: rate.NewLimiter(rate.Every(lookEvery), lookBurst),
 		lacks: rate.NewLimiter(rate.Every(time.Minute), 4), meter: audit.NewMeter(cfg.Now), asked: audit.NewMeter(cfg.Now),
 		messages: audit.NewMeter(cfg.Now), times: defaultLegacyTimes(), progress: newTracker(cfg.Now), bmcs: semaphore.NewWeighted(maxBMCs),
+		crowd:   maxLegacyCrowd,
 		newBMCs: semaphore.NewWeighted(maxNewBMCs),
 	}
 	s.approve.Store(&approval{cfg.Approve})

@@ -81,14 +81,15 @@ the node to boot=hold instead of provision, and exits with status 3.
 The report also names each node whose script would differ under the other rule
 set, "rules: documented". For this comparison the import only reads the scripts.
 With --run it also runs them, twice for each node and state, and so finds
-scripts that fail. Note that some modules of Perceus change files when they run.`,
+scripts that fail. The scripts then change files as if each node had booted: the
+module stateful marks every node as installed.`,
 		Example: `  # On the old master
   perceus node show >nodes.txt
 
   # On the overlord's host: look first, then import
-  dominion import perceus /mnt/old/var/lib/perceus nodes.txt --boot provision --dry-run
+  dominion import perceus /mnt/old nodes.txt --boot provision --dry-run
   # Import it
-  dominion import perceus /mnt/old/var/lib/perceus nodes.txt --boot provision`,
+  dominion import perceus /mnt/old nodes.txt --boot provision`,
 		Args: cli.Args(2, 2, `the state directory of Perceus, and a file with the output of "perceus node show"`),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {

@@ -89,8 +89,8 @@ func TestImportedPerceusNodeKeepsItsDisk(t *testing.T) {
 	importSite := "import perceus --boot provision " + l.dir + "/old/var/lib/perceus " + l.write(l.dir+"/nodes", nodes, 0o600)
 	l.port = 78 // The port for files is 80.
 	l.moreSettings = "legacy_listen: " + master + ":987\n  rules: perceus-1.9.3\n  shell: /bin/bash"
-	l.dominion("boot", "build-initramfs", "--statedir", l.files, "--root", kernelRoot(t), "--module", "virtio_blk,ext4")
 	l.overlord()
+	l.dominion("boot", "build-initramfs", "--statedir", l.files, "--root", kernelRoot(t), "--module", "virtio_blk,ext4")
 	l.dnsmasq()
 	l.says(0, importSite, "the nodes get the same scripts")
 
@@ -137,7 +137,7 @@ func (l *lab) loseEtc() {
 	l.run("umount", "/etc/perceus")
 
 	archive := l.dir + "/backup.tar.gz"
-	l.dominion("backup", "create", archive)
+	l.dominion("backup", archive)
 	if err := os.RemoveAll(l.dir + "/etc/perceus"); err != nil {
 		l.t.Fatal(err)
 	}
@@ -145,6 +145,6 @@ func (l *lab) loseEtc() {
 	l.wantInitScript(2, "INIT=yes", false)
 
 	l.killOverlord()
-	l.dominion("backup", "restore", archive)
+	l.dominion("restore", archive, "--replace", "--no-start")
 	l.run("test", "-e", "/etc/perceus/modules/stateful/ready/s2", "-a", "-e", "/etc/perceus/.imported")
 }
