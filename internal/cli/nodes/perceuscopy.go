@@ -29,7 +29,8 @@ func (s *siteImport) inPlace() bool {
 func (s *siteImport) copy(ctx context.Context, plan perceussite.Plan) error {
 	rel, err := filepath.Rel(s.site.Dir, s.target.Dir)
 	if err == nil && filepath.IsLocal(rel) && !s.inPlace() {
-		return cli.Usagef("the overlord's provision.statedir, %s, is inside the state directory of Perceus", s.target.Dir)
+		return cli.Usagef("the overlord's provision.statedir, %s, is inside the state directory of Perceus",
+			s.target.Dir)
 	}
 	if err := s.copyEtc(ctx); err != nil {
 		return fmt.Errorf("copy %s: %w", nodescript.EtcDir, err)
@@ -79,6 +80,10 @@ func (s *siteImport) copyEtc(ctx context.Context) error {
 		return nil
 	}
 
+	if s.conn != nil && s.target.HasLostEtc(etc) {
+		s.reportGap(s.inputs.FindUsers(etc), "files", etc, didDiffer, "the earlier copy is lost, with what scripts "+
+			"have recorded in it, such as which nodes they have installed")
+	}
 	outcomes, stale, err := s.target.CopyEtc(ctx, etc, plan.Files)
 	if err != nil {
 		return err
@@ -181,7 +186,8 @@ func (s *siteImport) reportPlan(dir string, plan perceussite.Plan, outcomes []pe
 			s.report("files", name, didSame, "%s", phrase.Plural(n, "file"))
 		}
 		if n := count[perceussite.Newer]; n > 0 {
-			s.report("files", name, didKeep, "%s changed or removed here since the last import", phrase.Plural(n, "file"))
+			s.report("files", name, didKeep, "%s changed or removed here since the last import",
+				phrase.Plural(n, "file"))
 		}
 	}
 	for _, name := range plan.Outside {

@@ -106,8 +106,9 @@ func TestProvisionFilesNeverLeave(t *testing.T) {
 	}
 	for path, want := range map[string]int{
 		"../../etc/shadow": 403, "../ca/root.key": 403, "../outside": 403, "/etc/passwd": 403, "//etc/passwd": 403, "vnfs/../../outside": 403,
-		"%2e%2e/outside": 403, "..%2foutside": 403, "%2e%2e%2f%2e%2e%2fetc%2fshadow": 403, "vnfs/./v/image": 403, "vnfs/v/../v/image": 403, "vnfs//../../outside": 403,
-		"": 403, ".": 403, "..": 403, "vnfs/v/image/": 403, "vnfs%5C..%5Coutside": 403, "vnfs/v/image%00": 403,
+		"%2e%2e/outside": 403, "..%2foutside": 403, "%2e%2e%2f%2e%2e%2fetc%2fshadow": 403, "vnfs/./v/image": 403, "vnfs/v/../v/image": 403,
+		"vnfs//../../outside": 403,
+		"":                    403, ".": 403, "..": 403, "vnfs/v/image/": 403, "vnfs%5C..%5Coutside": 403, "vnfs/v/image%00": 403,
 		"out": 403, "up": 403, "deep": 403, "dir/outside": 403, "root/etc/passwd": 403, "key": 403, "chain": 403, "loop": 403,
 		"dead": 404, "nosuch": 404, "vnfs": 404, "vnfs/v": 404, "vnfs/v/image/x": 404, "pipe": 404, strings.Repeat("x", 300): 404,
 		"nodescripts/init/all/10-x": 403, "nodescripts": 403,

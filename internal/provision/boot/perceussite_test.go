@@ -5,7 +5,6 @@ package boot_test
 import (
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"testing"
 )
@@ -86,7 +85,8 @@ func TestImportedPerceusNodeKeepsItsDisk(t *testing.T) {
 	for n := 1; n <= 2; n++ {
 		nodes += fmt.Sprintf("s%d: nodeid=%s\ns%[1]d: enabled=1\ns%[1]d: vnfs=disk\n", n, macOf(n))
 	}
-	importSite := "import perceus --boot provision " + l.dir + "/old/var/lib/perceus " + l.write(l.dir+"/nodes", nodes, 0o600)
+	nodes = l.write(l.dir+"/nodes", nodes, 0o600)
+	importSite := "import perceus --boot provision " + l.dir + "/old/var/lib/perceus " + nodes
 	l.port = 78 // The port for files is 80.
 	l.moreSettings = "legacy_listen: " + master + ":987\n  rules: perceus-1.9.3\n  shell: /bin/bash"
 	l.overlord()
@@ -96,7 +96,7 @@ func TestImportedPerceusNodeKeepsItsDisk(t *testing.T) {
 
 	l.bootInstalledNode()
 	l.reinstallOnce(importSite)
-	l.loseEtc()
+	l.loseEtc(importSite)
 }
 
 func (l *lab) bootInstalledNode() {
@@ -131,20 +131,22 @@ func (l *lab) reinstallOnce(importSite string) {
 }
 
 // loseEtc wants no script to run while /etc/perceus is read-only or missing, and a restore to bring it back.
-func (l *lab) loseEtc() {
+func (l *lab) loseEtc(importSite string) {
 	l.run("mount", "-o", "bind,ro", "/etc/perceus", "/etc/perceus")
 	l.wantInitScript(2, "ReadWritePaths=/etc/perceus", true)
 	l.run("umount", "/etc/perceus")
 
 	archive := l.dir + "/backup.tar.gz"
 	l.dominion("backup", archive)
-	if err := os.RemoveAll(l.dir + "/etc/perceus"); err != nil {
-		l.t.Fatal(err)
-	}
+	l.run("rm", "-r", l.dir+"/etc/perceus")
 	l.wantInitScript(2, "restore that directory", true)
 	l.wantInitScript(2, "INIT=yes", false)
 
+	l.says(3, importSite, "the earlier copy is lost", "node set 's[1,2]' boot=provision")
+
 	l.killOverlord()
+	l.run("rm", "-r", l.dir+"/etc/perceus")
 	l.dominion("restore", archive, "--replace", "--no-start")
-	l.run("test", "-e", "/etc/perceus/modules/stateful/ready/s2", "-a", "-e", "/etc/perceus/.imported")
+	l.run("test", "-e", "/etc/perceus/modules/stateful/ready/s2", "-a", "!", "-e",
+		"/etc/perceus/modules/stateful/reinit/node/s2")
 }

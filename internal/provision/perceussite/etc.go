@@ -99,6 +99,11 @@ func versionOf(f File) string {
 	return hex.EncodeToString(digest(os.Open(f.From)))
 }
 
+// HasLostEtc reports whether the state directory depends on an earlier copy in etc that is gone.
+func (t Target) HasLostEtc(etc string) bool {
+	return exists(filepath.Join(t.Dir, nodescript.EtcMark)) && !exists(filepath.Join(etc, nodescript.EtcRecord))
+}
+
 // CopyEtc copies the files of PlanEtc to etc, and marks the state directory as depending on them. Scripts change and
 // remove these files, so each version of a file is copied only once: a request to reinstall a node must not come
 // back. stale lists the files of an earlier import that are still in etc, but no longer on the old master.
@@ -135,7 +140,9 @@ func (t Target) CopyEtc(ctx context.Context, etc string, files []File) (outcomes
 		if outcomes[i] == Kept {
 			version = notCopied
 		}
-		updated[f.Name] = version
+		if !f.Mode.IsDir() {
+			updated[f.Name] = version
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(record)) {
 		if _, ok := updated[name]; !ok && exists(filepath.Join(etc, name)) {

@@ -34,7 +34,9 @@ func (s *Site) readMenus() error {
 
 	var found differences
 	claimed := make(map[string]bool)
-	byAddress := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !addressMenu().MatchString(name) })
+	byAddress := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return !addressMenu().MatchString(name)
+	})
 	for _, n := range s.Nodes {
 		name := "01-" + strings.ReplaceAll(n.Cards[0].MAC.String(), ":", "-")
 		if _, hasOwn := slices.BinarySearch(names, name); !hasOwn {
