@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // The scripts of Perceus keep state in EtcDir, such as which nodes are installed. An import leaves a file on each
@@ -29,7 +28,8 @@ func CheckEtc(statedir, etc string) error {
 		return fmt.Errorf("the imported scripts need their files in %s (%w); restore that directory, or remove %s "+
 			"if no script uses it", etc, err, filepath.Join(statedir, EtcMark))
 	}
-	if err := unix.Access(etc, unix.W_OK); err != nil {
+	const mayWrite = 2 // W_OK
+	if err := syscall.Access(etc, mayWrite); err != nil {
 		return fmt.Errorf("the imported scripts cannot write to %s (%w); restart the overlord, and if that does not "+
 			"help, first add ReadWritePaths=%[1]s with: systemctl edit dominion-overlord", etc, err)
 	}
