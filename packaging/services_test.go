@@ -48,6 +48,7 @@ may() { name=$1; shift; if "$@"; then echo "may $name"; else echo "cannot $name"
 {
 	may 'write to /srv' touch /srv/by-hook
 	may 'write to /etc' touch /etc/by-hook
+	may 'keep the state of Perceus' touch /etc/perceus/by-hook
 	may mount unshare -m true
 	may 'change its user' sudo -u admin true
 	may 'use systemd-run' systemd-run -q --wait touch /etc/by-unit
@@ -65,9 +66,9 @@ func TestSetupConfinesOnlyNewTopOverlords(t *testing.T) {
 		dropIn = "/etc/systemd/system/dominion-overlord.service.d/confine.conf"
 		asRoot = "sudo dominion --state " + state
 
-		provisioning = `provision: {enabled: true, statedir: /etc/perceus, listen: ":80"}`
+		provisioning = `provision: {enabled: true, statedir: /etc/nodes, listen: ":80"}`
 	)
-	top.run("sudo dpkg -i " + deb)
+	top.run("sudo dpkg -i " + deb + "; sudo mkdir /etc/perceus")
 	top.run("sudo install -D /dev/stdin /etc/dominion/hooks.d/sign/post/probe <<'END'\n" + probe + "END")
 	top.run("echo '" + provisioning + "' | sudo tee /etc/dominion/overlord.yaml")
 	top.run(asRoot+" setup overlord --listen :443", "wrote "+dropIn)
@@ -81,7 +82,8 @@ func TestSetupConfinesOnlyNewTopOverlords(t *testing.T) {
 	top.await(asRoot + " ping site1 && test -e probe")
 	top.run(asRoot + " run site1 -- unshare -m touch /etc/by-order")
 	top.run("cat probe probe.errors",
-		"may write to /srv", "cannot write to /etc", "cannot mount", "may change its user", "may use systemd-run")
+		"may write to /srv", "cannot write to /etc", "cannot mount", "may change its user", "may use systemd-run",
+		"may keep the state of Perceus")
 
 	exposure := func() float64 {
 		line := top.run("systemd-analyze security dominion-overlord | tail -n 1")

@@ -378,7 +378,7 @@ func networkBoot() []page {
 			"30-good": {by: "TestDocs in internal/provision/nodescript"},
 		},
 	}, {
-		path:   "docs/migrate/perceus.md",
+		path: "docs/migrate/perceus.md",
 		before: `mkdir -p /mnt/old/etc/perceus /mnt/old/var/lib/perceus/{nodescripts/init/all,vnfs,database}
 			echo 'vnfs transfer method = http' >/mnt/old/etc/perceus/perceus.conf
 			rm -r /var/lib/dominion/overlord/perceus/nodescripts/*`,
