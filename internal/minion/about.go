@@ -109,13 +109,17 @@ func certsIn(dir string) ([]AboutCert, error) {
 
 // moduleNames builds the agent's table of methods and lists its modules.
 func (s settings) moduleNames(ctx context.Context) ([]string, error) {
-	opt := s.siteOptions()
+	var table *module.Table
+	current := func() *module.Table { return table }
+	opt := s.siteOptions(current)
 	opt.Guest = true
 	own := site.New(opt)
-	own.Load(ctx, false)
-	var table *module.Table
-	all := (&daemon{site: own}).joinModules(nil, func() *module.Table { return table })
-	table, err := module.NewTable(append(all, own.Modules()...))
+	all := (&daemon{site: own}).joinModules(nil, current)
+	table, err := module.NewTable(all) // A site's module may call these while it loads.
+	if err == nil {
+		own.Load(ctx, false)
+		table, err = module.NewTable(append(all, own.Modules()...))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("build the list of modules: %w", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dominion/internal/func/funcd"
 	oldmodules "dominion/internal/func/funcd/modules"
 	"dominion/internal/modules/site"
 	"dominion/module"
@@ -18,12 +19,13 @@ const (
 
 // openSite creates the set of the site's modules, without loading them.
 func (d *daemon) openSite() {
-	opt := d.cfg.siteOptions()
+	opt := d.cfg.siteOptions(func() *module.Table { return d.agent.Table() })
 	opt.Log, opt.OnChange = d.log, d.offerModules
 	d.site = site.New(opt)
 }
 
-func (s settings) siteOptions() site.Options {
+// siteOptions returns the options for the site's modules. table returns the methods that their wrappers call.
+func (s settings) siteOptions(table func() *module.Table) site.Options {
 	taken := make(map[string]bool)
 	for _, m := range Modules(nil, nil) {
 		taken[m.Name] = true
@@ -32,8 +34,16 @@ func (s settings) siteOptions() site.Options {
 		}
 	}
 	opt := site.Options{Dir: s.modulesDir, Push: s.modulesPush, Memory: s.modulesMemory, Taken: func(name string) bool { return taken[name] }}
+	opt.FuncModules = make(map[string][]string)
 	for _, m := range oldmodules.All(nil) {
-		opt.FuncModules = append(opt.FuncModules, m.Name)
+		var names []string
+		for _, method := range m.Methods {
+			names = append(names, method.Name)
+		}
+		opt.FuncModules[m.Name] = names
+	}
+	opt.CallFunc = func(ctx context.Context, env *module.Env, method, args string) ([]byte, error) {
+		return funcd.RunOrder(ctx, table(), env, method, args)
 	}
 	return opt
 }

@@ -26,7 +26,7 @@ These are missing; the replacement follows the colon:
   orders
 * func.index_db; batch_run, clear_db and the like in jobthing: dominion job
 * func.module_loader, minion_query, should_log, get_fresh_method_instance: the agent does their work
-* fact_module, for facts of your own: a module; import func leaves such files out
+* fact_module, for facts of your own: a module; import func names such files
 * func_module.log_all, AuditLogger, base_command: the audit log; argparse
 * func.yaml; TerminalController and ProgressBar: PyYAML; curses
 
@@ -61,8 +61,13 @@ Differences from Func:
 * tail_log and check_progress only report whether the job has finished.
 * local.copyfile.send returns False if the copy failed on a machine, and names that machine on
   standard error.
-* Func's downed_hosts corresponds to the group func-hosts-down. If you pass a config argument, only
-  its socket_timeout is used.
+* Func's downed_hosts corresponds to the group func-hosts-down.
+* With noglobs=True, a call raises if the target matches several machines. Func called one of them.
+* Of a config argument, socket_timeout, host_down_list and delegate=False are used. It raises if it
+  names other certificates or groups than the site's files. So do a script's own file of groups, a
+  minionmap, and a mapfile without delegate.
+* An unknown group is empty in a listing, such as Minions.get_all_hosts. In a call or an exclusion
+  it raises.
 * As in Func, attributes of the client such as config and port hide a module with the same name. To
   call such a module, write run("config", "get", []).
 """

@@ -51,6 +51,7 @@ type funcImport struct {
 	life                time.Duration
 	networks            []string
 	docs                []importDoc
+	unwritten           []string // unwritten has the requested files that got no content, each with the reason.
 
 	conn     *client.Conn
 	enrolled []string        // minions, sorted
@@ -64,7 +65,8 @@ func (a *app) importFuncCmd() *cobra.Command {
 		Long: `This command imports the data of a Func overlord. DIR is a copy of that host's
 root directory. Nothing in DIR changes, and the old fleet keeps working.
 
-Machines: each name that certmaster signed must enrol again. --token writes one
+Machines: each name that certmaster signed must enrol again. With puppet_minions,
+the names are those that Puppet signed and has not revoked. --token writes one
 join token for the names that have not enrolled yet.
 
 Groups come from etc/func/groups. A glob in a group is expanded once, to the
@@ -77,6 +79,10 @@ machines' new CN-HASH. Read them before you use them.
 
 Modules: --modules-out copies your own modules and their configuration files
 into a tree that you install on machines. See docs/migrate/func.md.
+
+The table accounts for each file and each configuration key of Func and
+certmaster. If a row says "missing", the exit status is 3. It is 4 if there is
+no machine, and 1 if there is nothing to write to a file that you asked for.
 
 To move a fleet, try --dry-run and then create the token. Use Func to copy the
 program, minion.yaml and the token to the machines, and to start the agents.
@@ -109,9 +115,9 @@ dominion machines shows which have enrolled. See docs/migrate/from-func.md.`,
 	fl.StringVar(&f.aclOut, "acl-out", "", "write access lists to `DIR`")
 	fl.StringVar(&f.modulesOut, "modules-out", "", "copy your own modules to `DIR`/etc")
 	fl.StringVar(&f.from.modules, "modules", "", "`DIR` of modules (default: in Python's directories)")
-	fl.StringVar(&f.from.certs, "certs", "", "`DIR` of certificates (default: from certmaster.conf)")
+	fl.StringVar(&f.from.certs, "certs", "", "`DIR` of certificates (default: as configured)")
 	fl.StringVar(&f.from.groups, "groups", "", "`FILE` with groups (default DIR/etc/func/groups)")
-	fl.StringVar(&f.from.acls, "acls", "", "`DIR` of access lists (default DIR/etc/func/minion-acl.d)")
+	fl.StringVar(&f.from.acls, "acls", "", "`DIR` of access lists (default: from minion.conf)")
 	fl.StringVar(&f.from.delegation, "map", "", "`FILE` with the map (default DIR/var/lib/func/map)")
 	return cmd
 }
@@ -125,6 +131,9 @@ func (f *funcImport) run(ctx context.Context) error {
 	old, err := readOldFunc(f.from)
 	if err != nil {
 		return err
+	}
+	if err := f.requireMachines(old); err != nil {
+		return errors.Join(f.printTable(old), err)
 	}
 	if f.conn, err = f.a.Dial(ctx); err == nil {
 		defer f.conn.Close()
@@ -142,10 +151,41 @@ func (f *funcImport) run(ctx context.Context) error {
 			break // the earlier steps are still reported
 		}
 	}
+	if err = errors.Join(err, f.printTable(old)); err != nil {
+		return err
+	}
+	if len(f.unwritten) > 0 {
+		return fmt.Errorf("nothing to write to %s", strings.Join(f.unwritten, ", or to "))
+	}
+	if slices.ContainsFunc(f.docs, func(d importDoc) bool { return d.Did == didMiss }) {
+		return cli.ExitWith(cli.ExitIncomplete, `a part of the site is not carried over; see the rows with "missing"`)
+	}
+	return nil
+}
+
+// requireMachines fails if there is no machine to import. The files of a machine that was no overlord need none.
+func (f *funcImport) requireMachines(old *oldFunc) error {
+	names, err := f.chosen(old.machines)
+	wantsFiles := f.aclOut != "" || f.modulesOut != ""
+	wantsMachines := f.token != "" || f.only != "" || !wantsFiles
+	switch {
+	case err != nil || len(names) > 0 || !wantsMachines:
+		return err
+	case len(old.machines) > 0:
+		return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no machine matches --only %q, so nothing was imported", f.only))
+	}
+	return cli.ExitWith(cli.ExitNoMatch, "no machine was found, so nothing was imported; specify the certificates "+
+		"with --certs, or collect a machine's own files with --acl-out or --modules-out")
+}
+
+func (f *funcImport) printTable(old *oldFunc) error {
 	f.docs = append(f.docs, old.left...)
-	return errors.Join(err, cli.List(f.a.App, "import", f.docs, []string{"WHAT", "NAME", "DID", "NOTE"}, func(d importDoc) []string {
-		return []string{d.What, cli.ShortTarget(d.Name), d.Did, d.Note}
-	}))
+	return cli.List(f.a.App, "import", f.docs, []string{"WHAT", "NAME", "DID", "NOTE"}, func(d importDoc) []string {
+		if d.What == "machines" && !strings.Contains(d.Name, "/") {
+			d.Name = cli.ShortTarget(d.Name)
+		}
+		return []string{d.What, d.Name, d.Did, d.Note}
+	})
 }
 
 // look fetches the overlord's enrolled minions and its groups.
@@ -180,7 +220,7 @@ func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
 	for _, s := range old.subs {
 		if i := slices.Index(names, s); i >= 0 {
 			names = slices.Delete(names, i, i+1)
-			f.did("machines", s, didLeave, "it is itself an overlord; enrol it with: dominion token create --role "+
+			f.did("machines", s, didMiss, "it is itself an overlord; enrol it with: dominion token create --role "+
 				"overlord --name %s, then import its data there", s)
 		}
 	}
@@ -196,6 +236,9 @@ func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
 		f.did("machines", target.Fold(came), didSkip, "%s; enrolled already", phrase.Plural(len(came), "machine"))
 	}
 	if len(names) == 0 {
+		if _, err := os.Stat(f.token); f.token != "" && err != nil {
+			f.unwritten = append(f.unwritten, f.token+" (no machine is left to enrol)")
+		}
 		return nil
 	}
 	folded := target.Fold(names)
@@ -304,7 +347,11 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 }
 
 func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
-	if f.aclOut == "" || len(old.acls) == 0 {
+	if f.aclOut != "" && len(old.acls) == 0 {
+		f.unwritten = append(f.unwritten, f.aclOut+" (the site has no access lists)")
+		return nil
+	}
+	if f.aclOut == "" {
 		for _, l := range old.acls {
 			f.did("acl", l.name, didFind, "%s; --acl-out DIR converts them", phrase.Plural(l.lines, "line"))
 		}
@@ -333,7 +380,7 @@ func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
 				f.did("acl", l.name, didSkip, "it already exists in %s", f.aclOut)
 				continue
 			case !errors.Is(err, fs.ErrNotExist):
-				f.did("acl", l.name, didSkip, "a different file with this name exists in %s; use --replace to "+
+				f.did("acl", l.name, didMiss, "a different file with this name exists in %s; use --replace to "+
 					"overwrite it", f.aclOut)
 				continue
 			}
@@ -357,7 +404,7 @@ func (f *funcImport) takeMap(_ context.Context, old *oldFunc) error {
 	case n == 0:
 		return nil
 	case f.conn != nil && !f.conn.Local():
-		f.did("map", "map", didLeave, "it can only be imported on the overlord's host; dominion map build creates a "+
+		f.did("map", "map", didMiss, "it can only be imported on the overlord's host; dominion map build creates a "+
 			"new one")
 		return nil
 	case err == nil && !f.replace:

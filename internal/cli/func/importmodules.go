@@ -14,7 +14,6 @@ import (
 
 	"dominion/internal/modules/hosted"
 	"dominion/internal/modules/site"
-	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 )
@@ -48,7 +47,6 @@ type oldModuleFile struct {
 	to         string // relative to a machine's root
 	text       []byte
 	mode       fs.FileMode
-	note       string
 }
 
 // moduleParts returns the directories of modules in all Pythons of the old tree, and that of their configuration.
@@ -56,20 +54,27 @@ func (o *oldFunc) moduleParts(p oldPlaces) (parts []oldPart) {
 	if p.modules != "" {
 		parts = append(parts, oldPart{"module", "--modules", p.modules, "", false, o.readModules})
 	} else {
-		for _, lib := range pythonDirs {
-			for _, below := range []string{"/func/minion/modules", "/*.egg/func/minion/modules"} {
-				dirs, _ := fs.Glob(os.DirFS(p.root), lib+below) // The patterns are valid.
-				for _, dir := range dirs {
-					parts = append(parts, oldPart{"module", "--modules", "", dir, true, o.readModules})
-				}
-			}
+		for _, dir := range p.findInPackage("minion/modules") {
+			parts = append(parts, oldPart{"module", "--modules", "", dir, true, o.readModules})
 		}
 	}
 	return append(parts, oldPart{"module config", "", "", oldConfigDir, true, o.readModuleConfigs})
 }
 
+// findInPackage returns a directory of Func's package in all Pythons of the old tree.
+func (p oldPlaces) findInPackage(dir string) (found []string) {
+	for _, lib := range pythonDirs {
+		for _, below := range []string{"/func/", "/*.egg/func/"} {
+			dirs, _ := fs.Glob(os.DirFS(p.root), lib+below+dir) // The patterns are valid.
+			found = append(found, dirs...)
+		}
+	}
+	return found
+}
+
 // readModules takes the files of a directory that did not come with Func.
 func (o *oldFunc) readModules(s rootedPath) error {
+	s.claim("")
 	return fs.WalkDir(s.tree.FS(), s.name, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -86,38 +91,13 @@ func (o *oldFunc) readModules(s rootedPath) error {
 		case ext == ".pyc" || ext == ".pyo":
 			_, err := s.tree.Lstat(path.Join(s.name, stem+".py"))
 			if err != nil && !strings.Contains(name, "__pycache__") {
-				o.leave("module", name, "it is compiled for an old Python; find its source, %s.py", stem)
+				o.miss("module", name, "it is compiled for an old Python; find its source, %s.py", stem)
 			}
 		case path.Base(name) != "Makefile" && !strings.HasPrefix(name, "netapp/"):
-			o.leave("module", name, "it is not Python source; if a module reads it, copy it yourself")
+			o.miss("module", name, "it is not Python source; if a module reads it, copy it yourself")
 		}
 		return nil
 	})
-}
-
-// python2 matches the commonest code that only Python 2 runs.
-var python2 = lazyregexp.New(`(?m)^[ \t]*(print[ \t]+[^ \t(=]|except[ \t]+([\w.]+|\([^)]*\))[ \t]*,|` +
-	`raise[ \t]+[\w.]+[ \t]*,|import[ \t]+(commands|ConfigParser|exceptions|urllib2|xmlrpclib)\b)|\.has_key\(`)
-
-// subprocessImport matches an import of subprocess, but not sub_process under that name.
-var subprocessImport = lazyregexp.New(
-	`(?m)^[ \t]*(try:[ \t]*)?(from[ \t]+|import[ \t]+([\w. \t]+,[ \t]*)*)subprocess\b`)
-
-// listPortingNotes names the first line of each kind that needs work before a module runs with Python 3.
-func listPortingNotes(text []byte) string {
-	var notes []string
-	note := func(match []int, advice string) {
-		if match != nil {
-			line := 1 + bytes.Count(text[:match[0]], []byte("\n"))
-			notes = append(notes, fmt.Sprintf("line %d %s", line, advice))
-		}
-	}
-	note(python2().FindIndex(text), "looks like Python 2: convert it with 2to3")
-	if !bytes.Contains(text, []byte("dominion_text")) {
-		note(subprocessImport().FindIndex(text),
-			"imports subprocess, whose pipes return bytes in Python 3: use sub_process.Popen to get strings")
-	}
-	return strings.Join(notes, "; ")
 }
 
 func (o *oldFunc) readModule(s rootedPath, name string) {
@@ -126,19 +106,19 @@ func (o *oldFunc) readModule(s rootedPath, name string) {
 	i := slices.IndexFunc(o.modules.files, func(f oldModuleFile) bool { return f.to == to })
 	switch {
 	case err != nil:
-		o.leave("module", name, "%v", plainError(err))
+		o.miss("module", name, "%v", plainError(err))
 		return
 	case i >= 0:
 		if !bytes.Equal(text, o.modules.files[i].text) {
-			o.leave("module", name, "%s contains a different version; to import that one, specify it with --modules",
+			o.miss("module", name, "%s contains a different version; to import that one, specify it with --modules",
 				s.path)
 		}
 		return
 	case o.modules.size+len(text) > maxOldModules:
-		o.leave("module", name, "the modules exceed the total size limit of %d MiB", maxOldModules>>20)
+		o.miss("module", name, "the modules exceed the total size limit of %d MiB", maxOldModules>>20)
 		return
 	}
-	f := oldModuleFile{what: "module", name: name, to: to, text: text, mode: 0o644, note: listPortingNotes(text)}
+	f := oldModuleFile{what: "module", name: name, to: to, text: text, mode: 0o644}
 	o.modules.files, o.modules.size = append(o.modules.files, f), o.modules.size+len(text)
 }
 
@@ -159,7 +139,7 @@ func (o *oldFunc) readModuleConfigs(s rootedPath) error {
 				what: "module config", name: name, to: path.Join(oldConfigDir, name), text: text, mode: 0o600,
 			})
 		case !errors.Is(err, fs.ErrNotExist):
-			o.leave("module config", name, "%v", plainError(err))
+			o.miss("module config", name, "%v", plainError(err))
 		}
 	}
 	return nil
@@ -167,6 +147,10 @@ func (o *oldFunc) readModuleConfigs(s rootedPath) error {
 
 // modules copies the site's modules and their configuration files to --modules-out.
 func (f *funcImport) modules(_ context.Context, old *oldFunc) error {
+	if f.modulesOut != "" && len(old.modules.files) == 0 {
+		f.unwritten = append(f.unwritten, f.modulesOut+" (the site has no modules of its own)")
+	}
+	verdicts := judgeModules(old.modules.files)
 	for _, m := range old.modules.files {
 		did, note := didFind, "--modules-out DIR copies it"
 		if f.modulesOut != "" {
@@ -175,7 +159,10 @@ func (f *funcImport) modules(_ context.Context, old *oldFunc) error {
 				return err
 			}
 		}
-		f.did(m.what, m.name, did, "%s", strings.TrimSuffix(note+"; "+m.note, "; "))
+		f.did(m.what, m.name, did, "%s", strings.TrimSuffix(note+"; "+verdicts[m.name].advice, "; "))
+		if why := verdicts[m.name].failure; why != "" {
+			f.did(m.what, m.name, didMiss, "it will not load: %s", why)
+		}
 	}
 	if n := len(old.modules.stock); n > 0 {
 		f.did("module", phrase.Plural(n, "file"), didLeave, "they have the same names as Func's built-in modules; "+
@@ -192,7 +179,7 @@ func (f *funcImport) copyModuleFile(m oldModuleFile) (did, note string, err erro
 		case err == nil && bytes.Equal(there, m.text):
 			return didSkip, "it already exists in " + filepath.Dir(file), nil
 		case !errors.Is(err, fs.ErrNotExist):
-			return didSkip, filepath.Dir(file) + " contains a different file with this name; use --replace to " +
+			return didMiss, filepath.Dir(file) + " contains a different file with this name; use --replace to " +
 				"overwrite it", nil
 		}
 	}

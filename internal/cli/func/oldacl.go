@@ -25,12 +25,12 @@ func (o *oldFunc) readACLs(s rootedPath) error {
 	for _, n := range names {
 		text, err := s.read(n + ".acl")
 		if err != nil {
-			o.leave("acl", n+".acl", "%v", plainError(err))
+			o.miss("acl", n+".acl", "%v", plainError(err))
 			continue
 		}
 		l := o.translate(n+".acl", text)
 		if _, err := funcd.ParseACL(l.text); err != nil { // only its size can still be wrong
-			o.leave("acl", l.name, "%v; split it", err)
+			o.miss("acl", l.name, "%v; split it", err)
 			continue
 		}
 		o.acls = append(o.acls, l)
@@ -50,17 +50,18 @@ func (o *oldFunc) translate(name string, text []byte) oldACL {
 			continue
 		}
 		entry, err := funcd.ParseLine(line)
-		why := ""
+		why, did := "", didMiss
 		if err == nil {
-			if entry.Identity, why = o.identity(entry.Identity); why == "" {
+			if entry.Identity, why, did = o.identity(entry.Identity); why == "" {
 				_, err = funcd.ParseLine(entry.String()) // the line may have had unusual blanks at its ends
 			}
 		}
 		if err != nil {
 			why = err.Error()
+			did = didMiss
 		}
 		if why != "" {
-			o.leave("acl", fmt.Sprintf("%s: line %d", name, n), "%s", why)
+			o.note(did, "acl", fmt.Sprintf("%s: line %d", name, n), "%s", why)
 			out.text = fmt.Appendf(out.text, "# left out, %s: %q\n", why, line)
 			continue
 		}
@@ -78,33 +79,34 @@ var (
 
 // identity translates a CN-HASH, or a pattern of one, for this fleet. The hash changes because it covers
 // the whole subject, which in certmaster held more than the name. If there is no translation, why gives
-// the reason. The result must never match a caller that the old line did not match.
-func (o *oldFunc) identity(who string) (now, why string) {
+// the reason, and did says whether that matters. The result must never match a caller that the old line did not match.
+func (o *oldFunc) identity(who string) (now, why, did string) {
 	switch {
 	case who[0] == '#', strings.Contains(who, "/"): // a # after a blank was no comment in Func; here a / marks a role
-		return "", "no machine has this name"
+		return "", "no machine has this name", didLeave
 	case oldCA().MatchString(who):
-		return "", "this is the old overlord itself; func: {overlord_override: true} in minion.yaml lets the overlords of a machine call everything"
+		return "", "this is the old overlord itself; func: {overlord_override: true} in minion.yaml lets the overlords of a machine call everything", didDiffer
 	case strings.ContainsAny(who, "*?["):
-		return o.pattern(who)
+		now, why = o.pattern(who)
+		return now, why, didMiss
 	}
 	if name, ok := o.callers[who]; ok {
 		if hash := o.hashOf(name); hash != "" {
-			return hash, ""
+			return hash, "", didDo
 		}
-		return "minion/" + name, ""
+		return "minion/" + name, "", didDo
 	}
 	m := oldIdentity().FindStringSubmatch(who)
 	switch {
 	case m == nil:
-		return "", "it is not a CN-HASH"
+		return "", "it is not a CN-HASH", didLeave
 	case len(o.machines) == 0:
-		return "", "there are no certificates to identify it"
+		return "", "there are no certificates to identify it", didMiss
 	}
 	if _, had := slices.BinarySearch(o.machines, m[1]); !had {
-		return "", fmt.Sprintf("no machine %s had a certificate", m[1])
+		return "", fmt.Sprintf("no machine %s had a certificate", m[1]), didLeave
 	}
-	return "", fmt.Sprintf("the certificate of %s has another hash, so this line admitted nobody in Func", m[1])
+	return "", fmt.Sprintf("the certificate of %s has another hash, so this line admitted nobody in Func", m[1]), didLeave
 }
 
 // pattern is identity for a pattern. A pattern is kept only if it does not depend on hashes.

@@ -7,7 +7,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
@@ -17,105 +16,76 @@ import (
 	"dominion/target"
 )
 
-// groupsQuery dumps the groups in Func's database in the format of Func's groups file.
-const groupsQuery = "SELECT '[' || g.name || ']' || char(10) || 'host = ' || group_concat(h.name) FROM groups g JOIN hosts h ON h.group_id = g.id GROUP BY g.id"
+// listMachineParts returns the directories by which Func knew its machines, the main one first.
+func (o *oldFunc) listMachineParts(p oldPlaces, site oldSite) ([]oldPart, error) {
+	certs := func(s rootedPath) error { return o.readCerts(s, site.ending, nil) }
+	all := slices.Concat(site.certs, site.requests)
+	switch {
+	case hasPuppetCerts(p, site):
+		o.ignore("the machines are those of Puppet's CA", all...)
+		part, err := o.openPuppetPart(p, site)
+		return []oldPart{part}, err
+	case p.certs != "":
+		o.ignore("--certs replaces it", all...)
+		return []oldPart{{"machines", "--certs", p.certs, site.certs[0], false, certs}}, nil
+	}
 
-// oldSite lists an old overlord's files as its configuration names them, relative to its root.
-type oldSite struct {
-	certs    []string // certificate directories; the first is certmaster's
-	ending   string   // extension of the certificate files
-	requests []string // directories of pending requests
-	database string   // the groups database; empty if groups are in a file
-	down     string   // the list of machines that are not called
-}
-
-// site reads the old configuration. Missing keys get the defaults of Func and certmaster.
-func (p oldPlaces) site() oldSite {
-	s := oldSite{certs: []string{"var/lib/certmaster/certmaster/certs"}, ending: ".cert", requests: []string{"var/lib/certmaster/certmaster/csrs"}}
-	s.down = "var/lib/func/hosts_down.lst"
-	peers, database, sqlite := "var/lib/certmaster/peers", "var/lib/certmaster/groups.db", false
-	for _, opt := range p.options("etc/certmaster/certmaster.conf") {
-		main := opt.Section == "main"
-		switch at := strings.TrimPrefix(path.Clean("/"+opt.Value), "/"); {
-		case opt.Value == "" || !main && !strings.HasPrefix(opt.Section, "ca:"): // some sites had several CAs
-		case opt.Key == "certroot" && main:
-			s.certs[0] = at
-		case opt.Key == "certroot":
-			s.certs = append(s.certs, at)
-		case opt.Key == "csrroot" && main:
-			s.requests[0] = at
-		case opt.Key == "csrroot":
-			s.requests = append(s.requests, at)
-		case opt.Key == "peerroot":
-			peers = at
-		case opt.Key == "peering" && slices.Contains([]string{"0", "no", "false", "off"}, strings.ToLower(opt.Value)):
-			peers = ""
-		case opt.Key == "cert_extension":
-			s.ending = "." + opt.Value
-		}
+	var parts []oldPart
+	for i, dir := range site.certs {
+		parts = append(parts, oldPart{"machines", "--certs", "", dir, i > 0, certs})
 	}
-	if peers != "" {
-		s.certs = append(s.certs, peers)
+	for _, dir := range site.requests {
+		parts = append(parts, oldPart{"machines", "", "", dir, true, o.readRequests})
 	}
-	for _, opt := range p.options("etc/func/overlord.conf") {
-		switch {
-		case opt.Section != "main" || opt.Value == "":
-		case opt.Key == "backend":
-			sqlite = opt.Value == "sqlite"
-		case opt.Key == "host_down_list":
-			s.down = strings.TrimPrefix(path.Clean("/"+opt.Value), "/")
-		case opt.Key == "group_db":
-			database = strings.TrimPrefix(path.Clean("/"+opt.Value), "/")
-		}
-	}
-	if sqlite {
-		s.database = path.Join(p.root, database)
-	}
-	return s
-}
-
-// options reads a configuration file, which may be missing.
-func (p oldPlaces) options(name string) []iniOption {
-	s, err := p.spot("", name)
-	if err != nil {
-		return nil
-	}
-	defer s.tree.Close()
-	text, err := s.read("")
-	if err != nil {
-		return nil
-	}
-	options, _ := readINI(text)
-	return options
+	return parts, nil
 }
 
 // readCerts reads a directory of certificates. Func knew its machines by these files, and access lists
-// name the machines by their certificates.
-func (o *oldFunc) readCerts(s rootedPath, ending string) error {
+// name the machines by their certificates. admit, unless it is nil, reports the ones that it refuses.
+func (o *oldFunc) readCerts(s rootedPath, ending string, admit func(string, *x509.Certificate) bool) error {
 	names, err := s.names(ending)
 	for _, n := range names {
-		name, err := call.ParseName(n)
-		if err != nil {
-			o.leave("machines", n, "%v; %s", err, renameHint(n))
+		cert, certErr := readCert(s, n+ending)
+		if certErr == nil && admit != nil && !admit(n, cert) {
 			continue
 		}
-		text, err := s.read(n + ending)
-		if err == nil {
-			err = o.addCallerHashes(n, name, text)
-		}
+		name, err := call.ParseName(n)
 		if err != nil {
-			o.leave("machines", n, "%s: %v; if this machine exists, run: dominion token create --name %s",
-				n+ending, plainError(err), name)
+			o.miss("machines", n, "%v; %s", err, renameHint(n))
+			continue
+		}
+		if certErr == nil {
+			certErr = o.addCallerHashes(n, name, cert)
+		}
+		if certErr != nil {
+			o.miss("machines", n, "%s: %v; if this machine exists, run: dominion token create --name %s",
+				n+ending, plainError(certErr), name)
 			continue
 		}
 		if was, had := o.spelt[name]; had && was != n {
-			o.leave("machines", n, "machine names are case-insensitive in Dominion, so it becomes %s", name)
+			o.note(didDiffer, "machines", n, "machine names are case-insensitive in Dominion, so it becomes %s", name)
 		}
 		o.spelt[name] = n
 		o.machines = append(o.machines, name)
 	}
 	o.machines = nameset.Sort(o.machines)
 	return err
+}
+
+func readCert(s rootedPath, file string) (*x509.Certificate, error) {
+	text, err := s.read(file)
+	if err != nil {
+		return nil, err
+	}
+	return parseCert(text)
+}
+
+func parseCert(text []byte) (*x509.Certificate, error) {
+	block, _ := pem.Decode(text)
+	if block == nil || block.Type != "CERTIFICATE" {
+		return nil, errors.New("it does not contain a certificate")
+	}
+	return x509.ParseCertificate(block.Bytes)
 }
 
 // renameHint explains how to enrol a machine whose old name is invalid here.
@@ -129,15 +99,7 @@ func renameHint(old string) string {
 
 // addCallerHashes records the CN-HASH forms by which access lists name the machine of a certificate. file is the
 // file name that certmaster derived from the CN.
-func (o *oldFunc) addCallerHashes(file, name string, text []byte) error {
-	block, _ := pem.Decode(text)
-	if block == nil || block.Type != "CERTIFICATE" {
-		return errors.New("it does not contain a certificate")
-	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return err
-	}
+func (o *oldFunc) addCallerHashes(file, name string, cert *x509.Certificate) error {
 	if cn := cert.Subject.CommonName; !strings.EqualFold(file, strings.NewReplacer("/", "", `\`, "").Replace(cn)) {
 		return fmt.Errorf("it is the certificate of %.80q", cn)
 	}

@@ -23,7 +23,7 @@ import (
 
 // importDoc is one item of an old overlord and the outcome of its import.
 type importDoc struct {
-	What string `json:"what"` // machines, group, hosts down, acl, map, module, module config
+	What string `json:"what"` // machines, group, hosts down, acl, map, module, module config, setting, file
 	Name string `json:"name"`
 	Did  string `json:"did"`
 	Note string `json:"note,omitempty"`
@@ -31,11 +31,14 @@ type importDoc struct {
 
 // The values of importDoc.Did.
 const (
-	didFind  = "found"    // importing it needs a flag
-	didLeave = "left out" // the note says why
-	didSkip  = "kept"     // it exists here already and stays
-	didDo    = "imported"
-	didWould = "would be imported"
+	didFind    = "found"     // importing it needs a flag
+	didLeave   = "left out"  // nothing is lost; the note says why
+	didMiss    = "missing"   // it matters, and was not carried over; the exit status is 3
+	didDiffer  = "differs"   // the note says what is different here
+	didNothing = "no effect" // it has no meaning here
+	didSkip    = "kept"      // it exists here already and stays
+	didDo      = "imported"
+	didWould   = "would be imported"
 )
 
 // oldFunc is the content of the files of a Func overlord and its certmaster.
@@ -50,8 +53,10 @@ type oldFunc struct {
 	acls     []oldACL
 	modules  oldModules
 	left     []importDoc
-	more     int  // left out beyond maxLeft
-	found    bool // some file exists, even if it is unusable
+	configs  []*oldConfig
+	rules    []oldRule // rules has what is known of the files that no part reads.
+	more     int       // left out beyond maxLeft
+	found    bool      // some file exists, even if it is unusable
 }
 
 type oldGroup struct {
@@ -62,15 +67,27 @@ type oldGroup struct {
 // oldPlaces locates the old files: below root, unless a flag gives another path.
 type oldPlaces struct {
 	root, certs, groups, acls, delegation, modules string
+
+	claimed claims // claimed is nil if the paths are not the old server's.
 }
 
-// leave notes an item that is not imported.
-func (o *oldFunc) leave(what, name, why string, args ...any) {
+// note adds a row about an item that is not imported as it is.
+func (o *oldFunc) note(did, what, name, why string, args ...any) {
 	if len(o.left) == maxLeft {
 		o.more++
 		return
 	}
-	o.left = append(o.left, importDoc{what, name, didLeave, fmt.Sprintf(why, args...)})
+	o.left = append(o.left, importDoc{what, name, did, fmt.Sprintf(why, args...)})
+}
+
+// miss notes an item that matters, and is not imported.
+func (o *oldFunc) miss(what, name, why string, args ...any) {
+	o.note(didMiss, what, name, why, args...)
+}
+
+// leave notes an item whose absence loses nothing.
+func (o *oldFunc) leave(what, name, why string, args ...any) {
+	o.note(didLeave, what, name, why, args...)
 }
 
 // rootedPath is a file or directory inside an os.Root, so that no link can lead out of the tree.
@@ -78,6 +95,8 @@ type rootedPath struct {
 	tree *os.Root
 	name string // slash-separated, relative to tree
 	path string // for messages
+
+	claimed claims // claimed gets each file that is read or listed.
 }
 
 // spot opens the path in flag or, if that is empty, the usual path below the root.
@@ -94,7 +113,7 @@ func (p oldPlaces) spot(flag, usual string) (rootedPath, error) {
 	if err != nil {
 		return rootedPath{path: dir}, err
 	}
-	return rootedPath{tree, name, filepath.Join(dir, name)}, nil
+	return rootedPath{tree: tree, name: name, path: filepath.Join(dir, name), claimed: p.claimed}, nil
 }
 
 // read returns the text of the spot's own file, or of one below it. It refuses files that could block, such
@@ -109,6 +128,7 @@ func (s rootedPath) read(below string) ([]byte, error) {
 
 // readBytes is read for a file that must stay as it is.
 func (s rootedPath) readBytes(below string) ([]byte, error) {
+	s.claim(below)
 	f, err := s.tree.OpenFile(path.Join(s.name, below), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -126,6 +146,7 @@ func (s rootedPath) names(ending string) ([]string, error) {
 	var out []string
 	for _, e := range entries {
 		if name, ok := strings.CutSuffix(e.Name(), ending); ok && name != "" {
+			s.claim(e.Name())
 			out = append(out, name)
 		}
 	}
@@ -142,33 +163,33 @@ type oldPart struct {
 	read  func(rootedPath) error
 }
 
-// readOldFunc reads all the old files. A missing or unreadable one is listed as left out. If a flag named
-// it, that is an error.
+// readOldFunc reads all the old files, and reports each file and key that nothing has claimed. An unreadable file is
+// listed as missing. If a flag named it, that is an error.
 func readOldFunc(p oldPlaces) (*oldFunc, error) {
 	if info, err := os.Stat(p.root); err != nil || !info.IsDir() {
 		return nil, cli.Usagef("%s is not a directory", p.root)
 	}
-	o, site := newOldFunc(), p.site()
-	certs := func(s rootedPath) error { return o.readCerts(s, site.ending) }
-	parts := []oldPart{{"machines", "--certs", p.certs, site.certs[0], false, certs}}
-	if p.certs == "" {
-		for _, dir := range site.certs[1:] {
-			parts = append(parts, oldPart{"machines", "--certs", "", dir, true, certs})
-		}
-		for _, dir := range site.requests {
-			parts = append(parts, oldPart{"machines", "", "", dir, true, o.readRequests})
-		}
+	p.claimed = make(claims)
+	o := newOldFunc()
+	site := o.readSite(p)
+	parts, err := o.listMachineParts(p, site)
+	if err != nil {
+		return nil, err
 	}
+
 	parts = append(parts, oldPart{"map", "--map", p.delegation, "var/lib/func/map", true, o.readMap})
-	if p.groups == "" && site.database != "" {
+	if p.groups == "" && site.hasDatabase {
 		o.found = true
-		o.leave("group", site.database, "Func stored its groups in this database; export them to a file, and "+
-			"specify it with --groups: sqlite3 %q %q >groups", site.database, groupsQuery)
+		database := path.Join(p.root, site.database)
+		p.claimed.add(database)
+		o.miss("group", database, "Func stored its groups in this database; export them to a file, and "+
+			"specify it with --groups: sqlite3 %q %q >groups", database, groupsQuery)
 	} else {
-		parts = append(parts, oldPart{"group", "--groups", p.groups, "etc/func/groups", false, o.readGroups})
+		parts = append(parts, oldPart{"group", "--groups", p.groups, oldGroupsFile, false, o.readGroups})
 	}
+	o.ignore("the groups come from another file", oldGroupsFile, site.database)
 	parts = append(parts, oldPart{"hosts down", "", "", site.down, true, o.readHostsDown})
-	parts = append(parts, oldPart{"acl", "--acls", p.acls, "etc/func/minion-acl.d", false, o.readACLs})
+	parts = append(parts, oldPart{"acl", "--acls", p.acls, site.acls, false, o.readACLs})
 	parts = append(parts, o.moduleParts(p)...)
 	for _, part := range parts {
 		if err := o.take(p, part); err != nil {
@@ -177,10 +198,13 @@ func readOldFunc(p oldPlaces) (*oldFunc, error) {
 	}
 	if !o.found {
 		return nil, cli.Usagef("no Func overlord files found in %s: no certificates in %s, no etc/func/groups, no "+
-			"etc/func/minion-acl.d", p.root, site.certs[0])
+			"etc/func/minion-acl.d", p.root, parts[0].usual)
 	}
+
+	o.reportUnclaimedKeys()
+	o.reportUnclaimedFiles(p, parts)
 	if o.more > 0 {
-		o.left = append(o.left, importDoc{"more", phrase.Plural(o.more, "thing"), didLeave, "not shown; fix some of " +
+		o.left = append(o.left, importDoc{"more", phrase.Plural(o.more, "thing"), didMiss, "not shown; fix some of " +
 			"the problems above to see them"})
 	}
 	return o, nil
@@ -206,15 +230,26 @@ func (o *oldFunc) take(p oldPlaces, part oldPart) error {
 	}
 	missing := errors.Is(err, fs.ErrNotExist)
 	o.found = o.found || !missing
+	if err == nil || missing && part.extra && part.given == "" {
+		if part.given != "" {
+			o.ignore(part.flag+" replaces it", part.usual)
+		}
+		return nil
+	}
+
 	why := plainError(err)
-	switch {
-	case err == nil, missing && part.extra && part.given == "":
-	case part.given != "":
+	if part.given != "" {
 		return fmt.Errorf("read %s: %w", s.path, why)
-	case part.flag == "":
-		o.leave(part.what, s.path, "%v", why)
-	default:
-		o.leave(part.what, s.path, "%v; specify its location with %s", why, part.flag)
+	}
+	s.claim("")
+	did := didMiss
+	if missing {
+		did = didLeave
+	}
+	if part.flag == "" {
+		o.note(did, part.what, s.path, "%v", why)
+	} else {
+		o.note(did, part.what, s.path, "%v; specify its location with %s", why, part.flag)
 	}
 	return nil
 }
@@ -226,12 +261,12 @@ func (o *oldFunc) readMap(s rootedPath) error {
 	}
 	m, err := delegation.Parse(text)
 	if err != nil {
-		o.leave("map", s.path, "%v", err)
+		o.miss("map", s.path, "%v", err)
 		return nil
 	}
 	o.tree = m
 	for _, c := range m.Cuts {
-		o.leave("map", s.path, "%s", c)
+		o.miss("map", s.path, "%s", c)
 	}
 	for _, n := range m.Self.Below {
 		if len(n.Below) > 0 {
@@ -254,7 +289,7 @@ func (o *oldFunc) readGroups(s rootedPath) error {
 func (o *oldFunc) parseGroups(file string, text []byte) {
 	options, problems := readINI(text)
 	for _, p := range problems {
-		o.leave("group", file, "%s", p)
+		o.miss("group", file, "%s", p)
 	}
 	groups := make(map[string][]string)
 	for _, opt := range options {
@@ -262,7 +297,7 @@ func (o *oldFunc) parseGroups(file string, text []byte) {
 		name, err := target.GroupName(opt.Section)
 		switch {
 		case err != nil:
-			o.leave("group", where, "%v; create it under another name: dominion group set NAME MACHINES", err)
+			o.miss("group", where, "%v; create it under another name: dominion group set NAME MACHINES", err)
 		case opt.Key != "host":
 			o.leave("group", where, "Func ignored the option %q", opt.Key)
 		default:
@@ -293,7 +328,7 @@ func (o *oldFunc) members(where, hosts string) (out []string) {
 			continue
 		}
 		if !strings.ContainsAny(h, "*?[") {
-			o.leave("group", where, "%v", err)
+			o.miss("group", where, "%v", err)
 			continue
 		}
 		before := len(out)
@@ -329,7 +364,7 @@ func (o *oldFunc) readHostsDown(s rootedPath) error {
 		}
 		name, err := input.Name(line)
 		if err != nil {
-			o.leave("hosts down", fmt.Sprintf("%s: line %d", s.name, n), "%v", err)
+			o.miss("hosts down", fmt.Sprintf("%s: line %d", s.name, n), "%v", err)
 			continue
 		}
 		names = append(names, name)
@@ -347,5 +382,7 @@ func (o *oldFunc) readHostsDown(s rootedPath) error {
 	o.groups[i].members = nameset.Sort(append(o.groups[i].members, names...))
 	return nil
 }
+
+const oldGroupsFile = "etc/func/groups"
 
 const maxLeft = 5000 // items left out that are listed individually

@@ -19,6 +19,25 @@ func OrderName(name string) string {
 	return orderModule + "." + strings.ToLower(strings.ReplaceAll(name, ".", "_"))
 }
 
+// RunOrder runs a method with Func's shape, such as command.run, in a table that has the module of Orders. args is a
+// list in JSON, and the answer is {"value": VALUE}.
+func RunOrder(ctx context.Context, table *module.Table, env *module.Env, name, args string) ([]byte, error) {
+	m, ok := table.Lookup(OrderName(name))
+	if !ok {
+		return nil, &Exception{typeNoMethod, name}
+	}
+	fields, err := json.Marshal(map[string]string{"args": args})
+	if err != nil {
+		return nil, err
+	}
+	return m.Run(context.WithValue(ctx, wholeOutputKey{}, true), env, fields)
+}
+
+type wholeOutputKey struct{}
+
+// NeedsWholeOutput reports whether a call came from RunOrder, whose caller would take truncated output for all of it.
+func NeedsWholeOutput(ctx context.Context) bool { return ctx.Value(wholeOutputKey{}) != nil }
+
 // AboutName is the method of orders for the methods that every module has. Its arguments are the module's
 // name, and then get_method_args, module_version and so on.
 const AboutName = orderModule + ".about"

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -75,6 +76,7 @@ type program struct {
 	words []string // argv, with its name first
 	stdin []byte
 	env   []string
+	files []*os.File
 	most  int // limit of its answer, in bytes
 	live  io.Writer
 	job   call.JobID
@@ -92,7 +94,7 @@ func (s *Set) run(ctx context.Context, p program) ([]byte, error) {
 	out, errs := &collector{most: p.most, stop: stop}, &tail{to: p.live}
 	c := process.Command{
 		Path: p.path, Args: p.words, Env: process.Environment(p.env...), Dir: "/", Stdin: p.stdin,
-		Stdout: out, Stderr: errs, Job: p.job, Whole: true, Memory: s.memory,
+		Stdout: out, Stderr: errs, Job: p.job, Whole: true, Memory: s.memory, Files: p.files,
 	}
 	runner := s.runner
 	if p.grace > 0 {
@@ -177,7 +179,12 @@ func (s *Set) call(e *entry, method string) module.RawFunc {
 		within, grace, stop := earlyDeadline(ctx)
 		defer stop()
 		p.most, p.live, p.job, p.grace = module.MaxOutput, env.Stderr, env.Job, grace
-		out, err := s.run(within, p)
+		var out []byte
+		if e.python == nil {
+			out, err = s.run(within, p)
+		} else {
+			out, err = s.runHost(within, env, p)
+		}
 		if err == nil && e.python != nil {
 			return resultOf(e.name, out)
 		}

@@ -36,6 +36,7 @@ type hostRequest struct {
 	Unsafe    map[string]string          `json:"unsafe"`
 	Method    string                     `json:"method,omitempty"`
 	Arguments map[string]json.RawMessage `json:"arguments,omitempty"`
+	BuiltIn   map[string][]string        `json:"built_in"`
 }
 
 type hostAnswer struct {
@@ -97,7 +98,7 @@ func (s *Set) describeFuncDraft(ctx context.Context, draft, name string, old *en
 
 // describeFuncModule fills an entry with the host's description of its module.
 func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
-	if slices.Contains(s.funcModules, e.python.name) {
+	if _, isBuiltIn := s.funcModules[e.python.name]; isBuiltIn {
 		return fmt.Errorf("the Func module %s is built into the agent; rename %s to use it", e.python.name, e.file)
 	}
 	p, err := s.hostProgram(e.python, hostRequest{})
@@ -109,7 +110,7 @@ func (s *Set) describeFuncModule(ctx context.Context, e *entry) error {
 		&call.Error{Code: call.Cancelled, Detail: timeout.Error()})
 	defer stop()
 	p.most, p.env = module.MaxOutput, []string{"HOME=/"}
-	out, err := s.run(ctx, p)
+	out, err := s.runHost(ctx, &module.Env{}, p)
 	var answer hostAnswer
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -208,6 +209,7 @@ func (s *Set) hostProgram(m *funcModule, r hostRequest) (program, error) {
 			r.Files[f.module] = f.found.path
 		}
 	}
+	r.BuiltIn = s.funcModules
 	stdin, err := json.Marshal(r)
 	return program{path: python, words: []string{python, "-I", "-Xutf8", "-m", "func.minion.host"}, stdin: stdin}, err
 }

@@ -62,8 +62,10 @@ type Options struct {
 	Guest bool
 	// Taken reports whether a built-in module or method has this name; nil: none has.
 	Taken func(name string) bool
-	// FuncModules are the names of the modules of Func that are built in.
-	FuncModules []string
+	// FuncModules has the names of the methods of each module of Func that is built in.
+	FuncModules map[string][]string
+	// CallFunc runs one of those methods for a site's Func module. It is required with FuncModules.
+	CallFunc FuncCaller
 	// Memory limits the private memory of each process of a program, in bytes; zero: DefaultMemory.
 	Memory uint64
 	// OnChange is called when Run finds a change, and by module.install and module.remove before they
@@ -84,7 +86,8 @@ type Set struct {
 	log    *slog.Logger
 	wait   time.Duration // timeout of describe
 
-	funcModules []string
+	funcModules map[string][]string
+	callFunc    FuncCaller
 
 	onChange func(ctx context.Context) // never nil
 	wake     chan struct{}             // capacity 1; asks Run to call onChange
@@ -102,6 +105,7 @@ type Set struct {
 func New(opt Options) *Set {
 	s := &Set{dir: opt.Dir, push: opt.Push, taken: opt.Taken, memory: opt.Memory, runner: process.System, log: opt.Log, onChange: opt.OnChange, wake: make(chan struct{}, 1), wait: describeTime, tidied: opt.Guest}
 	s.funcModules = opt.FuncModules
+	s.callFunc = opt.CallFunc
 	s.dir = cmp.Or(s.dir, DefaultDir)
 	s.memory = cmp.Or(s.memory, DefaultMemory)
 	if opt.Runner != nil {

@@ -62,6 +62,7 @@ type Command struct {
 	Dir        string              // Required: the working directory, absolute
 	Credential *syscall.Credential // the user to run as; nil: the agent's user
 	Stdin      []byte              // empty: /dev/null
+	Files      []*os.File          // Files become the descriptors from 3 on. The caller closes them.
 	Login      *login.Settings     // These are the user's limits. With nil the program has the agent's.
 
 	// Live output; nil: none. A Write may block, but must return when ctx ends. The two writers may be
@@ -144,6 +145,7 @@ func (t Runner) spawn(c *Command, tracker *Tracker) (*process, error) {
 		cmd: &exec.Cmd{
 			Path: c.Path, Args: c.Args, Env: append([]string{}, c.Env...), Dir: c.Dir, // nil would be the agent's environment
 			SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential},
+			ExtraFiles:  c.Files,
 		},
 		exited: make(chan struct{}), drain: make(chan struct{}), copied: make(chan struct{}),
 	}

@@ -6,11 +6,14 @@ import copy
 import json
 import math
 import os
+import re
 import sys
 import time
 from collections.abc import Callable, Iterable
 from functools import cached_property
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 from certmaster import commonconfig as certmaster_config
 from certmaster.config import read_config
@@ -32,6 +35,13 @@ _NOBODY = "Can't find any minions matching"
 _NO_MAP = "has no map yet"
 _DENIED = " may not call "
 _DOWN_GROUP = "func-hosts-down"
+_UNKNOWN_GROUP = re.compile(r'group "([^"]+)" not found; see: dominion group list$')
+_CM_FILE = "/etc/certmaster/certmaster.conf"
+_GROUP_FILES = ("/etc/func/groups", "/var/lib/certmaster/groups.db")
+
+# With these keys of a config, a script chose its own machines or groups, or an identity with fewer rights.
+_NARROWING_KEYS = """backend group_db puppet_minions puppet_inventory puppet_signed_certs_dir puppet_crl key_file
+    cert_file certroot""".split()
 
 
 def smart_bool(s: object) -> bool:
@@ -62,6 +72,32 @@ def _map_file(path: str | None) -> tuple[bool, str | None]:
     return False, None
 
 
+def _refuse_group_files(options: dict[str, object]) -> None:
+    """Raise if an option names a script's own file of groups, where the same name may mean fewer machines."""
+    for key, value in options.items():
+        if value and value not in _GROUP_FILES:
+            raise Func_Client_Exception(f"{key} is not supported: the overlord keeps the groups, and the map")
+
+
+def _refuse_narrowing_keys(config: object) -> None:
+    """Raise if a config differs from the site's files, which were imported, in a key that we cannot follow."""
+    files = {commonconfig.OVERLORD_CONFIG_FILE: commonconfig.OverlordConfig, _CM_FILE: certmaster_config.CMConfig}
+    for file, kind in files.items():
+        for key in filter(kind.isoption, _NARROWING_KEYS):
+            value = getattr(config, key, None)
+            if value and value != getattr(kind(), key) and value != getattr(read_config(file, kind), key):
+                raise Func_Client_Exception(f"config.{key} is not supported; use a target, or an operator's policy")
+
+
+def _read_hosts_down(config: object) -> set[str]:
+    """Return the names in a config's own host_down_list. The group func-hosts-down replaces the default one."""
+    path = getattr(config, "host_down_list", None)
+    if not path or path == commonconfig.OverlordConfig().host_down_list or not os.path.exists(path):
+        return set()
+    lines = Path(path).read_text(encoding="utf-8-sig").lower().splitlines()
+    return {line.partition("#")[0].strip() for line in lines}
+
+
 class Minions:
     """The machines that a target names."""
 
@@ -77,8 +113,11 @@ class Minions:
         exclude_spec: str | None = None,
         delegate: bool | None = None,
         mapfile: str | None = DEFAULT_MAPLOC,
-        **_unused: object,
+        **files: object,
     ) -> None:
+        _refuse_group_files(files)
+        if delegate is None and mapfile and os.path.abspath(mapfile) != DEFAULT_MAPLOC:
+            raise Func_Client_Exception("mapfile requires delegate=True or delegate=False")
         self.spec, self.port, self.exclude_spec = spec, port, exclude_spec
         self.noglobs, self.verbose, self.just_fqdns = noglobs, verbose, just_fqdns
         self.delegate, mapfile = _map_file(mapfile) if delegate else (delegate, None)
@@ -93,9 +132,26 @@ class Minions:
         return " The map is the overlord's; func-build-map updates it." if self.delegate else ""
 
     def get_all_hosts(self) -> list[str]:
-        """Return the names. A target that names nobody gives an empty list."""
+        """Return the names. An unknown group names nobody, but in an exclusion it raises."""
+        parts = [part for part in self.spec.split(";") if part.strip()]
+        while True:
+            try:
+                return self._resolve(";".join(parts))
+            except Func_Client_Exception as e:
+                unknown = _UNKNOWN_GROUP.search(str(e))
+                if not unknown or re.search("[!&,]", self.spec):
+                    raise
+                known = [part for part in parts if part.strip().lower().partition(":")[0] != f"@{unknown[1]}"]
+                if known == parts:
+                    raise
+                if not known:
+                    return []
+                parts = known
+
+    def _resolve(self, spec: str) -> list[str]:
+        """Return the names for a change, which an unknown group must stop."""
         try:
-            document: dict[str, object] = {"clients": self.spec, "method": "list_minions"}
+            document: dict[str, object] = {"clients": spec, "method": "list_minions"}
             return list(transmit.transmit(self.exclude_flags + self.map_flags, document))
         except Func_Client_Exception as e:
             if str(e).startswith(_NOBODY):
@@ -189,7 +245,7 @@ class Overlord:
     """Calls methods on the machines of a target, each time as one signed order.
 
     All machines are called at once, through the overlord. So port, interactive, verbose, nforks and
-    init_ssl have no effect. Of config, only socket_timeout has.
+    init_ssl have no effect. Of config, socket_timeout, host_down_list and delegate=False apply.
     """
 
     def __init__(
@@ -216,19 +272,41 @@ class Overlord:
         self.interactive, self.verbose, self.noglobs, self.nforks = interactive, verbose, noglobs, nforks
         self.timeout = timeout or getattr(config, "socket_timeout", None) or DEFAULT_TIMEOUT
         self._config = config
+        _refuse_narrowing_keys(config)
+        self._down = _read_hosts_down(config)
+        if delegate is None and not getattr(config, "delegate", True):
+            delegate = False
         self.minions_class = Minions(
             server_spec, port, noglobs, verbose, exclude_spec=exclude_spec, delegate=delegate, mapfile=mapfile
         )
         self.delegate = self.minions_class.delegate
         self.overlord_query = OverlordQuery()
-        self._names = self.minions_class.get_all_hosts()
+        self._names = self.minions_class._resolve(server_spec)
         if not self._names:
             raise Func_Client_Exception(f'{_NOBODY} "{server_spec}".{self.minions_class._describe_map()}')
 
     @cached_property
     def minions(self) -> list[str]:
-        """The addresses that the machines would have with Func."""
-        return self.minions_class.get_urls(self._names)
+        """The addresses that the machines would have with Func. If a script removes some, they are not called."""
+        names = [name for name in self._names if name not in self._down]
+        return self.minions_class.get_urls(names) if names else []
+
+    def _choose_target(self) -> tuple[str, list[str]]:
+        """Return the target of an order, and its flags for exclusions. Raise if it could reach too many machines."""
+        machines, names = self.minions_class, self._names
+        if "minions" in vars(self) or self._down or (self.noglobs and len(names) > 1):
+            listed = {urlsplit(url).hostname or url for url in self.minions}
+            names = [name for name in names if name in listed]
+            is_whole = len(names) == len(set(self._names) - set(machines.downed_hosts))
+        else:
+            is_whole = True
+        if is_whole and not self._down and not self.noglobs:
+            return machines.spec, machines.exclude_flags
+        if not names:
+            raise Func_Client_Exception(f'{_NOBODY} "{machines.spec}".')
+        if self.noglobs and len(names) > 1:
+            raise Func_Client_Exception(f'noglobs=True allows one machine, but "{machines.spec}" matches {len(names)}')
+        return ";".join(names), []
 
     @property
     def minionmap(self) -> dict[str, Any]:
@@ -253,7 +331,7 @@ class Overlord:
     @cached_property
     def cm_config(self) -> Any:
         """What certmaster's file says."""
-        return read_config("/etc/certmaster/certmaster.conf", certmaster_config.CMConfig)
+        return read_config(_CM_FILE, certmaster_config.CMConfig)
 
     def __getattr__(self, name: str) -> _Method:
         if name.startswith("_"):
@@ -263,7 +341,7 @@ class Overlord:
     def run(
         self, module: str, method: str, args: Iterable[object], nforks: int = 1, timeout: float | None = None
     ) -> Any:
-        """Return the values by machine; with noglobs the first value, and with async_ the job's id."""
+        """Return the values by machine; with noglobs the one value, and with async_ the job's id."""
         if module.partition(".")[0] == "local":
             return _local(f"{module}.{method}")(self, *args)
         minions, query = self.minions_class, self.overlord_query
@@ -272,12 +350,13 @@ class Overlord:
             facts=json.dumps(query.serialize_query()) if query.fact_query else None,
         )
         leave = self.async_ and not minions.delegate  # Func waits for delegated calls
-        call = {"clients": minions.spec, "module": module, "method": method, "parameters": list(args), "async": leave}
+        spec, exclude_flags = self._choose_target()
+        call = {"clients": spec, "module": module, "method": method, "parameters": list(args), "async": leave}
         try:
-            value = transmit.transmit(minions.exclude_flags + minions.map_flags + flags, call)
+            value = transmit.transmit(exclude_flags + minions.map_flags + flags, call)
         except transmit.Unsendable as e:
             names, error = (
-                minions.get_all_up_hosts(),
+                minions.get_all_up_hosts() if spec == minions.spec else spec.split(";"),
                 [REMOTE_ERROR, "exceptions.TypeError", str(e), "nothing was sent"],
             )
             value = transmit.unsent_job(names, error) if leave else {name: list(error) for name in names}
@@ -287,6 +366,7 @@ class Overlord:
         """Do as run, but only on the machines directly below the overlord."""
         direct = copy.copy(self)
         direct.minions_class = Minions(self.minions_class.spec, exclude_spec=self.exclude_spec, delegate=False)
+        direct._names = direct.minions_class._resolve(self.minions_class.spec)
         return direct.run(module, method, args)
 
     def cli_return(self, results: dict[str, object]) -> int:
@@ -347,16 +427,19 @@ class Client(Overlord):
 def _transfer(overlord: Overlord, command: str, **flags: object) -> bool:
     """Copy or fetch a file, and return whether that worked on all machines."""
     minions = overlord.minions_class
-    spec, whole = minions.spec, True
+    spec, exclude_flags = overlord._choose_target()
+    whole = True
     if overlord.overlord_query.fact_query:
         asking = copy.copy(overlord)
-        asking.async_ = asking.noglobs = False
+        asking.async_ = False
         answers = asking.run("test", "ping", [])
+        if overlord.noglobs:
+            answers = {} if answers is None else {spec: answers}
         spec = ";".join(name for name, value in answers.items() if value == 1)
         whole = all(value == 1 for value in answers.values())
         if not spec:
             return whole
-    done = transmit.run("func", *minions.exclude_flags, spec, command, *minions.map_flags, *program.flags(**flags))
+    done = transmit.run("func", *exclude_flags, spec, command, *minions.map_flags, *program.flags(**flags))
     if done.returncode not in (program.DONE, program.INCOMPLETE) and _DENIED not in done.stderr:
         raise Func_Client_Exception(done.stderr.strip())
     sys.stderr.write(done.stderr)

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from typing import Any, TypeVar, cast
 
 from func.overlord import transmit
-from func.overlord.client import Minions
+from func.overlord.client import Minions, _refuse_group_files
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -70,8 +70,11 @@ def get_hosts_spec(spec: str) -> set[str]:
 class Groups:
     """Each change takes effect at once, whatever save says. Single changes return (done, why not)."""
 
-    def __init__(self, *_backend: object, **_options: object) -> None:
-        self.get_hosts_for_spec = get_hosts_spec
+    def __init__(self, *_backend: object, **options: Any) -> None:
+        self.get_hosts_for_spec = options.pop("get_hosts_for_spec", None) or get_hosts_spec
+        options.pop("backend", None)
+        files = {"a file of groups": file for file in _backend if file not in ("conf", "sqlite", None)}
+        _refuse_group_files(options | files)
 
     @_also(group_name="name")
     def add_group(self, name: str, save: bool = True) -> tuple[bool, str]:
@@ -117,7 +120,11 @@ class Groups:
 
     def add_hosts_to_group_glob(self, group: str, hoststring: str, exclude_string: str | None = None) -> None:
         """Add the machines that match now."""
-        _change("add", group, Minions(hoststring, exclude_spec=exclude_string).get_all_hosts())
+        hosts = Minions(hoststring, exclude_spec=exclude_string)._resolve(hoststring)
+        if self.get_hosts_for_spec is not get_hosts_spec:
+            allowed = {host for glob in _words(hoststring) for host in self.get_hosts_for_spec(glob)}
+            hosts = [host for host in hosts if host in allowed]
+        _change("add", group, hosts)
 
     @_also(group_name="group")
     def remove_host(self, group: str, host: str, save: bool = True) -> tuple[bool, str]:

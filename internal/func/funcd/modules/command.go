@@ -42,6 +42,9 @@ func runCommand(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	if out.Exit < 0 || err != nil && ctx.Err() != nil { // it did not exit by itself
 		return nil, err
 	}
+	if out.StdoutCut+out.StderrCut > 0 && funcd.NeedsWholeOutput(ctx) {
+		return nil, funcd.Raise("the command has run, but its output is too long; use sub_process.Popen")
+	}
 	return out.triple(), nil
 }
 
@@ -52,6 +55,8 @@ type ended struct {
 	StdoutBase64 string `json:"stdout_base64"`
 	Stderr       string `json:"stderr"`
 	StderrBase64 string `json:"stderr_base64"`
+	StdoutCut    uint64 `json:"stdout_cut"`
+	StderrCut    uint64 `json:"stderr_cut"`
 }
 
 // triple returns Func's form: [exit status, stdout, stderr].

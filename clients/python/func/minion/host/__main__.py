@@ -8,11 +8,8 @@ import sys
 import traceback
 from typing import Any
 
-from func.minion.host import loader, methods, pipes, values
+from func.minion.host import loader, methods, pipes, values, wrappers
 from func.minion.modules.func_module import public_methods
-
-# Modules of sites often import these modules of Func, to run programs.
-BUILT_IN = ("command", "copyfile", "process", "rpms", "service", "yumcmd")
 
 
 def answer(request: dict[str, Any]) -> dict[str, object]:
@@ -57,8 +54,6 @@ def explain(e: BaseException, place: str) -> str:
     if isinstance(e, SyntaxError):
         advice = "convert Python 2 with 2to3 or fissix, see docs/migrate/func.md"
         return f"{at}this is not Python 3 ({e.msg}); {advice}"
-    if isinstance(e, ModuleNotFoundError) and (e.name or "").removeprefix(f"{loader.PACKAGE}.") in BUILT_IN:
-        return f"{at}Func's own module {e.name} is part of the agent, and cannot be imported; use sub_process.Popen"
     if isinstance(e, ModuleNotFoundError):
         return f"{at}{e}; install it for {sys.executable} and reload the agent, or use its name in Python 3"
     return f"{at}{type(e).__name__}: {str(e)[:180]}; fix that, and reload the agent"
@@ -68,6 +63,7 @@ def main() -> None:
     """Read the request, and keep standard output for the answer alone."""
     request = json.load(sys.stdin, object_hook=values.decode)
     host = os.getpid()
+    wrappers.connect(request.get("built_in") or {})
     with open(os.dup(1), "w", encoding="utf-8", errors="replace") as out:
         os.dup2(2, 1)
         sys.stdout = sys.stderr

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
+from func.minion.host import wrappers
 from func.minion.modules.func_module import FuncModule
 
 PACKAGE = "func.minion.modules"
@@ -39,7 +40,7 @@ class Importer:
         if own in self.unsafe:
             raise ImportError(self.unsafe[own])
         if own not in self.files:
-            return None
+            return ModuleSpec(name, wrappers.Loader()) if own in wrappers.METHODS else None  # type: ignore[arg-type]
         file = self.files[own]
         package = os.path.basename(file) == "__init__.py"
         spec = ModuleSpec(name, self, origin=file, is_package=package)  # type: ignore[arg-type]
@@ -56,7 +57,7 @@ class Importer:
             # A module ldap that imports ldap means the library, even if that is missing.
             if own != self.module and (own in self.files or own in self.unsafe):
                 return f"{PACKAGE}.{own}"
-        return None
+        return f"{PACKAGE}.{name}" if name in wrappers.METHODS else None
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Leave the creation of the module to Python."""
@@ -94,6 +95,7 @@ def load(name: str, files: dict[str, str], unsafe: dict[str, str]) -> FuncModule
         for _, value in sorted(vars(code).items())
         if isinstance(value, type) and issubclass(value, FuncModule) and value is not FuncModule
     ]
+    classes = [c for c in classes if not wrappers.is_wrapper(c)]  # A file that imports command is no second command.
     # Of several classes, Func took the last by name.
     classes = [c for c in classes if c.__module__ == code.__name__] or classes
     return classes[-1]() if classes else None

@@ -108,6 +108,8 @@ def public_methods(module: FuncModule) -> dict[str, Callable[..., Any]]:
         if isinstance(inspect.getattr_static(module, name, None), (property, functools.cached_property)):
             continue  # Looking at it would run it.
         method = getattr(module, name, None)
+        if getattr(method, "wraps_built_in", False):
+            continue  # Callers need the built-in method's own name, for which policies and confirmations are written.
         if inspect.ismethod(method) and (method.__self__ is module or method.__self__ is type(module)):
             found[name] = method
     return found
