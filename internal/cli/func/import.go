@@ -128,6 +128,8 @@ func (f *funcImport) run(ctx context.Context) error {
 			return cli.Usagef("--network: %q is not a valid network; use CIDR notation, such as 10.0.0.0/8", n)
 		}
 	}
+	wantsFiles := f.aclOut != "" || f.modulesOut != ""
+	f.from.isAnyHost = wantsFiles && f.token == "" && f.only == ""
 	old, err := readOldFunc(f.from)
 	if err != nil {
 		return err
@@ -166,10 +168,8 @@ func (f *funcImport) run(ctx context.Context) error {
 // requireMachines fails if there is no machine to import. The files of a machine that was no overlord need none.
 func (f *funcImport) requireMachines(old *oldFunc) error {
 	names, err := f.chosen(old.machines)
-	wantsFiles := f.aclOut != "" || f.modulesOut != ""
-	wantsMachines := f.token != "" || f.only != "" || !wantsFiles
 	switch {
-	case err != nil || len(names) > 0 || !wantsMachines:
+	case err != nil || len(names) > 0 || f.from.isAnyHost:
 		return err
 	case len(old.machines) > 0:
 		return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no machine matches --only %q, so nothing was imported", f.only))

@@ -45,7 +45,7 @@ func (o *oldFunc) readSite(p oldPlaces) oldSite {
 		requests:    certmaster.claimDirs("csrroot", "var/lib/certmaster/certmaster/csrs"),
 		ending:      "." + certmaster.claimText("main", "cert_extension", "cert"),
 		database:    overlord.claimPath("group_db", "var/lib/certmaster/groups.db"),
-		down:        overlord.claimPath("host_down_list", "var/lib/func/hosts_down.lst"),
+		down:        overlord.claimPath("host_down_list", oldDownFile),
 		acls:        minion.claimPath("acl_dir", "etc/func/minion-acl.d"),
 		hasDatabase: overlord.claimText("main", "backend", "") == "sqlite",
 		hasPuppet:   !isOff(overlord.claimText("main", "puppet_minions", "no")),

@@ -68,7 +68,8 @@ type oldGroup struct {
 type oldPlaces struct {
 	root, certs, groups, acls, delegation, modules string
 
-	claimed claims // claimed is nil if the paths are not the old server's.
+	isAnyHost bool   // isAnyHost means that root need not be an overlord's, because no machines are wanted.
+	claimed   claims // claimed is nil if the paths are not the old server's.
 }
 
 // note adds a row about an item that is not imported as it is.
@@ -188,7 +189,7 @@ func readOldFunc(p oldPlaces) (*oldFunc, error) {
 		parts = append(parts, oldPart{"group", "--groups", p.groups, oldGroupsFile, false, o.readGroups})
 	}
 	o.ignore("the groups come from another file", oldGroupsFile, site.database)
-	parts = append(parts, oldPart{"hosts down", "", "", site.down, true, o.readHostsDown})
+	parts = append(parts, oldPart{"hosts down", "", "", site.down, site.down == oldDownFile, o.readHostsDown})
 	parts = append(parts, oldPart{"acl", "--acls", p.acls, site.acls, false, o.readACLs})
 	parts = append(parts, o.moduleParts(p)...)
 	for _, part := range parts {
@@ -243,7 +244,7 @@ func (o *oldFunc) take(p oldPlaces, part oldPart) error {
 	}
 	s.claim("")
 	did := didMiss
-	if missing {
+	if missing && (part.what != "machines" || p.isAnyHost) {
 		did = didLeave
 	}
 	if part.flag == "" {
@@ -383,6 +384,9 @@ func (o *oldFunc) readHostsDown(s rootedPath) error {
 	return nil
 }
 
-const oldGroupsFile = "etc/func/groups"
+const (
+	oldGroupsFile = "etc/func/groups"
+	oldDownFile   = "var/lib/func/hosts_down.lst"
+)
 
 const maxLeft = 5000 // items left out that are listed individually

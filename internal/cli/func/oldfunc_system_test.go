@@ -29,7 +29,11 @@ func FuzzOldCert(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		o := newOldFunc()
-		if err := o.addCallerHashes("web01.example.org", "web01.example.org", text); (err == nil) != (len(o.callers) > 0) {
+		cert, err := parseCert(text)
+		if err == nil {
+			err = o.addCallerHashes("web01.example.org", "web01.example.org", cert)
+		}
+		if (err == nil) != (len(o.callers) > 0) {
 			t.Fatalf("%v, and it is known as %v", err, o.callers)
 		}
 		for who := range o.callers {

@@ -54,7 +54,7 @@ func TestOldIdentity(t *testing.T) {
 		{"*/*", ""},
 		{"minion/db-1", ""},
 	} {
-		if now, why := testOld().identity(test.old); now != test.now || (now == "") != (why != "") {
+		if now, why, _ := testOld().identity(test.old); now != test.now || (now == "") != (why != "") {
 			t.Errorf("identity(%q) = %q, %q; want %q", test.old, now, why, test.now)
 		}
 	}
@@ -145,6 +145,17 @@ func FuzzOldGroups(f *testing.F) {
 					t.Fatalf("group %s has %q", g.name, m)
 				}
 			}
+		}
+	})
+}
+
+// Bytes that are no CRL never pass for an empty one.
+func FuzzOldRevocations(f *testing.F) {
+	f.Add([]byte("-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n"))
+	f.Add([]byte(""))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if revoked, err := parseRevocations(text); (err == nil) != (len(revoked) > 0) {
+			t.Fatalf("parseRevocations(%q) = %v, %v", text, revoked, err)
 		}
 	})
 }

@@ -42,7 +42,7 @@ var fileRules = []oldRule{
 		"*/facts/modules/fact_module.py */facts/modules/hardware.py */overlord/modules/copyfile.py " +
 		"*/overlord/modules/getfile.py */overlord/modules/test.py */overlord/modules/utils.py"), "", ""},
 	{[]string{"*/func/overlord/modules/*"}, didMiss, "the Python client loads no modules; make it a plain function"},
-	{[]string{"*/func/minion/facts/modules/*"}, didMiss, "the agent loads no modules of facts; make it a custom fact"},
+	{[]string{"*/func/minion/facts/modules/*"}, didMiss, "the agent loads no modules of facts; make it a program in facts.d"},
 	{strings.Fields("etc/pki/func etc/pki/certmaster"), didNothing, "the fleet has its own keys and certificates"},
 	{strings.Fields("*~ *.rpmnew *.rpmsave *.rpmorig *.dpkg-* */README etc/*/version etc/func/modules/Test.conf " +
 		"var/lib/func/minion_cache var/lib/func/map.fleet */triggers/*/certmaster-sync"), didNothing, "it is not needed"},
@@ -62,7 +62,7 @@ var keyRules = []oldRule{
 	{[]string{"listen_addr"}, didDiffer, "set the address as listen, in overlord.yaml or minion.yaml"},
 	{[]string{"minion_name"}, didDiffer, "the agent takes its host's name, unless you set name in minion.yaml"},
 	{[]string{"socket_timeout"}, didDiffer, "each method has its own timeout, unless the caller sets one"},
-	{[]string{"force_async"}, didDiffer, "func call waits for these methods as for others, unless you add --async"},
+	{[]string{"force_async"}, didDiffer, "func reads it from " + funcForced + "; copy the file to that host"},
 	{[]string{"delegate"}, didMiss, "Func's programs do not delegate until you set delegate: true in overlord.yaml"},
 	{[]string{"allow_unknown_minions"}, didMiss, "machines without a certificate here are not in the token; enrol " +
 		"each with: dominion token create --name NAME"},

@@ -22,7 +22,7 @@ import (
 func newPythonSet(t *testing.T) (s *Set, etc string) {
 	t.Helper()
 	s, etc = newSet(t, func(o *Options) {
-		o.FuncModules = []string{"cpu"}
+		o.FuncModules = map[string][]string{"cpu": nil}
 		o.Taken = func(name string) bool { return slices.Contains([]string{"cron", "user", "user.add"}, name) }
 	}), t.TempDir()
 	s.wait = wait.Patience
@@ -191,7 +191,6 @@ func TestBrokenFuncModuleTellsNextStep(t *testing.T) {
 	tests := []struct{ file, text, want string }{
 		{"old.py", class("do", `print "x"`), "old.py:4: this is not Python 3"},
 		{"needy.py", "import needy\n" + class("do", "pass"), "needy.py:1: No module named 'needy'; install it"},
-		{"user2.py", "from command import Command\n" + class("do", "pass"), "command is part of the agent"},
 		{"cpu.py", class("do", "pass"), "the Func module cpu is built into the agent"},
 		{"user.py", class("add", "pass"), "built-in method user.add; rename"},
 		{"twin.py", class("do", "pass"), "twin and twin.py both define the module twin"},

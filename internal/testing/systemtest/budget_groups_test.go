@@ -24,7 +24,7 @@ func (s *site) importGroups(dir string, n int) time.Duration {
 	}
 	file := s.write("groups", text.String())
 	began := time.Now()
-	s.root.do("import func", dir, "--groups", file)
+	s.root.run("import", "func", dir, "--groups", file).exits(3) // The site has a machine with an invalid name.
 	took := time.Since(began)
 	if got := strings.Count(s.root.do("group list").out.String(), "\n"); got != n+1 {
 		s.t.Fatalf("group list prints %d lines; want a heading and %d groups", got, n)

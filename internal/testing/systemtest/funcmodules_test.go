@@ -95,6 +95,7 @@ func TestFleetSiteFuncModules(t *testing.T) {
 	low := top.sub(top, "mid").sub(top, "low")
 	address := low.startFuncMachine("low-1")
 	callFuncModules(top)
+	checkWrappers(top)
 
 	const inBackground = `id = s.__getattr__("async").greeting.say("Bob")
 while s.jobs.job_status(id)[0] == 0: __import__("time").sleep(0.05)
@@ -114,6 +115,33 @@ func TestFleetReleasedPassFuncModules(t *testing.T) {
 	top.sub(top, "mid").sub(top, "low").startFuncMachine("low-1")
 	top.install(program.Today(t)) // Only the commands are new.
 	callFuncModules(top)
+}
+
+// checkWrappers calls the module front of testdata/funcmodules, which imports Func's built-in modules.
+func checkWrappers(top *site) {
+	for method, want := range map[string]string{
+		"shell":    "(3, 'out\\udcff', 'err\\n')",
+		"others":   "[True, 5, True]",
+		"moved":    "/usr kept 0077",
+		"threads":  "True",
+		"mistakes": "TypeError FuncException FuncException",
+		"confined": "after a change of user, group or root",
+		"forked":   "in a forked process",
+		"children": "0 1 2.",
+	} {
+		top.root.do("call --delegate low-1 front." + method).prints(want)
+	}
+	top.root.do("call --delegate low-1 front.every").prints("func_result: all")
+
+	// Neither an inherited method nor a mere import offers command.run under another name.
+	listed := top.root.do("call --delegate low-1 func.system_list_methods").prints("front.shell").out.String()
+	if strings.Contains(listed, "front.run") || strings.Contains(listed, "tools.") {
+		top.t.Errorf("the machine offers a built-in method under a site's name:\n%s", listed)
+	}
+	c := top.root.do("call --delegate low-1 front.secret --live").prints("func_result: 7")
+	if all := c.out.String() + c.err.String(); strings.Contains(all, "hunter2") {
+		top.t.Errorf("the caller sees the output of a command that the module ran:\n%s", all)
+	}
 }
 
 func TestFleetFuncModuleIsThereAfterARestart(t *testing.T) {

@@ -29,7 +29,7 @@ _CLASSES = {
     "echo": "EchoTest",
     "fact": "FactsModule",
     "filetracker": "FileTracker",
-    "func_getargs": "GetArgs",
+    "func_getargs": "getArgs",
     "getfile": "GetFile",
     "hardware": "HardwareModule",
     "jobs": "JobsModule",
