@@ -299,12 +299,18 @@ func dailyWork() []page {
 
 const restartWebAgents = "web1$ systemctl restart dominion-minion\nweb2$ systemctl restart dominion-minion\n" + settle
 
+// tidyOldSite removes the oddities of package oldsite, for which the import exits with 3.
+const tidyOldSite = `rm /mnt/old/var/lib/certmaster/certmaster/certs/old_printer.cert
+sed -i '/rack/d; s/^dc2.*/& {}/' /mnt/old/var/lib/func/map
+sed -i 's/second floor/second-floor/' /mnt/old/etc/func/groups
+sed -i '/^\*-1234/d; /^broken/d' /mnt/old/etc/func/minion-acl.d/site.acl`
+
 func olderSystems() []page {
 	const oldModules = "/mnt/old/usr/lib/python2.7/site-packages/func/minion/modules"
 	return []page{{
 		path: "docs/migrate/from-func.md",
 		notes: map[string]note{
-			"--dry-run": {before: "mkdir -p /mnt/old; cp -r func-site/. /mnt/old", says: "would be imported"},
+			"--dry-run": {before: "mkdir -p /mnt/old; cp -r func-site/. /mnt/old\n" + tidyOldSite, says: "would be imported"},
 		},
 	}, {
 		path:   "docs/migrate/func.md",
