@@ -37,6 +37,7 @@ type hostRequest struct {
 	Method    string                     `json:"method,omitempty"`
 	Arguments map[string]json.RawMessage `json:"arguments,omitempty"`
 	BuiltIn   map[string][]string        `json:"built_in"`
+	Key       string                     `json:"key"`
 }
 
 type hostAnswer struct {
@@ -210,6 +211,7 @@ func (s *Set) hostProgram(m *funcModule, r hostRequest) (program, error) {
 		}
 	}
 	r.BuiltIn = s.funcModules
+	r.Key = s.wrapperKey
 	stdin, err := json.Marshal(r)
 	return program{path: python, words: []string{python, "-I", "-Xutf8", "-m", "func.minion.host"}, stdin: stdin}, err
 }

@@ -22,7 +22,10 @@ import (
 func newPythonSet(t *testing.T) (s *Set, etc string) {
 	t.Helper()
 	s, etc = newSet(t, func(o *Options) {
-		o.FuncModules = map[string][]string{"cpu": nil}
+		o.FuncModules = map[string][]string{"cpu": {"usage"}}
+		o.CallFunc = func(_ context.Context, _ *module.Env, method, _ string) ([]byte, error) {
+			return fmt.Appendf(nil, `{"value":%q}`, method), nil
+		}
 		o.Taken = func(name string) bool { return slices.Contains([]string{"cron", "user", "user.add"}, name) }
 	}), t.TempDir()
 	s.wait = wait.Patience
@@ -322,4 +325,18 @@ func TestFuncModuleCanUseAPoolOfProcesses(t *testing.T) {
 
 	s.wantCall(t, "plain.get", "[2,4]")
 	s.wantCall(t, "chosen.get", "[2,4]")
+}
+
+func TestOnlyTheHostCallsBuiltInModules(t *testing.T) {
+	s, _ := newPythonSet(t)
+	s.writeSource(t, "heir.py", "from cpu import CpuModule\nclass Heir(CpuModule):\n"+
+		"    def get(self): return self.usage()\n")
+	// The package of the last release lets its children inherit the pipes.
+	s.writeSource(t, "child.py", "import os\n"+class("get",
+		`os.set_inheritable(3, True); os.set_inheritable(4, True); `+
+			`return os.system("""echo '{"method":"cpu.usage"}' >&3; read answer <&4""") == 0`))
+	s.Load(t.Context(), false)
+
+	s.wantCall(t, "heir.get", `"cpu.usage"`)
+	s.wantCall(t, "child.get", "false")
 }

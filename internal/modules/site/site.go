@@ -17,6 +17,7 @@ package site
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"log/slog"
 	"os"
 	"sync"
@@ -88,6 +89,7 @@ type Set struct {
 
 	funcModules map[string][]string
 	callFunc    FuncCaller
+	wrapperKey  string // wrapperKey tells the host from a program that has inherited its pipes.
 
 	onChange func(ctx context.Context) // never nil
 	wake     chan struct{}             // capacity 1; asks Run to call onChange
@@ -106,6 +108,7 @@ func New(opt Options) *Set {
 	s := &Set{dir: opt.Dir, push: opt.Push, taken: opt.Taken, memory: opt.Memory, runner: process.System, log: opt.Log, onChange: opt.OnChange, wake: make(chan struct{}, 1), wait: describeTime, tidied: opt.Guest}
 	s.funcModules = opt.FuncModules
 	s.callFunc = opt.CallFunc
+	s.wrapperKey = rand.Text()
 	s.dir = cmp.Or(s.dir, DefaultDir)
 	s.memory = cmp.Or(s.memory, DefaultMemory)
 	if opt.Runner != nil {

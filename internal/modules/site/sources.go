@@ -109,9 +109,9 @@ var (
 	pythonWord = lazyregexp.New(`\w+`)
 )
 
-// markModules marks the files that mention Func, and those with a class that import a marked file. Other Python files
-// are never run, unless a module imports them.
-func (all *sources) markModules() {
+// markModules marks the files that mention Func, and those with a class that import a marked file or one of
+// Func's built-in modules. Other Python files are never run, unless a module imports them.
+func (all *sources) markModules(builtIn map[string][]string) {
 	imports := make([][]string, len(all.files))
 	for i := range all.files {
 		f := &all.files[i]
@@ -119,7 +119,10 @@ func (all *sources) markModules() {
 		f.isModule = hosted.MentionsFunc(text)
 		if len(hosted.Classes(text)) > 0 || filepath.Base(f.file) == "__init__.py" {
 			for _, line := range importLine().FindAllString(string(text), -1) {
-				imports[i] = append(imports[i], pythonWord().FindAllString(line, -1)...)
+				words := pythonWord().FindAllString(line, -1)
+				imports[i] = append(imports[i], words...)
+				importsBuiltIn := len(words) > 1 && builtIn[words[1]] != nil
+				f.isModule = f.isModule || importsBuiltIn
 			}
 		}
 	}
@@ -161,7 +164,7 @@ func (s *Set) HasFuncModules() bool {
 // only there to be imported. If no module can be used, whole is the reason.
 func (s *Set) addFuncModules(programs []string) (python *sources, files []string, whole string) {
 	python = checkSources(s.dir)
-	python.markModules()
+	python.markModules(s.funcModules)
 	for _, f := range python.files {
 		if f.isModule {
 			files = append(files, f.file)

@@ -20,7 +20,7 @@ type FuncCaller func(ctx context.Context, env *module.Env, method, args string) 
 
 // runHost is run for the Python host. Meanwhile it answers the host's wrappers of Func's built-in modules.
 //
-// Only the host has the pipes. It runs as the agent's user, so it could do by itself all that it asks for. These calls
+// Only the host has the key. It runs as the agent's user, so it could do by itself all that it asks for. These calls
 // are part of the one that the policy has allowed, and get no live output, which would show more than its result.
 func (s *Set) runHost(ctx context.Context, env *module.Env, p program) ([]byte, error) {
 	requests, hostWrites, err := os.Pipe()
@@ -60,10 +60,11 @@ func (s *Set) serveWrappers(ctx context.Context, env *module.Env, requests io.Re
 	lines.Buffer(nil, maxWrapperCall)
 	for lines.Scan() {
 		var request struct {
+			Key    string          `json:"key"`
 			Method string          `json:"method"`
 			Args   json.RawMessage `json:"args"`
 		}
-		if json.Unmarshal(lines.Bytes(), &request) != nil {
+		if json.Unmarshal(lines.Bytes(), &request) != nil || request.Key != s.wrapperKey {
 			return
 		}
 

@@ -40,8 +40,8 @@ _CM_FILE = "/etc/certmaster/certmaster.conf"
 _GROUP_FILES = ("/etc/func/groups", "/var/lib/certmaster/groups.db")
 
 # With these keys of a config, a script chose its own machines or groups, or an identity with fewer rights.
-_NARROWING_KEYS = """backend group_db puppet_minions puppet_inventory puppet_signed_certs_dir puppet_crl key_file
-    cert_file certroot""".split()
+_NARROWING_KEYS = ["backend", "group_db", "certroot", "key_file", "cert_file"]
+_NARROWING_KEYS += ["puppet_minions", "puppet_inventory", "puppet_signed_certs_dir", "puppet_crl"]
 
 
 def smart_bool(s: object) -> bool:

@@ -73,8 +73,8 @@ class Groups:
     def __init__(self, *_backend: object, **options: Any) -> None:
         self.get_hosts_for_spec = options.pop("get_hosts_for_spec", None) or get_hosts_spec
         options.pop("backend", None)
-        files = {"a file of groups": file for file in _backend if file not in ("conf", "sqlite", None)}
-        _refuse_group_files(options | files)
+        files = [file for file in _backend if file not in ("conf", "sqlite", None)]
+        _refuse_group_files(options | {repr(file): file for file in files})
 
     @_also(group_name="name")
     def add_group(self, name: str, save: bool = True) -> tuple[bool, str]:

@@ -8,8 +8,9 @@ The agent starts `python3 -m func.minion.host`, and writes one JSON object to it
     method     the method to call; without it, the host describes the module
     arguments  the values by the names of the parameters
     built_in   the methods of each of Func's built-in modules, which the host may call
+    key        the secret for those calls
 
-For such a call, the host writes a line of JSON with the keys method and args to file descriptor 3. On descriptor 4, the
+For such a call, the host writes a line of JSON with key, method and args to file descriptor 3. On descriptor 4, the
 agent answers with a line that has value or error.
 
 The host prints one JSON object with one of these keys. All that the module prints goes to standard error.

@@ -63,7 +63,7 @@ def main() -> None:
     """Read the request, and keep standard output for the answer alone."""
     request = json.load(sys.stdin, object_hook=values.decode)
     host = os.getpid()
-    wrappers.connect(request.get("built_in") or {})
+    wrappers.connect(request.get("built_in") or {}, request.get("key", ""))
     with open(os.dup(1), "w", encoding="utf-8", errors="replace") as out:
         os.dup2(2, 1)
         sys.stdout = sys.stderr

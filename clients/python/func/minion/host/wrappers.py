@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import os
 import shlex
@@ -57,14 +58,19 @@ def _describe_rights() -> object:
 
 
 def _read_umask() -> int:
-    with open("/proc/self/status", encoding="utf-8", errors="replace") as status:
-        return next((int(line.split()[1], 8) for line in status if line.startswith("Umask:")), 0o022)
+    """Return the umask without changing it, which os.umask would do to other threads."""
+    with contextlib.suppress(OSError), open("/proc/self/status", encoding="utf-8", errors="replace") as status:
+        for line in status:
+            if line.startswith("Umask:"):
+                return int(line.split()[1], 8)
+    return 0o022
 
 
 class _Agent:
     """The pipes to the agent, and the state in which it has started this process."""
 
-    def __init__(self) -> None:
+    def __init__(self, key: str) -> None:
+        self.key = key
         self.pid, self.rights, self.environ = os.getpid(), _describe_rights(), dict(os.environ)
         self.place = os.getcwd(), _read_umask()
         self.lock = threading.Lock()
@@ -87,7 +93,7 @@ class _Agent:
         if method != "command.run" and (os.getcwd(), _read_umask()) != self.place:
             raise codes.FuncException(f"{method} cannot be called after a change of directory or umask; {_ELSE}")
 
-        request = json.dumps({"method": method, "args": values.encode(args)}).encode() + b"\n"
+        request = json.dumps({"key": self.key, "method": method, "args": values.encode(args)}).encode() + b"\n"
         with self.lock:
             if not self.pipes:
                 raise codes.FuncException(f"{method} cannot be called after a call that was interrupted")
@@ -117,12 +123,12 @@ class _Agent:
 _agent: _Agent
 
 
-def connect(methods: dict[str, list[str] | None]) -> None:
+def connect(methods: dict[str, list[str] | None], key: str) -> None:
     """Offer the modules that the agent has named. Call it before any of the site's code runs."""
     global _agent
     if methods:
         METHODS.update({module: names or [] for module, names in methods.items()})
-        _agent = _Agent()
+        _agent = _Agent(key)
 
 
 def _decode_text(members: dict[str, Any]) -> object:
