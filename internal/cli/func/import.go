@@ -172,7 +172,8 @@ func (f *funcImport) requireMachines(old *oldFunc) error {
 	case err != nil || len(names) > 0 || f.from.isAnyHost:
 		return err
 	case len(old.machines) > 0:
-		return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no machine matches --only %q, so nothing was imported", f.only))
+		return cli.ExitWith(cli.ExitNoMatch,
+			fmt.Sprintf("no machine matches --only %q, so nothing was imported", f.only))
 	}
 	return cli.ExitWith(cli.ExitNoMatch, "no machine was found, so nothing was imported; specify the certificates "+
 		"with --certs, or collect a machine's own files with --acl-out or --modules-out")

@@ -85,7 +85,8 @@ func (o *oldFunc) identity(who string) (now, why, did string) {
 	case who[0] == '#', strings.Contains(who, "/"): // a # after a blank was no comment in Func; here a / marks a role
 		return "", "no machine has this name", didLeave
 	case oldCA().MatchString(who):
-		return "", "this is the old overlord itself; func: {overlord_override: true} in minion.yaml lets the overlords of a machine call everything", didDiffer
+		return "", "this is the old overlord itself; func: {overlord_override: true} in minion.yaml lets " +
+			"the overlords of a machine call everything", didDiffer
 	case strings.ContainsAny(who, "*?["):
 		now, why = o.pattern(who)
 		return now, why, didMiss
@@ -106,7 +107,8 @@ func (o *oldFunc) identity(who string) (now, why, did string) {
 	if _, had := slices.BinarySearch(o.machines, m[1]); !had {
 		return "", fmt.Sprintf("no machine %s had a certificate", m[1]), didLeave
 	}
-	return "", fmt.Sprintf("the certificate of %s has another hash, so this line admitted nobody in Func", m[1]), didLeave
+	return "", fmt.Sprintf("the certificate of %s has another hash, so this line admitted nobody in Func", m[1]),
+		didLeave
 }
 
 // pattern is identity for a pattern. A pattern is kept only if it does not depend on hashes.

@@ -130,7 +130,8 @@ func (j moduleJudge) judgeFile(file string, text []byte) (v moduleVerdict) {
 			"imports subprocess, whose pipes return bytes in Python 3: use sub_process.Popen to get strings")
 	}
 	for _, at := range methodLine().FindAllSubmatchIndex(text, -1) {
-		if name := derivePythonName(file) + "." + string(text[at[2]:at[3]]); j.builtIn[name] && hosted.MentionsFunc(text) {
+		name := derivePythonName(file) + "." + string(text[at[2]:at[3]])
+		if j.builtIn[name] && hosted.MentionsFunc(text) {
 			note(&failures, at, "defines "+name+", which is a built-in method: rename it")
 		}
 	}

@@ -42,10 +42,11 @@ var fileRules = []oldRule{
 		"*/facts/modules/fact_module.py */facts/modules/hardware.py */overlord/modules/copyfile.py " +
 		"*/overlord/modules/getfile.py */overlord/modules/test.py */overlord/modules/utils.py"), "", ""},
 	{[]string{"*/func/overlord/modules/*"}, didMiss, "the Python client loads no modules; make it a plain function"},
-	{[]string{"*/func/minion/facts/modules/*"}, didMiss, "the agent loads no modules of facts; make it a program in facts.d"},
+	{[]string{"*/func/minion/facts/modules/*"}, didMiss, "the agent will not load it; make it a program in facts.d"},
 	{strings.Fields("etc/pki/func etc/pki/certmaster"), didNothing, "the fleet has its own keys and certificates"},
 	{strings.Fields("*~ *.rpmnew *.rpmsave *.rpmorig *.dpkg-* */README etc/*/version etc/func/modules/Test.conf " +
-		"var/lib/func/minion_cache var/lib/func/map.fleet */triggers/*/certmaster-sync"), didNothing, "it is not needed"},
+		"var/lib/func/minion_cache var/lib/func/map.fleet */triggers/*/certmaster-sync"),
+		didNothing, "it is not needed"},
 	{[]string{"var/lib/certmaster/triggers/*/*/*"}, didMiss, "it will not run until you install it as a hook, in " +
 		"the same subdirectory of /etc/dominion/hooks.d"},
 	{strings.Fields("etc/func/modules/Bridge.conf etc/func/modules/Vlan.conf etc/func/modules/Nagios*.conf " +
