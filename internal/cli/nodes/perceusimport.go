@@ -81,8 +81,7 @@ the node to boot=hold instead of provision, and exits with status 3.
 The report also names each node whose script would differ under the other rule
 set, "rules: documented". For this comparison the import only reads the scripts.
 With --run it also runs them, twice for each node and state, and so finds
-scripts that fail. The scripts then change files as if each node had booted: the
-module stateful marks every node as installed.`,
+scripts that fail. It refuses that for scripts that use /etc/perceus.`,
 		Example: `  # On the old master
   perceus node show >nodes.txt
 
@@ -139,6 +138,10 @@ func (s *siteImport) do(ctx context.Context, dir, file string) error {
 	}
 	if s.inputs, err = s.site.FindInputs(ctx); err != nil {
 		return fmt.Errorf("read the scripts: %w", err)
+	}
+	if s.run && s.usesEtc() {
+		return cli.Usagef("leave out --run: the scripts use %s, where they could record boots that have not happened",
+			nodescript.EtcDir)
 	}
 	// The overlord checks the nodes before any file is copied, and gets them once it is known which must be held.
 	if err := s.checkNodes(ctx); err != nil {
@@ -355,13 +358,16 @@ func (s *siteImport) reportSame(someDependOnRules bool) {
 	if someDependOnRules {
 		rest = "other nodes"
 	}
+	note := "both rule sets agree unless a script fails (only perceus-1.9.3 ignores failures)"
 	if s.run {
-		s.report("rules", rest, didSame, "both rule sets give the same output")
-	} else {
-		s.report("rules", rest, didSame, "both rule sets agree unless a script fails (only perceus-1.9.3 ignores "+
-			"failures); use --run to find failing scripts")
+		note = "both rule sets give the same output"
+	} else if !s.usesEtc() {
+		note += "; use --run to find failing scripts"
 	}
+	s.report("rules", rest, didSame, "%s", note)
 }
+
+func (s *siteImport) usesEtc() bool { return len(s.inputs.FindUsers(nodescript.EtcDir)) > 0 }
 
 func (s *siteImport) runScripts(ctx context.Context) ([]perceussite.Difference, error) {
 	last := time.Now()
