@@ -52,6 +52,21 @@ func TestOrderWaitsForTheMachinesOfARestartedSite(t *testing.T) {
 	})
 }
 
+func TestOrderReachesTheMachinesThatASiteGotDuringAnOutage(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		low := startOwningTree(top)
+		for i := range 5 {
+			name := fmt.Sprint("dc1-new", i)
+			top.Down()
+			low.minion(name)
+			low.Await(3 + i)
+			top.Up()
+			top.root.do("run * -- true").prints(fmt.Sprintf("(%d): done", 5+i))
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 func TestOrderWaitsAsLongAsAgentsPauseAfterALongOutage(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		startOwningTree(top)

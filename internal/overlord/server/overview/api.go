@@ -28,6 +28,7 @@ func (a *API) Resolve(ctx context.Context, r *apipb.ResolveRequest) (*apipb.Reso
 	a.Fleet.AwaitExpected(ctx)
 	resolve := a.resolveHere
 	if r.Delegate {
+		a.Routes.AwaitFirstLists(ctx)
 		resolve = a.Routes.ResolveByMap
 	}
 	out, err := resolve(mapchoice.With(ctx, caller.Header(ctx).Get(mapchoice.Header)), r)

@@ -11,8 +11,12 @@ import (
 	"dominion/internal/text/nameset"
 )
 
-// retrySurvey is the pause before sub-overlords are asked again that have not answered.
-const retrySurvey = time.Minute
+const (
+	// retrySurvey is the pause before sub-overlords are asked again that have not answered.
+	retrySurvey = time.Minute
+	// firstListTime is how long after its arrival a sub-overlord's first list of machines is awaited.
+	firstListTime = 3 * time.Second
+)
 
 // LoadDirectory reads the map and the stored directory.
 func (rt *Router) LoadDirectory(ctx context.Context) error {
@@ -67,6 +71,19 @@ func (rt *Router) followSites(ctx context.Context) {
 		s, err := rt.surveyTree(ctx, surveyOptions{wait: listWait, total: listTotal})
 		isComplete = err == nil && !slices.ContainsFunc(s.subs, func(sub *station) bool { return sub.report == nil })
 		_ = await.Sleep(ctx, min(4*time.Since(began), time.Second)) // A wave of enrolments must not take a whole core.
+	}
+}
+
+// AwaitFirstLists waits for the sub-overlords that have just connected to this process for the first time. Until they
+// have listed their machines, the directory has only what was stored before the start, or nothing.
+func (rt *Router) AwaitFirstLists(ctx context.Context) {
+	for _, name := range rt.Fleet.Subs() {
+		s := rt.Fleet.Session(name)
+		for s != nil && time.Since(s.Since()) < firstListTime && !rt.Directory.HasListed(name) {
+			if await.Sleep(ctx, 10*time.Millisecond) != nil {
+				return
+			}
+		}
 	}
 }
 
