@@ -95,7 +95,7 @@ func (m machine) await(command string) {
 	m.run("until " + command + "; do sleep 0.2; done")
 }
 
-var installLine = regexp.MustCompile(`\(printf .* sh\b`)
+var installLine = regexp.MustCompile(`\(?printf .* sh\b`)
 
 // line returns the install line that a command prints.
 func (m machine) line(command string, texts ...string) string {

@@ -70,8 +70,8 @@ func TestMistakes(t *testing.T) {
 	line := server.line("sudo rm /etc/dominion/overlord.yaml; sudo dominion setup overlord --listen :8443", ":8443/install")
 	server.exits(2, "sudo dominion setup overlord --name other", "cannot change its name")
 
-	web.run(regexp.MustCompile(`sha256//....`).ReplaceAllString(line, "sha256//AAAA"), "pinned public key")
-	web.run(strings.Replace(line, tokenOf(line), strings.Repeat("0", 64), 1), "403")
+	web.exits(1, regexp.MustCompile(`sha256//....`).ReplaceAllString(line, "sha256//AAAA"), "pinned public key")
+	web.exits(1, strings.Replace(line, tokenOf(line), strings.Repeat("0", 64), 1), "403")
 	web.exits(22, "curl -fsSk https://192.0.2.1:8443/install/dominion-linux-amd64", "403")
 	web.exits(1, server.line("sudo dominion token create --install --ttl 1ms"), "expired", "token create --install")
 	web.exits(1, server.line("sudo dominion token create --install --network 10.0.0.0/8"), "192.0.2.2")

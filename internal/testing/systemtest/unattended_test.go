@@ -122,7 +122,7 @@ func (u *unattended) checkRestoreBringsNobodyBack() {
 	u.root.change("machines remove m4")
 	u.overlord.kill()
 	u.shell(putBackByHand)
-	u.up()
+	u.up("--autosign", "nobody") // The rule would admit any machine of that name.
 	u.awaitHold()
 	u.root.do("recover --confirm --force")
 

@@ -82,7 +82,7 @@ func (c *Calendar) FindOtherRules(now time.Time) time.Time {
 	}
 
 	changes := []time.Time{now}
-	for _, o := range slices.Concat(local, c.offsets) {
+	for _, o := range slices.Concat(local, *c.offsets) {
 		if o.From.After(now) {
 			changes = append(changes, o.From)
 		}
@@ -91,7 +91,7 @@ func (c *Calendar) FindOtherRules(now time.Time) time.Time {
 
 	for _, at := range changes {
 		here, _, _ := findPeriod(local, at)
-		signed, _, _ := findPeriod(c.offsets, at)
+		signed, _, _ := findPeriod(*c.offsets, at)
 		if here != signed && !at.After(c.times.Until) {
 			return at
 		}

@@ -36,7 +36,7 @@ type Times struct {
 // Calendar finds the slots of valid Times.
 type Calendar struct {
 	times   Times
-	offsets []Offset           // offsets is never empty.
+	offsets *[]Offset          // offsets is never empty. As a pointer it keeps the type comparable.
 	spec    *cron.SpecSchedule // It is nil for Every.
 }
 
@@ -46,7 +46,7 @@ func (t Times) Compile() (*Calendar, error) { return t.compileWith(nil) }
 
 // compileWith is Compile with the signed offsets of the zone, if there are any.
 func (t Times) compileWith(offsets []Offset) (c *Calendar, err error) {
-	c = &Calendar{times: t, offsets: offsets}
+	c = &Calendar{times: t, offsets: &offsets}
 	switch {
 	case (t.Cron == "") == (t.Every == 0):
 		return nil, errors.New("specify exactly one of --cron and --every")
@@ -63,9 +63,9 @@ func (t Times) compileWith(offsets []Offset) (c *Calendar, err error) {
 		return nil, errors.New("--until: must be within the next 5 years")
 	}
 	if len(offsets) == 0 {
-		c.offsets, err = t.ListOffsets()
+		offsets, err = t.ListOffsets()
 	}
-	if err = cmp.Or(err, checkOffsets(c.offsets)); err != nil {
+	if err = cmp.Or(err, checkOffsets(offsets)); err != nil {
 		return nil, err
 	}
 	if t.Cron != "" {
@@ -119,14 +119,14 @@ func (c *Calendar) Next(after time.Time) (slot time.Time) {
 func (c *Calendar) nextByCron(after time.Time) time.Time {
 	const allHours = 1<<24 - 1
 	for at := after; !at.After(c.times.Until); {
-		offset, start, end := findPeriod(c.offsets, at)
+		offset, start, end := findPeriod(*c.offsets, at)
 		isFirst := at.Equal(after)
 		shown := after.Add(offset) // The clocks have shown all times up to this one.
 		if !isFirst {
 			start, shown = at, at.Add(offset-time.Second)
 		}
 		before := start.Add(-time.Second)
-		offsetBefore, _, _ := findPeriod(c.offsets, before)
+		offsetBefore, _, _ := findPeriod(*c.offsets, before)
 		if last := before.Add(offsetBefore); c.spec.Hour&allHours != allHours && (!isFirst || last.After(shown)) {
 			shown = last
 		}
