@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,6 +38,7 @@ type siteImport struct {
 	isIncomplete bool            // Something that matters is missing or different.
 	affected     map[string]bool // These nodes would boot differently than under Perceus.
 	provisioned  map[string]bool // These nodes would be provisioned, unless the import holds them.
+	kept         map[string]bool // These known nodes keep their settings, which differ from those of Perceus.
 }
 
 // importRow is one line of the report.
@@ -61,7 +63,9 @@ const (
 
 // ImportPerceusCommand returns dominion import perceus.
 func ImportPerceusCommand(a *cli.App) *cobra.Command {
-	s := &siteImport{a: a, affected: make(map[string]bool), provisioned: make(map[string]bool)}
+	s := &siteImport{
+		a: a, affected: make(map[string]bool), provisioned: make(map[string]bool), kept: make(map[string]bool),
+	}
 	cmd := &cobra.Command{
 		Use: "perceus DIR NODES", Short: "Import the nodes, groups, capsules and scripts of Perceus",
 		Long: `This command copies a Perceus site to the overlord on this host. DIR is a copy
@@ -102,7 +106,7 @@ scripts that fail. It refuses that for scripts that use /etc/perceus.`,
 	}
 	fl := cmd.Flags()
 	fl.BoolVar(&s.dry, "dry-run", false, "only report what would be imported; this also works without an overlord")
-	fl.BoolVar(&s.replace, "replace", false, "overwrite scripts and files that differ")
+	fl.BoolVar(&s.replace, "replace", false, "overwrite scripts, files and settings of nodes that differ")
 	fl.BoolVar(&s.run, "run", false, "run the imported scripts under both rule sets, and compare their output")
 	s.boot.addFlags(cmd)
 	return cmd
@@ -218,8 +222,30 @@ func (s *siteImport) checkNodes(ctx context.Context) error {
 	for _, r := range resp.GetNodes() {
 		s.provisioned[r.GetNode().GetName()] = r.GetNode().GetBoot() == string(provision.BootProvision)
 	}
+	if !s.replace {
+		s.keepSettings(resp.GetNodes())
+	}
 	return err
 }
+
+// keepSettings spares the known nodes that the import would change. An operator may have disabled one since.
+func (s *siteImport) keepSettings(planned []*apipb.ImportedNode) {
+	byChanges := make(map[string][]string)
+	isBootMode := func(change string) bool { return strings.HasPrefix(change, "boot=") }
+	for _, r := range planned {
+		if changes := strings.Join(slices.DeleteFunc(r.GetChanges(), isBootMode), " "); changes != "" {
+			name := r.GetNode().GetName()
+			s.kept[name] = true
+			byChanges[changes] = append(byChanges[changes], name)
+		}
+	}
+	for _, changes := range slices.Sorted(maps.Keys(byChanges)) {
+		nodes := byChanges[changes]
+		s.reportGap(nodes, "nodes", folded(nodes), didDiffer, "Perceus has %s; use --replace to set that", changes)
+	}
+}
+
+func (s *siteImport) isKept(node string) bool { return s.kept[node] }
 
 func (s *siteImport) mustHold(node string) bool { return s.affected[node] && s.provisioned[node] }
 
@@ -227,6 +253,9 @@ func (s *siteImport) makeRequest(dry bool) *apipb.ImportNodesRequest {
 	req := &apipb.ImportNodesRequest{DryRun: dry, Confirmed: s.boot.yesCount}
 	for _, n := range s.site.Nodes {
 		row := s.boot.makeRow(n.Node)
+		if s.kept[n.Name] {
+			row = &apipb.NodeImport{Name: row.Name, Origin: row.Origin, Boot: row.Boot, BootIfNew: row.BootIfNew}
+		}
 		if s.mustHold(n.Name) {
 			row.Boot = new(string(provision.BootHold))
 			row.BootIfNew = false
@@ -274,7 +303,7 @@ func (s *siteImport) importNodes(ctx context.Context) error {
 	}
 	for _, o := range [][3]string{{"added", didImport, ""}, {"changed", didImport, "; these nodes already existed " +
 		"with different settings"}, {"unchanged", didSame, ""}} {
-		if names := byOutcome[o[0]]; len(names) > 0 {
+		if names := slices.DeleteFunc(slices.Clone(byOutcome[o[0]]), s.isKept); len(names) > 0 {
 			s.report("nodes", folded(names), o[1], "%s%s", phrase.Plural(len(names), "node"), o[2])
 		}
 	}

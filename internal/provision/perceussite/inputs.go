@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -43,6 +44,9 @@ type Inputs struct {
 
 	paths Users // These are files and folders, either absolute or below statedirWord.
 	perl  []string
+
+	programs Users
+	roots    Users // These are the capsules whose unpacked root file system is used.
 }
 
 // FindInputs reads the scripts of every node and state, the settings of its capsule, and the files that these
@@ -56,7 +60,7 @@ func (s *Site) FindInputs(ctx context.Context) (_ *Inputs, err error) {
 
 	in := &Inputs{
 		States: Users{}, Variables: Users{}, Interpreters: Users{}, Downloads: Users{}, Renamed: Users{},
-		paths: Users{},
+		paths: Users{}, programs: Users{}, roots: Users{},
 	}
 	f := &inputFinder{site: s, found: in, old: old, files: make(map[string]*includedFile)}
 	states := old.states()
@@ -124,6 +128,10 @@ func (f *inputFinder) addNode(n Node, state string) error {
 func (f *inputFinder) addMentions(m mentions) {
 	f.found.Variables.add(f.node.Name, m.variables...)
 	f.found.Downloads.add(f.node.Name, m.downloads...)
+	f.found.programs.add(f.node.Name, m.programs...)
+	if capsule := f.values["VNFS"]; m.usesRootfs && capsule != "" {
+		f.found.roots.add(f.node.Name, capsule)
+	}
 	if m.usesPerl {
 		f.found.perl = append(f.found.perl, f.node.Name)
 	}
@@ -238,10 +246,34 @@ func (s *Site) CompareHost(in *Inputs, statedir string) (all []Difference) {
 			all = append(all, Difference{"they need " + program + ", which this host lacks", in.Interpreters[program]})
 		}
 	}
+	for _, program := range in.programs.Sorted() {
+		if _, err := exec.LookPath(program); err != nil && s.hasProgram(program) {
+			all = append(all, Difference{"they run " + program + ", which only the old master has", in.programs[program]})
+		}
+	}
+	for _, capsule := range in.roots.Sorted() {
+		if s.lacksRootfs(capsule, statedir) {
+			all = append(all, Difference{"they need the folder rootfs of the capsule " + capsule, in.roots[capsule]})
+		}
+	}
 	modules, _ := filepath.Glob("/usr/lib*/perceus")     // The pattern is valid.
 	local, _ := filepath.Glob("/usr/local/lib*/perceus") // So is this one.
 	if len(in.perl) > 0 && len(modules)+len(local) == 0 {
 		all = append(all, Difference{"they need the Perl modules of Perceus, which this host lacks", in.perl})
 	}
 	return all
+}
+
+func (s *Site) hasProgram(name string) bool {
+	dirs := []string{"/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin"}
+	return slices.ContainsFunc(dirs, func(dir string) bool { return exists(s.locate(path.Join(dir, name))) })
+}
+
+// lacksRootfs judges the capsule in the new state directory, or else the one that would be copied there.
+func (s *Site) lacksRootfs(capsule, statedir string) bool {
+	dir := filepath.Join(statedir, capsules, capsule)
+	if statedir == "" || !exists(dir) {
+		dir = filepath.Join(s.Dir, capsules, capsule)
+	}
+	return !exists(filepath.Join(dir, "rootfs"))
 }

@@ -80,6 +80,34 @@ func TestInputsAreFollowedThroughIncludes(t *testing.T) {
 	}
 }
 
+func TestInputsWithoutAPathAreFound(t *testing.T) {
+	for script, want := range map[string]string{
+		"#!/bin/sh\nperl -e 'print getpwent'":     "/etc/passwd, which is different on this host",
+		"getent group wheel":                      "/etc/group, which is different on this host",
+		"cat ~root/dominion-test":                 "/root/dominion-test, which only the old master has",
+		"echo $(dominion-test $NODENAME)":         "they run dominion-test, which only the old master has",
+		"echo getfile vnfs/$VNFS/rootfs//boot/vm": "the folder rootfs of the capsule v",
+
+		"echo \\$(dominion-test a); echo dominion-test $(cat x) `nosuch`": "",
+	} {
+		s := openSite(t, map[string]string{
+			usualDir + "nodescripts/init/node/N1/10": script, usualDir + "vnfs/v/config": "",
+			"etc/passwd": "", "etc/group": "", "root/dominion-test": "", "usr/bin/dominion-test": "",
+		})
+		got := strings.Join(reasons(s.CompareHost(findInputs(t, s), t.TempDir())), "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%q: %q; want %q", script, got, want)
+		}
+	}
+}
+
+func TestDownloadsAreFoundInURLs(t *testing.T) {
+	const script = "wget http://$VNFSMASTER/perceus/files/a http://${VNFSMASTER}/ks/b http://$VNFSMASTER/perceus/$1"
+	if got := findMentions([]byte(script)).downloads; !slices.Equal(got, []string{"files", "ks"}) {
+		t.Errorf("downloads = %q; want files and ks", got)
+	}
+}
+
 func TestBootMenusAreCarriedOverOrNamed(t *testing.T) {
 	const own, choice = "01-52-54-00-00-00-01", "default menu.c32\nlabel perceus\nlabel local\n"
 	for _, c := range []struct {

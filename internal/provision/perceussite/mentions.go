@@ -19,7 +19,9 @@ type mentions struct {
 	variables   []string
 	paths       []string // These are absolute or begin with $STATEDIR, and may have further variables.
 	included    []string // These are the paths that the shell reads with "." or "source".
-	downloads   []string // These are the top folders of the paths that getfile fetches.
+	downloads   []string // These are the top folders of the paths that nodes fetch.
+	programs    []string // These are the names of the programs whose output the script uses.
+	usesRootfs  bool     // usesRootfs reports whether it names the unpacked root file system of a capsule.
 	usesPerl    bool     // usesPerl reports whether it loads the Perl modules of Perceus.
 }
 
@@ -31,7 +33,14 @@ var (
 	// bracedUse matches the spellings of a variable in Perl and shell that have braces.
 	bracedUse   = lazyregexp.New(`\$(?:ENV)?\{(\w+)\}`)
 	scriptWord  = lazyregexp.New(`>|[\w/$.*][\w/$.*+@{}-]*`)
-	downloadUse = lazyregexp.New(`\bgetfile +/*([\w.-]+)/`)
+	downloadUse = lazyregexp.New(`(?:\bgetfile +/*|http://\$\{?VNFSMASTER\}?/+(?:perceus/+)?)([\w.-]+)/`)
+	programUse  = lazyregexp.New("[^\\\\](?:\\$\\(|`) *([a-z][\\w.-]*)[ )`]")
+	rootfsUse   = lazyregexp.New(`vnfs/\S+/rootfs\b`)
+	// lookupUse matches the ways to read a file without its path. The groups are in the order of lookedUp.
+	lookupUse = lazyregexp.New(`\b(getpw(?:ent|nam|uid|all)|getent +passwd)\b|\b(getgr(?:ent|nam|gid|all)|` +
+		`getent +group)\b|\b(gethostby(?:name|addr)|getent +a?hosts)\b`)
+	homeUse  = lazyregexp.New(`(?:~root|~|\$HOME)/`)
+	lookedUp = []string{"/etc/passwd", "/etc/group", "/etc/hosts"}
 )
 
 func (m mentions) uses(variable string) bool { return slices.Contains(m.variables, variable) }
@@ -51,8 +60,18 @@ func findMentions(script []byte) mentions {
 		m.variables = append(m.variables, use[1])
 	}
 	for _, use := range downloadUse().FindAllStringSubmatch(text, -1) {
-		m.downloads = append(m.downloads, use[1])
+		if use[1] != "perceus" { // Otherwise a variable follows.
+			m.downloads = append(m.downloads, use[1])
+		}
 	}
+	for _, use := range programUse().FindAllStringSubmatch(text, -1) {
+		m.programs = append(m.programs, use[1])
+	}
+	for _, use := range lookupUse().FindAllStringSubmatch(text, -1) {
+		m.paths = append(m.paths, lookedUp[slices.Index(use[1:], use[0])])
+	}
+	m.usesRootfs = rootfsUse().MatchString(text)
+	text = homeUse().ReplaceAllString(text, "/root/")
 
 	text = bracedUse().ReplaceAllString(text, "$${$1}")
 	text = strings.ReplaceAll(text, "${STATEDIR}", statedirWord+"/")
@@ -68,7 +87,7 @@ func findMentions(script []byte) mentions {
 		}
 		previous = word
 	}
-	for _, list := range []*[]string{&m.variables, &m.paths, &m.included, &m.downloads} {
+	for _, list := range []*[]string{&m.variables, &m.paths, &m.included, &m.downloads, &m.programs} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
