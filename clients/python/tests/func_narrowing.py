@@ -49,6 +49,9 @@ show("other groups", lambda: call(ALL, config=configure(group_db="/srv/mine.db")
 fleet = call(ALL)
 fleet.minions = [url for url in fleet.minions if "mid" in url]
 show("fewer minions", fleet.test.ping)
+direct = call("*-1")
+direct.delegate = False
+show("delegate, set later", direct.test.ping)
 show("mapfile", lambda: Overlord(ALL, mapfile="mine"))
 show("minionmap", lambda: Minions("*", minionmap={"top-1": {}}))
 show("a file of groups", lambda: Minions("@web", conf_file="mine"))

@@ -45,7 +45,9 @@ const python2Library = `BaseHTTPServer ConfigParser Queue SimpleXMLRPCServer Soc
 var (
 	// python2 matches the commonest code that only Python 2 runs.
 	python2 = lazyregexp.New(`(?m)^[ \t]*(((if|else|elif|for|try|except)\b[^#"'\n]*:[ \t]*)?print[ \t]+[^ \t(=]|` +
-		`except[ \t]+([\w.]+|\([^)]*\))[ \t]*,|raise[ \t]+[\w.]+[ \t]*,|[^#"'\n]*[(,=][ \t]*0[1-7][0-7]{2}\b)`)
+		`except[ \t]+([\w.]+|\([^)]*\))[ \t]*,|raise[ \t]+[\w.]+[ \t]*,|[^#"'\n]*[(,=][ \t]*0[1-7][0-7]{2}\b|` +
+		`def[ \t]+\w+\(([\w \t]*,[ \t]*)*\(|reload\(|[^#"'\n]*(<>|\x60|\b\d+L\b|\basync[ \t]*=)|` +
+		`from[ \t]+(urllib|string|itertools)[ \t]+import\b.*\b(urlopen|urlencode|quote|join|split|izip|imap|ifilter)\b)`)
 	// subprocessImport matches an import of subprocess, but not sub_process under that name.
 	subprocessImport = lazyregexp.New(
 		`(?m)^[ \t]*(try:[ \t]*)?(from[ \t]+|import[ \t]+([\w. \t]+,[ \t]*)*)subprocess\b`)

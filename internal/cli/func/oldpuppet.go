@@ -41,7 +41,8 @@ func (o *oldFunc) openPuppetPart(p oldPlaces, site oldSite) (oldPart, error) {
 		s.tree.Close()
 	}
 	if err != nil {
-		return oldPart{}, fmt.Errorf("read Puppet's list of revoked certificates %s: %w; copy its ca_crl.pem there",
+		return oldPart{}, fmt.Errorf("read Puppet's list of revoked certificates %s: %w; copy its current "+
+			"ca_crl.pem there",
 			s.path, plainError(err))
 	}
 

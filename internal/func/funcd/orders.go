@@ -30,13 +30,8 @@ func RunOrder(ctx context.Context, table *module.Table, env *module.Env, name, a
 	if err != nil {
 		return nil, err
 	}
-	return m.Run(context.WithValue(ctx, wholeOutputKey{}, true), env, fields)
+	return m.Run(ctx, env, fields)
 }
-
-type wholeOutputKey struct{}
-
-// NeedsWholeOutput reports whether a call came from RunOrder, whose caller would take truncated output for all of it.
-func NeedsWholeOutput(ctx context.Context) bool { return ctx.Value(wholeOutputKey{}) != nil }
 
 // AboutName is the method of orders for the methods that every module has. Its arguments are the module's
 // name, and then get_method_args, module_version and so on.

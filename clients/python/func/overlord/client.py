@@ -279,11 +279,23 @@ class Overlord:
         self.minions_class = Minions(
             server_spec, port, noglobs, verbose, exclude_spec=exclude_spec, delegate=delegate, mapfile=mapfile
         )
-        self.delegate = self.minions_class.delegate
         self.overlord_query = OverlordQuery()
         self._names = self.minions_class._resolve(server_spec)
         if not self._names:
             raise Func_Client_Exception(f'{_NOBODY} "{server_spec}".{self.minions_class._describe_map()}')
+
+    @property
+    def delegate(self) -> bool | None:
+        """Whether calls reach the machines of sub-overlords. Func let scripts change that between calls."""
+        return self.minions_class.delegate
+
+    @delegate.setter
+    def delegate(self, value: bool | None) -> None:
+        spec = self.minions_class.spec
+        self.minions_class = Minions(
+            spec, self.port, exclude_spec=self.exclude_spec, delegate=bool(value), mapfile=self.mapfile
+        )
+        self._names = self.minions_class._resolve(spec)
 
     @cached_property
     def minions(self) -> list[str]:
@@ -365,8 +377,7 @@ class Overlord:
     def run_direct(self, module: str, method: str, args: Iterable[object], nforks: int = 1) -> Any:
         """Do as run, but only on the machines directly below the overlord."""
         direct = copy.copy(self)
-        direct.minions_class = Minions(self.minions_class.spec, exclude_spec=self.exclude_spec, delegate=False)
-        direct._names = direct.minions_class._resolve(self.minions_class.spec)
+        direct.delegate = False
         return direct.run(module, method, args)
 
     def cli_return(self, results: dict[str, object]) -> int:

@@ -42,8 +42,9 @@ func runCommand(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	if out.Exit < 0 || err != nil && ctx.Err() != nil { // it did not exit by itself
 		return nil, err
 	}
-	if out.StdoutCut+out.StderrCut > 0 && funcd.NeedsWholeOutput(ctx) {
-		return nil, funcd.Raise("the command has run, but its output is too long; use sub_process.Popen")
+	if out.StdoutCut+out.StderrCut > 0 { // Func's form has no place to say that.
+		return nil, funcd.Raise("the command has run and exited with %d, but its output is too long to return; "+
+			"redirect it to a file", out.Exit)
 	}
 	return out.triple(), nil
 }
