@@ -47,4 +47,4 @@ for place, names in NAMES.items():
     holder = getattr(holder, member) if member else holder
     for name in set(names.split()) - set(dir(holder)):
         print(place, "lacks", name)
-print("an Overlord lacks", sorted(set(ATTRIBUTES.split()) - set(vars(client.Overlord("top-1")))))
+print("an Overlord lacks", sorted(set(ATTRIBUTES.split()) - set(dir(client.Overlord("top-1")))))
