@@ -44,9 +44,11 @@ var fileRules = []oldRule{
 	{[]string{"*/func/overlord/modules/*"}, didMiss, "the Python client loads no modules; make it a plain function"},
 	{[]string{"*/func/minion/facts/modules/*"}, didMiss, "the agent will not load it; make it a program in facts.d"},
 	{strings.Fields("etc/pki/func etc/pki/certmaster"), didNothing, "the fleet has its own keys and certificates"},
-	{strings.Fields("*~ *.rpmnew *.rpmsave *.rpmorig *.dpkg-* */README etc/*/version etc/func/modules/Test.conf " +
-		"var/lib/func/minion_cache var/lib/func/map.fleet */triggers/*/certmaster-sync"),
-		didNothing, "it is not needed"},
+	{
+		strings.Fields("*~ *.rpmnew *.rpmsave *.rpmorig *.dpkg-* */README etc/*/version etc/func/modules/Test.conf " +
+			"var/lib/func/minion_cache var/lib/func/map.fleet */triggers/*/certmaster-sync"),
+		didNothing, "it is not needed",
+	},
 	{[]string{"var/lib/certmaster/triggers/*/*/*"}, didMiss, "it will not run until you install it as a hook, in " +
 		"the same subdirectory of /etc/dominion/hooks.d"},
 	{strings.Fields("etc/func/modules/Bridge.conf etc/func/modules/Vlan.conf etc/func/modules/Nagios*.conf " +
@@ -56,9 +58,11 @@ var fileRules = []oldRule{
 
 // keyRules apply to keys whose value is not off. See judgeKey.
 var keyRules = []oldRule{
-	{strings.Fields("log_level listen_port cadir cert_dir hash_function sync_certs certmaster certmaster_port " +
-		"use_certmaster key_file cert_file ca_file crl_location method_log_dir puppet_inventory puppet_minion_cache"),
-		didNothing, ""},
+	{
+		strings.Fields("log_level listen_port cadir cert_dir hash_function sync_certs certmaster certmaster_port " +
+			"use_certmaster key_file cert_file ca_file crl_location method_log_dir puppet_inventory puppet_minion_cache"),
+		didNothing, "",
+	},
 	{[]string{"autosign"}, didDiffer, "new machines wait for approval, unless you set autosign in overlord.yaml"},
 	{[]string{"listen_addr"}, didDiffer, "set the address as listen, in overlord.yaml or minion.yaml"},
 	{[]string{"minion_name"}, didDiffer, "the agent takes its host's name, unless you set name in minion.yaml"},

@@ -85,7 +85,7 @@ func (s *siteImport) reportTransfer(t nodescript.Transfer) {
 	case t.Method == "nfs":
 		if dir := cmp.Or(t.Prefix, s.target.Dir); !isExported(dir) {
 			s.reportGap(users, "server", "nfs", didTodo, "nodes mount %s from this host; install an NFS server, add "+
-				"\"%[1]s NETWORK(ro,no_root_squash)\" to /etc/exports, and run exportfs -r", dir)
+				"\"%[1]s NETWORK(ro,no_root_squash)\" to /etc/exports, and run exportfs -r", dir) //nolint:misspell // It is a program.
 		}
 	default:
 		s.reportWebServer(users, port)
