@@ -53,8 +53,12 @@ var (
 		`^\./client\.(\(\*Conn\)\.(Needs|Can\w+)|\(\*Pings\)\.Unmeasured|TreeLevel): removed`,
 	}
 	intendedAliasBreaks  = []string{`policy\.Policy\.(HasTeamsOrConditions|LimitsReading)$`, `policy\.Sites\.FindGroup$`}
-	intendedPythonBreaks = []string{`Client\.changes has the default limit=1000 is gone`}
-	intendedKeyBreaks    = []string{
+	intendedPythonBreaks = []string{
+		`Client\.changes has the default limit=1000 is gone`,
+		`^func\.minion\.host\.__main__\.BUILT_IN is gone`,
+		`\.(Minions|Groups)\.__init__ takes _(unused|options) is gone`, // These were the names of **kwargs.
+	}
+	intendedKeyBreaks = []string{
 		`^the json key (outdated|limits_reading|readers_policy|lost_(labels|groups|maintenances|at_sites)) is gone`,
 		`^the field bytes,[3-6],\S+ of apipb\.MovedMachine is gone`,
 		`^the field bytes,5,\S+ of apipb\.Accepted is gone`,
