@@ -34,9 +34,10 @@ func (k *Storage) HasHad(ctx context.Context, p session.LogPosition) (bool, erro
 	if p.LogID != k.LogID() || p.Hash == "" {
 		return p.LogID == k.LogID(), nil
 	}
+	size := k.LogSize() // A later size could count a record that was written after the query.
 	row, err := k.DB.Record(ctx, p.Index)
 	if errors.Is(err, store.ErrNotFound) {
-		return p.Index < k.LogSize(), nil // It was pruned.
+		return p.Index < size, nil // It was pruned.
 	}
 	return err == nil && hex.EncodeToString(row.Hash[:]) == p.Hash, err
 }
