@@ -11,6 +11,7 @@ package copy
 import (
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/prune"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -43,6 +44,7 @@ type PutOut struct {
 	Failed      []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
 	prune.Report
 	nextstart.Notice
+	callargs.GuardOut
 	OtherModes int `json:"other_modes,omitempty" doc:"number of existing files whose permissions still differ from the source; mode=source changes them"`
 }
 

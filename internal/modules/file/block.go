@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -20,6 +21,7 @@ type blockIn struct {
 	Access
 	Show
 	Creation
+	callargs.Guard
 }
 
 // block maintains the lines between two markers, by default "# BEGIN name" and "# END name".

@@ -33,6 +33,7 @@ type Result struct {
 	DiffCut uint64 `json:"diff_cut,omitempty" doc:"number of bytes omitted from the diff"`
 	NoDiff  string `json:"no_diff,omitempty" doc:"why a dry run has no diff: some user of the machine cannot read the file"`
 	nextstart.Notice
+	callargs.GuardOut
 }
 
 // Show is the input of methods that can show what they change.
@@ -217,6 +218,7 @@ type writeIn struct {
 	SHA256 string `json:"sha256" doc:"replace the file only if its current content has this digest, in hexadecimal" pattern:"([0-9a-f]{64})?"`
 	Show
 	Creation
+	callargs.Guard
 }
 
 func write(ctx context.Context, env *module.Env, in writeIn) (Result, error) {
@@ -284,6 +286,7 @@ type appendIn struct {
 	InPlace bool         `json:"in_place" doc:"has no effect: the content is always appended in place"`
 	Show
 	Creation
+	callargs.Guard
 }
 
 func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {

@@ -24,4 +24,6 @@ type PutIn struct {
 
 	// MaxDelete is a string, because the limit 0 differs from no limit.
 	MaxDelete string `json:"max_delete,omitempty" doc:"with delete: fail before anything is written if more than this number of files, directories and links would be deleted" pattern:"[0-9]{1,9}"`
+
+	Guard
 }

@@ -1,0 +1,27 @@
+package callargs
+
+// Guard holds the arguments that make a change of files guarded: the machine ends with the new state in force, or with
+// the old one. Older agents refuse them, so they are omitted when empty.
+type Guard struct {
+	Validate string   `json:"validate,omitempty" doc:"a line for /bin/sh that must exit with 0, or nothing changes. With %s it gets each new file before that has its name; without, it runs once the files are in place. The caller also needs the right to call command.run" max:"4096"`
+	Reload   []string `json:"reload,omitempty" doc:"units to reload if a file has changed; after a failure the old files come back. The caller also needs the right to call service.reload" max:"16"`
+	Restart  []string `json:"restart,omitempty" doc:"units to restart if a file has changed; after a failure the old files come back. The caller also needs the right to call service.restart" max:"16"`
+	Apply    string   `json:"apply,omitempty" doc:"a line for /bin/sh that puts changed files into force, such as netplan apply; after a failure it runs again with the old files. The caller also needs the right to call command.run" max:"4096"`
+
+	MustReconnect bool `json:"must_reconnect,omitempty" doc:"undo the change unless a new connection between the agent and an overlord opens within a minute"`
+}
+
+// IsGuarded reports whether any of the arguments is given.
+func (g Guard) IsGuarded() bool { return g.Validate != "" || g.HasActions() || g.MustReconnect }
+
+// HasActions reports whether the change reloads, restarts or applies anything.
+func (g Guard) HasActions() bool { return len(g.Reload) > 0 || len(g.Restart) > 0 || g.Apply != "" }
+
+// GuardOut is a part of the output of the methods that take a Guard.
+type GuardOut struct {
+	Actions  []string `json:"actions,omitempty" doc:"the actions of a guarded change that ran, or would run, such as: reload nginx.service"`
+	Stopped  []string `json:"stopped,omitempty" doc:"units of reload and restart that were not running, and stay stopped"`
+	Undone   bool     `json:"undone,omitempty" doc:"the guarded change failed after its files were in place, and the old files and services are in force again"`
+	Log      string   `json:"log,omitempty" doc:"the last output of the command that failed, or the log of the unit that failed"`
+	OldFiles string   `json:"old_files,omitempty" doc:"the directory on the machine that keeps the old files, if the undo failed"`
+}
