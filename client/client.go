@@ -315,12 +315,12 @@ func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, r
 	if err != nil {
 		return nil, err
 	}
-	req.TimeoutMs = uint64(c.timeout(schema).Milliseconds())
+	req.TimeoutMs = uint64(c.timeout(schema, raw).Milliseconds())
 	request, err := c.vouchForOrder(ctx, cleared, req)
 	if err != nil {
 		return nil, err
 	}
-	job.ID, job.Timeout = id, c.timeout(schema)
+	job.ID, job.Timeout = id, c.timeout(schema, raw)
 	job.hasStages = c.opt.Rollout.On()
 	job.line = c.conn.newLine(ctx, id, c.opt.Reconnect, false)
 	job.line.recent, job.onScreen = c.opt.Recent || method == MethodSteps, c.opt.OnScreen
@@ -410,12 +410,14 @@ func checkCertLasts(cert []byte, until time.Time) error {
 }
 
 // timeout returns how long each call may run; zero means no limit.
-func (c *Client) timeout(s module.Schema) time.Duration {
+func (c *Client) timeout(s module.Schema, args []byte) time.Duration {
 	switch {
 	case c.opt.Timeout < 0:
 		return 0
 	case c.opt.Timeout > 0:
 		return max(c.opt.Timeout, time.Millisecond)
+	case callargs.ReadGuard(s.Name, args).IsGuarded(): // Its commands and actions have their own deadlines.
+		return 0
 	}
 	if d, err := time.ParseDuration(s.Timeout); err == nil && d >= 0 {
 		return d

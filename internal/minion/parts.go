@@ -6,6 +6,7 @@ import (
 	"dominion/internal/minion/events"
 	"dominion/internal/minion/funcface"
 	"dominion/internal/minion/gatherer"
+	"dominion/internal/minion/guardian"
 	"dominion/internal/minion/identity"
 	"dominion/internal/minion/monitor"
 	"dominion/internal/minion/observer"
@@ -28,6 +29,7 @@ func (d *daemon) listParts() []agent.Part {
 	return []agent.Part{
 		events.Part(d.embed.Events),
 		identity.Part(d.identity),
+		guardian.Part(),
 		gatherer.Part(d.cfg.factsDir, d.reofferIfMissingChanged),
 		observer.Part(observer.PartOptions{
 			IsOff: !d.cfg.inventory, Skip: d.cfg.inventorySkip, Journal: d.jobs, ListSources: d.listInventorySources,

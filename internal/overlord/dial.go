@@ -3,9 +3,11 @@ package overlord
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"fmt"
 
 	"dominion/call"
+	"dominion/internal/overlord/targeting/routes"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -29,7 +31,12 @@ func (o *Overlord) connect(ctx context.Context, name, addr string) (*tls.Conn, e
 }
 
 // answerDialBack connects to the machine's own address, and begins no session.
-func (o *Overlord) answerDialBack(ctx context.Context, s *session.Session, _ []byte) (any, error) {
+func (o *Overlord) answerDialBack(ctx context.Context, s *session.Session, args []byte) (any, error) {
+	var in session.DialBackArgs
+	if json.Unmarshal(args, &in) == nil && in.Entrance {
+		return session.DialBackResult{Entered: routes.IsFromThisHost(s) && o.routes.CheckEntrance(ctx)}, nil
+	}
+
 	name := s.Peer().Name
 	m, _ := o.Fleet.State(name)
 	if m.DialAddress == "" {

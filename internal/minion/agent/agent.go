@@ -417,6 +417,14 @@ func (a *Agent) FindLink(overlord string) *Link {
 	return a.links[overlord]
 }
 
+// ListSessions returns the newest session with each overlord.
+func (a *Agent) ListSessions() (sessions []*session.Session) {
+	for _, l := range a.allLinks() {
+		sessions = append(sessions, l.session)
+	}
+	return sessions
+}
+
 func (a *Agent) allLinks() []*Link {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -125,10 +125,13 @@ func (a *Agent) finish(w *Work, r *fleetpb.Result) {
 		a.log.Error("cannot save the result to disk", "job", o.Job, "error", err)
 		a.own.syncCarried()
 	}
-	if s := w.verdict.steps; s != nil {
-		if s.trail.remove(); s.slot != nil {
-			return
-		}
+	s := w.verdict.steps
+	if s != nil {
+		s.trail.remove()
+	}
+	a.releaseJob(o.Job)
+	if s != nil && s.slot != nil {
+		return
 	}
 	w.link.forget(w.id)
 	a.log.Debug("call done", "job", o.Job, "method", o.Method, "code", codeText(r), "took_us", r.TookUs)

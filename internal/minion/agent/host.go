@@ -26,6 +26,8 @@ type Host interface {
 	Attach(ctx context.Context, in session.AttachArgs, accept func() (*session.Duplex, error)) error
 	// ExpectOrders is told which orders have waited for this overlord, before they come. See backlog.NewNotice.
 	ExpectOrders(jobs []call.JobID, isPartial bool)
+	// CheckEntrance reports whether one of the host's machines has just made a new connection to it.
+	CheckEntrance(ctx context.Context) bool
 	// Opened is called when a session with the parent has begun. It must not block.
 	Opened()
 }
@@ -40,6 +42,17 @@ type Delegation struct {
 	ID      uint64                 // of the call: the host's streams belong to it
 	Args    []byte                 // an encoded fleetpb.Delegate
 	Order   <-chan *session.Stream // receives the stream "order" if the parent opens one
+}
+
+// CheckEntrance reports whether an overlord runs on this machine, and has just got a new connection from another.
+func (a *Agent) CheckEntrance(ctx context.Context) bool {
+	if a.IsEmbedded() {
+		return a.host.CheckEntrance(ctx)
+	}
+	return slices.ContainsFunc(a.allLinks(), func(l *Link) bool {
+		var out session.DialBackResult
+		return l.session.Ask(ctx, session.MethodDialBack, session.DialBackArgs{Entrance: true}, &out) == nil && out.Entered
+	})
 }
 
 // hostTime is how long a host may take to answer if the parent sets no timeout.

@@ -30,6 +30,8 @@ func (h *steered) Routes() []session.Route { return h.routes }
 
 func (h *steered) Opened() {}
 
+func (h *steered) CheckEntrance(context.Context) bool { return false }
+
 func (h *steered) ExpectOrders([]call.JobID, bool) {}
 
 func (h *steered) Attach(context.Context, session.AttachArgs, func() (*session.Duplex, error)) error {

@@ -37,6 +37,7 @@ type note struct {
 	Note     []byte `json:"note"`
 	Line     string `json:"line,omitempty"` // begins the record's detail
 	kept     bool   // the call is not over
+	resumed  *Work  // resumed is nil unless the method has left the result open after a restart.
 }
 
 // restore loads the notes of an earlier process.
@@ -117,7 +118,7 @@ func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Resu
 	defer stop()
 	w := a.restoreWork(lost, n, method)
 	a.describeTurn(w)
-	ctx = a.workers.turns.Enter(ctx, &w.turn)
+	ctx = a.workers.turns.Enter(a.withParts(ctx), &w.turn)
 	defer w.turn.Leave()
 
 	began := time.Now()
@@ -125,6 +126,7 @@ func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Resu
 	output, err := method.Resume(ctx, env, n.Note)
 	if errors.Is(err, module.ErrLater) {
 		n.kept = true
+		n.resumed = w
 		l.notes[lost.Job.String()] = n
 		return nil
 	}
@@ -156,12 +158,40 @@ func (a *Agent) failReboot(w *Work, why error) {
 		return
 	}
 
-	r := Failure(why)
+	a.finishWithRecord(w, Failure(why))
+}
+
+// FinishResumed asks a method again for the result that it has left open after a restart. For a job that is over, it
+// only calls Hooks.Finished.
+func (a *Agent) FinishResumed(ctx context.Context, job call.JobID) {
+	a.later.mu.Lock()
+	n := a.later.notes[job.String()]
+	a.later.mu.Unlock()
+	w := n.resumed
+	if w == nil {
+		if a.workers.find(job) == nil { // Otherwise it is a list of steps, which asks by itself.
+			a.releaseJob(job)
+		}
+		return
+	}
+
+	env := &module.Env{Machine: a.name, Job: job, Operator: n.Operator, Version: a.version, Log: a.log}
+	output, err := w.verdict.method.Resume(a.withParts(ctx), env, n.Note)
+	r := new(fleetpb.Result)
+	if err != nil {
+		r = Failure(err)
+	}
+	r.Output = output
+	r.TookUs = 1 // The call has run, but for how long is not known.
+	a.finishWithRecord(w, r)
+}
+
+// finishWithRecord finishes a call that no worker has.
+func (a *Agent) finishWithRecord(w *Work, r *fleetpb.Result) {
 	if err := a.own.ran(record(a.now(), w.verdict, w.overlord, r)); err != nil {
 		a.log.Error("cannot record the call in the audit log", "job", w.verdict.order.Job, "error", err)
 	}
 	a.finish(w, r)
-	a.dropNote(w.verdict.order.Job)
 }
 
 // cancelRestartOf takes back the restart for which only a cancelled order waits, as a list of steps does by itself.

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"dominion/api/fleetpb"
+	"dominion/call"
 	"dominion/internal/sys/statefile"
 	"dominion/internal/wire/session"
 	"dominion/module"
@@ -52,6 +53,10 @@ type Hooks struct {
 	// Dismissed is called after Review when an overlord has revoked this machine, or was itself revoked.
 	Dismissed func(overlord string)
 
+	// WithCall adds to the context of each method that an order or a schedule runs or resumes.
+	WithCall func(ctx context.Context) context.Context
+	// Finished is called when the result of a job is stored.
+	Finished func(job call.JobID)
 	// BeginChange is called before a call that may change the machine, and end before its result is sent.
 	BeginChange func(ctx context.Context, w *Work) (end func())
 	// EndRead is called after any other call, and must not block.
@@ -174,6 +179,26 @@ func (a *Agent) endRead(ctx context.Context, w *Work) {
 	for _, part := range a.parts {
 		if part.EndRead != nil {
 			part.EndRead(ctx, w)
+		}
+	}
+}
+
+// withParts returns the context for a method.
+func (a *Agent) withParts(ctx context.Context) context.Context {
+	for _, part := range a.parts {
+		if part.WithCall != nil {
+			ctx = part.WithCall(ctx)
+		}
+	}
+	return ctx
+}
+
+// releaseJob frees what was kept for a job until its result is stored.
+func (a *Agent) releaseJob(job call.JobID) {
+	a.dropNote(job)
+	for _, part := range a.parts {
+		if part.Finished != nil {
+			part.Finished(job)
 		}
 	}
 }

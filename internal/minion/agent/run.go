@@ -98,7 +98,7 @@ func (a *Agent) FindSender(job call.JobID) (string, error) {
 // limits its own output; the frame's limits apply on top of that.
 func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	ctx = textdiff.WithOrder(ctx, w.verdict.salt)
-	ctx = a.withBootCheck(ctx, w)
+	ctx = a.withParts(a.withBootCheck(ctx, w))
 	if w.verdict.steps != nil {
 		return a.performSteps(ctx, w)
 	}
@@ -145,7 +145,6 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 	if errors.Is(err, module.ErrLater) {
 		return nil
 	}
-	a.dropNote(o.Job)
 	r := &fleetpb.Result{Output: output, TookUs: uint64(max(took.Microseconds(), 1))}
 	if err != nil {
 		f := Failure(reason(ctx, hideArguments(w.verdict.method, w.verdict.salt, w.args, err)))

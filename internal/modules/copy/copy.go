@@ -9,6 +9,7 @@
 package copy
 
 import (
+	"dominion/internal/modules/guarded"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/prune"
 	"dominion/internal/work/callargs"
@@ -26,7 +27,7 @@ var Module = module.Module{
 		module.Func("put", "Writes the files listed in a manifest. The manifest and the files are downloaded from "+
 			"the overlord.",
 			module.Change,
-			nextstart.Guard(put), module.MethodOptions{Timeout: -1}),
+			nextstart.Guard(guarded.Wrap(put)), module.MethodOptions{Timeout: -1, Resume: guarded.Resume[PutOut]}),
 		module.Func("get", "Sends a file, or the files of a directory, as live output.", module.Read, get, module.MethodOptions{Timeout: -1}),
 	},
 }
@@ -47,6 +48,9 @@ type PutOut struct {
 	callargs.GuardOut
 	OtherModes int `json:"other_modes,omitempty" doc:"number of existing files whose permissions still differ from the source; mode=source changes them"`
 }
+
+// LocateOutcome serves guarded.Wrap.
+func (o *PutOut) LocateOutcome() (*bool, *callargs.GuardOut) { return &o.Changed, &o.GuardOut }
 
 // Progress is one line of live output of put.
 type Progress struct {

@@ -7,6 +7,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/modules/guarded"
 	"dominion/internal/modules/prune"
 	"dominion/internal/sys/place"
 	"dominion/internal/sys/turn"
@@ -23,7 +24,7 @@ type deletion struct {
 // file of another kind come in a second pass, so that this file too is deleted only when all others have arrived.
 func (p *putter) putAndDelete() error {
 	name, _ := blob.UnescapeName(p.in.Path, p.in.Escaped) // follow reports the error.
-	unlock, err := place.Lock(p.ctx, name, place.Follow)
+	unlock, err := guarded.Lock(p.ctx, name)
 	if err != nil {
 		return err
 	}
@@ -79,8 +80,8 @@ func (p *putter) checkHistory() (end func(), _ error) {
 
 func (p *putter) deleteAfterCopy(top *place.Place) error {
 	d := p.deletion
-	if p.in.DryRun {
-		return d.tree.Preview(p.ctx, top)
+	if !p.writes() {
+		return d.tree.Preview(p.ctx, top, p.planDeletion)
 	}
 	if d.isBlocked || p.in.MaxDelete != "" { // Files may have appeared during the copy.
 		if err := d.tree.Check(p.ctx, top, p.in.MaxDelete); err != nil {
@@ -139,7 +140,7 @@ func (p *putter) isBlocked(at *place.Place, e *blob.Entry) bool {
 
 // postpone leaves a blocked entry to the second pass. A dry run has only one.
 func (p *putter) postpone(e *blob.Entry) error {
-	if p.in.DryRun {
+	if !p.writes() {
 		return p.missing(e)
 	}
 	p.deletion.isBlocked = true

@@ -24,6 +24,7 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	defer func() { p.have = done; p.reportProgress(false) }()
 	old, err := at.Lstat()
 	p.noteFile(e, old)
+	p.noteGuardedFile(e)
 	p.noteClosedPlace(e, old)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p.replace(at, change{entry: e, content: true})
@@ -71,10 +72,11 @@ func (p *putter) noteFile(e *blob.Entry, old fs.FileInfo) {
 func (p *putter) replace(at *place.Place, c change) (err error) {
 	p.forecastFrom(c.entry)
 	c.to = p.wanted(c.entry, c.old, true)
+	c.isRewritten = true
 	if err := p.compare(at, &c); err != nil {
 		return err
 	}
-	if !p.in.DryRun && c.verified == nil && c.entry.Size <= blob.MaxPacked {
+	if p.writes() && c.verified == nil && c.entry.Size <= blob.MaxPacked {
 		if c.verified, err = p.source.ReadAll(p.ctx, *c.entry.Digest, c.entry.Size); err != nil {
 			return describeFailure("write", p.pathOf(c.entry), err)
 		}
@@ -83,7 +85,7 @@ func (p *putter) replace(at *place.Place, c change) (err error) {
 			return nil
 		}
 	}
-	if !p.in.DryRun {
+	if p.writes() {
 		if err := p.write(at, c); err != nil {
 			return err
 		}
@@ -163,7 +165,7 @@ func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 	if c.needsRewrite(at, info) {
 		return false, nil
 	}
-	if !p.in.DryRun {
+	if p.writes() {
 		if err := c.to.apply(f, accessOf(info), c.entry.Mtime, false); err != nil {
 			return true, fmt.Errorf("change %s: %w", at.Path(), err)
 		}
@@ -242,7 +244,7 @@ func (p *putter) link(at *place.Place, e *blob.Entry) error {
 			return fmt.Errorf("write %s: %w", at.Path(), err)
 		}
 	}
-	if !p.in.DryRun {
+	if p.writes() {
 		err := at.ReplaceWithSymlink(e.Target)
 		if err == nil && p.in.Owner+p.in.Group != "" {
 			to := p.wanted(e, info, true)

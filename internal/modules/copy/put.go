@@ -14,6 +14,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/internal/modules/download"
+	"dominion/internal/modules/guarded"
 	"dominion/internal/sys/place"
 	"dominion/internal/work/callargs"
 	"dominion/module"
@@ -36,6 +37,9 @@ type putter struct {
 
 	source *download.Source
 	ahead  lookahead
+
+	// guard is nil unless the copy is guarded. The walk then only plans, as in a dry run.
+	guard *guarded.Change
 
 	deletion *deletion // deletion is nil unless the order deletes.
 
@@ -75,11 +79,15 @@ type level struct {
 
 func put(ctx context.Context, env *module.Env, in callargs.PutIn) (PutOut, error) {
 	p := &putter{ctx: ctx, env: env, in: in, buf: make([]byte, 128<<10), owners: make(map[blob.Owner]access)}
+	p.guard = guarded.Find(ctx)
 	err := p.putAndDelete()
 	p.out.Failed = p.failed.named
 	p.out.Warning = p.describeWarnings()
 	return p.out, err
 }
+
+// writes reports whether the walk itself changes the destination.
+func (p *putter) writes() bool { return !p.in.DryRun && p.guard == nil }
 
 func (p *putter) put() (err error) {
 	if p.source, err = download.NewSource(p.env); err != nil {
@@ -108,7 +116,7 @@ func (p *putter) put() (err error) {
 	if p.fromParent, err = place.ReadInheritance(at.Dir); err != nil {
 		return fmt.Errorf("read the default ACL for %s: %w", p.top, err)
 	}
-	if m.Entries[0].Type != blob.Dir && !p.in.DryRun {
+	if m.Entries[0].Type != blob.Dir && p.writes() {
 		download.RemoveLeftovers(at.Dir)
 	}
 	if p.deletion == nil || !p.deletion.isCleared {
@@ -116,7 +124,7 @@ func (p *putter) put() (err error) {
 			return err
 		}
 	}
-	if len(m.Entries) > blob.MinPack && !p.reports() { // A report lists the changes in the manifest's order.
+	if len(m.Entries) > blob.MinPack && !p.reports() && p.writes() { // A report lists the changes in the manifest's order.
 		p.batch = newBatch()
 	}
 	p.ahead = lookahead{manifest: m}
@@ -132,6 +140,9 @@ func (p *putter) put() (err error) {
 			}
 			p.failed.add(err)
 			p.skip(&m.Entries[i])
+		}
+		if p.guard != nil && p.guard.Err() != nil {
+			return p.guard.Err()
 		}
 		if m.Entries[i].Type == blob.File {
 			p.walked++
@@ -205,6 +216,7 @@ func (p *putter) skip(e *blob.Entry) {
 func (p *putter) missing(e *blob.Entry) error {
 	switch e.Type {
 	case blob.File:
+		p.noteGuardedFile(e)
 		return p.replace(nil, change{entry: e, content: true})
 	case blob.Dir:
 		p.stack = append(p.stack, &level{entry: e, inheritance: p.inheritance()})
@@ -255,7 +267,7 @@ func (p *putter) closeLevel(l *level, set bool) {
 func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	old, err := at.Lstat()
 	if errors.Is(err, fs.ErrNotExist) {
-		if p.in.DryRun {
+		if !p.writes() {
 			return p.missing(e)
 		}
 		err = at.Mkdir(p.wanted(e, nil, false).firstDirMode())
@@ -279,7 +291,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 			return fmt.Errorf("read the default ACL of %s: %w", p.pathOf(e), err)
 		}
 	}
-	if old != nil && !p.in.DryRun {
+	if old != nil && p.writes() {
 		download.RemoveLeftovers(l.root.Root)
 	}
 	if old != nil && e.Path == "." {
@@ -287,7 +299,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		return nil
 	}
 	c := change{entry: e, old: old, to: p.wanted(e, old, false)}
-	if !p.in.DryRun {
+	if p.writes() {
 		l.set = &c.to
 	}
 	if old == nil { // set now, so that an interrupted copy leaves a usable directory
@@ -301,7 +313,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		}
 	}
 	switch {
-	case old == nil, p.in.DryRun && !c.settled():
+	case old == nil, !p.writes() && !c.settled():
 		p.record(c)
 	case !c.settled():
 		l.pending = &c

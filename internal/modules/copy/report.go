@@ -29,6 +29,8 @@ type change struct {
 	to      access
 	content bool // a file gets new content, or a link a new target
 
+	isRewritten bool // isRewritten reports whether a new file takes the place, even with the same content.
+
 	diff    string
 	diffCut uint64
 	noDiff  string // why changed content has no diff
@@ -76,6 +78,7 @@ func (p *putter) pathOf(e *blob.Entry) string { return printable(path.Join(p.top
 // record adds a change to the answer after it has succeeded. A new time alone does not set
 // Changed: a fresh checkout of the same files must not restart services.
 func (p *putter) record(c change) {
+	p.plan(c)
 	p.out.Written++
 	if c.old != nil && !c.content && c.to == accessOf(c.old) {
 		return

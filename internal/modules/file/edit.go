@@ -14,7 +14,9 @@ import (
 	"slices"
 	"strings"
 
+	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/modules/guarded"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/modules/textdiff"
 	"dominion/internal/sys/closedfile"
@@ -35,6 +37,9 @@ type Result struct {
 	nextstart.Notice
 	callargs.GuardOut
 }
+
+// LocateOutcome serves guarded.Wrap.
+func (r *Result) LocateOutcome() (*bool, *callargs.GuardOut) { return &r.Changed, &r.GuardOut }
 
 // Show is the input of methods that can show what they change.
 type Show struct {
@@ -77,7 +82,7 @@ func begin(ctx context.Context, path string) (*edit, error) {
 	if strings.HasSuffix(path, "/") {
 		return nil, call.Errorf(call.Invalid, "%s names a directory; add the name of the file", path)
 	}
-	unlock, err := place.Lock(ctx, path, place.Follow)
+	unlock, err := guarded.Lock(ctx, path)
 	if err != nil {
 		return nil, err
 	}
@@ -147,17 +152,34 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	if other && !large {
 		e.addDiff(ctx, &out, old, content, show, isClosed)
 	}
+	if e.plan(ctx, out.Changed, guarded.Entry{
+		As: place.As{Mode: d.mode, UID: d.uid, GID: d.gid, New: fresh}, Fill: guarded.FillWith(content), Verify: d.verify,
+	}) {
+		return out, nil
+	}
 	if !out.Changed || show.DryRun {
 		return out, nil
 	}
-	err = e.commit(d, fresh, func(to io.Writer) error {
-		_, err := to.Write(content)
-		return err
-	})
-	if err != nil {
+	if err := e.commit(d, fresh, guarded.FillWith(content)); err != nil {
 		return Result{}, err
 	}
 	return out, nil
+}
+
+// plan reports whether the call is a guarded change, and then leaves the writing to that.
+func (e *edit) plan(ctx context.Context, isChanged bool, entry guarded.Entry) bool {
+	change := guarded.Find(ctx)
+	if change == nil {
+		return false
+	}
+
+	entry.Path = e.place.Path()
+	entry.Type = blob.File
+	change.NoteFile(entry.Path)
+	if isChanged {
+		change.Add(ctx, entry)
+	}
+	return true
 }
 
 // addDiff gives a result the diff that show asks for, or the reason why it has none.
@@ -325,7 +347,8 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	if err := checkHardLinks(e.place, e.info); err != nil && out.Changed {
 		return Result{}, err
 	}
-	if out.Changed && !in.DryRun {
+	isGuarded := e.plan(ctx, out.Changed, guarded.Entry{Fill: guarded.FillWith(added), IsAppend: true})
+	if out.Changed && !in.DryRun && !isGuarded {
 		if out.Size, err = appendInPlace(e.place, added); err != nil {
 			return Result{}, err
 		}

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"dominion/call"
+	"dominion/internal/modules/guarded"
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/names"
 	"dominion/internal/sys/place"
@@ -42,13 +43,13 @@ var Module = module.Module{
 		module.Func("checksum", "Returns the digest of a regular file.", module.Read, checksum, module.MethodOptions{}),
 		module.Func("read", "Reads a regular file, or a part of it.", module.Read, read, module.MethodOptions{}),
 		module.Func("write", "Writes a file atomically.", module.Change,
-			nextstart.Guard(write), module.MethodOptions{}),
+			nextstart.Guard(guarded.Wrap(write)), resumable),
 		module.Func("download", "Downloads a file and writes it atomically. It uses the proxies of the agent's environment (https_proxy, http_proxy, no_proxy).", module.Change,
 			nextstart.Guard(internet.download), downloadTime),
 		module.Func("append", "Appends to a file in place, as >> does in a shell. A missing file is created.",
-			module.Change, nextstart.Guard(appendTo), module.MethodOptions{}),
+			module.Change, nextstart.Guard(guarded.Wrap(appendTo)), resumable),
 		module.Func("block", "Keeps a block of lines between two markers in a text file.", module.Change,
-			nextstart.Guard(block), module.MethodOptions{}),
+			nextstart.Guard(guarded.Wrap(block)), resumable),
 		module.Func("remove", "Removes a file or a directory.", module.Destroy,
 			nextstart.Guard(remove), module.MethodOptions{}),
 		module.Func("mkdir", "Creates a directory.", module.Change,
@@ -61,6 +62,9 @@ var Module = module.Module{
 			nextstart.Guard(link), module.MethodOptions{}),
 	},
 }
+
+// resumable has the options of the methods that take a callargs.Guard.
+var resumable = module.MethodOptions{Resume: guarded.Resume[Result]}
 
 // Plan is an input of every method that changes something.
 type Plan struct {

@@ -63,6 +63,15 @@ func Guard[In, Out any](
 	}
 }
 
+// FindOwnProblem returns the problem for which Guard would fail the running call, or "".
+func FindOwnProblem(ctx context.Context) string {
+	w, ok := ctx.Value(watchKey{}).(*watch)
+	if !ok {
+		return ""
+	}
+	return w.findOwnProblem(ctx)
+}
+
 // findOwnProblem is FindProblem, but returns "" for a problem that has nothing to do with the call.
 func (w *watch) findOwnProblem(ctx context.Context) string {
 	touched := make(map[string]bool)

@@ -112,9 +112,10 @@ func IsObstacle(existing fs.FileMode, entry blob.Type) bool {
 	return !existing.IsRegular()
 }
 
-// Preview adds to the report what DeleteObstacles and DeleteExtra would delete.
-func (t *Tree) Preview(ctx context.Context, top *place.Place) error {
-	return (&walk{Tree: t, obstacles: true, extra: true, isDry: true}).run(ctx, top)
+// Preview adds to the report what DeleteObstacles and DeleteExtra would delete. It passes each such path to visit, a
+// directory after its entries. visit may be nil.
+func (t *Tree) Preview(ctx context.Context, top *place.Place, visit func(name string)) error {
+	return (&walk{Tree: t, obstacles: true, extra: true, isDry: true, visit: visit}).run(ctx, top)
 }
 
 // Check fails if an obstacle must stay, or if more paths would be deleted than limit allows. limit is the field

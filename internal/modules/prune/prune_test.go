@@ -134,7 +134,7 @@ func TestReportIsBounded(t *testing.T) {
 	}
 	tree, top, err := openTree(t, createFiles(t, names...))
 	must(t, err)
-	must(t, tree.Preview(t.Context(), top))
+	must(t, tree.Preview(t.Context(), top, nil))
 
 	r := tree.Report
 	first, listed := r.DeletedPaths[0], len(r.DeletedPaths)

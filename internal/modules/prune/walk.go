@@ -34,6 +34,7 @@ type walk struct {
 	*Tree
 	obstacles, extra bool // These say what the pass deletes.
 	isDry            bool
+	visit            func(name string) // visit gets each deleted path. It may be nil.
 
 	mount    place.Mount // mount is that of the top directory.
 	first    error       // first is the first failure. The other files go on.
@@ -193,6 +194,9 @@ func (w *walk) delete(ctx context.Context, dir *os.Root, name string) (isGone bo
 		if err := dir.Remove(at.Base); err != nil {
 			return errors.Is(err, fs.ErrNotExist), err
 		}
+	}
+	if w.visit != nil {
+		w.visit(name)
 	}
 	w.cutList(start)
 	w.noteDeleted(name)

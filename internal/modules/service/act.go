@@ -72,7 +72,7 @@ func (s *systemd) lockUnit(ctx context.Context, name string) (unlock func(), _ e
 	if err != nil {
 		return nil, err
 	}
-	return turn.Lock(ctx, "unit/"+u.name)
+	return turn.Lock(ctx, NameLock(u.name))
 }
 
 // ResolveUnit returns the name by which a unit is locked. If systemd cannot tell, it only completes the suffix.

@@ -32,6 +32,8 @@ type request struct {
 	stopsTriggers bool
 	// line is the call for a refusal's advice, with %s for the unit.
 	line string
+	// isGuarded marks the action of a guarded change, which has no argument settle, and reads the journal itself.
+	isGuarded bool
 }
 
 // A plan is a request with its scope. Every action is planned, carried out, and judged in the same way.

@@ -17,6 +17,8 @@ const (
 	answerTime = 500 * time.Millisecond
 	// lookPause is the pause between two looks at a unit that is between two states.
 	lookPause = 50 * time.Millisecond
+	// journalTime limits the reading of a failed unit's log.
+	journalTime = 10 * time.Second
 	// settleHint ends each failure that systemd itself has not reported.
 	settleHint = "use settle=0 to skip this check"
 )
@@ -43,7 +45,11 @@ func (p *plan) confirm(ctx context.Context) error {
 
 	p.named().now.deadScript = p.named().findDeadScript(ctx)
 	for _, m := range p.members {
-		if fault := m.findFault(); fault != "" {
+		fault := m.findFault()
+		if fault != "" && p.isGuarded {
+			return p.errorf(m, "%s", fault)
+		}
+		if fault != "" {
 			return p.errorf(m, "%s; %s%s", fault, settleHint, p.quoteJournal(ctx, m))
 		}
 	}
@@ -95,18 +101,27 @@ func (p *plan) listWarnings() []string {
 
 // quoteJournal returns the end of the message about a failed reload, whose cause only the daemon knows.
 func (p *plan) quoteJournal(ctx context.Context, m *member) string {
-	program, err := process.Find("journalctl")
-	if p.goal != reloaded || err != nil {
+	if p.goal != reloaded || p.isGuarded {
 		return ""
 	}
-
-	// Without a journal, the message is only shorter.
-	_, _ = process.Output(ctx, nil, program, "--sync")
-	out, _ := process.Output(ctx, nil, program, "--unit="+m.name, fmt.Sprintf("--since=@%d", p.began.Unix()),
-		"--lines=6", "--output=cat", "--quiet")
-	lines := strings.ToValidUTF8(strings.TrimSpace(string(out)), "\ufffd")
+	lines := readJournal(ctx, m.name, p.began, 6)
 	if lines == "" {
 		return ""
 	}
-	return "; the last lines of its journal:\n" + truncate.Marked(lines, 2000)
+	return "; the last lines of its journal:\n" + lines
+}
+
+// readJournal returns the last lines that a unit has logged since some time. Without a journal it returns "".
+func readJournal(ctx context.Context, unit string, since time.Time, lines int) string {
+	program, err := process.Find("journalctl")
+	if err != nil {
+		return ""
+	}
+
+	ctx, stop := context.WithTimeout(ctx, journalTime)
+	defer stop()
+	_, _ = process.Output(ctx, nil, program, "--sync")
+	out, _ := process.Output(ctx, nil, program, "--unit="+unit, fmt.Sprintf("--since=@%d", since.Unix()),
+		fmt.Sprintf("--lines=%d", lines), "--output=cat", "--quiet")
+	return truncate.Marked(strings.ToValidUTF8(strings.TrimSpace(string(out)), "\ufffd"), 2000)
 }

@@ -47,9 +47,15 @@ type As struct {
 // ErrKind. The draft must not outlive the place.
 func (p *Place) Create() (*Draft, error) { return p.createWithMode(0o600) }
 
+// CreateNamed is Create for a caller that has to find the draft after a crash. name begins with DraftPrefix.
+func (p *Place) CreateNamed(name string) (*Draft, error) { return p.createDraft(name, 0o600) }
+
 func (p *Place) createWithMode(perm fs.FileMode) (*Draft, error) {
+	return p.createDraft(newDraftName(), perm)
+}
+
+func (p *Place) createDraft(name string, perm fs.FileMode) (*Draft, error) {
 	const flags = unix.O_CREAT | unix.O_EXCL | unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC
-	name := newDraftName()
 	return p.begin(name, func(dir int) (int, error) {
 		return unix.Openat(dir, name, flags, uint32(perm))
 	})
@@ -289,4 +295,13 @@ func (d *Draft) own(as As, uid, gid int) error {
 		return d.place.fault("set owner of", err)
 	}
 	return nil
+}
+
+// Duplicate returns a second descriptor of a file, such as a draft that Commit will close.
+func Duplicate(f *os.File) (*os.File, error) {
+	fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), f.Name()), nil
 }

@@ -19,8 +19,10 @@ func Lock(ctx context.Context, name string, open func(string) (*Place, error)) (
 	return LockAll(ctx, []string{name}, open)
 }
 
-// LockAll is Lock for several absolute paths at once.
-func LockAll(ctx context.Context, names []string, open func(string) (*Place, error)) (unlock func(), _ error) {
+// LockAll is Lock for several absolute paths at once, and for other things of [turn.Lock].
+func LockAll(
+	ctx context.Context, names []string, open func(string) (*Place, error), others ...string,
+) (unlock func(), _ error) {
 	resolveAll := func() (paths []string) {
 		for _, name := range names {
 			paths = append(paths, ResolvePath(name, open))
@@ -30,7 +32,7 @@ func LockAll(ctx context.Context, names []string, open func(string) (*Place, err
 
 	for {
 		locked := resolveAll()
-		unlock, err := turn.Lock(ctx, locked...)
+		unlock, err := turn.Lock(ctx, slices.Concat(locked, others)...)
 		if err != nil || slices.EqualFunc(resolveAll(), locked, turn.IsWithin) {
 			return unlock, err
 		}

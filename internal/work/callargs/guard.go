@@ -1,5 +1,17 @@
 package callargs
 
+import (
+	"encoding/json"
+	"strings"
+	"time"
+)
+
+// The deadlines of a guarded change.
+const (
+	GuardCommandTime = 2 * time.Minute                // GuardCommandTime limits each run of validate or apply.
+	GuardUnitTime    = 3*time.Minute + 10*time.Second // GuardUnitTime limits each reload or restart.
+)
+
 // Guard holds the arguments that make a change of files guarded: the machine ends with the new state in force, or with
 // the old one. Older agents refuse them, so they are omitted when empty.
 type Guard struct {
@@ -9,6 +21,25 @@ type Guard struct {
 	Apply    string   `json:"apply,omitempty" doc:"a line for /bin/sh that puts changed files into force, such as netplan apply; after a failure it runs again with the old files. The caller also needs the right to call command.run" max:"4096"`
 
 	MustReconnect bool `json:"must_reconnect,omitempty" doc:"undo the change unless a new connection between the agent and an overlord opens within a minute"`
+}
+
+// ReadGuard returns the guard in the arguments of a call. It is zero if the method takes none.
+func ReadGuard(method string, args []byte) (g Guard) {
+	if method == MethodPut || strings.HasPrefix(method, "file.") {
+		_ = json.Unmarshal(args, &g) // The method's schema refuses what cannot be read.
+	}
+	return g
+}
+
+// GetGuard returns the guard of an input that embeds it.
+func (g Guard) GetGuard() Guard { return g }
+
+// LimitUndo returns how long the undo may go on after a cancellation or a timeout.
+func (g Guard) LimitUndo() time.Duration {
+	if !g.IsGuarded() {
+		return 0
+	}
+	return GuardCommandTime + time.Duration(len(g.Reload)+len(g.Restart))*GuardUnitTime
 }
 
 // IsGuarded reports whether any of the arguments is given.

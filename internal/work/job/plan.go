@@ -13,6 +13,7 @@ import (
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/setting"
 	"dominion/internal/work/steps"
 )
@@ -66,6 +67,8 @@ type Plan struct {
 	Traits
 	Order  *call.Order
 	shared []byte // encoded fleetpb.Call without leaf index, proof and timeout
+
+	undoTime time.Duration // undoTime is zero unless the call is a guarded change.
 
 	// Set with Rollout: each machine's stage, from 0, and each stage's positions in Machines, ascending.
 	stageOf []int32
@@ -123,6 +126,7 @@ func NewPlan(r Request) (*Plan, error) {
 		return nil, call.Errorf(call.Invalid, "encode the call: %v", err)
 	}
 	p := &Plan{Request: r, Scope: scope, Order: o, shared: shared}
+	p.undoTime = callargs.ReadGuard(o.Method, r.Args).LimitUndo()
 	if r.Rollout != nil {
 		if r.Wait {
 			return nil, call.Errorf(call.Invalid, "a rollout cannot wait for machines that are offline")
@@ -149,12 +153,12 @@ func (p *Plan) PolicyRequest() policy.Request {
 	return r
 }
 
-// cleanupTime returns how long steps may still run after a cancellation or the timeout.
+// cleanupTime returns how long steps, or the undo of a guarded change, may still run after a cancellation or the timeout.
 func (p *Plan) cleanupTime() time.Duration {
 	if p.Steps == nil {
-		return 0
+		return p.undoTime
 	}
-	return p.Steps.Cleanup
+	return p.Steps.Cleanup + p.Steps.Undo
 }
 
 // explainUnknown returns the result for a name in Unknown.

@@ -37,7 +37,7 @@ func (r *Run) attempt(whole context.Context, i int, body func(context.Context) (
 	})
 	defer r.setInterrupt(nil)
 	output, err := body(ctx)
-	if errors.Is(err, module.ErrLater) {
+	if errors.Is(err, module.ErrLater) && r.Steps[i].Call == MethodReboot {
 		err = r.awaitReboot(ctx, i)
 	}
 	switch {
@@ -123,8 +123,10 @@ func (r *Run) callOnce(whole context.Context, i int, args []byte) ([]byte, error
 	ctx, stop := turn.WithTimeout(whole, c.timeout, c.timeout, late)
 	defer stop()
 	keep := func(note []byte) error {
-		if err := r.announceReboot(ctx, i, note); err != nil {
-			return err
+		if r.Steps[i].Call == MethodReboot {
+			if err := r.announceReboot(ctx, i, note); err != nil {
+				return err
+			}
 		}
 		return r.save(Mark{Running: true, Note: note})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/text/truncate"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/maintenance"
 	"dominion/module"
 )
@@ -40,6 +41,7 @@ type Plan struct {
 	Restarts bool          // A step waits for a reboot.
 	Timeout  time.Duration // All steps together take at most so long.
 	Cleanup  time.Duration // The steps with Always take at most so long.
+	Undo     time.Duration // A guarded step that is stopped takes at most so long to undo its change.
 
 	find  Catalogue
 	calls []plannedCall
@@ -65,6 +67,11 @@ func NewPlan(l *List, find Catalogue) *Plan {
 			own, _ := time.ParseDuration(v.Timeout) // An invalid one counts as none.
 			c.effect, c.timeout = module.Graver(c.effect, v.Effect), max(c.timeout, min(own, MaxTime))
 		}
+		guard := callargs.ReadGuard(s.Call, s.With)
+		if guard.IsGuarded() { // Its commands and actions have their own deadlines.
+			c.timeout = 0
+		}
+		p.Undo = max(p.Undo, guard.LimitUndo())
 		c.timeout = cmp.Or(time.Duration(s.TimeoutMs)*time.Millisecond, c.timeout, unlimitedTime)
 		longest := c.timeout + time.Duration(s.RetryMs)*time.Millisecond
 		p.Effect, p.Timeout = module.Graver(p.Effect, c.effect), min(p.Timeout+longest, call.MaxLife)

@@ -73,5 +73,8 @@ func (h parentHandler) ExpectOrders(jobs []call.JobID, isPartial bool) {
 	h.l.Jobs.ExpectFromParent(jobs, isPartial)
 }
 
+// CheckEntrance implements agent.Host.
+func (h parentHandler) CheckEntrance(ctx context.Context) bool { return h.l.Routes.CheckEntrance(ctx) }
+
 // Opened implements agent.Host.
 func (h parentHandler) Opened() { h.l.Background.Go(h.l.CancelEndedOrders) }

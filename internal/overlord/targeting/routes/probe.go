@@ -163,7 +163,6 @@ func (rt *Router) askForServices(ctx context.Context, name string) session.Pong 
 // probeEntrance returns Report.Blocked for the host of a site whose own machines cannot connect to it again. It asks a
 // few of them, and one success is enough. For any other machine it returns "".
 func (rt *Router) probeEntrance(ctx context.Context, site string) (blocked string) {
-	const witnesses = 5
 	d := rt.Directory.Last()
 	if !d.Hosts.Has(site) {
 		return ""
@@ -172,7 +171,7 @@ func (rt *Router) probeEntrance(ctx context.Context, site string) (blocked strin
 	in := session.PingsArgs{Path: []string{site}, TimeoutMs: uint64(time.Second.Milliseconds()), Probe: true}
 	isAtSite := func(m directory.Machine) bool { return m.Via == site }
 	for _, name := range d.ListBelow(site).List() {
-		if len(in.Names) < witnesses && !d.Hosts.Has(name) && slices.ContainsFunc(d.Find(name), isAtSite) {
+		if len(in.Names) < maxWitnesses && !d.Hosts.Has(name) && slices.ContainsFunc(d.Find(name), isAtSite) {
 			in.Names = append(in.Names, name)
 		}
 	}

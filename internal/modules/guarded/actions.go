@@ -1,0 +1,161 @@
+package guarded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/internal/modules/service"
+	"dominion/internal/sys/await"
+	"dominion/internal/work/callargs"
+)
+
+const (
+	reconnectTime  = time.Minute
+	reconnectPause = time.Second
+)
+
+// A unit is one that a change reloads or restarts.
+type unit struct {
+	Name      string        `json:"name"`
+	IsRestart bool          `json:"restart,omitempty"`
+	Before    service.State `json:"before"`
+}
+
+// listUnits names each unit once. A restart includes a reload.
+func listUnits(g callargs.Guard, resolve func(string) string) (units []unit) {
+	for i, name := range slices.Concat(g.Reload, g.Restart) {
+		name = resolve(name)
+		units = slices.DeleteFunc(units, func(u unit) bool { return u.Name == name })
+		units = append(units, unit{Name: name, IsRestart: i >= len(g.Reload)})
+	}
+	return units
+}
+
+// isStarted reports whether the unit must run after its action.
+func (u unit) isStarted() bool {
+	return u.Before == service.Running || u.Before == service.Failed && u.IsRestart
+}
+
+func (u unit) staysStopped() bool { return !u.isStarted() && u.Before != service.AwaitsClient }
+
+func (u unit) String() string {
+	if u.IsRestart {
+		return "restart " + u.Name
+	}
+	return "reload " + u.Name
+}
+
+// readUnits records the state of each unit, and refuses an action that cannot work.
+func (c *Change) readUnits(ctx context.Context) (err error) {
+	changesUnits := slices.ContainsFunc(c.record.Items, func(it item) bool {
+		return strings.Contains(string(it.Path), "/systemd/system/")
+	})
+	for i := range c.record.Units {
+		u := &c.record.Units[i]
+		if u.Before, err = service.Inspect(ctx, u.Name, u.IsRestart, changesUnits); err != nil {
+			return err
+		}
+		if u.staysStopped() && c.facts.mustReconnect && c.facts.isChanged {
+			return fmt.Errorf("%s is not running, so must_reconnect cannot test the new files; start it first", u.Name)
+		}
+	}
+	return nil
+}
+
+// listActions returns the actions in their order. nil stands for apply, which may make what the units read.
+func (r *record) listActions() (actions []*unit) {
+	if r.Apply != "" {
+		actions = append(actions, nil)
+	}
+	for i := range r.Units {
+		actions = append(actions, &r.Units[i])
+	}
+	return actions
+}
+
+// describeSuccess returns the output of a change that succeeds, or of its dry run.
+func (c *Change) describeSuccess() (out callargs.GuardOut) {
+	for _, u := range c.record.listActions() {
+		switch {
+		case u != nil && u.staysStopped():
+			out.Stopped = append(out.Stopped, u.Name)
+		case !c.facts.isChanged:
+		case u == nil:
+			out.Actions = append(out.Actions, "apply")
+		case u.isStarted():
+			out.Actions = append(out.Actions, u.String())
+		}
+	}
+	return out
+}
+
+func (c *Change) act(ctx context.Context) error {
+	for _, u := range c.record.listActions() {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		c.begun++
+		if u == nil {
+			if err := c.runCommand(ctx, "apply", c.record.Apply); err != nil {
+				return err
+			}
+			continue
+		}
+
+		request := service.Refresh{Unit: u.Name, IsRestart: u.IsRestart, MustRun: u.isStarted()}
+		if log, err := request.Run(ctx); err != nil {
+			c.noteLog(ctx, log)
+			return err
+		}
+	}
+	return nil
+}
+
+// restoreServices tries each action once more, with the old files. A unit whose action had not begun is only started if
+// it has died.
+func (c *Change) restoreServices(ctx context.Context) (err error) {
+	for i, u := range c.record.listActions() {
+		if u == nil {
+			err = errors.Join(err, c.runCommand(ctx, "apply", c.record.Apply))
+			continue
+		}
+
+		request := service.Refresh{
+			Unit: u.Name, IsRestart: u.IsRestart, Revives: u.Before == service.Running, SparesRunning: i >= c.begun,
+		}
+		log, failure := request.Run(ctx)
+		if failure != nil && u.Before != service.Failed { // With the old files, such a unit may well fail again.
+			c.noteLog(ctx, log)
+			err = errors.Join(err, errors.New(shorten(failure)))
+		}
+	}
+	return err
+}
+
+// awaitConnection repeats the attempt, since an address or a route may need some seconds.
+func (c *Change) awaitConnection(whole context.Context) error {
+	ctx, stop := context.WithTimeout(whole, reconnectTime)
+	defer stop()
+
+	var last error
+	for {
+		err := c.reconnect(ctx)
+		if err == nil {
+			return nil
+		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
+		if await.Sleep(ctx, reconnectPause) != nil {
+			break
+		}
+	}
+	if whole.Err() != nil {
+		return context.Cause(whole)
+	}
+	return fmt.Errorf("must_reconnect: no new connection with an overlord opened within a minute: %s", shorten(last))
+}

@@ -1,0 +1,138 @@
+package guarded
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"strings"
+
+	"dominion/internal/sys/closedfile"
+	"dominion/internal/sys/fileop"
+	"dominion/internal/sys/place"
+	"dominion/internal/sys/process"
+	"dominion/internal/sys/tail"
+	"dominion/internal/text/phrase"
+	"dominion/internal/text/shellword"
+	"dominion/internal/work/callargs"
+)
+
+// maxLog limits callargs.GuardOut.Log, in bytes.
+const maxLog = 4 << 10
+
+// fillIn puts a file in place of each %s in a line. %%s stands for %s itself.
+func fillIn(line, file string) string {
+	return strings.NewReplacer("%%s", "%s", "%s", shellword.Quote(file)).Replace(line)
+}
+
+func namesFile(line string) bool { return strings.Contains(strings.ReplaceAll(line, "%%s", ""), "%s") }
+
+// runCommand runs a line of the shell. Its error lacks the output, because logs keep errors for good.
+func (c *Change) runCommand(ctx context.Context, what, line string) error {
+	late := fmt.Errorf("not done within %s", phrase.Duration(callargs.GuardCommandTime))
+	limited, stop := context.WithTimeoutCause(ctx, callargs.GuardCommandTime, late)
+	defer stop()
+
+	var output tail.Buffer
+	command := process.Tool(c.env, "/bin/sh", "-c", line)
+	command.Stdout = output.Tee(maxLog, nil)
+	command.Stderr = command.Stdout
+	command.DiscardLater = true // apply may start a daemon.
+	_, err := process.System.Run(limited, command)
+	if err == nil {
+		return nil
+	}
+
+	log, _ := output.Since(0, maxLog)
+	c.noteLog(ctx, string(log))
+	return fmt.Errorf("%s failed: %s", what, shorten(cmp.Or(context.Cause(limited), err)))
+}
+
+// noteLog keeps the first log, which explains the failure. A validator quotes the lines that it dislikes.
+func (c *Change) noteLog(ctx context.Context, log string) {
+	if c.out.Log != "" || log == "" {
+		return
+	}
+	c.out.Log = strings.ToValidUTF8(strings.TrimSpace(log), "\ufffd")
+
+	for _, it := range c.record.Items {
+		if mode := it.entry.As.Mode; it.Staged != "" && mode != nil && closedfile.HasClosedMode(*mode) {
+			closedfile.Note(ctx, closedfile.Shown)
+		}
+	}
+	for _, file := range c.checked {
+		closedfile.NoteShown(ctx, file)
+	}
+}
+
+// validateEach runs a validator with %s on each file of the order, as it will be after the change.
+func (c *Change) validateEach(ctx context.Context) error {
+	if !namesFile(c.guard.Validate) {
+		return nil
+	}
+	staged := make(map[string]*item)
+	for i := range c.record.Items {
+		if it := &c.record.Items[i]; it.Staged != "" {
+			staged[string(it.Path)] = it
+		}
+	}
+
+	for _, file := range c.checked {
+		validate := func(standIn string) error {
+			err := c.runCommand(ctx, "validate of "+rawText(file).String(), fillIn(c.guard.Validate, standIn))
+			c.out.Log = strings.ReplaceAll(c.out.Log, standIn, rawText(file).String()) // Equal results are folded.
+			return err
+		}
+		var err error
+		if it := staged[file]; it != nil {
+			err = c.record.withDraft(ctx, it, validate)
+		} else {
+			err = validate(file)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withDraft passes the path of a file with the new content to use. That lies beside the destination, where relative
+// includes work and a confined validator may read, unless that directory is yet to be made.
+func (r *record) withDraft(ctx context.Context, it *item, use func(path string) error) error {
+	at, err := it.openPlace()
+	if errors.Is(err, errNoParent) {
+		return use(path.Join(r.folder.Name(), it.Staged))
+	}
+	if err != nil {
+		return err
+	}
+	defer at.Close()
+
+	draft, err := at.Dir.OpenFile(r.nameDraft(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		defer func() { _ = at.Dir.Remove(r.nameDraft()) }() // The validator may have removed it.
+		err = errors.Join(r.writeWhole(ctx, draft, at, it), draft.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("write beside %s: %w", it.Path, fileop.Cause(err))
+	}
+	return use(path.Join(path.Dir(at.Path()), r.nameDraft()))
+}
+
+// writeWhole writes the content that a file has after the change.
+func (r *record) writeWhole(ctx context.Context, w io.Writer, at *place.Place, it *item) error {
+	if it.IsAppend {
+		old, err := it.openOld(at, os.O_RDONLY)
+		if err != nil {
+			return err
+		}
+		defer old.Close()
+		if err := copyFile(ctx, w, old); err != nil {
+			return err
+		}
+	}
+	return r.copyOut(ctx, w, it.Staged)
+}

@@ -1,0 +1,151 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/work/callargs"
+)
+
+// A State is what a guarded change records of a unit.
+type State string
+
+// The states.
+const (
+	Running      State = "running"
+	Stopped      State = "stopped"
+	Failed       State = "failed" // Failed includes a unit that waits for its automatic restart.
+	AwaitsClient State = "awaits-client"
+)
+
+// guardedSettle is the default of Settling.Settle.
+const guardedSettle = 2 * time.Second
+
+// NameLock returns the thing for turn.Lock, from a name of ResolveUnit.
+func NameLock(unit string) string { return "unit/" + unit }
+
+// Inspect returns the state of a unit, or the reason why a guarded change must not reload or restart it. With
+// changesUnits the unit's file may still change, so it may be missing or unfit now.
+func Inspect(ctx context.Context, name string, isRestart, changesUnits bool) (State, error) {
+	ctx, stop := context.WithTimeout(ctx, callargs.GuardUnitTime)
+	defer stop()
+	s, err := here.dial(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer s.conn.Close()
+	u, err := s.lookUp(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	if u.missing() && !changesUnits {
+		return "", u.notFound()
+	}
+
+	a := chooseAction(isRestart)
+	var reached scope
+	if err := reached.addJob(ctx, u, a.goal); err != nil {
+		return "", err
+	}
+	endsAgent := func(m *member) bool { return m.goal >= reloaded && m.runsAgent(ctx) }
+	if slices.ContainsFunc(reached.members, endsAgent) {
+		return "", call.Errorf(call.Failed, "%s %s: that includes the agent, which has to watch the change; call "+
+			"service.%[1]s afterwards", a.verb, u.name)
+	}
+
+	state, err := u.readState(ctx)
+	if err == nil && u.runs() && !changesUnits {
+		err = u.allows(a, false)
+	}
+	return state, err
+}
+
+func chooseAction(isRestart bool) action {
+	if isRestart {
+		return restart
+	}
+	return reload
+}
+
+func (u *unit) readState(ctx context.Context) (State, error) {
+	switch active := u.text("ActiveState"); {
+	case active == "failed", u.text("SubState") == "auto-restart":
+		return Failed, nil
+	case u.runs(), active == "activating":
+		return Running, nil
+	}
+	if awaitsClient, err := u.awaitsClient(ctx); err != nil || awaitsClient {
+		return AwaitsClient, err
+	}
+	return Stopped, nil
+}
+
+// A Refresh makes a unit read its files again, for a guarded change or its undo. By default it leaves a unit alone that
+// is not running. The caller holds the unit's lock.
+type Refresh struct {
+	Unit      string
+	IsRestart bool
+	// MustRun makes the action apply in any state, so a reload of a dead unit fails.
+	MustRun bool
+	// Revives resets and starts a unit that is not running.
+	Revives bool
+	// SparesRunning leaves a running unit alone.
+	SparesRunning bool
+}
+
+// Run acts and judges the outcome as the module's methods do. After a failure it also returns the end of the unit's log.
+func (r Refresh) Run(ctx context.Context) (log string, _ error) {
+	began := time.Now()
+	limited, stop := context.WithTimeout(ctx, callargs.GuardUnitTime)
+	defer stop()
+	if err := r.act(limited); err != nil {
+		return readJournal(ctx, r.Unit, began, 20), err
+	}
+	return "", nil
+}
+
+func (r Refresh) act(ctx context.Context) error {
+	s, err := here.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.conn.Close()
+	u, err := s.loadCurrent(ctx, r.Unit, false)
+	if err != nil && !r.MustRun && !r.Revives { // The undo may have removed the file of a new unit.
+		if now, lookErr := s.lookUp(ctx, r.Unit); lookErr == nil && !now.runs() {
+			return nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+
+	a := chooseAction(r.IsRestart)
+	isStarting := u.text("ActiveState") == "activating"
+	switch {
+	case u.runs() && r.SparesRunning:
+		return nil
+	case u.runs(), r.MustRun:
+	case !r.Revives:
+		return nil
+	case isStarting, u.text("ActiveState") == "deactivating": // It may have read the new files.
+		a = restart
+	default:
+		a = start
+	}
+	if a != reload { // Otherwise systemd's limit on starts may refuse it.
+		_ = u.ask(ctx, u.root, manager+"ResetFailedUnit", nil, u.name) // The start reports what matters.
+	}
+
+	p, err := u.plan(ctx, request{action: a, settle: guardedSettle, isGuarded: true})
+	if err != nil {
+		return err
+	}
+	if _, err = p.carryOut(ctx); err == nil && p.isCutShort {
+		return errors.New(a.verb + " " + u.name + ": the timeout cut the check short")
+	}
+	return err
+}
