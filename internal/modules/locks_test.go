@@ -36,6 +36,7 @@ func listChanges(dir string) map[string]change {
 		"file.write":    {path, args{"path": path, "content": "x"}},
 		"file.append":   {path, args{"path": path, "content": "x"}},
 		"file.block":    {path, args{"path": path, "content": "x"}},
+		"file.replace":  {path, args{"path": path, "pattern": "x", "content": "x"}},
 		"file.download": {path, args{"path": path, "url": "http://"}},
 		"file.remove":   {path, args{"path": dir, "recursive": true}},
 		"file.mkdir":    {path, args{"path": path + "/a/b", "parents": true}},

@@ -49,6 +49,7 @@ var Module = module.Module{
 			module.Change, nextstart.Guard(appendTo), module.MethodOptions{}),
 		module.Func("block", "Keeps a block of lines between two markers in a text file.", module.Change,
 			nextstart.Guard(block), module.MethodOptions{}),
+		module.Func("replace", replaceDoc, module.Change, nextstart.Guard(replaceLines), module.MethodOptions{}),
 		module.Func("remove", "Removes a file or a directory.", module.Destroy,
 			nextstart.Guard(remove), module.MethodOptions{}),
 		module.Func("mkdir", "Creates a directory.", module.Change,

@@ -24,7 +24,7 @@ var powers = map[Power]string{ //nolint:gosec // user.password is the name of a 
 	Root: `agent.adopt
 		agent.move agent.rename agent.upgrade check.run command.run command.script
 		command.shell copy.put file.append file.block file.chmod file.chown file.download file.link
-		file.mkdir file.remove file.write group.add group.join group.modify module.install mount.fstab_add mount.mount
+		file.mkdir file.remove file.replace file.write group.add group.join group.modify module.install mount.fstab_add mount.mount
 		package.install sysctl.set terminal.open tunnel.connect user.add user.key_add user.modify user.password user.unlock`,
 	Secrets: `copy.get file.read func.filetracker_grep func.filetracker_inventory func.getfile_getchunk log.tail terminal.replay track.add track.check`,
 	Disturb: `agent.explain

@@ -1,0 +1,106 @@
+package file
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"dominion/call"
+	"dominion/module"
+)
+
+const replaceDoc = "Replaces each whole line that matches a pattern. It fails if no line matches and the new line is " +
+	"not in the file, unless add is set."
+
+type replaceIn struct {
+	Path    string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
+	Pattern string `json:"pattern" doc:"regular expression (RE2) that is searched for in each line, such as ^#?Port\\s" required:"true" min:"1" max:"1024"`
+	Content string `json:"content" doc:"the whole new line, as literal text" required:"true" min:"1" max:"65536" secret:"true"`
+	Add     bool   `json:"add" doc:"if no line matches, add the new line at the end; a missing file is created"`
+	Access
+	Show
+	Creation
+}
+
+func replaceLines(ctx context.Context, env *module.Env, in replaceIn) (Result, error) {
+	pattern, line, err := in.parse()
+	if err != nil {
+		return Result{}, err
+	}
+	e, err := begin(ctx, in.Path)
+	if err != nil {
+		return Result{}, err
+	}
+	defer e.close()
+	if e.old == nil && !in.Add {
+		return Result{}, call.Errorf(call.Failed, "%s does not exist; to create it, set add=true", e.place.Path())
+	}
+	d, err := in.Access.resolve(ctx, env)
+	if err != nil {
+		return Result{}, err
+	}
+	if d, err = in.chooseMode(ctx, e, d); err != nil {
+		return Result{}, err
+	}
+
+	old, err := e.text(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	content, err := substituteLines(old, pattern, line)
+	if err != nil {
+		return Result{}, fmt.Errorf("edit %s: %w", e.place.Path(), err)
+	}
+	completed := withLines(content, line)
+	if len(completed) > len(content) && !in.Add {
+		return Result{}, call.Errorf(call.Failed, "no line of %s matches the pattern; correct it, or set add=true to "+
+			"add the line", e.place.Path())
+	}
+	return e.replace(ctx, completed, d, false, in.Show)
+}
+
+// parse returns the pattern, and the new line without a line end. Its errors show no content, which may be a secret.
+func (in replaceIn) parse() (*regexp.Regexp, []byte, error) {
+	_, line := cutMark([]byte(strings.TrimRight(in.Content, "\r\n")))
+	if len(line) == 0 || bytes.ContainsAny(line, "\r\n") {
+		return nil, nil, call.Errorf(call.Invalid, "content must be one line; for several lines, use file.block")
+	}
+	pattern, err := regexp.Compile(in.Pattern)
+	if err != nil {
+		return nil, nil, call.Errorf(call.Invalid, "pattern: %v", err)
+	}
+	if pattern.MatchString("") && pattern.MatchString("\x00") { // "^$KEY" becomes this if the variable is not set.
+		return nil, nil, call.Errorf(call.Invalid, "the pattern %.60q matches every line; to replace the whole file, "+
+			"use file.write", in.Pattern)
+	}
+	for group := 1; group <= pattern.NumSubexp(); group++ {
+		for _, form := range []string{`\%d`, `$%d`, `${%d}`} {
+			if bytes.Contains(line, fmt.Appendf(nil, form, group)) {
+				return nil, nil, call.Errorf(call.Invalid, "content is literal text, and cannot refer to a group of "+
+					"the pattern; write out the whole line, or write the groups as (?:...) if the text is meant")
+			}
+		}
+	}
+	return pattern, line, nil
+}
+
+// substituteLines puts line in the place of each line that matches. Line ends and a byte-order mark stay.
+func substituteLines(old []byte, pattern *regexp.Regexp, line []byte) ([]byte, error) {
+	mark, text := cutMark(old)
+	out := slices.Clone(mark)
+	for whole := range bytes.Lines(text) {
+		body := bytes.TrimRight(whole, "\r\n")
+		end := whole[len(body):]
+		if pattern.Match(body) {
+			body = line
+		}
+		out = append(append(out, body...), end...)
+		if len(out) > maxText {
+			return nil, errLarge
+		}
+	}
+	return out, nil
+}
