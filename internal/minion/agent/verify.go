@@ -139,6 +139,9 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if err != nil {
 		return d, err
 	}
+	if err := d.checkGuardRights(c.GuardJudged); err != nil {
+		return d, err
+	}
 	if err := v.checkIssuedAfterBirth(m, o); err != nil {
 		return d, err
 	}

@@ -90,6 +90,8 @@ type heldSchedule struct {
 	Planned []schedules.Rest `json:"planned,omitempty"`
 	// SignedLease proves to a restored overlord that it had admitted the schedule.
 	SignedLease []byte `json:"signed_lease,omitempty"`
+	// GuardJudged is from the last grant.
+	GuardJudged bool `json:"guard_judged,omitempty"`
 
 	doc *schedules.Opened
 	// queued is the latest slot that this process has given to the agent. It becomes Last when its turn comes.
@@ -211,6 +213,9 @@ func (t *timetable) prepareLocked(h *heldSchedule, slot time.Time) (w *agent.Wor
 	if err != nil {
 		return nil, private.Error(signed.Salt, err)
 	}
+	if err := w.CheckGuardRights(h.GuardJudged); err != nil {
+		return nil, err
+	}
 	return w, a.MayRunCall(w)
 }
 
@@ -258,6 +263,7 @@ func (t *timetable) updateHeld(
 		h, err := t.saved.Held[g.ID], refused[g.ID]
 		if h != nil {
 			h.Via = via
+			h.GuardJudged = g.GuardJudged
 			h.renewLease(a.Trust().Root(), g, a.Now())
 			_, err = t.prepareLocked(h, time.Time{})
 		} else if err == nil {

@@ -1,6 +1,9 @@
 package policy
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestCopyThatDeletesIsARemovalToo(t *testing.T) {
 	const removal = `{"path":"/a","recursive":true}`
@@ -21,6 +24,36 @@ func TestCopyThatDeletesIsARemovalToo(t *testing.T) {
 		}
 	}
 	if calls := ListCalls("site.clean", []byte(`{"delete":true}`)); len(calls) != 1 {
+		t.Errorf("another method has the calls %s", calls)
+	}
+}
+
+func TestGuardedChangeNeedsFurtherRights(t *testing.T) {
+	const runs = `command.run {"argv":["/bin/sh","-c","nginx -t"]}`
+	for args, want := range map[string]string{
+		`{"path":"/a"}`: "",
+		`{"validate":"","apply":null,"reload":[],"restart":null,"must_reconnect":true}`: "",
+
+		`{"validate":"nginx -t"}`:                runs,
+		`{"v\u0061lidate":"nginx -t"}`:           runs,
+		`{"apply":"nginx -t","APPLY":""}`:        runs,
+		`{"validate":"nginx -t","dry_run":true}`: runs,
+		`{"validate":["nginx"]}`:                 "command.run ",
+		`{"restart":"a"}`:                        "service.restart ",
+		`{"reload":["a","b"]}`:                   `service.reload {"name":"a"}, service.reload {"name":"b"}`,
+		`{"restart":["a"],"dry_run":true}`:       `service.restart {"dry_run":true,"name":"a"}`,
+	} {
+		for _, method := range []string{"copy.put", "file.append", "file.block", "file.replace", "file.write"} {
+			var got []string
+			for _, c := range ListCalls(method, []byte(args))[1:] {
+				got = append(got, c.Method+" "+string(c.Args))
+			}
+			if strings.Join(got, ", ") != want {
+				t.Errorf("ListCalls(%s, %s) implies %q; want %q", method, args, got, want)
+			}
+		}
+	}
+	if calls := ListCalls("site.deploy", []byte(`{"validate":"true"}`)); len(calls) != 1 {
 		t.Errorf("another method has the calls %s", calls)
 	}
 }

@@ -138,5 +138,7 @@ func callNumber(c *fleetpb.Call, num protowire.Number, v uint64) {
 		c.ExtendsDeadline = protowire.DecodeBool(v)
 	case 15:
 		c.AgeUs = v
+	case 16:
+		c.GuardJudged = protowire.DecodeBool(v)
 	}
 }

@@ -15,7 +15,7 @@ func sampleCall() *fleetpb.Call {
 	c := &fleetpb.Call{
 		Method: "service.status", Args: []byte(`{"name":"chronyd"}`), TimeoutMs: 60_000, Salt: make([]byte, 16), Order: make([]byte, 160),
 		Signature: make([]byte, 71), OperatorCert: make([]byte, 500), LeafIndex: 4711, Stream: true,
-		Files: []byte("hint"), AcceptedUs: 1_780_000_000_000_000, ExtendsDeadline: true,
+		Files: []byte("hint"), AcceptedUs: 1_780_000_000_000_000, ExtendsDeadline: true, GuardJudged: true,
 	}
 	for range 13 {
 		c.Proof = append(c.Proof, make([]byte, 32))

@@ -44,6 +44,8 @@ type Spec struct {
 	LeftOut string
 	// ExtendsDeadline reports whether this overlord and all above it give a call that waits one more timeout.
 	ExtendsDeadline bool
+	// GuardJudged reports whether this overlord and all above it judge the further rights of a guarded change.
+	GuardJudged bool
 	// DuringMaintenance gives machines in maintenance the call too.
 	DuringMaintenance bool
 	// Evidence has the personal signature and the approvals, for machines with a roster.
@@ -81,6 +83,7 @@ func SpecFromClient(req *apipb.CallRequest) (Spec, error) {
 		DuringMaintenance: req.DuringMaintenance,
 		Evidence:          req.Evidence,
 		ExtendsDeadline:   true,
+		GuardJudged:       true,
 	}, nil
 }
 
@@ -105,6 +108,7 @@ func (s *Spec) ToDelegate() *fleetpb.Delegate {
 		DueUs:             s.DueUs,
 		LeftOut:           s.LeftOut,
 		ExtendsDeadline:   s.ExtendsDeadline,
+		GuardJudged:       s.GuardJudged,
 	}
 }
 
@@ -127,6 +131,7 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 		DueUs:             d.DueUs,
 		LeftOut:           d.LeftOut,
 		ExtendsDeadline:   d.ExtendsDeadline,
+		GuardJudged:       d.GuardJudged,
 	}
 }
 
@@ -155,6 +160,7 @@ func (s *Spec) toCall(method string) *fleetpb.Call {
 		AcceptedUs:   s.AcceptedUs,
 
 		ExtendsDeadline: s.ExtendsDeadline,
+		GuardJudged:     s.GuardJudged,
 	}
 }
 

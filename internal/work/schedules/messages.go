@@ -99,6 +99,8 @@ type Grant struct {
 	ID     string `json:"id"`
 	Lease  []byte `json:"lease"`
 	Denied string `json:"denied,omitempty"` // These machines of a sub-overlord must not have it. They are folded.
+	// GuardJudged reports whether the sender and all overlords above it judge the further rights of a guarded change.
+	GuardJudged bool `json:"guard_judged,omitempty"`
 }
 
 // Rest is a maintenance.

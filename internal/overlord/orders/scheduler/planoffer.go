@@ -43,8 +43,10 @@ func (p *plan) makeOffer(peer pki.Identity, now time.Time) (offer schedules.Offe
 		case intersect(machines, e.allowed) == nil:
 			p.addWithdrawal(&offer, e, machines, now)
 		case !offer.IsPartial:
-			denied := target.Fold(intersect(machines, e.denied))
-			offer.Grants = append(offer.Grants, schedules.Grant{ID: e.ID, Lease: e.Lease, Denied: denied})
+			offer.Grants = append(offer.Grants, schedules.Grant{
+				ID: e.ID, Lease: e.Lease, Denied: target.Fold(intersect(machines, e.denied)),
+				GuardJudged: p.isTop || findGrant(p.above, e.ID).GuardJudged,
+			})
 		}
 
 		refusals := e.refusals
