@@ -108,6 +108,7 @@ func ExampleConn_Send() {
 		"manifest":      sent.Manifest.String(),
 		"manifest_size": sent.ManifestSize,
 		"mode":          "0644",
+		"validate":      "test -s %s", // "reload", "restart", "apply" and "must_reconnect" guard a change too.
 	})
 	if err != nil {
 		fmt.Println(err)

@@ -17,6 +17,8 @@ const (
 	usePolicy     = printStarter + " | cat - block" + installPolicy
 	checkPolicy   = "cp block /tmp/policy.yaml; dominion config check /tmp/policy.yaml"
 	checkOverlord = "cp block /tmp/overlord.yaml; dominion config check /tmp/overlord.yaml"
+	startNginx    = "web1$ systemctl start nginx\nweb2$ systemctl start nginx"
+	nginxLog      = `\d{4}/\d\d/\d\d|\d+#\d+`
 	// web9 is an agent without a token.
 	startWeb9 = `db1$ systemd-run -q --unit web9 dominion minion --config /dev/null --state /srv/web9 --name web9 --overlord dc1 --pin "$(cat pin)"
 		dc1$ until dominion cert pending | grep -q web9; do sleep 0.1; done
@@ -42,18 +44,21 @@ func firstDay() []page {
 			"make install":   {after: "echo >>/usr/local/bin/dominion"}, // so the package is another version, to upgrade to
 			"setup overlord": {first: checkInstalledFiles, install: "web1 web2"},
 			"dominion ping":  {says: "web[1,2] (2): online"},
-			"sudo func '*'":  {says: "[ ok ... ] web2"},
-			"map -o -v":      {says: "wrote a copy", after: "test -s /usr/local/share/man/man1/func-build-map.1.gz"},
-			"fc.Overlord":    {says: "{'web1': 1, 'web2': 1}", after: "rm /var/lib/dominion/overlord/map*"},
-			"uname -s\n":     {by: "TestFleetDemo"},
-			"command run":    {by: "TestFleetDemo"},
-			"potsdam":        {by: "TestFleetDemo"},
-			"confd query":    {by: "TestFleetDemo"},
-			"provisiond":     {by: "TestFleetDemo"},
-			"make demo":      {dialogue: []string{"/enter?key=", ctrlC}, status: 130},
-			"make test":      {by: "make test"},
-			"../dominion":    {by: "TestGoPrograms"},
-			"dominion.git":   {by: "TestGoPrograms"},
+			"--validate": {
+				before: "(cat /etc/nginx/nginx.conf; echo '# checked') >nginx.conf\n" + startNginx, says: "reload nginx.service",
+			},
+			"sudo func '*'": {says: "[ ok ... ] web2"},
+			"map -o -v":     {says: "wrote a copy", after: "test -s /usr/local/share/man/man1/func-build-map.1.gz"},
+			"fc.Overlord":   {says: "{'web1': 1, 'web2': 1}", after: "rm /var/lib/dominion/overlord/map*"},
+			"uname -s\n":    {by: "TestFleetDemo"},
+			"command run":   {by: "TestFleetDemo"},
+			"potsdam":       {by: "TestFleetDemo"},
+			"confd query":   {by: "TestFleetDemo"},
+			"provisiond":    {by: "TestFleetDemo"},
+			"make demo":     {dialogue: []string{"/enter?key=", ctrlC}, status: 130},
+			"make test":     {by: "make test"},
+			"../dominion":   {by: "TestGoPrograms"},
+			"dominion.git":  {by: "TestGoPrograms"},
 		},
 	}, {
 		path:  "docs/daily/console.md",
@@ -202,7 +207,9 @@ func dailyWork() []page {
 			"nginx' logs":       {after: "test -e logs/web1/var/log/nginx/error.log"},
 			"uploads --dry-run": {before: "dominion run web1 -- touch /srv/site/old.html"},
 			"--max-delete":      {after: "dominion run web1 -- test ! -e /srv/site/old.html"},
-			"pipefail":          {after: "echo >>nginx.conf; bash block", says: "web[1,2]"},
+			"--canary":          {before: "echo >>nginx.conf", says: "reload nginx.service"},
+			"typo.conf":         {before: "echo 'worker_procesess 4;' >typo.conf", status: 3, varies: nginxLog},
+			"--must-reconnect":  {by: "TestGuardedChangeOfRealServices"},
 			"openssl passwd":    {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},
 	}, {

@@ -418,6 +418,7 @@ type Call struct {
 	AcceptedUs      int64                  `protobuf:"varint,13,opt,name=accepted_us,json=acceptedUs,proto3" json:"accepted_us,omitempty"`                // an unsigned hint: when the first overlord took an order that waits for machines
 	ExtendsDeadline bool                   `protobuf:"varint,14,opt,name=extends_deadline,json=extendsDeadline,proto3" json:"extends_deadline,omitempty"` // an unsigned hint: after WAITED, each overlord on the way adds one timeout
 	AgeUs           uint64                 `protobuf:"varint,15,opt,name=age_us,json=ageUs,proto3" json:"age_us,omitempty"`                               // an unsigned hint: how long ago a call that has waited was first sent
+	GuardJudged     bool                   `protobuf:"varint,16,opt,name=guard_judged,json=guardJudged,proto3" json:"guard_judged,omitempty"`             // unsigned: each overlord on the way judges the further rights of a guarded change
 	Files           []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                             // an unsigned hint with the manifest and the small files of copy.put
 	Credit          uint32                 `protobuf:"varint,40,opt,name=credit,proto3" json:"credit,omitempty"`                                          // bytes that the callee's streams for this call may send before any CREDIT
 	unknownFields   protoimpl.UnknownFields
@@ -557,6 +558,13 @@ func (x *Call) GetAgeUs() uint64 {
 		return x.AgeUs
 	}
 	return 0
+}
+
+func (x *Call) GetGuardJudged() bool {
+	if x != nil {
+		return x.GuardJudged
+	}
+	return false
 }
 
 func (x *Call) GetFiles() []byte {
@@ -789,6 +797,7 @@ type Delegate struct {
 	ExtendsDeadline   bool                   `protobuf:"varint,23,opt,name=extends_deadline,json=extendsDeadline,proto3" json:"extends_deadline,omitempty"`       // as in Call
 	DueUs             int64                  `protobuf:"varint,24,opt,name=due_us,json=dueUs,proto3" json:"due_us,omitempty"`                                     // when an order of built-in changes was due, by the first overlord's clock
 	LeftOut           string                 `protobuf:"bytes,25,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`                                // only in a store: the machines that a maintenance kept out of the order, folded
+	GuardJudged       bool                   `protobuf:"varint,26,opt,name=guard_judged,json=guardJudged,proto3" json:"guard_judged,omitempty"`                   // as in Call
 	Files             []byte                 `protobuf:"bytes,45,opt,name=files,proto3" json:"files,omitempty"`                                                   // as in Call; never in a store
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -997,6 +1006,13 @@ func (x *Delegate) GetLeftOut() string {
 		return x.LeftOut
 	}
 	return ""
+}
+
+func (x *Delegate) GetGuardJudged() bool {
+	if x != nil {
+		return x.GuardJudged
+	}
+	return false
 }
 
 func (x *Delegate) GetFiles() []byte {
@@ -2191,7 +2207,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xd2\x03\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xf5\x03\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -2211,7 +2227,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\vaccepted_us\x18\r \x01(\x03R\n" +
 	"acceptedUs\x12)\n" +
 	"\x10extends_deadline\x18\x0e \x01(\bR\x0fextendsDeadline\x12\x15\n" +
-	"\x06age_us\x18\x0f \x01(\x04R\x05ageUs\x12\x14\n" +
+	"\x06age_us\x18\x0f \x01(\x04R\x05ageUs\x12!\n" +
+	"\fguard_judged\x18\x10 \x01(\bR\vguardJudged\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\x12\x16\n" +
 	"\x06credit\x18( \x01(\rR\x06credit\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +
@@ -2231,7 +2248,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xf5\x05\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\x98\x06\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -2261,7 +2278,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"acceptedUs\x12)\n" +
 	"\x10extends_deadline\x18\x17 \x01(\bR\x0fextendsDeadline\x12\x15\n" +
 	"\x06due_us\x18\x18 \x01(\x03R\x05dueUs\x12\x19\n" +
-	"\bleft_out\x18\x19 \x01(\tR\aleftOut\x12\x14\n" +
+	"\bleft_out\x18\x19 \x01(\tR\aleftOut\x12!\n" +
+	"\fguard_judged\x18\x1a \x01(\bR\vguardJudged\x12\x14\n" +
 	"\x05files\x18- \x01(\fR\x05files\"k\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +

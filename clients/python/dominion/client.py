@@ -131,6 +131,36 @@ class Client:
         words = ["call", "--output=jsonl", "--args=-", *self._flags, *self._force, *flags, "--", target, method]
         return Answers(_follow(words, json.dumps(dict(args or {}), default=_encode).encode()))
 
+    def copy(
+        self,
+        source: str | os.PathLike[str],
+        target: str,
+        path: str,
+        *,
+        validate: str | None = None,
+        reload: str | Sequence[str] = (),
+        restart: str | Sequence[str] = (),
+        apply: str | None = None,
+        must_reconnect: bool = False,
+        mode: str | None = None,
+        owner: str | None = None,
+        exclude: str | None = None,
+        where: str | None = None,
+        canary: str | None = None,
+        batch: str | None = None,
+        max_failures: int | None = None,
+        yes_count: int | None = None,
+        dry_run: bool = False,
+    ) -> Answers:
+        """Copy a file or a directory to an absolute path. A result has "changed", and after a failure "undone"."""
+        flags = program.flags(validate=validate, apply=apply, must_reconnect=must_reconnect or None)
+        for name, units in ("reload", reload), ("restart", restart):
+            flags += [f"--{name}={unit}" for unit in ([units] if isinstance(units, str) else units)]
+        flags += program.flags(mode=mode, owner=owner, exclude=exclude, where=where, yes_count=yes_count)
+        flags += program.flags(canary=canary, batch=batch, max_failures=max_failures, dry_run=dry_run)
+        words = ["copy", "--output=jsonl", *self._flags, *self._force, *flags, "--", os.fspath(source)]
+        return Answers(_follow([*words, f"{target}:{path}"], b""))
+
     def steps(
         self,
         target: str,

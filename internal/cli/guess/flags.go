@@ -31,6 +31,12 @@ var flags = []struct {
 		"delete",
 		"only --delete is supported; it deletes after copying, and keeps excluded files",
 	}},
+	{"--check-cmd --validate-cmd --verify", FlagAdvice{Flag: "validate"}},
+	{"--notify --handler --service", FlagAdvice{"must-reconnect", "use --reload UNIT or --restart UNIT"}},
+	{"--backup --rollback --undo", FlagAdvice{
+		"must-reconnect",
+		"omit it: the old files come back by themselves if --validate, --reload, --restart or --apply fails",
+	}},
 	{"--delete", FlagAdvice{"exclude-files", "only copy can delete files; fetch never does"}},
 	{"-r -R -a --recursive --archive -p -z --compress -v -P --progress", FlagAdvice{
 		"exclude-files",

@@ -57,7 +57,15 @@ destination.
 On a terminal, --delete shows how much each machine would delete, and asks,
 unless you give --yes or --force. In a script, give --max-delete: a machine that
 would delete more then changes nothing. A script needs one of these three flags
-if the destination directory has another name than the source.`
+if the destination directory has another name than the source.
+
+--validate, --reload, --restart, --apply and --must-reconnect guard the change:
+if one of them fails, the machine puts the old files back by itself, and reloads,
+restarts or applies again. With %s, --validate gets each new file before that has
+its name; without, it runs once all files are in place. If no file has changed,
+only --validate runs. A dry run lists the actions, and runs no command.
+--validate and --apply also need the right to call command.run, and --reload and
+--restart need service.reload and service.restart.`
 
 func (a *app) copyCmd() *cobra.Command {
 	var (
@@ -73,6 +81,12 @@ func (a *app) copyCmd() *cobra.Command {
   dominion copy nginx.conf '@web:/etc/nginx/'
   # See what would change
   dominion copy motd '*:/etc/motd' --dry-run
+  # Check a configuration, reload, and keep the old file if either fails
+  dominion copy nginx.conf '@web:/etc/nginx/' --validate 'nginx -t' \
+    --reload nginx --canary 1,100%
+  # Undo a firewall rule that cuts a machine off
+  dominion copy nftables.conf '*:/etc/' --validate 'nft -c -f %s' \
+    --reload nftables --must-reconnect --batch 10%
   # Set mode and owner
   dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
   # Copy a directory

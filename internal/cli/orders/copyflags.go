@@ -9,6 +9,7 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/modules/copy"
+	"dominion/internal/work/callargs"
 )
 
 // copyFlags are the flags that only copy has.
@@ -18,6 +19,7 @@ type copyFlags struct {
 	delete, yes bool
 	maxDelete   uint32
 	exclude     []string
+	guard       callargs.Guard
 }
 
 func (f *copyFlags) register(cmd *cobra.Command) {
@@ -32,6 +34,7 @@ func (f *copyFlags) register(cmd *cobra.Command) {
 		"change nothing on a machine where --delete would remove more than `N` paths")
 	fl.BoolVar(&f.yes, "yes", false, "do not ask before --delete")
 	registerExcludeFiles(cmd, &f.exclude)
+	registerGuard(fl, &f.guard)
 }
 
 // set validates the flags and applies them to c.
@@ -39,6 +42,10 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	if err := checkExcludeFiles(f.exclude); err != nil {
 		return err
 	}
+	if err := checkGuard(cmd.Flags(), f.guard); err != nil {
+		return err
+	}
+	c.in.Guard = f.guard
 	c.in.Delete, c.exclude = f.delete, f.exclude
 	if cmd.Flags().Changed("max-delete") {
 		c.in.MaxDelete = fmt.Sprint(f.maxDelete)
@@ -68,10 +75,15 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	return nil
 }
 
-// copyWords checks the number of words. "--owner USER" leaves one too many.
+// copyWords checks the number of words. "--owner USER" leaves one too many, and so does a command without quotes.
 func copyWords(cmd *cobra.Command, words []string) error {
 	if len(words) == 3 && cmd.Flags().Lookup("owner").Value.String() == "true" {
 		return cli.Usagef("unexpected argument; --owner takes its value after an equals sign: --owner=USER:GROUP")
+	}
+	for _, name := range []string{"validate", "apply"} {
+		if len(words) > 2 && cmd.Flags().Changed(name) {
+			return cli.Usagef("unexpected argument; put the whole command of --%s in quotes", name)
+		}
 	}
 	return cli.Args(2, 2, "a file or a directory, and TARGET:PATH")(cmd, words)
 }

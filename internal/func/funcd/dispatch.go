@@ -106,7 +106,10 @@ func (s *Server) dispatch(peer Peer, wire string, args []any, size int64) outcom
 }
 
 // allowed checks the access lists. It also checks the certificate again, since the call may have waited.
-func (c *running) allowed() error {
+func (c *running) allowed() error { return c.checkRight(c.name) }
+
+// checkRight is allowed for any method.
+func (c *running) checkRight(method string) error {
 	if c.peer.certs != nil {
 		if _, err := c.s.opt.Admit(c.peer.certs); err != nil {
 			return call.Errorf(call.Denied, "%v", err)
@@ -114,11 +117,11 @@ func (c *running) allowed() error {
 	}
 	_, limited := policy.Limit(c.peer.Identity.Name) // such a key is for orders alone
 	limited = limited || slices.ContainsFunc(c.peer.certs, pki.IsSignOn)
-	if (!limited || c.peer.Identity.Role != pki.Operator) && (c.s.opt.Override != nil && c.s.opt.Override(c.peer.Identity) || c.s.opt.ACL.Rules().Allow(c.peer, c.name)) {
+	if (!limited || c.peer.Identity.Role != pki.Operator) && (c.s.opt.Override != nil && c.s.opt.Override(c.peer.Identity) || c.s.opt.ACL.Rules().Allow(c.peer, method)) {
 		return nil
 	}
 	return call.Errorf(call.Denied, "no access list allows %s to call %s",
-		c.peer, truncate.Bytes(c.name, call.MaxMethod))
+		c.peer, truncate.Bytes(method, call.MaxMethod))
 }
 
 // refuse answers a call that does not run. As in Func, a denial is a fault and any other error a value.
@@ -254,6 +257,7 @@ func (c *running) invoke(args []any) (value any, err error) {
 	}
 	value, err = c.method.Run(ctx, &Env{
 		Machine: c.s.opt.Machine, Version: c.s.opt.Version, Caller: c.peer.String(), ID: c.record.ID, Log: c.log, peer: c.peer, size: c.size, log: c.s.log, book: c.s.catalogue, Facts: c.s.facts,
+		checkRight: c.checkRight,
 	}, args)
 	if err != nil && ctx.Err() != nil {
 		if e, ok := errors.AsType[*call.Error](turn.Cause(ctx)); ok {

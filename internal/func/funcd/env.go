@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"dominion/call"
+	"dominion/internal/trust/policy"
 	"dominion/module"
 )
 
@@ -27,6 +28,23 @@ type Env struct {
 	log   *slog.Logger // the machine's; nil: none
 	book  *catalogue
 	order *module.Env // set if the call came as an order
+
+	// checkRight asks the access lists about a further method. It is nil for an order, which has no access lists.
+	checkRight func(method string) error
+}
+
+// checkFurtherRights refuses the arguments that a caller has chosen for one of the machine's own methods, if they stand
+// for a call that the caller may not make.
+func (e *Env) checkFurtherRights(method string, args []byte) error {
+	for _, further := range policy.ListCalls(method, args)[1:] {
+		if e.checkRight == nil {
+			return call.Errorf(call.Denied, "these arguments of %s need an order of that method", method)
+		}
+		if err := e.checkRight(further.Method); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Call runs one of the machine's own methods, such as "service.status", with the authority of the current

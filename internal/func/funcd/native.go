@@ -35,6 +35,9 @@ func native(m module.Method) *Method {
 		if err != nil {
 			return nil, err
 		}
+		if err := env.checkFurtherRights(schema.Name, doc); err != nil {
+			return nil, err
+		}
 		answer, err := env.run(ctx, m, doc)
 		if err != nil {
 			return nil, err

@@ -5,15 +5,17 @@ import (
 	"slices"
 )
 
-// guardedMethods take the arguments of a guarded change.
-var guardedMethods = []string{"copy.put", "file.append", "file.block", "file.replace", "file.write"}
+// TakesGuard reports whether a method has the arguments of a guarded change.
+func TakesGuard(method string) bool {
+	return slices.Contains([]string{"copy.put", "file.append", "file.block", "file.replace", "file.write"}, method)
+}
 
 // rawFields are the arguments of a call. A struct would also take names in another case.
 type rawFields map[string]json.RawMessage
 
 // readFields returns nil for a method that implies no other call, and for malformed arguments, which it refuses.
 func readFields(method string, args []byte) (fields rawFields) {
-	if !slices.Contains(guardedMethods, method) || json.Unmarshal(args, &fields) != nil {
+	if !TakesGuard(method) || json.Unmarshal(args, &fields) != nil {
 		return nil
 	}
 	return fields

@@ -3,6 +3,8 @@ package policy
 import (
 	"strings"
 	"testing"
+
+	"dominion/internal/work/builtin"
 )
 
 func TestCopyThatDeletesIsARemovalToo(t *testing.T) {
@@ -55,5 +57,13 @@ func TestGuardedChangeNeedsFurtherRights(t *testing.T) {
 	}
 	if calls := ListCalls("site.deploy", []byte(`{"validate":"true"}`)); len(calls) != 1 {
 		t.Errorf("another method has the calls %s", calls)
+	}
+}
+
+func TestEachMethodWithAGuardIsJudged(t *testing.T) {
+	for _, s := range builtin.Complete(nil) {
+		if _, has := s.Field("must_reconnect"); has != TakesGuard(s.Name) {
+			t.Errorf("TakesGuard(%s) = %t, which does not fit its fields", s.Name, !has)
+		}
 	}
 }

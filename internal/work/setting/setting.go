@@ -159,6 +159,7 @@ func (l *lister) addCopy(method string, args []byte) {
 	put := new(callargs.PutIn)
 	if method == callargs.MethodPut && json.Unmarshal(args, put) == nil {
 		put.Path = l.Path
+		put.Guard = callargs.Guard{} // Its commands may contain secrets, and a Setting is stored.
 		l.list = append(l.list, Setting{Item: content + l.Path, Value: "manifest " + put.Manifest, Copy: put})
 	}
 }

@@ -162,6 +162,9 @@ func hintAt(key string, known []string) string {
 		return "steps have no loops; repeat the step, or use a loop of the shell in run" + forms
 	case isStep && slices.Contains([]string{"delegate_to", "local_action", "on"}, key):
 		return "all steps run on the machines of the order's target; for another machine, use a separate order" + forms
+	case isStep && slices.Contains([]string{"validate", "reload", "restart", "apply", "must_reconnect", "notify"}, key):
+		return "a step that writes files takes its check and its actions below the key with, as in {copy: nginx.conf, " +
+			"to: /etc/nginx/, with: {validate: nginx -t, reload: nginx}}"
 	case len(known) == 0:
 		return "the method takes no arguments"
 	case isStep && key == "name":

@@ -10,6 +10,7 @@ import (
 
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/shellword"
+	"dominion/internal/trust/policy"
 )
 
 var (
@@ -70,6 +71,9 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 		}
 	case "service.stop", "service.disable", "package.remove":
 		c.checkAgentStays()
+	}
+	if policy.TakesGuard(method) {
+		c.checkGuard(args)
 	}
 	return c.texts, notes
 }
