@@ -57,7 +57,7 @@ func (f *SearchFlags) Search() (*apipb.Search, error) {
 		s.SinceMs = since.UnixMilli()
 	}
 	if f.Until != "" {
-		until, err := parseUntil(f.Until, since, now)
+		until, err := ParseUntil(f.Until, since, now)
 		if err != nil {
 			return nil, err
 		}

@@ -125,9 +125,9 @@ func parsePast(flag, text string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// parseUntil reads the value of --until. A bare time of day means its first occurrence after since, or today's if
+// ParseUntil reads the value of --until. A bare time of day means its first occurrence after since, or today's if
 // since is zero. A duration counts back from now, unless it has a plus.
-func parseUntil(text string, since, now time.Time) (t time.Time, err error) {
+func ParseUntil(text string, since, now time.Time) (t time.Time, err error) {
 	switch d, notSpan := input.DurationWithUnit(text); {
 	case notSpan == nil && strings.HasPrefix(text, "+"):
 		t = now.Add(d)

@@ -52,13 +52,13 @@ func TestParseUntil(t *testing.T) {
 		{"2027-03-23", tuesday, "is not after --since"},
 		{"soon", tuesday, "--until soon: expected a time"},
 	} {
-		until, err := parseUntil(tt.text, tt.since, now)
+		until, err := ParseUntil(tt.text, tt.since, now)
 		got := until.Format("01-02 15:04")
 		if err != nil {
 			got = err.Error()
 		}
 		if !strings.Contains(got, tt.want) {
-			t.Errorf("parseUntil(%q, %s) = %s; want %s", tt.text, tt.since, got, tt.want)
+			t.Errorf("ParseUntil(%q, %s) = %s; want %s", tt.text, tt.since, got, tt.want)
 		}
 	}
 }

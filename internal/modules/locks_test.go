@@ -68,6 +68,8 @@ func listChanges(dir string) map[string]change {
 
 		"package.install": {"packages", names},
 		"package.upgrade": {"packages", names},
+		"package.hold":    {"packages", names},
+		"package.unhold":  {"packages", names},
 		"package.remove":  {"packages", names},
 	}
 }

@@ -11,6 +11,8 @@ var methods = []row{
 	{"grains.setval grains.set", "label set TARGET KEY=VALUE"},
 	{"pkg.install apt yum dnf package", "call TARGET package.install PACKAGE"},
 	{"pkg.remove pkg.purge", "call TARGET package.remove PACKAGE"},
+	{"pkg.hold", "call TARGET package.hold PACKAGE"},
+	{"pkg.unhold", "call TARGET package.unhold PACKAGE"},
 	{"pkg.upgrade", "call TARGET package.upgrade"},
 	{"pkg.list_upgrades", "call TARGET package.pending refresh=true"},
 	{"pkg.list_pkgs package_facts", "call TARGET package.list"},
@@ -30,6 +32,7 @@ var methods = []row{
 	{"stat file.stats file.file_exists", "call TARGET file.stat PATH"},
 	{"lineinfile", "call TARGET file.append PATH LINE once=true"},
 	{"blockinfile", "modules file.block"},
+	{"uri http.query", "call TARGET network.http URL"},
 	{"get_url cp.get_url", "modules file.download"},
 	{"file", "modules file"},
 	{"user", "call TARGET user.add NAME"},
@@ -48,10 +51,11 @@ var methods = []row{
 	{"pillar.items pillar.get", "for data about machines: dominion label list"},
 }
 
-// lineWriters has the built-in methods that write bytes where Salt's functions of the same name write lines.
+// lineWriters has the built-in methods that treat lines otherwise than Salt's functions of the same name.
 var lineWriters = map[string]string{
-	"file.append": "call TARGET file.append PATH LINE once=true",
-	"file.write":  `call TARGET file.write PATH LINE$'\n'`,
+	"file.append":  "call TARGET file.append PATH LINE once=true",
+	"file.replace": "modules file.replace",
+	"file.write":   `call TARGET file.write PATH LINE$'\n'`,
 }
 
 // states has the modules of Ansible whose argument state or enabled chooses another method, as MODULE=VALUE.

@@ -16,9 +16,9 @@ const maxLogLines = 100_000
 
 // logFlags choose the lines of dominion logs.
 type logFlags struct {
-	lines                       int
-	unit, since, grep, priority string
-	boot                        bool
+	lines                              int
+	unit, since, until, grep, priority string
+	boot                               bool
 }
 
 func (a *app) logsCmd() *cobra.Command {
@@ -39,6 +39,8 @@ so you need the right to call that method.
   dominion logs web1 nginx
   # Show today's errors on a group
   dominion logs '@web' --since today --priority err
+  # Show what happened around an outage
+  dominion logs web1 --since 03:55 --until 04:10
   # Follow a file on several machines until Ctrl-C
   dominion logs 'web*' /var/log/nginx/error.log --follow`,
 		Args:              cli.Args(1, 2, "a target, and at most one unit or path"),
@@ -47,6 +49,9 @@ so you need the right to call that method.
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if own.unit != "" && len(words) > 1 {
 			return cli.Usagef("specify either --unit or %q, not both", words[1])
+		}
+		if own.until != "" && f.follow {
+			return cli.Usagef("specify either --until or --follow, not both")
 		}
 		method, err := own.buildCall(cmd, append(words, own.unit)[1], time.Now())
 		if err != nil {
@@ -63,6 +68,7 @@ so you need the right to call that method.
 	fl.BoolVarP(&f.follow, "follow", "f", false, "print new lines as they come, until Ctrl-C or for at most 24h")
 	fl.StringVarP(&own.unit, "unit", "u", "", "only journal entries of `UNIT`, as in journalctl")
 	fl.StringVar(&own.since, "since", "", "only journal entries since `TIME`: 2h, today, 04:00 (default: any time)")
+	fl.StringVar(&own.until, "until", "", "only journal entries until `TIME`: 1h, 04:30 (default: now)")
 	fl.StringVar(&own.grep, "grep", "", "only journal entries that match `REGEXP`")
 	fl.StringVarP(&own.priority, "priority", "p", "", "only journal entries of `LEVEL` or worse: err, warning, info")
 	fl.BoolVarP(&own.boot, "boot", "b", false, "only journal entries since the last boot")
@@ -76,7 +82,7 @@ func (f *logFlags) buildCall(cmd *cobra.Command, source string, now time.Time) (
 	}
 	lines := "lines=" + strconv.Itoa(f.lines)
 	if strings.HasPrefix(source, "/") {
-		for _, name := range []string{"unit", "since", "grep", "priority", "boot"} {
+		for _, name := range []string{"unit", "since", "until", "grep", "priority", "boot"} {
 			if cmd.Flags().Changed(name) {
 				return nil, cli.Usagef("--%s applies only to the journal; omit it, or specify a unit instead of "+
 					"a file", name)
@@ -97,14 +103,30 @@ func (f *logFlags) buildCall(cmd *cobra.Command, source string, now time.Time) (
 	if f.boot {
 		words = append(words, "boot=true")
 	}
-	if f.since == "" {
+	ages, err := f.buildAges(now)
+	return append(words, ages...), err
+}
+
+// buildAges returns the arguments for --since and --until.
+func (f *logFlags) buildAges(now time.Time) (words []string, err error) {
+	var since time.Time
+	if f.since != "" {
+		if since, err = cli.ParseSince(f.since, now); err != nil {
+			return nil, err
+		}
+		age := max(now.Sub(since).Round(time.Second), time.Second) // The method reads 0 as no limit.
+		words = append(words, "since="+age.String())
+	}
+	if f.until == "" {
 		return words, nil
 	}
 
-	since, err := cli.ParseSince(f.since, now)
+	until, err := cli.ParseUntil(f.until, since, now)
 	if err != nil {
 		return nil, err
 	}
-	age := max(now.Sub(since).Round(time.Second), time.Second) // The method reads 0 as no limit.
-	return append(words, "since="+age.String()), nil
+	if age := now.Sub(until).Truncate(time.Second); age > 0 {
+		words = append(words, "until="+age.String())
+	}
+	return words, nil
 }

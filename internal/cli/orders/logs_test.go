@@ -17,6 +17,9 @@ func TestLogsBecomesACallOfTheJournalOrOfAFile(t *testing.T) {
 		{logFlags{lines: 100}, "", "log.journal lines=100"},
 		{logFlags{lines: 5}, "/var/log/a=b", "log.tail path=/var/log/a=b lines=5"},
 		{logFlags{since: "today", boot: true}, "nginx", "log.journal lines=100000 unit=nginx boot=true since=4h30m0s"},
+		{logFlags{since: "03:00", until: "03:30"}, "", "log.journal lines=100000 since=1h30m0s until=1h0m0s"},
+		{logFlags{since: "04:00", until: "05:00"}, "", "log.journal lines=100000 since=30m0s"},
+		{logFlags{lines: 100, until: "2h"}, "", "log.journal lines=100 until=2h0m0s"},
 		{
 			logFlags{since: "now", grep: "oom", priority: "err"},
 			"", "log.journal lines=100000 grep=oom priority=err since=1s",

@@ -17,7 +17,7 @@ import (
 )
 
 // outbound has the read-only methods that send a caller's text to any host, and so can carry data out of the fleet.
-var outbound = []string{"network.check", "network.ping", "network.resolve", "time.offset"}
+var outbound = []string{"network.check", "network.http", "network.ping", "network.resolve", "time.offset"}
 
 // isFitForTools reports whether an order of a method is complete in itself, and its answer is its result.
 func isFitForTools(method string) bool {

@@ -11,14 +11,15 @@ const readMethods = `agent.inventory,agent.version,check.list,cron.list,disk.dev
 	file.checksum,file.list,file.stat,group.list,hardware.devices,hardware.info,log.journal,metric.read,
 	module.list,mount.fstab,mount.list,network.addresses,network.ports,network.routes,package.installed,
 	package.list,package.verify,process.list,process.memory,process.tree,reboot.status,service.list,
-	service.status,sysctl.get,sysctl.list,test.ping,time.status,track.list,user.keys,user.list`
+	service.stale,service.status,sysctl.get,sysctl.list,test.ping,time.status,track.list,user.keys,user.list`
 
 // proposedMethods has no pattern: "*" would include administrative actions, and the pattern of a module would include
 // some of readMethods, whose approvals the roster would report as cancelled.
 const proposedMethods = `command.run,command.shell,file.append,file.block,file.chmod,file.chown,file.download,
-	file.link,file.mkdir,file.read,file.remove,file.write,group.add,group.join,group.leave,group.modify,
+	file.link,file.mkdir,file.read,file.remove,file.replace,file.write,group.add,group.join,group.leave,group.modify,
 	group.remove,log.tail,mount.fstab_add,mount.fstab_remove,mount.mount,mount.umount,network.check,
-	network.ping,network.resolve,package.install,package.remove,package.upgrade,process.kill,process.match,
+	network.http,network.ping,network.resolve,package.hold,package.install,package.remove,package.unhold,
+	package.upgrade,process.kill,process.match,
 	reboot.cancel,reboot.now,service.daemon_reload,service.disable,service.enable,service.reload,
 	service.restart,service.start,service.stop,sysctl.forget,sysctl.set,user.add,user.key_add,
 	user.key_remove,user.lock,user.modify,user.password,user.remove,user.unlock`

@@ -24,7 +24,7 @@ func listOutputLines(o steps.Outcome) (lines []string) {
 		return []string{"left out: the earlier job had already passed this step"}
 	case o.Status == steps.Skipped, o.Status == steps.NotRun, o.Status == steps.NoDryRun:
 		return []string{EscapeLine(strings.TrimSuffix(string(o.Status)+": "+o.Reason, ": "))}
-	case o.Method == "reboot.now", o.Method == "network.check":
+	case o.Method == "reboot.now", o.Method == "network.check", o.Method == "network.http":
 		o.Result = measurements().ReplaceAll(o.Result, nil)
 	}
 	if len(o.Result) > 0 && o.Method != steps.Method {

@@ -11,6 +11,7 @@ import (
 
 	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
+	"dominion/internal/trust/policy"
 )
 
 // Limits of access lists.
@@ -184,7 +185,8 @@ func (r *Rules) Allow(p Peer, method string) bool {
 			continue
 		}
 		for _, m := range e.Methods {
-			if match(m, method) {
+			isSpecific := !policy.IsNamedInFull(method) || m == method || match(m, policy.RunsAnything)
+			if isSpecific && match(m, method) {
 				return true
 			}
 		}

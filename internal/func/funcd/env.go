@@ -66,6 +66,9 @@ func (e *Env) Call(ctx context.Context, name string, in map[string]any, out any)
 	if err != nil {
 		return fmt.Errorf("encode the fields of %s: %w", name, err)
 	}
+	if err := e.checkFurtherRights(name, doc); err != nil { // yumcmd.install passes on a caller's names.
+		return err
+	}
 	answer, err := e.run(ctx, m, doc)
 	if out != nil && len(answer) > 0 {
 		if bad := json.Unmarshal(answer, out); bad != nil && err == nil {

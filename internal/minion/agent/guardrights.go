@@ -19,6 +19,10 @@ func (d verdict) checkGuardRights(areJudged bool) error {
 		calls = d.steps.ListCalls()
 	}
 	for _, c := range calls {
+		if policy.IsNamedInFull(c.Method) {
+			return call.Errorf(call.Denied, "an overlord on the way to this machine cannot check the right to call %s; "+
+				"upgrade the overlord and its sub-overlords", c.Method)
+		}
 		if further := policy.ListGuardCalls(c.Method, c.Args); len(further) > 0 {
 			return call.Errorf(call.Denied, "this %s also needs the right to call %s, which an overlord on the way to "+
 				"this machine has not checked; upgrade the overlord and its sub-overlords", c.Method, further[0].Method)

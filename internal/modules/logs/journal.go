@@ -33,7 +33,17 @@ var errFollowed = errors.New("the time limit for following the log has expired")
 // Only with --reverse does --lines mean the newest matches in every version of systemd. Without it, --since
 // can give the oldest entries, and --grep can reverse the order or count entries that do not match.
 func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Text, error) {
+	if in.Until > 0 && in.Follow > 0 {
+		return Text{}, call.Errorf(call.Invalid, "specify either until or follow, not both")
+	}
+	if in.Since > 0 && in.Until >= in.Since {
+		return Text{}, call.Errorf(call.Invalid, "until must be less than since, because both count back from now")
+	}
+
 	now := time.Now()
+	if in.Until > 0 {
+		m.args = append(slices.Clone(m.args), formatTime("--until", now.Add(-in.Until)))
+	}
 	cursor, hasOlder, err := m.firstCursor(ctx, env, in, now)
 	if err != nil {
 		return Text{}, err
@@ -43,7 +53,7 @@ func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Te
 	switch {
 	case in.Follow > 0:
 		if cursor == "" {
-			start = since(now)
+			start = formatTime("--since", now)
 		}
 		err = m.journalctl(ctx, env, in, o, in.Follow, "--output=short-iso", start, "--follow", "--no-tail")
 	case cursor != "":
@@ -69,7 +79,7 @@ func (m machine) firstCursor(
 	}
 	args := []string{"--output=json", "--reverse", "--lines=" + strconv.Itoa(in.Lines+1)}
 	if in.Since > 0 {
-		args = append(args, since(now.Add(-in.Since)))
+		args = append(args, formatTime("--since", now.Add(-in.Since)))
 	}
 	var last lastLine
 	shown := &firstEntries{to: &last, left: in.Lines}
@@ -85,8 +95,8 @@ func (m machine) firstCursor(
 	return entry.Cursor, shown.left < 0, nil
 }
 
-func since(t time.Time) string {
-	return fmt.Sprintf("--since=@%d.%06d", t.Unix(), t.Nanosecond()/1000)
+func formatTime(option string, t time.Time) string {
+	return fmt.Sprintf("%s=@%d.%06d", option, t.Unix(), t.Nanosecond()/1000)
 }
 
 // journalctl runs journalctl with the input's filters. If follow is not zero, it stops the program after

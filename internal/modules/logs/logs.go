@@ -39,6 +39,7 @@ type JournalIn struct {
 	Boot       bool          `json:"boot" doc:"only entries since boot"`
 	Lines      int           `json:"lines" doc:"number of newest entries; they are shown in order of time" default:"100" min:"0" max:"100000"`
 	Follow     time.Duration `json:"follow" doc:"keep showing new lines for this long" default:"0s" min:"0s" max:"24h"`
+	Until      time.Duration `json:"until" doc:"only entries that are at least this old" default:"0s" min:"0s" max:"87600h"`
 }
 
 // TailIn is the input of tail.

@@ -49,6 +49,7 @@ func TestFleetJournal(t *testing.T) {
 		}
 	}
 	wantNoSearchesFound(t, b, m)
+	wantUntilEndsTheRange(t, b, m)
 
 	out := make(live, 16)
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -120,5 +121,29 @@ func wantNoSearchesFound(t *testing.T, b *box.Box, m machine) {
 	_, err := m.journal(t.Context(), nil, JournalIn{Grep: "open(", Priority: "debug", Lines: 1})
 	if err == nil || !strings.Contains(err.Error(), `"open("`) {
 		t.Errorf("error = %v; want it to quote the pattern as it was given", err)
+	}
+}
+
+func wantUntilEndsTheRange(t *testing.T, b *box.Box, m machine) {
+	b.Do("sh", "-ec", "logger -t timed first; logger -t timed second; journalctl --sync; sleep 2")
+	between := time.Now().Add(-2 * time.Second) // The method counts back from its own, later start.
+	b.Do("sh", "-ec", "logger -t timed third; journalctl --sync")
+	for _, test := range []struct {
+		in    JournalIn
+		lines int
+	}{
+		{JournalIn{Lines: 9}, 2},
+		{JournalIn{Lines: 1}, 1},
+		{JournalIn{Lines: 9, Since: time.Hour}, 2},
+		{JournalIn{Lines: 1, Since: time.Hour, Grep: "d$"}, 1},
+	} {
+		test.in.Identifier, test.in.Priority, test.in.Until = "timed", "debug", time.Since(between)
+		got, err := m.journal(t.Context(), nil, test.in)
+		if err != nil || got.Lines != test.lines || !strings.HasSuffix(string(got.Text), "second\n") {
+			t.Errorf("journal(%+v) = %v\n%s\nwant %d lines, up to the second", test.in, err, got.Text, test.lines)
+		}
+	}
+	if got, err := m.journal(t.Context(), nil, JournalIn{Priority: "debug", Lines: 9, Until: 24 * time.Hour}); err != nil || got.Lines > 0 {
+		t.Errorf("before the first entry: %v\n%s", err, got.Text)
 	}
 }

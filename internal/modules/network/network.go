@@ -15,6 +15,8 @@ var Module = module.Module{
 		module.Func("routes", "Lists routes.", module.Read, routes, module.MethodOptions{}),
 		module.Func("ports", "Lists listening ports and their programs.", module.Read, ports, module.MethodOptions{}),
 		module.Func("check", "Tries to reach a port of another machine.", module.Read, check, module.MethodOptions{}),
+		module.Func("http", "Sends a GET request, and checks the response. It follows no redirect, and returns no part "+
+			"of the body or the headers.", module.Read, probeHTTP, module.MethodOptions{}),
 		module.Func("ping", "Pings another machine (ICMP).", module.Read, ping, module.MethodOptions{}),
 		module.Func("resolve", "Looks up a name or an address.", module.Read, resolve, module.MethodOptions{}),
 	},

@@ -1,6 +1,7 @@
 package packages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -124,7 +125,7 @@ func (a *aptManager) get(ctx context.Context, args ...string) (string, error) {
 func explainHold(err error) error {
 	if err != nil && strings.Contains(err.Error(), allowHeld) {
 		return call.Errorf(call.Failed, "this would change a held package; list the holds with apt-mark showhold, "+
-			"and release one with apt-mark unhold NAME")
+			"and release one with package.unhold NAME")
 	}
 	return err
 }
@@ -159,7 +160,11 @@ func (a *aptManager) verb(t task) []string {
 	default:
 		words = append(words, "-o", "APT::Get::Mark-Auto=true", "--only-upgrade", "install") // a dependency stays marked as one
 	}
-	return append(append(words, "--"), t.names...)
+	words = append(words, "--")
+	for _, name := range t.names {
+		words = append(words, cmp.Or(t.files[name], name))
+	}
+	return words
 }
 
 func (a *aptManager) plan(ctx context.Context, t task) ([]Change, error) {
@@ -228,8 +233,12 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 	}
 	var names []string
 	for _, n := range t.names {
-		name, _, _ := strings.Cut(n, "=")
-		names = append(names, name)
+		if name, _, _ := strings.Cut(n, "="); t.files[n] == "" {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
 	}
 	out, err := a.output(ctx, a.cache, append([]string{"policy", "--"}, names...)...)
 	if err != nil {
@@ -246,8 +255,12 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 }
 
 // dropReplaced returns those of some removed packages that no package of a plan declares to replace.
-func (a *aptManager) dropReplaced(ctx context.Context, removed []string, planned []Change) ([]string, error) {
-	args := strings.Fields("depends --important --no-depends --no-pre-depends --replaces --")
+func (a *aptManager) dropReplaced(ctx context.Context, t task, removed []string, planned []Change) ([]string, error) {
+	args := strings.Fields("depends --important --no-depends --no-pre-depends --replaces")
+	for _, file := range t.files {
+		args = append(args, "--with-source", file)
+	}
+	args = append(args, "--")
 	for _, c := range planned {
 		if c.To != "" {
 			args = append(args, c.Name+":"+c.Arch+"="+c.To)

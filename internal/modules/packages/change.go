@@ -91,6 +91,9 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	if err := s.begin(ctx); err != nil {
 		return s.out, err
 	}
+	if err := s.resolveFiles(ctx); err != nil {
+		return s.out, err
+	}
 	if err := s.resolveNames(ctx); err != nil {
 		return s.out, err
 	}
@@ -143,7 +146,7 @@ func (o order) expected(have inventory) inventory {
 
 // unpackAgain returns the task that unpacks again the order's packages whose files are incomplete.
 func (o order) unpackAgain(have inventory) task {
-	again := task{verb: "install", reinstall: true, downgrade: o.downgrade}
+	again := task{verb: "install", reinstall: true, downgrade: o.downgrade, files: o.files}
 	for _, p := range have.where(Package.lacksFiles) {
 		if i := slices.IndexFunc(o.names, func(name string) bool { return means(name, p.Name, p.Arch) }); i >= 0 {
 			again.names = append(again.names, o.names[i]) // the name may include a version
@@ -176,8 +179,8 @@ func (o order) blocked(have inventory, updates []Update) []string {
 func (o order) explain(err error, held []string, after inventory) error {
 	var reasons, broken []string
 	if len(held) > 0 && !o.all {
-		reasons = append(reasons, fmt.Sprintf("held packages were not changed: %s; to release them, run: apt-mark "+
-			"unhold %[1]s", few(held, " ")))
+		reasons = append(reasons, fmt.Sprintf("held packages were not changed: %s; to release them, call "+
+			"package.unhold %[1]s", few(held, " ")))
 	}
 	for _, p := range after.where(Package.unfinished) {
 		if err != nil || o.covers(p) && !p.Held {

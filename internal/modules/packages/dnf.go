@@ -241,7 +241,7 @@ func (d *dnfManager) verb(t task) []string {
 		if arch != "" {
 			name += "." + arch
 		}
-		words = append(words, name)
+		words = append(words, cmp.Or(t.files[n], name))
 	}
 	return words
 }

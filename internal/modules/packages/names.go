@@ -88,7 +88,7 @@ func (a alias) listNames() (names []string) {
 
 // resolveNames replaces each alias in the order by the packages that it stands for.
 func (s *session) resolveNames(ctx context.Context) error {
-	if err := s.refuseOptionsAsNames(); err != nil {
+	if err := refuseOptionsAsNames(s.names, s.have); err != nil && s.verb != "install" {
 		return err
 	}
 	aliases, err := findAliases(ctx, s.mgr, s.have, s.names)
@@ -127,11 +127,11 @@ func (s *session) resolveNames(ctx context.Context) error {
 
 // refuseOptionsAsNames catches an option without =true. An upgrade or a removal would pass over it as an absent package,
 // so that a call with the word dry_run would really change the others.
-func (s *session) refuseOptionsAsNames() error {
+func refuseOptionsAsNames(names []string, have inventory) error {
 	options := []string{"dry_run", "security", "refresh", "purge", "skip_unavailable", "no_remove", "remove_conflicts"}
-	for _, word := range s.names {
+	for _, word := range names {
 		option := strings.ReplaceAll(word, "-", "_")
-		if s.verb != "install" && slices.Contains(options, option) && len(s.have.named(word)) == 0 {
+		if slices.Contains(options, option) && len(have.named(word)) == 0 {
 			return call.Errorf(call.Invalid, "%q is not an installed package; if you meant the option, use %s=true",
 				word, option)
 		}

@@ -62,7 +62,7 @@ func (s *session) checkPlan(ctx context.Context, planned []Change) error {
 	if !isApt || mayRemove || len(removed) == 0 {
 		return nil
 	}
-	lost, err := apt.dropReplaced(ctx, removed, planned)
+	lost, err := apt.dropReplaced(ctx, s.task, removed, planned)
 	if err != nil || len(lost) == 0 {
 		return err
 	}

@@ -47,12 +47,18 @@ var Module = module.Module{
 		module.Func("install", "Installs missing packages and their dependencies. It removes the packages that "+
 			"they replace, with a warning, and refuses to remove any other. With apt and dnf, a named package that "+
 			"is present as a dependency is marked as manually installed, so that it is not removed automatically. "+
-			"zypper has no command for that.",
+			"zypper has no command for that. A name may be the absolute path of a .deb or .rpm file on the machine, "+
+			"which needs the right command.run too. The file needs no signature, but no other user may be able to "+
+			"change it. If its version is installed already, nothing changes.",
 			module.Change, here.install, long),
 		module.Func("upgrade", "Fetches the package lists, and upgrades packages to the newest version. It fails "+
 			"if a package that you name is kept back, and warns if one is not installed. If updates may be missing, "+
 			"it installs those that it finds, and then fails: when a repository is unreachable, the security state "+
 			"is unknown, or Amazon Linux is frozen at one release.", module.Change, here.upgrade, long),
+		module.Func("hold", "Keeps installed packages at their version, with apt-mark hold, dnf versionlock or zypper "+
+			"addlock. dnf 4 needs its plugin versionlock, and dnf can still remove such a package.",
+			module.Change, here.hold, long),
+		module.Func("unhold", "Releases packages that are on hold.", module.Change, here.unhold, long),
 		module.Func("remove", "Removes packages, and those that depend on them.", module.Destroy, here.remove, long),
 	},
 }
@@ -142,7 +148,7 @@ type Update struct {
 
 // InstallIn is the input of install.
 type InstallIn struct {
-	Names           []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION, without wildcards" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
+	Names           []string      `json:"names" doc:"the packages, each NAME, NAME=VERSION or /PATH, without wildcards" required:"true" min:"1" max:"500" pattern:"/[A-Za-z0-9+.~^%:@_/-]+[.](deb|rpm)|[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
 	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
 	Downgrade       bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program to release the package manager's lock" default:"1m0s" min:"0s" max:"1h"`
@@ -180,7 +186,7 @@ type Changed struct {
 	Changed  bool     `json:"changed" doc:"whether anything was done, or would be"`
 	Changes  []Change `json:"changes,omitempty" doc:"the changes, by name; at most 6000"`
 	Cut      int      `json:"cut,omitempty" doc:"number of changes omitted from the list"`
-	Held     []string `json:"held,omitempty" doc:"packages that were not changed because they are on hold (release them with apt-mark unhold); at most 500"`
+	Held     []string `json:"held,omitempty" doc:"packages that were not changed because they are on hold (release them with package.unhold); at most 500"`
 	KeptBack []string `json:"kept_back,omitempty" doc:"packages that are not on hold, but were still not upgraded: the update is phased, pinned or excluded, or its dependencies cannot be met or would remove another package; at most 500"`
 	Running  []Change `json:"running,omitempty" doc:"the changes that the package manager is still making after the call has timed out or was cancelled; at most 6000"`
 	Note     string   `json:"note,omitempty" doc:"what is still running after the call has timed out or was cancelled"`
@@ -247,6 +253,15 @@ type manager interface {
 	// do runs the transaction, and returns its output. The error may wrap process.ErrStillRunning.
 	do(ctx context.Context, t task) (string, error)
 
+	// fileSuffix returns how the name of a package's file ends.
+	fileSuffix() string
+	// inspectFile returns the package in a file.
+	inspectFile(ctx context.Context, file string) ([]Package, error)
+
+	readHolds(ctx context.Context, have inventory) (holdReader, error)
+	// setHolds takes fullyHeld or notHeld.
+	setHolds(ctx context.Context, have inventory, names []string, want holdState) error
+
 	// locked reports whether an error means that another program holds a lock.
 	locked(err error) bool
 }
@@ -271,4 +286,6 @@ type task struct {
 	security  bool
 	partial   bool     // go on without the packages that cannot be downloaded
 	replaced  []Update // the updates of an upgrade that have another name
+
+	files map[string]string // files has the path for each of names that comes from a file.
 }

@@ -255,6 +255,8 @@ func methods(t *testing.T, m machine) func(name string, in any) (string, error) 
 		module.Func("verify", "x", module.Read, m.verify, module.MethodOptions{}),
 		module.Func("install", "x", module.Change, m.install, module.MethodOptions{}),
 		module.Func("upgrade", "x", module.Change, m.upgrade, module.MethodOptions{}),
+		module.Func("hold", "x", module.Change, m.hold, module.MethodOptions{}),
+		module.Func("unhold", "x", module.Change, m.unhold, module.MethodOptions{}),
 		module.Func("remove", "x", module.Destroy, m.remove, module.MethodOptions{}),
 	} {
 		table[x.Name()] = x

@@ -187,7 +187,7 @@ func TestFleetDnf5(t *testing.T) {
 	for _, name := range []string{
 		"Packages/dnf", "EndsEarly/dnf", "UnreachableMirror/dnf", "Security/dnf", "DnfSkips", "ProvidedNames/dnf",
 		"AmazonLinuxSaysThatItIsFrozen", "DnfKeepsRequestedDependency", "DnfPriorityHidesNoFix",
-		"UpgradeFetchesTheLists/dnf", "UpgradeGoesOnWithoutAMirrorAndFails/dnf",
+		"UpgradeFetchesTheLists/dnf", "UpgradeGoesOnWithoutAMirrorAndFails/dnf", "FilesAndHolds/dnf",
 	} {
 		b.DoTest("TestFleet" + name)
 	}

@@ -17,9 +17,12 @@ type rpmDatabase struct {
 
 func (r rpmDatabase) name() string { return "rpm" }
 
+// rpmFormat is the query format that parseRPM reads.
+const rpmFormat = `%{NAME}\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\t%{ARCH}\n`
+
 func (r rpmDatabase) list(ctx context.Context) ([]Package, error) {
 	args := append([]string{}, r.m.rpm...)
-	out, err := r.output(ctx, r.rpm, append(args, "-qa", "--qf", `%{NAME}\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\t%{ARCH}\n`)...)
+	out, err := r.output(ctx, r.rpm, append(args, "-qa", "--qf", rpmFormat)...)
 	if err != nil {
 		return nil, err
 	}

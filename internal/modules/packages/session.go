@@ -17,7 +17,7 @@ type session struct {
 	order
 	machine machine
 	mgr     manager
-	wanted  []string        // wanted has the names as they were given.
+	wanted  []string        // wanted has the names as they were given, and those of the files.
 	have    inventory       // after the last transaction; in a dry run, as it would be
 	updates []Update        // the newer versions that an upgrade is asked for
 	touched map[string]bool // the words in the plans and the output of its transactions

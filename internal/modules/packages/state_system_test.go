@@ -92,7 +92,7 @@ func TestFleetHeld(t *testing.T) {
 	r.says(t, "upgrade", names("one"), `"changed":false`+succeeds)
 	r.add(t, pkg{"one", "2", ""})
 	r.add(t, pkg{"two", "2", ""})
-	const advice = "failed: held packages were not changed: one; to release them, run: apt-mark unhold one"
+	const advice = "failed: held packages were not changed: one; to release them, call package.unhold one"
 	r.says(t, "pending", args{"refresh": true}, `"updates":[{"name":"two"`, `"held":[{"name":"one","arch":"all","from":"1","to":"2"`)
 	for _, a := range []args{names("one", "two").and("dry_run"), names("one", "two")} {
 		r.says(t, "upgrade", a, `"changes":[{"name":"two","arch":"all","from":"1","to":"2"}]`, advice)

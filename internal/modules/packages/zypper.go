@@ -118,8 +118,16 @@ func (z *zypperManager) verb(t task, options ...string) []string {
 		words = []string{"update", "--auto-agree-with-licenses"}
 	}
 
+	if len(t.files) > 0 { // apt and dnf ask for no signature of a file either.
+		words = append(words, "--allow-unsigned-rpm")
+	}
+
 	words = slices.Concat(words, z.onlyReachable, options, []string{"--"})
 	for _, name := range t.names {
+		if file := t.files[name]; file != "" {
+			words = append(words, file)
+			continue
+		}
 		// zypper update NAME takes no replacement, and zypper install also upgrades.
 		if i := slices.IndexFunc(t.replaced, func(u Update) bool { return means(name, u.Name, u.Arch) }); i >= 0 {
 			words[0], name = "install", t.replaced[i].ReplacedBy

@@ -15,11 +15,11 @@ type zypperStream struct {
 		Type string `xml:"type,attr"`
 		Text string `xml:",chardata"`
 	} `xml:"message"`
-	Problems []string   `xml:"prompt>description"` // The solver could not choose for these.
-	Updates  []solvable `xml:"update-status>update-list>update"`
-	Blocked  []solvable `xml:"update-status>blocked-update-list>update"` // These patches wait for one of zypper itself.
-	Found    []solvable `xml:"search-result>solvable-list>solvable"`
-	Locks    []string   `xml:"locks>lock>name"`
+	Problems []string     `xml:"prompt>description"` // The solver could not choose for these.
+	Updates  []solvable   `xml:"update-status>update-list>update"`
+	Blocked  []solvable   `xml:"update-status>blocked-update-list>update"` // These patches wait for one of zypper itself.
+	Found    []solvable   `xml:"search-result>solvable-list>solvable"`
+	Locks    []zypperLock `xml:"locks>lock"`
 	Summary  *struct {
 		Groups []struct {
 			XMLName   xml.Name   // It is to-install, to-upgrade, to-remove and so on.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path"
 	"slices"
 	"strings"
 )
@@ -108,7 +107,7 @@ func (z *zypperManager) listUpdates(ctx context.Context, have inventory) (update
 	for _, p := range newer.Updates {
 		u := Update{Name: p.Name, Arch: p.Arch, From: have.findNewestVersion(p.Name, p.Arch), To: p.Version}
 		u.Origin = p.Source.Alias
-		isLocked := func(lock string) bool { matches, _ := path.Match(lock, p.Name); return matches }
+		isLocked := func(lock zypperLock) bool { return lock.matches(p.Name) }
 
 		if i := slices.IndexFunc(rows, func(r row) bool { return r.Name == p.Name && r.To != "" }); i >= 0 {
 			u.To = rows[i].To

@@ -39,21 +39,28 @@ func (u *unit) observe(ctx context.Context) (snapshot, error) {
 	s.isTask = s.isOneshot || isTriggered || isOnDemand
 	s.workers, s.isLoading = readNginx(get[uint32](p, "MainPID"))
 
+	if s.processes, err = u.listProcesses(ctx); err != nil {
+		return s, err
+	}
+	if pid := get[uint32](p, "ExecMainPID"); slices.Contains(s.processes, pid) {
+		s.mainPID = pid
+	}
+	return s, nil
+}
+
+func (u *unit) listProcesses(ctx context.Context) (pids []uint32, _ error) {
 	var processes []struct {
 		Cgroup  string
 		PID     uint32
 		Command string
 	}
 	if err := u.ask(ctx, u.object, dest+".Service.GetProcesses", []any{&processes}); err != nil {
-		return s, fmt.Errorf("list the processes of %s: %w", u.name, err)
+		return nil, fmt.Errorf("list the processes of %s: %w", u.name, err)
 	}
 	for _, each := range processes {
-		s.processes = append(s.processes, each.PID)
+		pids = append(pids, each.PID)
 	}
-	if pid := get[uint32](p, "ExecMainPID"); slices.Contains(s.processes, pid) {
-		s.mainPID = pid
-	}
-	return s, nil
+	return pids, nil
 }
 
 // getFailure returns a service's result, or "" for a success.

@@ -23,6 +23,9 @@ var Module = module.Module{
 	Methods: []module.Method{
 		module.Func("status", "Shows the state of one unit.", module.Read, here.status, module.MethodOptions{}),
 		module.Func("list", "Lists units, by name.", module.Read, here.list, module.MethodOptions{}),
+		module.Func("stale", "Lists the running services that still use a replaced or removed program or library, and "+
+			"so need a restart. It does not see scripts, or files in /tmp, /var/tmp and /run.",
+			module.Read, here.stale, module.MethodOptions{}),
 		module.Func("start", "Starts a unit if it is not running.", module.Change, here.start, actTime),
 		module.Func("stop", "Stops a unit if it is running.", module.Change, here.stop, actTime),
 		module.Func("restart", "Stops and starts a unit.", module.Change, here.restart, module.MethodOptions{Timeout: actTime.Timeout, Resume: here.resume}),

@@ -93,6 +93,7 @@ func TestFleetService(t *testing.T) {
 
 // useSystemdDirectly is the part of TestFleetService that runs in the box.
 func useSystemdDirectly(t *testing.T) {
+	checkStaleServices(t, here)
 	everything(t, machine{bus: "/nosuch", systemd: here.systemd}, "/srv", func() {
 		if out, err := exec.Command("systemctl", "reset-failed").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)

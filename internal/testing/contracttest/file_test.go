@@ -177,6 +177,21 @@ func fileContentRows() []row {
 			witness: `has 'a\n' f`,
 		},
 		{
+			name:    "a commented setting",
+			given:   `printf 'a\n#Port 22\nz' >f; chown nobody:tape f; chmod 640 f; setfacl -m u:bin:r f`,
+			call:    `file.replace /opt/row/f '^#?Port ' 'Port 2222'`,
+			witness: `has 'a\nPort 2222\nz' f`,
+			keeps:   `getfacl f`,
+		},
+		{
+			name:  "no match",
+			given: `echo a >f`,
+			call:  `file.replace /opt/row/f ^Port 'Port 2222'`,
+			want:  refused,
+			says:  "add=true",
+			guard: true,
+		},
+		{
 			name:  "no end marker",
 			given: `printf '# BEGIN dominion\nother\n' >f`,
 			call:  `file.block /opt/row/f content=new`,

@@ -31,12 +31,13 @@ skip_sections() {
 use() {
 	manager=$1
 	echo "$1" >/srv/manager
-	rm -rf /usr/bin/{apt-get,dnf,zypper} /srv/repos /usr/share/t-* /etc/t-* /etc/os-release \
+	rm -rf /usr/bin/{apt-get,dnf,zypper} /srv/repos /usr/share/t-* /etc/t-* /etc/os-release /var/tmp/t-* \
 		/var/lib/dpkg/info/t-* /var/lib/apt/{lists/*_*,extended_states} \
 		/etc/apt/{sources.list,sources.list.d/*,*.d/row} \
 		/etc/{yum.,zypp/}repos.d/* /etc/zypp/locks /var/cache/{dnf,zypp}/* /var/lib/{dnf,rpm}/*
 	cp /srv/hidden/status /var/lib/dpkg/
 	cp -a /srv/hidden/rpm /var/lib/
+	: >/etc/dnf/plugins/versionlock.list
 	echo ID=linux >/etc/os-release
 	printf '[main]\nplugins=0\nbest=0\n' >/etc/dnf/dnf.conf
 	cp -a "/srv/hidden/${1/apt/apt-get}" /usr/bin/
@@ -82,6 +83,13 @@ offer() {
 have() {
 	offer "$@"
 	if [ "$manager" = apt ]; then dpkg -i "$built"; else rpm -i "$built"; fi
+}
+
+# offer_file is offer, but puts the package into /var/tmp.
+offer_file() {
+	repo=loose offer "$@"
+	cp "$built" "/var/tmp/$1.${built##*.}"
+	rm -r /srv/repos/loose
 }
 
 # offer_fix REPOSITORY NAME VERSION: offers a package as a security fix.
@@ -139,6 +147,28 @@ hold() {
 	apt) apt-mark hold "$1" ;;
 	dnf) echo "exclude=$1" >>/etc/dnf/dnf.conf ;;
 	zypper) zypper -n addlock "$1" ;;
+	esac
+}
+
+# enable_versionlock has dnf load this one of its plugins.
+enable_versionlock() {
+	install -D -t /srv/plugins /usr/lib/python3/dist-packages/dnf-plugins/versionlock.py
+	sed -i 's|^plugins=0|pluginpath=/srv/plugins|' /etc/dnf/dnf.conf
+}
+
+# lock is hold, but uses a version lock with dnf.
+lock() { if [ "$manager" = dnf ]; then dnf -q versionlock add "$1"; else hold "$1"; fi; }
+
+list_holds() {
+	apt-mark showhold
+	cat /etc/dnf/plugins/versionlock.list /etc/zypp/locks 2>/dev/null || :
+}
+
+would_upgrade() {
+	case $manager in
+	apt) apt-get -s upgrade | grep "^Inst $1" ;;
+	dnf) { dnf upgrade --assumeno || :; } | grep "^ $1" ;;
+	zypper) zypper -nx update --dry-run | grep "<solvable.*name=\"$1\"" ;;
 	esac
 }
 

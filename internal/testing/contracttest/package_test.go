@@ -13,9 +13,10 @@ func packageTable() table {
 	return table{
 		functions: packageFunctions,
 		prepare:   `prepare_managers`,
-		state:     `dpkg -l | grep ' t-' || :; list_installed`,
-		keeps:     `dpkg-query -W | grep -v ^t-; apt-mark showhold`,
-		rows:      slices.Concat(listInstallRows(), listUpgradeRows(), listSecurityRows(), listUninstallRows()),
+		state:     `dpkg -l | grep ' t-' || :; list_installed; list_holds`,
+		keeps:     `dpkg-query -W | grep -v ^t-; apt-mark showhold | grep -v ^t-own || :`,
+		rows: slices.Concat(listInstallRows(), listUpgradeRows(), listSecurityRows(), listUninstallRows(),
+			listFileAndHoldRows()),
 	}
 }
 
@@ -635,6 +636,41 @@ func listUninstallRows() []row {
 			call:    `package.remove t-b`,
 			want:    unchanged,
 			witness: `installed t-a=1; dominion call m1 package.installed t-b | grep "all: false"`,
+		}),
+	)
+}
+
+// listFileAndHoldRows changes the holds of only t-own, which the table does not keep.
+func listFileAndHoldRows() []row {
+	const hasUpdate = `enable_versionlock; have t-own 1; offer t-own 2`
+	return slices.Concat(
+		withManagers("apt dnf zypper", row{
+			name:    "a file with a dependency",
+			given:   `offer t-a 1; offer_file t-b 1 'Requires: t-a'`,
+			call:    `package.install /var/tmp/t-b.*`,
+			want:    changed,
+			witness: `installed t-a=1 t-b=1; test -f /var/tmp/t-b.*`,
+		}),
+		withManagers("apt dnf zypper", row{
+			name:  "a file of a held package",
+			given: hasUpdate + `; offer_file t-own 3; lock t-own`,
+			call:  `package.install /var/tmp/t-own.*`,
+			want:  refused,
+			says:  `t-own`,
+		}),
+		withManagers("apt dnf zypper", row{
+			name:    "a package with an update",
+			given:   hasUpdate,
+			call:    `package.hold t-own`,
+			want:    changed,
+			witness: `not would_upgrade t-own`,
+		}),
+		withManagers("apt dnf zypper", row{
+			name:    "a held package with an update",
+			given:   hasUpdate + `; lock t-own`,
+			call:    `package.unhold t-own`,
+			want:    changed,
+			witness: `would_upgrade t-own`,
 		}),
 	)
 }

@@ -88,6 +88,7 @@ func TestFleetGuardNeedsFurtherRights(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"overlord": checkGuardAtOverlord, "waiting": checkGuardOfWaitingWork, "below": checkGuardAtSiteAndMachine,
 		"roster": checkGuardInRoster, "old top": checkGuardBelowReleasedTop, "old site": checkGuardBelowReleasedSite,
+		"patterns": checkPatternsOfModules,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

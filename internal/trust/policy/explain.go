@@ -59,13 +59,13 @@ func (p *Policy) Explain(who Subject, name string) string {
 		return clause
 	}
 	head := guardOf(name)
-	if head == "" || !withinLimit(who.Name, name) || p.Somewhere(who, name) {
+	if head == "" && !IsNamedInFull(name) || !withinLimit(who.Name, name) || p.Somewhere(who, name) {
 		return ""
 	}
 	for _, l := range p.findLines(who) {
 		at := slices.IndexFunc(l.methods, func(m method) bool { return m.pattern.Match(name) })
 		if at >= 0 {
-			if slices.Contains(spelledOut, head) {
+			if slices.Contains(spelledOut, head) || IsNamedInFull(name) {
 				return fmt.Sprintf("; in policy line %d, %q does not include it: add %s to the line's methods",
 					l.number, l.methods[at].text, name)
 			}

@@ -30,14 +30,15 @@ func ListCalls(method string, args []byte) []Call {
 	if deletes, isGiven := fields["delete"]; method == "copy.put" && isGiven && string(deletes) != "false" {
 		calls = append(calls, fields.passDryRun("file.remove", map[string]any{"path": fields["path"], "recursive": true}))
 	}
-	return append(calls, fields.listGuardCalls()...)
+	return append(calls, ListGuardCalls(method, args)...)
 }
 
 // ListGuardCalls returns the calls that the arguments of a guarded change stand for. validate and apply are calls of
 // command.run, whose argv is /bin/sh, -c and the line as it was signed. Each unit of reload and restart is a call of
-// that method of the module service, with the change's dry_run.
+// that method of the module service, with the change's dry_run. It also returns the further call of a package's file,
+// which an overlord of 0.6.0 does not judge either.
 func ListGuardCalls(method string, args []byte) []Call {
-	return readFields(method, args).listGuardCalls()
+	return append(readFields(method, args).listGuardCalls(), listFileInstallCalls(method, args)...)
 }
 
 func (f rawFields) listGuardCalls() (calls []Call) {

@@ -189,6 +189,9 @@ func (l *line) coversMethod(name string) bool {
 }
 
 func (m method) covers(name string) bool {
+	if IsNamedInFull(name) && m.text != name && !m.pattern.Match(RunsAnything) {
+		return false
+	}
 	return m.pattern.Match(name) && strings.HasPrefix(m.text, guardOf(name))
 }
 

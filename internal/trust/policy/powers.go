@@ -26,9 +26,9 @@ var powers = map[Power]string{ //nolint:gosec // user.password is the name of a 
 		command.shell copy.put file.append file.block file.chmod file.chown file.download file.link
 		file.mkdir file.remove file.replace file.write group.add group.join group.modify module.install mount.fstab_add mount.mount
 		package.install sysctl.set terminal.open tunnel.connect user.add user.key_add user.modify user.password user.unlock`,
-	Secrets: `copy.get file.read func.filetracker_grep func.filetracker_inventory func.getfile_getchunk log.tail terminal.replay track.add track.check`,
+	Secrets: `copy.get file.read func.filetracker_grep func.filetracker_inventory func.getfile_getchunk log.tail network.http terminal.replay track.add track.check`,
 	Disturb: `agent.explain
-		group.leave group.remove module.remove mount.fstab_remove mount.umount package.remove package.upgrade process.kill
+		group.leave group.remove module.remove mount.fstab_remove mount.umount package.hold package.remove package.unhold package.upgrade process.kill
 		process.match reboot.cancel reboot.now service.daemon_reload service.disable service.enable service.reload service.restart service.start
 		service.stop sysctl.forget track.accept track.remove user.key_remove user.lock user.remove`,
 	Look: `agent.check_connection
@@ -36,7 +36,7 @@ var powers = map[Power]string{ //nolint:gosec // user.password is the name of a 
 		group.list hardware.devices hardware.info log.journal metric.read metric.watch module.list mount.fstab mount.list
 		network.addresses network.check network.ping network.ports network.resolve network.routes package.installed
 		package.list package.pending package.verify process.list process.memory process.tree reboot.status service.list
-		service.status sysctl.get sysctl.list test.add test.echo test.fail test.ping test.sleep time.offset time.status
+		service.stale service.status sysctl.get sysctl.list test.add test.echo test.fail test.ping test.sleep time.offset time.status
 		track.list user.keys user.list`,
 }
 

@@ -132,7 +132,7 @@ func (l *lister) addFile(verb string) {
 		l.set(content+l.Path, l.digestContent())
 	case "download":
 		l.set(content+l.Path, "sha256:"+cmp.Or(l.SHA256, digest(l.URL)))
-	case "append":
+	case "append", "replace":
 		l.touch(content+l.Path, "edited")
 	case "block":
 		l.touch(content+l.Path, "edited")
@@ -249,6 +249,8 @@ func (l *lister) addPackages(verb string) {
 			l.set("package "+name, absent)
 		case "upgrade":
 			l.touch("version "+name, "newest")
+		case "hold", "unhold":
+			l.set("hold "+name, verb)
 		}
 	}
 }

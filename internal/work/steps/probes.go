@@ -4,6 +4,7 @@ package steps
 var probes = map[string]string{
 	"agent.check_connection": "result.reached",
 	"network.check":          "result.reached",
+	"network.http":           "result.ok",
 	"network.ping":           "result.received > 0",
 	"network.resolve":        "result.found",
 }

@@ -50,7 +50,7 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 		if c.fields["content"] == "" && !c.isTrue("new") {
 			notes = append(notes, "file.write: content is empty, so an existing file loses its content")
 		}
-	case "file.append":
+	case "file.append", "file.replace":
 		c.checkContent(isFile)
 	case "file.block":
 		c.checkContent(isFile)

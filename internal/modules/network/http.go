@@ -1,0 +1,124 @@
+package network
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/sys/systemca"
+	"dominion/internal/text/truncate"
+	"dominion/module"
+)
+
+const (
+	maxBody   = 1 << 20  // bytes that are searched
+	maxHeader = 64 << 10 // bytes
+	maxDetail = 512      // bytes
+)
+
+// HTTPIn is the input of http.
+type HTTPIn struct {
+	URL      string  `json:"url" doc:"http or https URL; the machine connects directly, without a proxy" required:"true" pattern:"https?://.+" max:"4095"`
+	Status   int     `json:"status" doc:"the expected status; 0 means any from 200 to 299" default:"0" min:"0" max:"599"`
+	Contains string  `json:"contains" doc:"literal text that the first MiB of the body must contain" max:"4096"`
+	Host     string  `json:"host" doc:"the name for the Host header and the server's certificate, if it is not the URL's" max:"253" pattern:"[A-Za-z0-9_.-]*"`
+	Seconds  float64 `json:"seconds" doc:"how long to wait" default:"10" min:"0.01" max:"50" unit:"seconds"`
+}
+
+// Requested is the answer of http. It has no text of the response, because results are stored and widely read.
+type Requested struct {
+	OK     bool    `json:"ok" doc:"whether the response came in time, with the expected status and text"`
+	Status int     `json:"status" doc:"the HTTP status; 0 if there was no response"`
+	Millis float64 `json:"millis" doc:"how long it took, in milliseconds"`
+	Detail string  `json:"detail,omitempty" doc:"why ok is false"`
+}
+
+func probeHTTP(ctx context.Context, _ *module.Env, in HTTPIn) (Requested, error) {
+	within, cancel := context.WithTimeout(ctx, time.Duration(in.Seconds*float64(time.Second)))
+	defer cancel()
+	req, err := http.NewRequestWithContext(within, http.MethodGet, in.URL, nil)
+	if err != nil || req.URL.Hostname() == "" {
+		return Requested{}, call.Errorf(call.Invalid, "invalid url: expected one such as http://localhost:8080/health")
+	}
+	req.Host = in.Host
+
+	began := time.Now()
+	out, err := in.send(req)
+	if err != nil && contextEnded(ctx) {
+		return Requested{}, context.Cause(ctx)
+	}
+	out.Millis = float64(time.Since(began).Microseconds()) / 1000
+	if err != nil {
+		out.Detail = truncate.Line(in.describeFailure(err), maxDetail)
+	}
+	return out, nil
+}
+
+// send follows no redirect, so that a policy's condition on the URL holds.
+func (in HTTPIn) send(req *http.Request) (Requested, error) {
+	client := http.Client{
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{
+			TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: systemca.Pool(), ServerName: in.Host},
+			DisableKeepAlives:      true,
+			MaxResponseHeaderBytes: maxHeader,
+		},
+	}
+	response, err := client.Do(req)
+	if err != nil {
+		return Requested{}, err
+	}
+	defer response.Body.Close()
+
+	out := Requested{Status: response.StatusCode}
+	switch {
+	case in.Status == 0 && out.Status/100 != 2:
+		out.Detail = "expected a status from 200 to 299"
+		return out, nil
+	case in.Status != 0 && out.Status != in.Status:
+		out.Detail = fmt.Sprintf("expected the status %d", in.Status)
+		return out, nil
+	case in.Contains == "":
+		out.OK = true
+		return out, nil
+	}
+
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
+	if err != nil {
+		return out, err
+	}
+	switch {
+	case bytes.Contains(body, []byte(in.Contains)):
+		out.OK = true
+	case len(body) == maxBody:
+		out.Detail = "the first MiB of the body does not contain the text"
+	default:
+		out.Detail = "the body does not contain the text"
+	}
+	return out, nil
+}
+
+// describeFailure leaves out the errors of net/http's parser, which quote what the server has sent.
+func (in HTTPIn) describeFailure(err error) string {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Sprintf("no complete response within %gs", in.Seconds)
+	}
+	if e, ok := errors.AsType[*net.OpError](err); ok {
+		return e.Error()
+	}
+	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return e.Error()
+	}
+	if e, ok := errors.AsType[*url.Error](err); ok && errors.Is(e.Err, http.ErrSchemeMismatch) {
+		return "the server does not use TLS on this port; use http://"
+	}
+	return "the response is incomplete, or is not valid HTTP"
+}
