@@ -50,6 +50,7 @@ var Module = module.Module{
 			module.Change, nextstart.Guard(guarded.Wrap(appendTo)), resumable),
 		module.Func("block", "Keeps a block of lines between two markers in a text file.", module.Change,
 			nextstart.Guard(guarded.Wrap(block)), resumable),
+		module.Func("replace", replaceDoc, module.Change, nextstart.Guard(guarded.Wrap(replaceLines)), resumable),
 		module.Func("remove", "Removes a file or a directory.", module.Destroy,
 			nextstart.Guard(remove), module.MethodOptions{}),
 		module.Func("mkdir", "Creates a directory.", module.Change,

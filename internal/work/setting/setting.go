@@ -132,7 +132,7 @@ func (l *lister) addFile(verb string) {
 		l.set(content+l.Path, l.digestContent())
 	case "download":
 		l.set(content+l.Path, "sha256:"+cmp.Or(l.SHA256, digest(l.URL)))
-	case "append":
+	case "append", "replace":
 		l.touch(content+l.Path, "edited")
 	case "block":
 		l.touch(content+l.Path, "edited")
@@ -159,6 +159,7 @@ func (l *lister) addCopy(method string, args []byte) {
 	put := new(callargs.PutIn)
 	if method == callargs.MethodPut && json.Unmarshal(args, put) == nil {
 		put.Path = l.Path
+		put.Guard = callargs.Guard{} // Its commands may contain secrets, and a Setting is stored.
 		l.list = append(l.list, Setting{Item: content + l.Path, Value: "manifest " + put.Manifest, Copy: put})
 	}
 }
@@ -248,6 +249,8 @@ func (l *lister) addPackages(verb string) {
 			l.set("package "+name, absent)
 		case "upgrade":
 			l.touch("version "+name, "newest")
+		case "hold", "unhold":
+			l.set("hold "+name, verb)
 		}
 	}
 }
