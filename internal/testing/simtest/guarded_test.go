@@ -3,6 +3,7 @@ package simtest
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"testing"
 	"time"
 
@@ -132,8 +133,9 @@ func TestHungCommandOpensTheEventForACleanup(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.startAgents(1)
 		s.write("conf", "old")
-		s.writeGuarded("m01")(s.bubble.NewHeldScript("apply").Line).wait().exits(3).
-			tells("apply failed: not done within 2m", "the undo failed")
+		job := s.root.do("call m01 file.write "+s.path("conf")+" new --async", "apply="+s.bubble.NewHeldScript("apply").Line)
+		s.bubble.Pass(4 * time.Minute)
+		s.root.ends(3, "job watch "+job.word()).tells("apply failed: not done within 2m", "the undo failed")
 		s.wantFile("conf", "old")
 		s.root.sees("events --open", "dominion.cleanup-files")
 
@@ -178,7 +180,8 @@ func TestNextAgentUndoesAChangeBeforeItMakesAnother(t *testing.T) {
 
 				const why = "went down during the change; the change was undone"
 				if c == nil {
-					s.root.sees("schedule show conf -o json", why)
+					runs := s.root.sees("schedule show conf -o json", `"failed": 1`).word()
+					s.root.try("job show " + regexp.MustCompile(`"job": "(.*)"`).FindStringSubmatch(runs)[1]).tells(why)
 					return
 				}
 				c.wait().exits(3).tells(why)

@@ -73,6 +73,7 @@ func TestFleetGuardedChangeIsWhole(t *testing.T) {
 	t.Run("kill", killGuardedChanges)
 	t.Run("full", fillDiskOfGuardedChanges)
 	t.Run("power", cutPowerOfGuardedChanges)
+	t.Run("host", closeHostOfOverlord)
 }
 
 // killAfterScript kills the agent after $0 of its changes to the disk. Each waits a moment, so that the kill is first.
@@ -231,4 +232,27 @@ func cutPowerOfGuardedChanges(t *testing.T) {
 		j.judge("after a power cut at "+delay+" s", said, describe())
 	}
 	j.wantSeen("undone")
+}
+
+// The agent on the overlord's host reaches it through any firewall, so another machine has to try.
+func closeHostOfOverlord(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	f := newDebianFleet(t, "bookworm", 1)
+	inBox(f.server, `echo "$0" | sed 's/^ExecStart=.*/& --name m2/' >/etc/systemd/system/dominion-minion.service
+systemctl start dominion-minion`, f.unit)
+	wait.Until(t, "the host answers", func() bool { return strings.HasSuffix(f.startCommand("ping", "m2")(), "exit status 0") })
+	write := func(content string) func() string {
+		return f.start("m2", "file.write", "/srv/conf", content, "must_reconnect=true",
+			"apply=touch /srv/applied; while [ -e /srv/held ]; do sleep 0.1; done")
+	}
+	f.says(write("open")(), "exit status 0")
+
+	inBox(f.server, "mv /srv/applied /srv/held")
+	answer := write("closed")
+	inBox(f.server, "until [ -e /srv/applied ]; do sleep 0.1; done")
+	f.machines[0].DropNewConnections()
+	inBox(f.server, "rm /srv/held")
+	f.says(answer(), "no machine can connect to the overlord on this host", "undone: true")
+	inBox(f.server, "grep -q open /srv/conf")
 }

@@ -46,8 +46,8 @@ func (rt *Router) CheckEntrance(ctx context.Context) bool {
 func IsFromThisHost(s *session.Session) bool {
 	host, _, _ := net.SplitHostPort(s.RemoteAddr().String())
 	peer := net.ParseIP(host)
-	own, _ := net.InterfaceAddrs() // Loopback is known without them.
-	return peer.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
+	own, _ := net.InterfaceAddrs() // Without them, no peer counts as local.
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && network.IP.Equal(peer)
 	})
