@@ -90,7 +90,7 @@ func (a *Agent) saveNotes() error {
 	a.saving.Lock()
 	defer a.saving.Unlock()
 	if err := fileLater.Write(a.save, a.later.notes); err != nil {
-		return call.Errorf(call.Failed, "save the call's state before the restart: %v", err)
+		return call.Errorf(call.Failed, "save the call's state: %v", err)
 	}
 	return nil
 }

@@ -194,7 +194,7 @@ func TestNotKept(t *testing.T) {
 	x.mu.Lock()
 	x.kept = errors.New("no space left")
 	x.mu.Unlock()
-	if got := do("phoenix.burn", "x"); got != "failed: save the call's state before the restart: no space left" {
+	if got := do("phoenix.burn", "x"); got != "failed: save the call's state: no space left" {
 		t.Errorf("a full disk: %s", got)
 	}
 }

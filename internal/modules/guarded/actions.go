@@ -118,6 +118,10 @@ func (c *Change) act(ctx context.Context) error {
 // restoreServices tries each action once more, with the old files. A unit whose action had not begun is only started if
 // it has died.
 func (c *Change) restoreServices(ctx context.Context) (err error) {
+	if c.isRecovery {
+		_ = c.record.enterPhase(phaseRetried) // The services matter more than a disk that fails.
+	}
+
 	for i, u := range c.record.listActions() {
 		if u == nil {
 			err = errors.Join(err, c.runCommand(ctx, "apply", c.record.Apply))

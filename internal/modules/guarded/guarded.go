@@ -12,6 +12,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/service"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/internal/sys/turn"
 	"dominion/internal/work/callargs"
@@ -27,7 +28,10 @@ type Change struct {
 	env      *module.Env
 	guard    callargs.Guard
 	isDryRun bool
-	unlock   func() // unlock is nil before Lock.
+
+	// isRecovery reports whether an earlier process has begun the change.
+	isRecovery bool
+	unlock     func() // unlock is nil before Lock.
 
 	record  *record
 	checked []string // checked has all files of the order, for a validator with %s.
@@ -80,6 +84,7 @@ func Wrap[In input, Out any, P output[Out]](
 			*changed = c.facts.isChanged
 			*guardOut = c.describeSuccess()
 			c.record.Output, err = json.Marshal(planned)
+			c.record.Output = closedfile.AddMarks(ctx, c.record.Output) // A later process knows no marks.
 		}
 		if err == nil && !c.isDryRun {
 			err = c.run(ctx)
@@ -131,7 +136,10 @@ func Lock(ctx context.Context, name string) (unlock func(), err error) {
 	if err := c.keeper.createFolder(c.record); err != nil {
 		return nil, err
 	}
-	return func() {}, c.env.Keep([]byte(c.record.name))
+	if err := c.env.Keep([]byte(c.record.name)); err != nil {
+		return nil, describeOutcome(stageRefused, err, nil, "")
+	}
+	return func() {}, nil
 }
 
 // close releases the locks, and the room of a change that has not come to its record.

@@ -101,7 +101,7 @@ func (k *Keeper) Recover(ctx context.Context) (jobs []call.JobID) {
 
 	for _, r := range left {
 		c := &Change{
-			keeper: k, env: &module.Env{Job: r.Job}, record: r, placed: len(r.Items), begun: len(r.listActions()),
+			keeper: k, isRecovery: true, env: &module.Env{Job: r.Job}, record: r, placed: len(r.Items), begun: len(r.listActions()),
 			facts: facts{isChanged: r.IsChanged, hasActions: r.hasActions()},
 		}
 		r.removeDrafts()
@@ -239,7 +239,7 @@ func (k *Keeper) Forget(job call.JobID) {
 		if r.Job != job {
 			return false
 		}
-		if r.phase != phaseStuck && r.phase != phaseBegun {
+		if !slices.Contains(k.stuck, r) {
 			k.removeFolder(r)
 		}
 		return true

@@ -20,6 +20,7 @@ const (
 	phaseNone    phase = "unwritten"
 	phasePlanned phase = "planned"
 	phaseBegun   phase = "begun"
+	phaseRetried phase = "retried"
 	phaseDone    phase = "done"
 	phaseUndone  phase = "undone"
 	phaseStuck   phase = "undo-failed"
@@ -102,7 +103,7 @@ func (r *record) enterPhase(next phase) error {
 
 // read loads the record of a folder. A folder without one stays in phaseNone.
 func (r *record) read() error {
-	for _, p := range []phase{phasePlanned, phaseBegun, phaseDone, phaseUndone, phaseStuck} {
+	for _, p := range []phase{phasePlanned, phaseBegun, phaseRetried, phaseDone, phaseUndone, phaseStuck} {
 		text, err := r.folder.ReadFile(string(p))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue

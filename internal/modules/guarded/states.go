@@ -87,7 +87,7 @@ func resumeState(p phase, f facts) state {
 		return state{stage: stageDone}
 	case phaseUndone:
 		return state{stage: stageUndone}
-	case phaseStuck:
+	case phaseRetried, phaseStuck: // An action that takes the machine down must not do so at each start.
 		return state{stage: stageStuck}
 	}
 	return state{stage: stageRefused}

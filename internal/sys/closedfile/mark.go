@@ -68,15 +68,24 @@ func NoteShown(ctx context.Context, path string) bool {
 
 // RunMarked runs a method, and adds the marks that it has noted to its result.
 func RunMarked(ctx context.Context, run func(context.Context) ([]byte, error)) ([]byte, error) {
-	n := new(notes)
-	output, err := run(context.WithValue(ctx, notesKey{}, n))
+	ctx = context.WithValue(ctx, notesKey{}, new(notes))
+	output, err := run(ctx)
+	return AddMarks(ctx, output), err
+}
+
+// AddMarks adds to a result the marks that the running method has noted so far.
+func AddMarks(ctx context.Context, output []byte) []byte {
+	n, ok := ctx.Value(notesKey{}).(*notes)
+	if !ok {
+		return output
+	}
 	if n.shown.Load() {
 		output = addMark(output, Shown)
 	}
 	if n.written.Load() {
 		output = addMark(output, Written)
 	}
-	return output, err
+	return output
 }
 
 func addMark(output []byte, m Mark) []byte {

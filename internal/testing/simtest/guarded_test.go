@@ -181,7 +181,7 @@ func TestNextAgentUndoesAChangeBeforeItMakesAnother(t *testing.T) {
 				const why = "went down during the change; the change was undone"
 				if c == nil {
 					runs := s.root.sees("schedule show conf -o json", `"failed": 1`).word()
-					s.root.try("job show " + regexp.MustCompile(`"job": "(.*)"`).FindStringSubmatch(runs)[1]).tells(why)
+					s.root.try("job watch " + regexp.MustCompile(`"job": "(.*)"`).FindStringSubmatch(runs)[1]).tells(why)
 					return
 				}
 				c.wait().exits(3).tells(why)

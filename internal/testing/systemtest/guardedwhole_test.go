@@ -42,6 +42,8 @@ func (j *wholeJudge) judge(when, said, state string) {
 	j.t.Helper()
 	outcome, want := "refused", j.old
 	switch {
+	case !strings.Contains(said, `"status":`):
+		j.t.Fatalf("%s, there is no result: %s", when, said)
 	case strings.Contains(said, `"status":"ok"`) && !strings.Contains(said, `"status":"failed"`):
 		outcome, want = "done", j.new
 	case strings.Contains(said, `"undone":true`):
@@ -88,7 +90,7 @@ func killGuardedChanges(t *testing.T) {
 	s := startSite(t, program.Today(t), 0)
 	b := box.New(t, map[string]string{
 		"app.service": appUnit,
-		"m01.service": "[Unit]\nStartLimitIntervalSec=0\n[Service]\nType=notify\nRestart=always\nRestartSec=0\n" +
+		"m01.service": "[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestart=always\nRestartSec=0\n" +
 			"ExecStart=/srv/dominion minion --config /srv/m01.yaml --state /srv/m01 --name m01 --pin " + s.pin +
 			" --overlord " + s.address,
 	})
@@ -97,7 +99,7 @@ func killGuardedChanges(t *testing.T) {
 	s.await(1)
 	s.shell(newAppScript)
 	for _, version := range []string{"good", "bad"} {
-		s.write(version+".yaml", "- {copy: "+version+"/, to: /srv/app, with: {delete: true, mode: source, reload: [app]}}")
+		s.write(version+".yaml", "- {copy: "+version+"/, to: /srv/app, with: {delete: true, max_delete: '9', mode: source, reload: [app]}}")
 	}
 	describe := func() string { return inBox(b, "cd /srv; systemctl is-active app; "+describeAppScript) }
 	j := &wholeJudge{t: t, old: describe()}
@@ -105,8 +107,8 @@ func killGuardedChanges(t *testing.T) {
 	j.new = describe()
 
 	for _, order := range []string{
-		"copy good/ m01:/srv/app --delete --mode source --reload app", "steps bad.yaml m01",
-		"copy bad/ m01:/srv/app --delete --mode source --reload app", "steps good.yaml m01",
+		"copy good/ m01:/srv/app --delete --yes --mode source --reload app", "steps bad.yaml m01",
+		"copy bad/ m01:/srv/app --delete --yes --mode source --reload app", "steps good.yaml m01",
 	}[:night.Or(2, 4)] {
 		for point, isKilled := 1, true; isKilled; point += night.Or(11, 1) {
 			inBox(b, "cd /srv; "+oldAppScript+"systemctl reload app")
@@ -161,13 +163,17 @@ func fillDiskOfGuardedChanges(t *testing.T) {
 			return string(text)
 		}
 		change := func(version, apply string) string {
-			order := strings.Fields("copy -o jsonl --delete --mode source " + version + "/ " + name + ":" + disk + "/app")
-			return s.root.run(append(order, "--apply", here+apply+loadAppScript)...).out.String()
+			order := strings.Fields("copy -o jsonl --delete --yes --mode source " + version + "/ " + name + ":" + disk + "/app")
+			c := s.root.run(append(order, "--apply", here+apply+loadAppScript)...)
+			return c.out.String() + c.err.String()
 		}
 		reset()
 		j := &wholeJudge{t: t, old: describe()}
-		change("good", "")
+		said := change("good", "")
 		j.new = describe()
+		if j.judge("with room", said, j.new); j.outcomes["done"] == 0 {
+			t.Fatal(said)
+		}
 
 		for pages := 0; pages <= 14; pages += night.Or(2, 1) {
 			for _, version := range []string{"good", "bad"} {
@@ -207,7 +213,7 @@ func cutPowerOfGuardedChanges(t *testing.T) {
 		return said
 	}
 	change := func(version string) string {
-		return f.startCommand(strings.Fields("copy -o jsonl --delete --mode source --reload app /srv/" + version + "/ m2:/srv/app")...)()
+		return f.startCommand(strings.Fields("copy -o jsonl --delete --yes --mode source --reload app /srv/" + version + "/ m2:/srv/app")...)()
 	}
 	describe := func() string {
 		return inGuest("systemctl is-system-running --wait >/dev/null || :; systemctl is-active app || :; " + describeAppScript)
