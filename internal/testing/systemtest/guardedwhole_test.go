@@ -44,7 +44,7 @@ func (j *wholeJudge) judge(when, said, state string) {
 	switch {
 	case !strings.Contains(said, `"status":`):
 		j.t.Fatalf("%s, there is no result: %s", when, said)
-	case strings.Contains(said, `"status":"ok"`) && !strings.Contains(said, `"status":"failed"`):
+	case strings.Contains(said, `"status":"answered"`):
 		outcome, want = "done", j.new
 	case strings.Contains(said, `"undone":true`):
 		outcome = "undone"
