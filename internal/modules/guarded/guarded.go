@@ -142,8 +142,9 @@ func Lock(ctx context.Context, name string) (unlock func(), err error) {
 	return func() {}, nil
 }
 
-// close releases the locks, and the room of a change that has not come to its record.
+// close releases the locks, and the room that the change has taken.
 func (c *Change) close() {
+	c.record.releaseRoom()
 	if c.record.folder != nil && c.record.phase == phaseNone {
 		c.record.removeFiles()
 	}

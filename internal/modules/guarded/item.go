@@ -54,7 +54,7 @@ func (r *record) placeItem(ctx context.Context, it *item, begin func()) error {
 	switch {
 	case it.New.Type == "":
 	case it.New.Type == blob.Link:
-		err = placeLink(at, it.New.Target, as)
+		err = r.placeLink(at, it.New.Target, as)
 	case it.New.Type == blob.Dir:
 		as.Mode = new(*as.Mode | 0o700) // See finishDirectory.
 		err = placeDirectory(at, now.Type == blob.Dir, as, nil)
@@ -83,8 +83,8 @@ func clearWay(at *place.Place, now, wanted blob.Type) error {
 	return at.Dir.Remove(at.Base)
 }
 
-func placeLink(at *place.Place, target rawText, as place.As) error {
-	if err := at.ReplaceWithSymlink(string(target)); err != nil {
+func (r *record) placeLink(at *place.Place, target rawText, as place.As) error {
+	if err := at.ReplaceWithSymlinkNamed(r.nameDraft(), string(target)); err != nil {
 		return err
 	}
 	if as.UID == nil {

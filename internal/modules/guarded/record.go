@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/fileop"
+	"dominion/internal/sys/place"
 )
 
 // A phase is the name of a record's file. A rename changes it, which needs no room on the disk.
@@ -46,7 +47,9 @@ type record struct {
 	name   string   // name is that of the folder, and begins with the job.
 	folder *os.Root // folder is nil in a dry run.
 	phase  phase
-	err    error // err is the call's error, once the record is closed.
+	// reserves has the files of reserveRoom, by their devices.
+	reserves map[uint64]*place.Draft
+	err      error // err is the call's error, once the record is closed.
 }
 
 func (r *record) hasActions() bool { return len(r.Units) > 0 || r.Apply != "" }

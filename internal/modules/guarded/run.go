@@ -146,6 +146,7 @@ func (c *Change) validateInPlace(ctx context.Context) error {
 
 // restoreItems goes on after a failure, so that as much as possible is back.
 func (c *Change) restoreItems(ctx context.Context) (err error) {
+	c.record.releaseRoom()
 	items := c.record.Items[:c.placed]
 	for i := range slices.Backward(items) {
 		if failure := c.record.restoreItem(ctx, &items[i]); failure != nil {

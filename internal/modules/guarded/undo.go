@@ -3,9 +3,11 @@ package guarded
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -13,7 +15,6 @@ import (
 	"syscall"
 
 	"dominion/blob"
-	"dominion/internal/sys/diskfree"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
 )
@@ -25,13 +26,14 @@ func nameKept(i int, it *item) string {
 
 // keepOldFiles saves what the change would destroy, and then lets the record say that the change has begun.
 func (r *record) keepOldFiles(ctx context.Context) error {
+	r.reserves = make(map[uint64]*place.Draft)
 	for i := range r.Items {
 		it := &r.Items[i]
 		if it.Kept == "" {
 			continue
 		}
 		if err := r.keepOldFile(ctx, it); err != nil {
-			return fmt.Errorf("keep the old %s in %s: %s", it.Path, path.Dir(r.folder.Name()), shorten(fileop.Cause(err)))
+			return fmt.Errorf("keep the old %s: %s", it.Path, shorten(fileop.Cause(err)))
 		}
 	}
 	if err := fileop.SyncDir(r.folder.Open, folderOld); err != nil {
@@ -53,7 +55,7 @@ func (r *record) keepOldFile(ctx context.Context, it *item) error {
 		return nil
 	}
 
-	old, _, err := at.File(os.O_RDONLY)
+	old, info, err := at.File(os.O_RDONLY)
 	if err != nil {
 		return err
 	}
@@ -66,7 +68,32 @@ func (r *record) keepOldFile(ctx context.Context, it *item) error {
 	if err := copyFile(ctx, kept, old); err != nil {
 		return err
 	}
+	if err := r.reserveRoom(at, info); err != nil {
+		return err
+	}
 	return kept.Sync()
+}
+
+// reserveRoom holds the room that the undo needs for a file, in a file without a name on the same file system.
+func (r *record) reserveRoom(at *place.Place, old fs.FileInfo) error {
+	const slack = 8 << 10 // It covers the last block, and a directory.
+	device := uint64(old.Sys().(*syscall.Stat_t).Dev)
+	if r.reserves[device] == nil {
+		draft, err := at.CreateUnnamed()
+		if err != nil {
+			return nil //nolint:nilerr // Not every file system can do that, and the undo rarely needs it.
+		}
+		r.reserves[device] = draft
+	}
+	_, err := io.CopyN(r.reserves[device].File, rand.Reader, old.Size()+slack) // Zeros might be compressed.
+	return err
+}
+
+func (r *record) releaseRoom() {
+	for _, draft := range r.reserves {
+		draft.File.Close()
+	}
+	clear(r.reserves)
 }
 
 func (r *record) withKept(it *item, use func(*place.Place) error) error {
@@ -138,7 +165,7 @@ func (r *record) putBack(ctx context.Context, at *place.Place, it *item, now blo
 	case old.Type == "":
 		return nil
 	case old.Type == blob.Link:
-		return placeLink(at, old.Target, old.toAs())
+		return r.placeLink(at, old.Target, old.toAs())
 	case old.Type == blob.Dir:
 		return placeDirectory(at, now == blob.Dir, old.toAs(), old.Attributes)
 	case it.Kept == "":
@@ -146,23 +173,7 @@ func (r *record) putBack(ctx context.Context, at *place.Place, it *item, now blo
 	case r.linkBack(at, it) == nil:
 		return nil
 	}
-
-	err := r.writeFile(ctx, at, it.Kept, old.toAs(), old.Attributes)
-	lacksRoom := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-	if !lacksRoom || !hasRoomWithout(at, old.Size) || at.Dir.Remove(at.Base) != nil {
-		return err
-	}
 	return r.writeFile(ctx, at, it.Kept, old.toAs(), old.Attributes)
-}
-
-// hasRoomWithout reports whether size bytes would fit on a full disk in place of a file.
-func hasRoomWithout(at *place.Place, size int64) bool {
-	info, err := at.Lstat()
-	if err != nil {
-		return false
-	}
-	free, _, _ := diskfree.Of(at.Dir.Name())
-	return free+info.Sys().(*syscall.Stat_t).Blocks*512 >= size
 }
 
 // linkBack gives the old file its name again. It fails unless the file was kept by a hard link.

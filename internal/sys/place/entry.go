@@ -25,7 +25,11 @@ func (p *Place) Symlink(target string) error {
 
 // ReplaceWithSymlink is like Symlink, but atomically replaces a file or link at p.
 func (p *Place) ReplaceWithSymlink(target string) error {
-	draft := newDraftName()
+	return p.ReplaceWithSymlinkNamed(newDraftName(), target)
+}
+
+// ReplaceWithSymlinkNamed is ReplaceWithSymlink with the name of a draft, as for CreateNamed.
+func (p *Place) ReplaceWithSymlinkNamed(draft, target string) error {
 	if err := p.Dir.Symlink(target, draft); err != nil {
 		return err
 	}

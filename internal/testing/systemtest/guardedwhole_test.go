@@ -175,7 +175,7 @@ func fillDiskOfGuardedChanges(t *testing.T) {
 			t.Fatal(said)
 		}
 
-		for pages := 0; pages <= 14; pages += night.Or(2, 1) {
+		for pages := 0; pages <= 20; pages += night.Or(4, 1) {
 			for _, version := range []string{"good", "bad"} {
 				reset()
 				s.shell(here + fill + fmt.Sprintf("truncate -s -%d ballast", pages*4096))
