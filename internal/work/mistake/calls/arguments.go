@@ -10,6 +10,7 @@ import (
 
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/shellword"
+	"dominion/internal/trust/policy"
 )
 
 var (
@@ -49,7 +50,7 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 		if c.fields["content"] == "" && !c.isTrue("new") {
 			notes = append(notes, "file.write: content is empty, so an existing file loses its content")
 		}
-	case "file.append":
+	case "file.append", "file.replace":
 		c.checkContent(isFile)
 	case "file.block":
 		c.checkContent(isFile)
@@ -70,6 +71,9 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 		}
 	case "service.stop", "service.disable", "package.remove":
 		c.checkAgentStays()
+	}
+	if policy.TakesGuard(method) {
+		c.checkGuard(args)
 	}
 	return c.texts, notes
 }
