@@ -20,7 +20,7 @@ type guardedFleet struct {
 }
 
 func startGuardedFleet(t *testing.T) guardedFleet {
-	n := box.NewNetwork(t, "bookworm", "acl", "attr", "iproute2", "nftables", "nginx", "openssh-server")
+	n := box.NewNetwork(t, "bookworm", "acl", "attr", "ifupdown", "iproute2", "nftables", "nginx", "openssh-server")
 	f := guardedFleet{server: add(t, n, "dc1", deb)}
 	line := f.server.line("sudo dpkg -i " + deb + "; sudo dominion setup overlord")
 	for _, name := range []string{"web1", "web2"} {
@@ -89,7 +89,8 @@ func TestGuardedChangeOfRealServices(t *testing.T) {
 		f.changeFirewall()
 	})
 	for name, cutOff := range map[string]func(guardedFleet){
-		"firewall": guardedFleet.cutOffByFirewall, "address": guardedFleet.cutOffByAddress,
+		"firewall": guardedFleet.cutOffByFirewall, "networkd": guardedFleet.cutOffByNetworkd,
+		"ifupdown": guardedFleet.cutOffByIfupdown,
 	} {
 		t.Run(name, func(t *testing.T) {
 			night.Only(t)
@@ -192,7 +193,7 @@ func (f guardedFleet) cutOffByFirewall() {
 	}
 }
 
-func (f guardedFleet) cutOffByAddress() {
+func (f guardedFleet) cutOffByNetworkd() {
 	const path = "/etc/systemd/network/eth0.network"
 	makeNetwork := func(address string) string { return "[Match]\nName=eth0\n[Network]\nAddress=" + address + "/24" }
 	for i, address := range []string{"192.0.2.2", "192.0.2.3"} {
@@ -202,4 +203,16 @@ func (f guardedFleet) cutOffByAddress() {
 
 	f.write("eth0.network", makeNetwork("198.51.100.2"))
 	f.wantBack(path, "dominion copy eth0.network @web:"+path+" --restart systemd-networkd --must-reconnect --batch 1")
+}
+
+func (f guardedFleet) cutOffByIfupdown() {
+	const path = "/etc/network/interfaces"
+	makeInterface := func(address string) string { return "iface eth0 inet static\n  address " + address + "/24" }
+	for i, address := range []string{"192.0.2.2", "192.0.2.3"} {
+		f.webs[i].run("echo '" + makeInterface(address) + "' | sudo tee " + path)
+	}
+
+	f.write("interfaces", makeInterface("198.51.100.2"))
+	f.wantBack(path, "dominion copy interfaces @web:"+path+" --apply 'ip address flush dev eth0; ifup --force eth0' "+
+		"--must-reconnect --batch 1")
 }
