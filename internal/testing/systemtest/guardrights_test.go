@@ -78,7 +78,7 @@ func (p guardProbe) awaitScheduledRun() {
 
 func startWithPolicy(t *testing.T, binary, lines string) *site {
 	s := newSite(t, binary)
-	s.up("--autosign", "m*", "--config", s.writeOverlordConfig("policy: "+s.write("policy.yaml", lines)+"\n"))
+	s.up("--autosign", "m*", "--config", s.writeOverlordConfig(keyOfSetup+"policy: "+s.write("policy.yaml", lines)))
 	return s
 }
 
@@ -115,15 +115,6 @@ func checkGuardAtOverlord(t *testing.T) {
 	checks := "policy check alice m01 file.write content=x path=" + p.path
 	alice.ends(3, checks+" validate=true").prints("command.run")
 	alice.do(checks + " reload=unit-a")
-
-	// A second spelling of a field cannot hide the first from the policy.
-	for _, fields := range []string{`"validate": %q, "validate": null`, `"Validate": %q`} {
-		args := fmt.Sprintf(`{"path": %q, "content": "x", `+fields+`}`, p.path, p.command)
-		s.write("args.json", args)
-		if c := alice.try("call m01 file.write --args args.json"); c.cmd.ProcessState.Success() {
-			s.shell("rm written")
-		}
-	}
 
 	failed := alice.try("call m01 file.write -o json content=x path=" + p.path + "/below").exits(3).readKey("job")
 	alice.try("job rerun "+failed+" --force content=x path="+p.path, "validate="+p.command).exits(1).tells("command.run")
@@ -168,7 +159,8 @@ func checkGuardOfWaitingWork(t *testing.T) {
 
 func checkGuardAtSiteAndMachine(t *testing.T) {
 	s := startWithPolicy(t, program.Today(t), writesOnly+runsCommands)
-	own := "policy: " + s.write("own.yaml", writesOnly) + "\n"
+	const pings = "- {operators: root, methods: test.ping, targets: '*'}\n"
+	own := "policy: " + s.write("own.yaml", writesOnly+pings) + "\n"
 	s.minion("m01", "--config", s.write("m01.yaml", cheapInventory()+own))
 	s.subWith(s, "strict", s.binary, own).minion("strict-1")
 	s.sub(s, "open").minion("open-1")

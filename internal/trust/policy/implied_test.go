@@ -67,3 +67,18 @@ func TestEachMethodWithAGuardIsJudged(t *testing.T) {
 		}
 	}
 }
+
+// A second spelling must not show the policy another value than the method gets.
+func TestMethodsRefuseWhatListCallsOverlooks(t *testing.T) {
+	write, _ := builtin.Find("file.write")
+	for fields, isValid := range map[string]bool{
+		`"validate":"id"`:                 true,
+		`"validate":"id","validate":null`: false,
+		`"validate":"id","validate":""`:   false,
+		`"Validate":"id"`:                 false,
+	} {
+		if err := write.Validate([]byte(`{"path":"/a","content":"",` + fields + `}`)); (err == nil) != isValid {
+			t.Errorf("Validate(%s) = %v; want valid: %t", fields, err, isValid)
+		}
+	}
+}
