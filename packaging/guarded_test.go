@@ -110,7 +110,7 @@ func (f guardedFleet) changeNginx() {
 	f.mark(path)
 
 	f.write("nginx.conf", makeNginxConfig("80", "first"))
-	f.server.run("sudo "+order+" --dry-run", "+pid /run/nginx.pid;", "reload nginx.service")
+	f.server.run("sudo "+order+" --dry-run --diff", "+pid /run/nginx.pid;", "reload nginx.service")
 	f.wantAnswer("80", "Welcome")
 	f.server.run("sudo "+order, "changed: true", "reload nginx.service")
 	f.wantAnswer("80", "first")
