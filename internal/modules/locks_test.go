@@ -36,6 +36,7 @@ func listChanges(dir string) map[string]change {
 		"file.write":    {path, args{"path": path, "content": "x"}},
 		"file.append":   {path, args{"path": path, "content": "x"}},
 		"file.block":    {path, args{"path": path, "content": "x"}},
+		"file.replace":  {path, args{"path": path, "pattern": "x", "content": "x"}},
 		"file.download": {path, args{"path": path, "url": "http://"}},
 		"file.remove":   {path, args{"path": dir, "recursive": true}},
 		"file.mkdir":    {path, args{"path": path + "/a/b", "parents": true}},
@@ -67,6 +68,8 @@ func listChanges(dir string) map[string]change {
 
 		"package.install": {"packages", names},
 		"package.upgrade": {"packages", names},
+		"package.hold":    {"packages", names},
+		"package.unhold":  {"packages", names},
 		"package.remove":  {"packages", names},
 	}
 }
