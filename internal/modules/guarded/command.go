@@ -56,7 +56,7 @@ func (c *Change) noteLog(ctx context.Context, log string) {
 	if c.out.Log != "" || log == "" {
 		return
 	}
-	c.out.Log = strings.ToValidUTF8(strings.TrimSpace(log), "\ufffd")
+	c.out.Log = strings.ToValidUTF8(strings.TrimSpace(strings.ReplaceAll(log, "\r\n", "\n")), "\ufffd") // sshd writes CRLF.
 
 	for _, it := range c.record.Items {
 		if mode := it.entry.As.Mode; it.Staged != "" && mode != nil && closedfile.HasClosedMode(*mode) {

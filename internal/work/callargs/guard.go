@@ -51,7 +51,7 @@ func (g Guard) HasActions() bool { return len(g.Reload) > 0 || len(g.Restart) > 
 // GuardOut is a part of the output of the methods that take a Guard.
 type GuardOut struct {
 	Actions  []string `json:"actions,omitempty" doc:"the actions of a guarded change that ran, or would run, such as: reload nginx.service"`
-	Stopped  []string `json:"stopped,omitempty" doc:"units of reload and restart that were not running, and stay stopped"`
+	Stopped  []string `json:"left_stopped,omitempty" doc:"units of reload and restart that were not running, and stay stopped"`
 	Undone   bool     `json:"undone,omitempty" doc:"the guarded change failed after its files were in place, and the old files and services are in force again"`
 	Log      string   `json:"log,omitempty" doc:"the last output of the command that failed, or the log of the unit that failed"`
 	OldFiles string   `json:"old_files,omitempty" doc:"the directory on the machine that keeps the old files, if the undo failed"`
