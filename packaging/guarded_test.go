@@ -125,6 +125,7 @@ func (f guardedFleet) changeNginx() {
 
 	// This file passes the check, but sshd has the port.
 	f.write("nginx.conf", makeNginxConfig("22", "third"))
+	f.wantUndone(path, order, "undone: true", "still uses its old configuration")
 	f.wantUndone(path, strings.Replace(order, "--reload", "--restart", 1), "undone: true", "Address already in use")
 	f.wantAnswer("80", "first")
 }
@@ -197,7 +198,8 @@ func (f guardedFleet) cutOffByNetworkd() {
 	const path = "/etc/systemd/network/eth0.network"
 	makeNetwork := func(address string) string { return "[Match]\nName=eth0\n[Network]\nAddress=" + address + "/24" }
 	for i, address := range []string{"192.0.2.2", "192.0.2.3"} {
-		f.webs[i].run("echo '" + makeNetwork(address) + "' | sudo tee " + path + "; sudo systemctl start systemd-networkd")
+		f.webs[i].run("echo '" + makeNetwork(address) + "' | sudo tee " + path)
+		f.webs[i].run("sudo ip -4 address flush dev eth0; sudo systemctl start systemd-networkd")
 		f.webs[i].await("networkctl status eth0 | grep routable.*configured")
 	}
 

@@ -100,16 +100,16 @@ print(s.hello.get_method_args()["do"]["args"]["times"]["max"], s.hello.module_de
 		t.Errorf("the results of calls are\n%s\nwant those of test.add, hello.do and test.ping", out)
 	}
 
-	// A guarded change needs the further methods in the access list too.
+	// A guarded change needs its further rights in the access list, and even then a signed order.
 	guarded := fmt.Sprintf(`import os
 os.chdir(%q)
 for more in {"validate": "touch " + os.path.abspath("ran")}, {"restart": ["no-such-unit"]}, {}:
     answer = s.file.write({"path": os.path.abspath("guarded"), "content": "x", **more})
-    print("no access list" in str(answer), os.path.exists("ran"), end=";")`, s.dir)
+    print(*[why for why in ("access list", "signed order") if why in str(answer)], os.path.exists("ran"), end=";")`, s.dir)
 	s.write("acl/site.acl", "operator/al* = file.*\n")
-	python(guarded, "True False;True False;False False;")
+	python(guarded, "access list False;access list False;False;")
 	s.write("acl/site.acl", "operator/al* = file.*, command.run\n")
-	python(guarded, "False True;True True;False True;")
+	python(guarded, "signed order False;access list False;False;")
 
 	// The modules of Func, as its programs use them.
 	s.write("acl/site.acl", "operator/al* = *\n")

@@ -205,9 +205,10 @@ func checkGuardBelowReleasedTop(t *testing.T) {
 	s.awaitAnswers("low-1,m01")
 	p, alice := newGuardProbe(s), s.login("alice")
 
+	// This overlord knows no such arguments, so no order with them begins.
 	for _, machine := range []string{"m01", "low-1"} {
-		p.wantRefused(alice, machine, 3, "command.run")
-		p.wantScheduleRefused(alice, machine, "command.run")
+		p.wantRefused(alice, machine, 2)
+		alice.ends(2, "schedule set deploy "+machine+" --every 10s --steps steps.yaml").tells("validate")
 	}
 }
 
