@@ -44,7 +44,7 @@ func (j *wholeJudge) judge(when, said, state string) {
 	switch {
 	case !strings.Contains(said, `"status":`):
 		j.t.Fatalf("%s, there is no result: %s", when, said)
-	case strings.Contains(said, `"status":"ok"`) && !strings.Contains(said, `"status":"failed"`):
+	case strings.Contains(said, `"status":"answered"`):
 		outcome, want = "done", j.new
 	case strings.Contains(said, `"undone":true`):
 		outcome = "undone"
@@ -175,7 +175,7 @@ func fillDiskOfGuardedChanges(t *testing.T) {
 			t.Fatal(said)
 		}
 
-		for pages := 0; pages <= 14; pages += night.Or(2, 1) {
+		for pages := 0; pages <= 20; pages += night.Or(4, 1) {
 			for _, version := range []string{"good", "bad"} {
 				reset()
 				s.shell(here + fill + fmt.Sprintf("truncate -s -%d ballast", pages*4096))
