@@ -118,6 +118,9 @@ func TestAllow(t *testing.T) {
 		{"*/web1 = test.*", "test.add", true, true, true},
 		{"minion/w* = test.*", "test.add", true, false, false},
 		{"overlord/* = *", "iptables.port.drop_from", false, true, false},
+		{"* = network.*", "network.http", false, false, false},
+		{"* = network.http", "network.http", true, true, true},
+		{"* = *", "package.hold", true, true, true},
 		{"* = system.*", "system.list_methods", true, true, true},
 		{"** = *", "x.y", true, true, false}, // of machines
 		{"* = system.*, test.[!a]*", "test.add", false, false, false},
