@@ -289,3 +289,16 @@ func refuseDowngrade(name, version string) error {
 func (d *dnfManager) do(ctx context.Context, t task) (string, error) {
 	return d.transaction(ctx, d.dnf, d.args(false, append([]string{"--assumeyes"}, d.verb(t)...)...)...)
 }
+
+var errNoVersionlock = call.Errorf(call.Failed, "dnf needs its plugin versionlock for holds; install the package "+
+	"python3-dnf-plugin-versionlock, and enable plugins")
+
+// runVersionlock needs no repository, so a hold works while the mirrors are down.
+func (d *dnfManager) runVersionlock(ctx context.Context, words ...string) (string, error) {
+	words = append([]string{"--disablerepo=*", "versionlock"}, words...)
+	out, err := d.output(ctx, d.dnf, d.args(false, words...)...)
+	if err != nil && strings.Contains(err.Error(), "No such command") {
+		return "", errNoVersionlock
+	}
+	return out, err
+}

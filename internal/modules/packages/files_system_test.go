@@ -7,6 +7,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"dominion/internal/testing/fleettest/box"
+	"dominion/internal/testing/fleettest/night"
 )
 
 // build returns the file of a package that is in no repository.
@@ -27,11 +30,26 @@ func TestFleetFilesAndHolds(t *testing.T) {
 		checkFileInstalls(t, r, one, two)
 		checkFileRefusals(t, r, two)
 
-		if _, err := exec.LookPath("dnf5"); name == "dnf" && err != nil { // The contract test has dnf 4's plugin.
+		if _, err := exec.LookPath("dnf5"); name == "dnf" && err != nil {
 			r.says(t, "hold", names("app"), "failed: dnf needs its plugin versionlock")
-			return
+			if !box.Inside() {
+				checkHoldsWithPlugin(t)
+				return
+			}
+			write(t, r.dir+"/locks", "")
+			write(t, r.dir+"/plugins/versionlock.conf", "[main]\nenabled=1\nlocklist="+r.dir+"/locks\n")
+			r.dnf = append(r.dnf, "--setopt=plugins=1", "--setopt=pluginconfpath="+r.dir+"/plugins")
 		}
 		checkHolds(t, r, two)
+	})
+}
+
+// checkHoldsWithPlugin needs a machine of its own, because Debian's plugins of dnf 4 conflict with zypper.
+func checkHoldsWithPlugin(t *testing.T) {
+	t.Run("versionlock", func(t *testing.T) {
+		night.Only(t)
+		b := box.NewNetwork(t, "bookworm", "dnf-plugins-core", "rpm", "createrepo-c").Add("plugins")
+		b.DoTest("TestFleetFilesAndHolds/dnf")
 	})
 }
 

@@ -158,19 +158,6 @@ func (a *aptManager) setHolds(ctx context.Context, have inventory, names []strin
 	return err
 }
 
-var errNoVersionlock = call.Errorf(call.Failed, "dnf needs its plugin versionlock for holds; install the package "+
-	"python3-dnf-plugin-versionlock, and enable plugins")
-
-// runVersionlock needs no repository, so a hold works while the mirrors are down.
-func (d *dnfManager) runVersionlock(ctx context.Context, words ...string) (string, error) {
-	words = append([]string{"--disablerepo=*", "versionlock"}, words...)
-	out, err := d.output(ctx, d.dnf, d.args(false, words...)...)
-	if err != nil && strings.Contains(err.Error(), "No such command") {
-		return "", errNoVersionlock
-	}
-	return out, err
-}
-
 // readHolds reads the entries of dnf 4, such as "bash-0:5.1-2.*". It gives that form to those of dnf5, which have the
 // lines "Package name: bash" and "evr = 5.1-2".
 func (d *dnfManager) readHolds(ctx context.Context, have inventory) (holdReader, error) {

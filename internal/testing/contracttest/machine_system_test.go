@@ -42,8 +42,8 @@ func startMachine(t *testing.T, rows table) machine {
 	}
 
 	network := box.NewNetwork(t, "bookworm",
-		"acl", "attr", "bindfs", "btrfs-progs", "createrepo-c", "cron", "dnf", "dnf-plugins-core", "libnss-extrausers",
-		"nginx", "openssh-server", "postgresql", "procps", "rpm", "unattended-upgrades", "zypper")
+		"acl", "attr", "bindfs", "btrfs-progs", "createrepo-c", "cron", "dnf", "libnss-extrausers", "nginx",
+		"openssh-server", "postgresql", "procps", "rpm", "unattended-upgrades", "zypper")
 	// The rows that need these services start them.
 	network.Disabled = []string{"cron.service", "nginx.service", "postgresql.service", "unattended-upgrades.service"}
 	m := machine{box: network.Add("m1"), table: rows}

@@ -37,7 +37,6 @@ use() {
 		/etc/{yum.,zypp/}repos.d/* /etc/zypp/locks /var/cache/{dnf,zypp}/* /var/lib/{dnf,rpm}/*
 	cp /srv/hidden/status /var/lib/dpkg/
 	cp -a /srv/hidden/rpm /var/lib/
-	: >/etc/dnf/plugins/versionlock.list
 	echo ID=linux >/etc/os-release
 	printf '[main]\nplugins=0\nbest=0\n' >/etc/dnf/dnf.conf
 	cp -a "/srv/hidden/${1/apt/apt-get}" /usr/bin/
@@ -150,24 +149,14 @@ hold() {
 	esac
 }
 
-# enable_versionlock has dnf load this one of its plugins.
-enable_versionlock() {
-	install -D -t /srv/plugins /usr/lib/python3/dist-packages/dnf-plugins/versionlock.py
-	sed -i 's|^plugins=0|pluginpath=/srv/plugins|' /etc/dnf/dnf.conf
-}
-
-# lock is hold, but uses a version lock with dnf.
-lock() { if [ "$manager" = dnf ]; then dnf -q versionlock add "$1"; else hold "$1"; fi; }
-
 list_holds() {
 	apt-mark showhold
-	cat /etc/dnf/plugins/versionlock.list /etc/zypp/locks 2>/dev/null || :
+	cat /etc/zypp/locks 2>/dev/null || :
 }
 
 would_upgrade() {
 	case $manager in
 	apt) apt-get -s upgrade | grep "^Inst $1" ;;
-	dnf) { dnf upgrade --assumeno || :; } | grep "^ $1" ;;
 	zypper) zypper -nx update --dry-run | grep "<solvable.*name=\"$1\"" ;;
 	esac
 }

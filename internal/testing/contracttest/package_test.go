@@ -640,9 +640,10 @@ func listUninstallRows() []row {
 	)
 }
 
-// listFileAndHoldRows changes the holds of only t-own, which the table does not keep.
+// listFileAndHoldRows changes the holds of only t-own, which the table does not keep. The tests of package packages
+// have dnf's holds, because Debian's plugins of dnf cannot be installed beside zypper.
 func listFileAndHoldRows() []row {
-	const hasUpdate = `enable_versionlock; have t-own 1; offer t-own 2`
+	const hasUpdate = `have t-own 1; offer t-own 2`
 	return slices.Concat(
 		withManagers("apt dnf zypper", row{
 			name:    "a file with a dependency",
@@ -651,23 +652,23 @@ func listFileAndHoldRows() []row {
 			want:    changed,
 			witness: `installed t-a=1 t-b=1; test -f /var/tmp/t-b.*`,
 		}),
-		withManagers("apt dnf zypper", row{
+		withManagers("apt zypper", row{
 			name:  "a file of a held package",
-			given: hasUpdate + `; offer_file t-own 3; lock t-own`,
+			given: hasUpdate + `; offer_file t-own 3; hold t-own`,
 			call:  `package.install /var/tmp/t-own.*`,
 			want:  refused,
 			says:  `t-own`,
 		}),
-		withManagers("apt dnf zypper", row{
+		withManagers("apt zypper", row{
 			name:    "a package with an update",
 			given:   hasUpdate,
 			call:    `package.hold t-own`,
 			want:    changed,
 			witness: `not would_upgrade t-own`,
 		}),
-		withManagers("apt dnf zypper", row{
+		withManagers("apt zypper", row{
 			name:    "a held package with an update",
-			given:   hasUpdate + `; lock t-own`,
+			given:   hasUpdate + `; hold t-own`,
 			call:    `package.unhold t-own`,
 			want:    changed,
 			witness: `would_upgrade t-own`,
