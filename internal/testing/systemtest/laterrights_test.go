@@ -5,6 +5,7 @@ package systemtest_test
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -18,29 +19,30 @@ func checkPatternsOfModules(t *testing.T) {
 	var requests atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 	defer server.Close()
-	s := startWithPolicy(t, program.LastRelease(t), modulePatterns)
-	s.install(program.Today(t))
+	s := startWithPolicy(t, program.Today(t), modulePatterns)
 	s.minion("m01")
-	s.awaitAnswers("m01")
+	low := s.subWith(s, "low", program.LastRelease(t), keyOfSetup)
+	low.install(program.Today(t))
+	low.minion("low-1")
+	s.awaitAnswers("low-1,m01")
 	alice := s.login("alice")
 	probes, installs := "call m01 network.http "+server.URL, "call m01 package.install "+s.dir+"/absent.deb"
+	s.write("good.yaml", "- {call: network.http, with: {url: '"+server.URL+"'}}")
 
-	alice.ends(3, probes).tells(notJudged)
-	alice.ends(3, installs).tells(notJudged)
-
-	s.restartToday()
-	s.awaitAnswers("m01")
 	alice.ends(1, probes).tells("add network.http")
 	alice.ends(1, "call m01 package.unhold dominion-absent").tells("add package.unhold")
 	alice.ends(1, installs).tells("command.run")
 	alice.try("call m01 func.yumcmd_install", `args=["`+s.dir+`/absent.deb"]`).exits(3).tells("need an order of that method")
+
+	s.setPolicy(modulePatterns + "- {operators: alice, methods: 'network.http,command.run', targets: '*'}\n")
+	for _, line := range []string{probes, installs, "steps good.yaml m01"} {
+		alice.ends(3, strings.Replace(line, "m01", "low-1", 1)).tells(notJudged)
+	}
 	if requests.Load() != 0 {
 		t.Error("a refused probe has reached the server")
 	}
 
-	s.setPolicy(modulePatterns + "- {operators: alice, methods: 'network.http,command.run', targets: '*'}\n")
 	alice.ends(3, installs).tells("no such file")
-	s.write("good.yaml", "- {call: network.http, with: {url: '"+server.URL+"'}}")
 	s.write("bad.yaml", "- {call: network.http, with: {url: '"+server.URL+"', contains: ready}}")
 	alice.do("steps good.yaml m01")
 	alice.ends(3, "steps bad.yaml m01").tells("does not contain")
