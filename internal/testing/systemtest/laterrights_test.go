@@ -45,5 +45,5 @@ func checkPatternsOfModules(t *testing.T) {
 	alice.ends(3, installs).tells("no such file")
 	s.write("bad.yaml", "- {call: network.http, with: {url: '"+server.URL+"', contains: ready}}")
 	alice.do("steps good.yaml m01")
-	alice.ends(3, "steps bad.yaml m01").tells("does not contain")
+	alice.ends(3, "steps bad.yaml m01").prints("does not contain")
 }
