@@ -64,10 +64,11 @@ func probeHTTP(ctx context.Context, _ *module.Env, in HTTPIn) (Requested, error)
 
 // send follows no redirect, so that a policy's condition on the URL holds.
 func (in HTTPIn) send(req *http.Request) (Requested, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: systemca.Pool(), ServerName: in.Host}
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: systemca.Pool(), ServerName: in.Host},
+			TLSClientConfig:        config,
 			DisableKeepAlives:      true,
 			MaxResponseHeaderBytes: maxHeader,
 		},

@@ -165,7 +165,8 @@ func (d *dnfManager) readHolds(ctx context.Context, have inventory) (holdReader,
 	out = strings.NewReplacer("Package name: ", "", "\nevr = ", "-", "-0:", "-").Replace(out)
 	entries := strings.Split(strings.ReplaceAll(out, ".*\n", "\n"), "\n")
 	return func(name string) holdState {
-		if have.withName(name).has(func(p Package) bool { return slices.Contains(entries, name+"-"+plainVersion(p.Version)) }) {
+		isLocked := func(p Package) bool { return slices.Contains(entries, name+"-"+plainVersion(p.Version)) }
+		if have.withName(name).has(isLocked) {
 			return fullyHeld
 		}
 		ofAnyVersion := regexp.MustCompile(`^(\d+:)?` + regexp.QuoteMeta(name) + `(-[\d*][^-]*(-[\d*][^-]*)?)?$`)

@@ -123,7 +123,10 @@ var dryRunLeaks = []struct {
 	methods          []string
 	argument, effect string
 }{
-	{[]string{"copy.put", "file.append", "file.block", "file.replace", "file.write"}, "path", "shows any text file in its diff"},
+	{
+		[]string{"copy.put", "file.append", "file.block", "file.replace", "file.write"},
+		"path", "shows any text file in its diff",
+	},
 	{[]string{"module.install"}, "digest", "runs the given program as root"},
 }
 
