@@ -13,6 +13,7 @@ const (
 	Undecided    Cause = "undecided"     // The machine's sub-overlord did not say whether the target includes it.
 	NoCanary     Cause = "no canary"     // No machine has tried the change in the first stage of its rollout.
 	Superseded   Cause = "superseded"    // A newer order has set the same thing to something else.
+	Partner      Cause = "partner"       // The rollout has skipped the machine, because a partner may be down.
 
 	Unreadable Cause = "unreadable" // The machine's result could not be read.
 	Restored   Cause = "restored"   // The call may have run before the overlord was restored.

@@ -77,7 +77,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 	if opt.Wait < 0 || opt.Wait > call.MaxLife {
 		return nil, call.Errorf(call.Invalid, "an order cannot wait for %s; the limit is %s", opt.Wait, call.MaxLife)
 	}
-	if opt.Rollout.On() {
+	if opt.Rollout.On() || opt.Rollout.HasLimits() {
 		if err := opt.Rollout.Check(); err != nil {
 			return nil, err
 		}

@@ -19,6 +19,8 @@ type Plan struct {
 	Args json.RawMessage
 	// Mistakes has the likely mistakes. Send refuses a change that has some, unless Options.Force is set.
 	Mistakes []string
+	// Rollout has the stages that the order would have now. It is nil unless Rules.OnePer or Rules.NotAfter is set.
+	Rollout *Rollout
 
 	client  *Client
 	refusal error // refusal is nil unless the mistakes stop the order.
@@ -69,6 +71,11 @@ func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, e
 	calls.Report(ctx, method, raw)
 	if c.opt.Rollout.On() && p.changesMachines() {
 		if err := calls.CheckStaged(ctx, method, raw); err != nil {
+			return nil, err
+		}
+	}
+	if c.opt.Rollout.HasLimits() {
+		if p.Rollout, err = c.conn.previewStages(ctx, c.opt.Rollout, p.Names); err != nil {
 			return nil, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/sys/await"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/module"
 	"dominion/rollout"
@@ -28,6 +29,9 @@ type Rerun struct {
 	Ran []string
 	// Unchecked has the successes of the last stage of a rollout that ended before it checked them. Recheck does that.
 	Unchecked []string
+	// Held has the machines of a job with --one-per that are left out, because the job may have left a partner down, and
+	// the rerun would not repair that one first.
+	Held []string
 	// FailedAgain has the latest rerun of the job that has run on a machine without success.
 	FailedAgain map[string]call.JobID
 
@@ -92,12 +96,47 @@ func (c *Conn) PlanRerun(ctx context.Context, word string, opt RerunOptions) (*R
 		}
 	}
 
+	if info.Rollout != nil && !opt.IsOtherWork {
+		r.holdPartners(results)
+	}
+
 	for _, g := range info.Checks {
 		if g.Cause == call.Unchecked && len(r.Names) > 0 && !opt.IsOtherWork {
 			r.Unchecked = append(r.Unchecked, g.Names...)
 		}
 	}
 	return r, nil
+}
+
+// holdPartners moves machines from Names to Held. A rerun takes partners in the same order as the job.
+func (r *Rerun) holdPartners(results map[string]call.Result) {
+	stageOf := make(map[string]int)
+	for k, stage := range r.Job.Rollout.Stages {
+		names, _ := target.Unfold(stage.Names) // The overlord's answer is validated.
+		for _, name := range names {
+			stageOf[name] = k
+		}
+	}
+	isRepeated := func(name string) bool { return nameset.Contains(r.Names, name) }
+	hasRun := func(name string) bool { return results[name].Ran() != call.RanNot }
+
+	for _, folded := range r.Job.Rollout.Partners {
+		set, _ := target.Unfold(folded)
+		hasUnknown := slices.ContainsFunc(set, func(name string) bool { return nameset.Contains(r.Unknown, name) })
+		lastFailure := -1
+		for _, name := range set {
+			if isRepeated(name) && hasRun(name) {
+				lastFailure = max(lastFailure, stageOf[name])
+			}
+		}
+		for _, name := range set {
+			if isRepeated(name) && !hasRun(name) && (hasUnknown || stageOf[name] < lastFailure) {
+				r.Held = append(r.Held, name)
+			}
+		}
+	}
+	r.Held = nameset.Sort(r.Held)
+	r.Names = nameset.Subtract(r.Names, r.Held)
 }
 
 // addReruns replaces the results of the machines that an earlier rerun has reached, or may still reach.
@@ -170,13 +209,18 @@ func (c *Conn) readFinalResults(ctx context.Context, info *JobInfo) (map[string]
 	return results, err
 }
 
-// DescribeLeftOut names the machines that a rerun leaves out because the call may have run. It may be empty.
+// DescribeLeftOut names the machines of Unknown and Held. It may be empty.
 func (r *Rerun) DescribeLeftOut() string {
-	if len(r.Unknown) == 0 {
-		return ""
+	var parts []string
+	if len(r.Unknown) > 0 {
+		parts = append(parts, "left out "+phrase.FoldedNames(r.Unknown)+", where the job may have run; check those "+
+			"machines, and add --include-unknown only if it is safe to run the job again")
 	}
-	return "left out " + phrase.FoldedNames(r.Unknown) + ", where the job may have run; check those machines, and " +
-		"add --include-unknown only if it is safe to run the job again"
+	if len(r.Held) > 0 {
+		parts = append(parts, "left out "+phrase.FoldedNames(r.Held)+", because the job may have left a partner down; "+
+			"rerun again when it has succeeded there, or give a new order")
+	}
+	return strings.Join(parts, "; ")
 }
 
 // Recheck makes the health check of the job again on the machines of Ran and Unchecked. It returns an error with the
@@ -193,6 +237,9 @@ func (c *Conn) Recheck(ctx context.Context, r *Rerun, next rollout.Rules) error 
 	}
 	if !next.MaxFailures.None() {
 		rules.MaxFailures = next.MaxFailures
+	}
+	if rules.OnePer != "" && len(r.Names) > 0 { // The rerun would not know that a partner is unhealthy.
+		rules.MaxFailures = rollout.Share{}
 	}
 
 	names := phrase.FoldedNames(machines)

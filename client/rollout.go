@@ -8,6 +8,7 @@ import (
 	"dominion/call"
 	"dominion/internal/text/phrase"
 	"dominion/rollout"
+	"dominion/target"
 )
 
 // Rollout describes the stages of a job.
@@ -15,6 +16,8 @@ type Rollout struct {
 	Rules  string // as flags: "--canary 1,25% --max-failures 1"
 	Stages []Stage
 	Now    rollout.Progress
+	// Partners has, for each value of Rules.OnePer, the folded machines of the job that share it.
+	Partners []string
 }
 
 // Stage is one stage of a job, with the outcomes of its machines. All lists are folded.
@@ -26,6 +29,15 @@ type Stage struct {
 	Failed      string
 	Unreachable string
 	Skipped     string
+}
+
+// previewStages asks the overlord for the stages of an order.
+func (c *Conn) previewStages(ctx context.Context, rules rollout.Rules, names []string) (*Rollout, error) {
+	resp, err := c.Previews.PreviewStages(ctx, &apipb.StagesRequest{Names: target.Fold(names), Rules: rules.String()})
+	if call.CodeOf(err) == call.NotFound {
+		return nil, call.Errorf(call.Invalid, "the overlord does not support --one-per and --not-after; upgrade it")
+	}
+	return rolloutOf(resp), err
 }
 
 // PauseJob holds back the next stage of a job; running calls continue. The error has the code Invalid if
@@ -92,7 +104,7 @@ func rolloutOf(r *apipb.Rollout) *Rollout {
 	if r == nil {
 		return nil
 	}
-	out := &Rollout{Rules: r.GetRules(), Stages: make([]Stage, len(r.GetStages()))}
+	out := &Rollout{Rules: r.GetRules(), Partners: r.GetPartners(), Stages: make([]Stage, len(r.GetStages()))}
 	if now := rollingOf(r.GetNow()); now != nil {
 		out.Now = *now
 	}

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 	"dominion/rollout"
 )
@@ -67,7 +68,7 @@ type Options struct {
 	// expires. Zero: offline machines are unreachable at once, and the order expires after OrderLife.
 	Wait time.Duration
 	// Rollout divides the machines into stages (package rollout); the zero value calls all at once. It
-	// cannot be combined with Wait. An order with stages expires after rollout.Life.
+	// cannot be combined with Wait. An order with stages expires after rollout.Life, or at its NotAfter.
 	Rollout rollout.Rules
 	// Reconnect is how long a job retries a broken connection without progress. Zero means
 	// DefaultReconnect; a negative value disables retries.
@@ -100,7 +101,7 @@ type Options struct {
 	Approval Approval
 }
 
-// checkNotes checks Comment and At.
+// checkNotes checks Comment, At and Rollout.NotAfter.
 func (o *Options) checkNotes() error {
 	switch ahead := time.Until(o.At); {
 	case len(o.Comment) > call.MaxComment || !utf8.ValidString(o.Comment):
@@ -111,6 +112,17 @@ func (o *Options) checkNotes() error {
 	case ahead+o.Wait > call.MaxLife:
 		return call.Errorf(call.Invalid, "the start time plus the wait is more than 7 days ahead; choose an earlier "+
 			"start or a shorter wait")
+	}
+	return o.checkNotAfter(time.Now())
+}
+
+// checkNotAfter refuses a rollout of which no stage could begin.
+func (o *Options) checkNotAfter(now time.Time) error {
+	switch limit := phrase.LocalStamp(o.Rollout.NotAfter); {
+	case o.Rollout.IsOverdue(now):
+		return call.Errorf(call.Invalid, "--not-after %s has passed; nothing was sent", limit)
+	case o.Rollout.IsOverdue(o.At):
+		return call.Errorf(call.Invalid, "--not-after %s is not after the start, %s", limit, phrase.LocalStamp(o.At))
 	}
 	return nil
 }
@@ -125,6 +137,10 @@ func (o *Options) newCallRequest() *apipb.CallRequest {
 
 // times returns the interval in which an order may start.
 func (o *Options) times(now time.Time, cert []byte) (start, expiry time.Time, err error) {
+	if err := o.checkNotAfter(now); err != nil { // A confirmation may have taken long.
+		return start, expiry, err
+	}
+
 	start, life := now, OrderLife
 	if at := o.At.Truncate(time.Millisecond); at.After(now) {
 		start = at
@@ -136,6 +152,9 @@ func (o *Options) times(now time.Time, cert []byte) (start, expiry time.Time, er
 		life = min(rollout.Life, call.MaxLife-start.Sub(now))
 		if leaf, _ := x509.ParseCertificate(cert); pki.IsSignOn(leaf) { // Its stages cannot outlast the login.
 			life = min(life, max(leaf.NotAfter.Sub(start), time.Second))
+		}
+		if limit := o.Rollout.NotAfter; !limit.IsZero() {
+			life = min(life, limit.Sub(start))
 		}
 	}
 	if expiry = start.Add(life); o.Wait > 0 || start.After(now) {

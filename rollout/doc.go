@@ -8,6 +8,9 @@
 //     Batch from the end of the previous stage. The last stage takes all remaining machines.
 //   - Machines are sorted by name, with numbers compared by value. With OrderBy they are sorted by rack
 //     or group first, and no stage spans two of those.
+//   - With OnePer, machines that share a value are partners, and no stage has two of them. The overlord skips a machine
+//     while one of its partners may be down, whatever MaxFailures says.
+//   - No stage begins after NotAfter.
 //   - A failure is a machine that failed or, unless IgnoreUnreachable is set, was unreachable. Skipped
 //     machines are not failures.
 //   - MaxFailures are tolerated: a share of all machines, rounded down, by default none. After one more,

@@ -263,3 +263,46 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestStagesKeepPartnersApart(t *testing.T) {
+	values := map[string][]string{
+		"a1": {"a"}, "a2": {"a"}, "a3": {"a"}, "b1": {"b"}, "b2": {"b"}, "c1": {"c"}, "x": {"b", "c"},
+	}
+	racks := map[string]string{"a1": "r1", "a2": "r1", "b1": "r1", "b2": "r2", "c1": "r2"}
+	for _, tt := range []struct{ flags, names, want string }{
+		{"", "a1 a2 a3 b1 b2 c1", "a1 b1 c1|a2 b2|a3"},
+		{" --batch 2", "a1 a2 a3 b1 b2 c1", "a1 b1|c1 a2|b2 a3"},
+		{" --canary 1,100%", "a1 a2 b1 b2 c1", "a1|b1 c1 a2|b2"},
+		{" --order-by labels.rack", "a1 a2 b1 b2 c1", "a1 b1|a2|b2 c1"},
+		{"", "b1 c1 x", "b1 c1|x"},
+	} {
+		rules, err := rollout.Parse("--one-per group" + tt.flags)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var keys map[string]string
+		if rules.OrderBy != "" {
+			keys = racks
+		}
+		stages, err := rules.StagesApart(strings.Fields(tt.names), keys, values)
+		var got []string
+		for _, s := range stages {
+			got = append(got, strings.Join(s.Names, " "))
+		}
+		if err != nil || strings.Join(got, "|") != tt.want {
+			t.Errorf("%s on %s = %q, %v; want %s", &rules, tt.names, got, err, tt.want)
+		}
+	}
+}
+
+func TestLimitsSurviveTheirText(t *testing.T) {
+	rules, err := rollout.Parse("--not-after 2027-01-05T05:00:00+01:00 --one-per labels.pair")
+	if want := "--one-per labels.pair --not-after 2027-01-05T04:00:00Z"; err != nil || rules.String() != want {
+		t.Errorf("Parse = %s, %v; want %s", &rules, err, want)
+	}
+	for _, bad := range []string{"--not-after 2027-01-05T04:00:00Z", "--batch 1 --not-after 04:00", "--one-per pair"} {
+		if _, err := rollout.Parse(bad); err == nil {
+			t.Errorf("Parse(%q) succeeds", bad)
+		}
+	}
+}

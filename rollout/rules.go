@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -17,7 +18,7 @@ const (
 	MaxStages = 10_000
 
 	maxCanary = 100     // entries of Canary
-	maxWord   = 300     // bytes of OrderBy
+	maxWord   = 300     // bytes of OrderBy and OnePer
 	maxText   = 8 << 10 // bytes of Parse's input
 )
 
@@ -26,6 +27,8 @@ type Rules struct {
 	Canary            []Share       // where the first stages end, counted from the first machine
 	Batch             Share         // size of each later stage; zero: one stage for all the rest
 	OrderBy           string        // "group", "group=GLOB", "labels.KEY", or a fact such as "facts.os"; empty: by name only
+	OnePer            string        // a key like OrderBy; machines with the same value are partners, and never down together
+	NotAfter          time.Time     // no stage begins later; it counts in whole seconds; zero: no limit but Life
 	MaxFailures       Share         // failures tolerated
 	IgnoreUnreachable bool          // an unreachable machine does not count as a failure
 	Pause             time.Duration // between two stages
@@ -36,11 +39,26 @@ type Rules struct {
 }
 
 // On reports whether there are stages.
-func (r *Rules) On() bool { return len(r.Canary) > 0 || !r.Batch.None() || r.OrderBy != "" }
+func (r *Rules) On() bool {
+	hasSizes := len(r.Canary) > 0 || !r.Batch.None()
+	return hasSizes || r.OrderBy != "" || r.OnePer != ""
+}
+
+// HasLimits reports whether OnePer or NotAfter is set.
+func (r *Rules) HasLimits() bool { return r.OnePer != "" || !r.NotAfter.IsZero() }
+
+// IsOverdue reports whether NotAfter lets no stage begin at a time.
+func (r *Rules) IsOverdue(at time.Time) bool {
+	return !r.NotAfter.IsZero() && !at.Before(r.NotAfter.Truncate(time.Second))
+}
 
 // Check validates the rules. The error has the code Invalid.
 func (r *Rules) Check() error {
 	bad := func(format string, args ...any) error { return call.Errorf(call.Invalid, format, args...) }
+	if !r.On() && !r.NotAfter.IsZero() {
+		return bad("--not-after needs stages: add --batch, --canary or --one-per, or --batch 100%% for a single " +
+			"stage; to limit how long a call runs, use --timeout")
+	}
 	if !r.On() {
 		return bad("no stages are defined: specify --batch, --canary or --order-by")
 	}
@@ -63,18 +81,23 @@ func (r *Rules) Check() error {
 		return bad("--healthy-for %s: expected a duration from 1s to %gh", r.HealthyFor, Life.Hours())
 	case r.HealthyFor != 0 && r.NoHealthCheck:
 		return bad("--healthy-for and --no-health-check exclude each other")
-	case len(r.OrderBy) > maxWord || strings.ContainsAny(r.OrderBy, " \t\n"):
-		return bad("--order-by %.40q: expected group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
-	case r.OrderBy == "" || r.OrderBy == "group":
+	}
+	return cmp.Or(checkKey("--order-by", r.OrderBy), checkKey("--one-per", r.OnePer))
+}
+
+// checkKey validates the value of a flag that names a group, label or fact. It may be empty.
+func checkKey(flag, key string) error {
+	glob, isGlob := strings.CutPrefix(key, "group=")
+	kind, path, _ := strings.Cut(key, ".")
+	switch {
+	case len(key) > maxWord, strings.ContainsAny(key, " \t\n"):
+	case key == "", key == "group", isGlob && glob != "":
+		return nil
+	case (kind == "facts" || kind == "labels") && path != "":
 		return nil
 	}
-	if glob, ok := strings.CutPrefix(r.OrderBy, "group="); ok && glob != "" {
-		return nil
-	}
-	if kind, path, _ := strings.Cut(r.OrderBy, "."); (kind == "facts" || kind == "labels") && path != "" {
-		return nil
-	}
-	return bad("--order-by %q: expected group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
+	return call.Errorf(call.Invalid, "%s %.40q: expected group, group=GLOB, labels.KEY, or a fact such as facts.os",
+		flag, key)
 }
 
 // grows reports whether b may follow a. A count and a percentage cannot be compared without the total.
@@ -107,6 +130,12 @@ func (r *Rules) String() string {
 	}
 	if r.OrderBy != "" {
 		add("order-by", r.OrderBy)
+	}
+	if r.OnePer != "" {
+		add("one-per", r.OnePer)
+	}
+	if !r.NotAfter.IsZero() {
+		add("not-after", r.NotAfter.UTC().Format(time.RFC3339))
 	}
 	if !r.MaxFailures.None() {
 		add("max-failures", r.MaxFailures.String())
@@ -170,6 +199,10 @@ func (r *Rules) set(name, value string) (err error) {
 		r.MaxFailures, err = ParseFailures(value)
 	case "--order-by":
 		r.OrderBy = value
+	case "--one-per":
+		r.OnePer = value
+	case "--not-after":
+		r.NotAfter, err = ParseNotAfter(value)
 	case "--pause":
 		if r.Pause, err = input.Duration(value); err != nil {
 			err = call.Errorf(call.Invalid, "--pause %.40q: %v", value, err)
@@ -215,6 +248,16 @@ func ParseFailures(s string) (Share, error) {
 			"such as 2 or 5%%", s)
 	}
 	return f, nil
+}
+
+// ParseNotAfter reads a time as String writes it: "2027-01-05T04:00:00Z". It may have another zone.
+func ParseNotAfter(s string) (time.Time, error) {
+	t, err := time.Parse(time.RFC3339, s)
+	t = t.UTC().Truncate(time.Second)
+	if err != nil || t.Year() < 1970 || t.Year() > 9999 {
+		return time.Time{}, call.Errorf(call.Invalid, "--not-after %.40q: expected a time such as 2027-01-05T04:00:00Z", s)
+	}
+	return t, nil
 }
 
 // Tolerated returns how many of n machines may fail.

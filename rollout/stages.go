@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/target"
 )
 
 // Stage is a set of machines that receive an order at the same time.
@@ -16,23 +17,32 @@ type Stage struct {
 }
 
 // Stages assigns machines to stages. keys holds each machine's rack or group, and may be nil without
-// OrderBy. names is not changed. The error has the code Invalid.
+// OrderBy. names is not changed. The error has the code Invalid. With OnePer, use StagesApart.
 func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) {
-	sorted := slices.Clone(names)
-	slices.SortFunc(sorted, func(a, b string) int {
+	return r.StagesApart(names, keys, nil)
+}
+
+// StagesApart is Stages with each machine's values for OnePer. A machine in several groups has several.
+func (r *Rules) StagesApart(names []string, keys map[string]string, values map[string][]string) ([]Stage, error) {
+	if err := r.checkValues(names, values); err != nil {
+		return nil, err
+	}
+
+	compareKeys := func(a, b string) int {
 		x, y := keys[a], keys[b]
 		if (x == "") != (y == "") { // machines without a key come last
 			return cmp.Compare(y, x)
 		}
-		return cmp.Or(compare(x, y), compare(a, b))
-	})
-	var borders []int // indexes where the key changes
-	for i := 1; i < len(sorted); i++ {
-		if keys[sorted[i]] != keys[sorted[i-1]] {
-			borders = append(borders, i)
-		}
+		return compare(x, y)
 	}
-	ends := r.ends(len(sorted), borders)
+	sorted := slices.Clone(names)
+	slices.SortFunc(sorted, func(a, b string) int { return cmp.Or(compareKeys(a, b), compare(a, b)) })
+	if r.OnePer != "" {
+		ranks := rankPartners(sorted, keys, values)
+		slices.SortStableFunc(sorted, func(a, b string) int { return cmp.Or(compareKeys(a, b), ranks[a]-ranks[b]) })
+	}
+
+	ends := r.ends(len(sorted), func(at, end int) int { return at + countFitting(sorted[at:end], keys, values) })
 	if len(ends) > MaxStages {
 		return nil, call.Errorf(call.Invalid, "%s would create %d stages for %d machines; the limit is %d stages",
 			r, len(ends), len(sorted), MaxStages)
@@ -46,6 +56,50 @@ func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) 
 		at = end
 	}
 	return out, nil
+}
+
+// checkValues refuses machines whose partners are not known.
+func (r *Rules) checkValues(names []string, values map[string][]string) error {
+	if r.OnePer == "" {
+		return nil
+	}
+	lacking := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return len(values[name]) > 0 })
+	if len(lacking) == 0 {
+		return nil
+	}
+	return call.Errorf(call.Invalid, "--one-per %s: no value for %.300s; give each machine one, or exclude those "+
+		"machines with -x", r.OnePer, target.Fold(lacking))
+}
+
+// rankPartners numbers the partners within each rack or group, from 0. Partners never have the same rank.
+func rankPartners(sorted []string, keys map[string]string, values map[string][]string) map[string]int {
+	type set struct{ key, value string }
+	next := make(map[set]int)
+	ranks := make(map[string]int, len(sorted))
+	for _, name := range sorted {
+		for _, value := range values[name] {
+			ranks[name] = max(ranks[name], next[set{key: keys[name], value: value}])
+		}
+		for _, value := range values[name] {
+			next[set{key: keys[name], value: value}] = ranks[name] + 1
+		}
+	}
+	return ranks
+}
+
+// countFitting returns how many of the first machines can share a stage: they have one key, and are no partners.
+func countFitting(names []string, keys map[string]string, values map[string][]string) int {
+	taken := make(map[string]bool)
+	for i, name := range names {
+		hasPartner := slices.ContainsFunc(values[name], func(value string) bool { return taken[value] })
+		if hasPartner || keys[name] != keys[names[0]] {
+			return i
+		}
+		for _, value := range values[name] {
+			taken[value] = true
+		}
+	}
+	return len(names)
 }
 
 // CountCanaryStages returns how many of the stages end at a value of Canary, or before its last one.
@@ -78,8 +132,8 @@ func (r *Rules) checkWaits(stages int) error {
 	return call.Errorf(call.Invalid, text, stages, waits, Life.Hours())
 }
 
-// ends returns the index at which each stage of n machines ends. No stage crosses a border.
-func (r *Rules) ends(n int, borders []int) []int {
+// ends returns the index at which each stage of n machines ends. shorten may let a stage end earlier.
+func (r *Rules) ends(n int, shorten func(at, end int) int) []int {
 	var out []int
 	for at := 0; at < n; {
 		end := n
@@ -90,12 +144,7 @@ func (r *Rules) ends(n int, borders []int) []int {
 		case !r.Batch.None():
 			end = min(at+r.Batch.Up(n), n)
 		}
-		for len(borders) > 0 && borders[0] <= at {
-			borders = borders[1:]
-		}
-		if len(borders) > 0 {
-			end = min(end, borders[0])
-		}
+		end = shorten(at, end)
 		out = append(out, end)
 		at = end
 	}

@@ -511,7 +511,7 @@ var File_apipb_preview_proto protoreflect.FileDescriptor
 
 const file_apipb_preview_proto_rawDesc = "" +
 	"\n" +
-	"\x13apipb/preview.proto\x12\vdominion.v1\x1a\x12apipb/access.proto\x1a\x11apipb/alert.proto\x1a\x0fapipb/api.proto\x1a\x11apipb/label.proto\x1a\x14apipb/schedule.proto\"y\n" +
+	"\x13apipb/preview.proto\x12\vdominion.v1\x1a\x12apipb/access.proto\x1a\x11apipb/alert.proto\x1a\x0fapipb/api.proto\x1a\x11apipb/label.proto\x1a\x13apipb/rollout.proto\x1a\x14apipb/schedule.proto\"y\n" +
 	"\aPreview\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12@\n" +
 	"\vdifferences\x18\x02 \x03(\v2\x1e.dominion.v1.SettingDifferenceR\vdifferences\x12\x14\n" +
@@ -540,7 +540,7 @@ const file_apipb_preview_proto_rawDesc = "" +
 	"\x05stale\x18\x02 \x01(\tR\x05stale\"c\n" +
 	"\x14PreviewPolicyRequest\x125\n" +
 	"\x05check\x18\x01 \x01(\v2\x1f.dominion.v1.CheckPolicyRequestR\x05check\x12\x14\n" +
-	"\x05draft\x18\x02 \x01(\fR\x05draft2\xa2\x06\n" +
+	"\x05draft\x18\x02 \x01(\fR\x05draft2\xe5\x06\n" +
 	"\x0ePreviewService\x12R\n" +
 	"\x0fPreviewSetGroup\x12\x1c.dominion.v1.SetGroupRequest\x1a!.dominion.v1.PreviewGroupResponse\x12K\n" +
 	"\x12PreviewDeleteGroup\x12\x1f.dominion.v1.DeleteGroupRequest\x1a\x14.dominion.v1.Preview\x12U\n" +
@@ -550,7 +550,8 @@ const file_apipb_preview_proto_rawDesc = "" +
 	"\x13PreviewStopSchedule\x12 .dominion.v1.StopScheduleRequest\x1a$.dominion.v1.PreviewScheduleResponse\x12Q\n" +
 	"\x15PreviewSetDestination\x12\".dominion.v1.SetDestinationRequest\x1a\x14.dominion.v1.Preview\x12W\n" +
 	"\x18PreviewRemoveDestination\x12%.dominion.v1.RemoveDestinationRequest\x1a\x14.dominion.v1.Preview\x12T\n" +
-	"\rPreviewPolicy\x12!.dominion.v1.PreviewPolicyRequest\x1a .dominion.v1.CheckPolicyResponseB\x14Z\x12dominion/api/apipbb\x06proto3"
+	"\rPreviewPolicy\x12!.dominion.v1.PreviewPolicyRequest\x1a .dominion.v1.CheckPolicyResponse\x12A\n" +
+	"\rPreviewStages\x12\x1a.dominion.v1.StagesRequest\x1a\x14.dominion.v1.RolloutB\x14Z\x12dominion/api/apipbb\x06proto3"
 
 var (
 	file_apipb_preview_proto_rawDescOnce sync.Once
@@ -585,7 +586,9 @@ var file_apipb_preview_proto_goTypes = []any{
 	(*StopScheduleRequest)(nil),      // 16: dominion.v1.StopScheduleRequest
 	(*SetDestinationRequest)(nil),    // 17: dominion.v1.SetDestinationRequest
 	(*RemoveDestinationRequest)(nil), // 18: dominion.v1.RemoveDestinationRequest
-	(*CheckPolicyResponse)(nil),      // 19: dominion.v1.CheckPolicyResponse
+	(*StagesRequest)(nil),            // 19: dominion.v1.StagesRequest
+	(*CheckPolicyResponse)(nil),      // 20: dominion.v1.CheckPolicyResponse
+	(*Rollout)(nil),                  // 21: dominion.v1.Rollout
 }
 var file_apipb_preview_proto_depIdxs = []int32{
 	1,  // 0: dominion.v1.Preview.differences:type_name -> dominion.v1.SettingDifference
@@ -604,17 +607,19 @@ var file_apipb_preview_proto_depIdxs = []int32{
 	17, // 13: dominion.v1.PreviewService.PreviewSetDestination:input_type -> dominion.v1.SetDestinationRequest
 	18, // 14: dominion.v1.PreviewService.PreviewRemoveDestination:input_type -> dominion.v1.RemoveDestinationRequest
 	8,  // 15: dominion.v1.PreviewService.PreviewPolicy:input_type -> dominion.v1.PreviewPolicyRequest
-	2,  // 16: dominion.v1.PreviewService.PreviewSetGroup:output_type -> dominion.v1.PreviewGroupResponse
-	0,  // 17: dominion.v1.PreviewService.PreviewDeleteGroup:output_type -> dominion.v1.Preview
-	3,  // 18: dominion.v1.PreviewService.PreviewSetLabels:output_type -> dominion.v1.PreviewLabelsResponse
-	5,  // 19: dominion.v1.PreviewService.PreviewSetRules:output_type -> dominion.v1.PreviewRulesResponse
-	7,  // 20: dominion.v1.PreviewService.PreviewSetSchedule:output_type -> dominion.v1.PreviewScheduleResponse
-	7,  // 21: dominion.v1.PreviewService.PreviewStopSchedule:output_type -> dominion.v1.PreviewScheduleResponse
-	0,  // 22: dominion.v1.PreviewService.PreviewSetDestination:output_type -> dominion.v1.Preview
-	0,  // 23: dominion.v1.PreviewService.PreviewRemoveDestination:output_type -> dominion.v1.Preview
-	19, // 24: dominion.v1.PreviewService.PreviewPolicy:output_type -> dominion.v1.CheckPolicyResponse
-	16, // [16:25] is the sub-list for method output_type
-	7,  // [7:16] is the sub-list for method input_type
+	19, // 16: dominion.v1.PreviewService.PreviewStages:input_type -> dominion.v1.StagesRequest
+	2,  // 17: dominion.v1.PreviewService.PreviewSetGroup:output_type -> dominion.v1.PreviewGroupResponse
+	0,  // 18: dominion.v1.PreviewService.PreviewDeleteGroup:output_type -> dominion.v1.Preview
+	3,  // 19: dominion.v1.PreviewService.PreviewSetLabels:output_type -> dominion.v1.PreviewLabelsResponse
+	5,  // 20: dominion.v1.PreviewService.PreviewSetRules:output_type -> dominion.v1.PreviewRulesResponse
+	7,  // 21: dominion.v1.PreviewService.PreviewSetSchedule:output_type -> dominion.v1.PreviewScheduleResponse
+	7,  // 22: dominion.v1.PreviewService.PreviewStopSchedule:output_type -> dominion.v1.PreviewScheduleResponse
+	0,  // 23: dominion.v1.PreviewService.PreviewSetDestination:output_type -> dominion.v1.Preview
+	0,  // 24: dominion.v1.PreviewService.PreviewRemoveDestination:output_type -> dominion.v1.Preview
+	20, // 25: dominion.v1.PreviewService.PreviewPolicy:output_type -> dominion.v1.CheckPolicyResponse
+	21, // 26: dominion.v1.PreviewService.PreviewStages:output_type -> dominion.v1.Rollout
+	17, // [17:27] is the sub-list for method output_type
+	7,  // [7:17] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name
@@ -629,6 +634,7 @@ func file_apipb_preview_proto_init() {
 	file_apipb_alert_proto_init()
 	file_apipb_api_proto_init()
 	file_apipb_label_proto_init()
+	file_apipb_rollout_proto_init()
 	file_apipb_schedule_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

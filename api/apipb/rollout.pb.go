@@ -138,10 +138,12 @@ func (x *Rolling) GetWaitsFor() string {
 
 // Rollout describes the stages of a job, with their rules and progress.
 type Rollout struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rules         string                 `protobuf:"bytes,1,opt,name=rules,proto3" json:"rules,omitempty"` // the rules of the rollout, written as flags: "--canary 1,25% --max-failures 1"
-	Stages        []*Stage               `protobuf:"bytes,2,rep,name=stages,proto3" json:"stages,omitempty"`
-	Now           *Rolling               `protobuf:"bytes,3,opt,name=now,proto3" json:"now,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Rules  string                 `protobuf:"bytes,1,opt,name=rules,proto3" json:"rules,omitempty"` // the rules of the rollout, written as flags: "--canary 1,25% --max-failures 1"
+	Stages []*Stage               `protobuf:"bytes,2,rep,name=stages,proto3" json:"stages,omitempty"`
+	Now    *Rolling               `protobuf:"bytes,3,opt,name=now,proto3" json:"now,omitempty"`
+	// with --one-per: for each value, the machines of the job that share it (folded, as in web[1-3])
+	Partners      []string `protobuf:"bytes,4,rep,name=partners,proto3" json:"partners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,6 +195,13 @@ func (x *Rollout) GetStages() []*Stage {
 func (x *Rollout) GetNow() *Rolling {
 	if x != nil {
 		return x.Now
+	}
+	return nil
+}
+
+func (x *Rollout) GetPartners() []string {
+	if x != nil {
+		return x.Partners
 	}
 	return nil
 }
@@ -290,6 +299,58 @@ func (x *Stage) GetSkipped() string {
 	return ""
 }
 
+type StagesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // machine names (folded, as in web[1-3])
+	Rules         string                 `protobuf:"bytes,2,opt,name=rules,proto3" json:"rules,omitempty"` // the rules of the rollout, written as flags: "--batch 5 --one-per labels.pair"
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StagesRequest) Reset() {
+	*x = StagesRequest{}
+	mi := &file_apipb_rollout_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StagesRequest) ProtoMessage() {}
+
+func (x *StagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_rollout_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StagesRequest.ProtoReflect.Descriptor instead.
+func (*StagesRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_rollout_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StagesRequest) GetNames() string {
+	if x != nil {
+		return x.Names
+	}
+	return ""
+}
+
+func (x *StagesRequest) GetRules() string {
+	if x != nil {
+		return x.Rules
+	}
+	return ""
+}
+
 type SteerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Job   string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -304,7 +365,7 @@ type SteerRequest struct {
 
 func (x *SteerRequest) Reset() {
 	*x = SteerRequest{}
-	mi := &file_apipb_rollout_proto_msgTypes[3]
+	mi := &file_apipb_rollout_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +377,7 @@ func (x *SteerRequest) String() string {
 func (*SteerRequest) ProtoMessage() {}
 
 func (x *SteerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_rollout_proto_msgTypes[3]
+	mi := &file_apipb_rollout_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +390,7 @@ func (x *SteerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRequest.ProtoReflect.Descriptor instead.
 func (*SteerRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_rollout_proto_rawDescGZIP(), []int{3}
+	return file_apipb_rollout_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SteerRequest) GetJob() string {
@@ -362,7 +423,7 @@ type SteerResponse struct {
 
 func (x *SteerResponse) Reset() {
 	*x = SteerResponse{}
-	mi := &file_apipb_rollout_proto_msgTypes[4]
+	mi := &file_apipb_rollout_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -374,7 +435,7 @@ func (x *SteerResponse) String() string {
 func (*SteerResponse) ProtoMessage() {}
 
 func (x *SteerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_rollout_proto_msgTypes[4]
+	mi := &file_apipb_rollout_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -387,7 +448,7 @@ func (x *SteerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerResponse.ProtoReflect.Descriptor instead.
 func (*SteerResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_rollout_proto_rawDescGZIP(), []int{4}
+	return file_apipb_rollout_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SteerResponse) GetNow() *Rolling {
@@ -411,11 +472,12 @@ const file_apipb_rollout_proto_rawDesc = "" +
 	"\bfailures\x18\x06 \x01(\x04R\bfailures\x12\x1c\n" +
 	"\ttolerated\x18\a \x01(\x04R\ttolerated\x12\x1b\n" +
 	"\tpaused_by\x18\b \x01(\tR\bpausedBy\x12\x1b\n" +
-	"\twaits_for\x18\t \x01(\tR\bwaitsFor\"s\n" +
+	"\twaits_for\x18\t \x01(\tR\bwaitsFor\"\x8f\x01\n" +
 	"\aRollout\x12\x14\n" +
 	"\x05rules\x18\x01 \x01(\tR\x05rules\x12*\n" +
 	"\x06stages\x18\x02 \x03(\v2\x12.dominion.v1.StageR\x06stages\x12&\n" +
-	"\x03now\x18\x03 \x01(\v2\x14.dominion.v1.RollingR\x03now\"\xbb\x01\n" +
+	"\x03now\x18\x03 \x01(\v2\x14.dominion.v1.RollingR\x03now\x12\x1a\n" +
+	"\bpartners\x18\x04 \x03(\tR\bpartners\"\xbb\x01\n" +
 	"\x05Stage\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1a\n" +
@@ -423,7 +485,10 @@ const file_apipb_rollout_proto_rawDesc = "" +
 	"\banswered\x18\x04 \x01(\x04R\banswered\x12\x16\n" +
 	"\x06failed\x18\x05 \x01(\tR\x06failed\x12 \n" +
 	"\vunreachable\x18\x06 \x01(\tR\vunreachable\x12\x18\n" +
-	"\askipped\x18\a \x01(\tR\askipped\"L\n" +
+	"\askipped\x18\a \x01(\tR\askipped\";\n" +
+	"\rStagesRequest\x12\x14\n" +
+	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
+	"\x05rules\x18\x02 \x01(\tR\x05rules\"L\n" +
 	"\fSteerRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05pause\x18\x02 \x01(\bR\x05pause\x12\x14\n" +
@@ -443,13 +508,14 @@ func file_apipb_rollout_proto_rawDescGZIP() []byte {
 	return file_apipb_rollout_proto_rawDescData
 }
 
-var file_apipb_rollout_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_apipb_rollout_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_apipb_rollout_proto_goTypes = []any{
 	(*Rolling)(nil),       // 0: dominion.v1.Rolling
 	(*Rollout)(nil),       // 1: dominion.v1.Rollout
 	(*Stage)(nil),         // 2: dominion.v1.Stage
-	(*SteerRequest)(nil),  // 3: dominion.v1.SteerRequest
-	(*SteerResponse)(nil), // 4: dominion.v1.SteerResponse
+	(*StagesRequest)(nil), // 3: dominion.v1.StagesRequest
+	(*SteerRequest)(nil),  // 4: dominion.v1.SteerRequest
+	(*SteerResponse)(nil), // 5: dominion.v1.SteerResponse
 }
 var file_apipb_rollout_proto_depIdxs = []int32{
 	2, // 0: dominion.v1.Rollout.stages:type_name -> dominion.v1.Stage
@@ -473,7 +539,7 @@ func file_apipb_rollout_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_rollout_proto_rawDesc), len(file_apipb_rollout_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

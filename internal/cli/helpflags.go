@@ -20,7 +20,8 @@ var flagGroups = []struct{ name, title, flags string }{
 	},
 	{
 		"Stages", "Stages (see: dominion help rollouts):",
-		"canary batch order-by healthy-for no-health-check pause confirm max-failures ignore-unreachable no-turn",
+		"canary batch order-by one-per not-after healthy-for no-health-check pause confirm max-failures " +
+			"ignore-unreachable no-turn",
 	},
 	{"Output", "Output:", "quiet diff sort fold follow raw live output"},
 	{"Waiting", "Waiting:", "timeout wait-for at async"},

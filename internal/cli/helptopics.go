@@ -64,6 +64,10 @@ const rolloutsTopic = `A rollout runs an order in stages, and stops when too man
   --order-by KEY       takes one group of machines at a time. KEY is the word
                        group, a glob of groups such as group=rack*, a label
                        such as labels.rack, or a fact such as facts.os
+  --one-per KEY        never takes down two machines with the same value, as
+                       with labels.pair. The keys are those of --order-by
+  --not-after 04:00    begins no stage after that time. The remaining machines
+                       are skipped, and "dominion job rerun" takes them
   --healthy-for 1m     waits that long after each stage, also the last, and then
                        checks its machines
   --no-health-check    leaves out the check before the next stage, for an order
@@ -77,6 +81,11 @@ every machine of the previous stage has a result. With --order-by, a stage never
 mixes two groups. If you give --order-by without --batch and --canary, each
 group is one stage.
 
+With --one-per, all machines that share a value are partners, also outside the
+target. A machine is skipped if a partner is offline or in maintenance, or has
+failed, whatever --max-failures says. Without --batch and --canary, each stage
+takes one machine of each value. --dry-run shows the stages.
+
 Just before the next stage of a change, and at least 10 s after a canary stage,
 the overlord checks the machines of the last one. A machine has failed unless it
 answers, can connect again, and has no unit that has newly failed or keeps
@@ -89,9 +98,9 @@ unreachable machine counts as a failure, unless you give --ignore-unreachable.
 When more machines fail than --max-failures allows, the rollout stops. Calls
 that have already started finish, and all remaining machines are skipped.
 
-Rollouts that reboot or have a step with always take turns: if two of them share
-a machine, only one has a stage running. --no-turn skips the wait, and is
-audited.
+Rollouts that reboot, have a step with always, or have --one-per take turns: if
+two of them share a machine or a pair of partners, only one has a stage running.
+--no-turn skips the wait, and is audited.
 
 The overlord runs the rollout, so it continues after your command has exited. A
 rollout expires after 24 hours. You cannot combine it with --wait-for.
@@ -101,6 +110,8 @@ Examples:
   dominion run '@web' --canary 1,10%,100% -- systemctl restart nginx
   # Upgrade a tenth at a time, and tolerate a few failures
   dominion call '*' package.upgrade --batch 10% --pause 5m --max-failures 2%
+  # Upgrade one machine of each pair at a time, until 04:00
+  dominion call '@db' package.upgrade --one-per labels.pair --not-after 04:00
   # Show the stages of a rollout
   dominion job show 0c52a1
   # Pause the rollout before its next stage

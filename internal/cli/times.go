@@ -104,6 +104,22 @@ func ParseAt(text string, now time.Time) (t time.Time, err error) {
 	return t, nil
 }
 
+// ParseNotAfter reads the value of --not-after. A bare time of day means its first occurrence after start, which is
+// zero for an order that starts now.
+func ParseNotAfter(text string, start, now time.Time) (time.Time, error) {
+	if !start.IsZero() && TimeOfDay().MatchString(text) {
+		now = start
+	}
+	t, err := ParseAt(text, now)
+	switch {
+	case err != nil:
+		return t, fmt.Errorf("--not-after %s: %w", text, err)
+	case !t.After(start):
+		return t, fmt.Errorf("--not-after %s is %s, which is not after --at", text, phrase.LocalStamp(t))
+	}
+	return t.Truncate(time.Second), nil
+}
+
 // ParseSince reads the value of --since.
 func ParseSince(text string, now time.Time) (time.Time, error) {
 	t, err := parsePast("--since", text, now)

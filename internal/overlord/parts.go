@@ -82,7 +82,7 @@ func (o *Overlord) listParts() []core.Part {
 		backupstatus.API{Core: o.Core}.Part(),
 		backupstatus.RoomPart(o.Core),
 		policies.Part(),
-		previews.New(o.targets, o.labels, o.rules, o.schedules, o.alerts, policies).Part(),
+		previews.New(o.targets, o.labels, o.rules, o.schedules, o.alerts, policies, o.jobs).Part(),
 		rosterapprovals.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
 		o.targets.Inventories.Part(),
 		o.status.Part(),

@@ -161,6 +161,9 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 		if err := MetaHealth.At(call.JobID(j.id).String()).Delete(ctx, tx); err != nil {
 			return nil, 0, err
 		}
+		if err := MetaPartners.At(call.JobID(j.id).String()).Delete(ctx, tx); err != nil {
+			return nil, 0, err
+		}
 		if err := tx.exec(ctx, "DELETE FROM jobs WHERE num = $1", j.num); err != nil {
 			return nil, 0, err
 		}

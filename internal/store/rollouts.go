@@ -27,6 +27,9 @@ type Rollout struct {
 // MetaHealth has what a rollout knows of the health of its machines, by the id of its job. It is pruned with the job.
 var MetaHealth = meta.NewFamily[job.Health]("health/", meta.JSON, meta.Warn)
 
+// MetaPartners has the partners of a rollout with --one-per, by the id of its job. It is pruned with the job.
+var MetaPartners = meta.NewFamily[job.Partners]("partners/", meta.JSON, meta.Fail)
+
 const rolloutColumns = "job, rules, stages, begun, since_ms, rested_ms, confirmed, paused_by"
 
 func scanRollout(s scan.Row) (Rollout, error) {
@@ -60,6 +63,18 @@ func (tx *Tx) SteerRollout(ctx context.Context, job call.JobID, pausedBy string,
 // Rollout returns the stages of a job. The error wraps ErrNotFound when it has none.
 func (r *Reader) Rollout(ctx context.Context, job call.JobID) (Rollout, error) {
 	return scan.One(ctx, r.q, scanRollout, "rollout "+job.String(), "SELECT "+rolloutColumns+" FROM rollouts WHERE job = $1", job[:])
+}
+
+// ListPartnerRollouts returns the jobs with --one-per that are open, or have closed since a time.
+func (r *Reader) ListPartnerRollouts(ctx context.Context, since time.Time) ([]call.JobID, error) {
+	scanID := func(s scan.Row) (id call.JobID, err error) {
+		raw, err := scan.Bytes(s)
+		copy(id[:], raw)
+		return id, err
+	}
+	const query = `SELECT id FROM jobs JOIN rollouts ON job = id
+		WHERE (closed_ms = 0 OR closed_ms >= $1) AND rules LIKE '%--one-per %' ORDER BY num`
+	return scan.All(ctx, r.q, scanID, query, column.Millis(since))
 }
 
 // Outcome is the machines and the status of a result group, without its output.

@@ -60,6 +60,9 @@ const (
 	// PreviewServicePreviewPolicyProcedure is the fully-qualified name of the PreviewService's
 	// PreviewPolicy RPC.
 	PreviewServicePreviewPolicyProcedure = "/dominion.v1.PreviewService/PreviewPolicy"
+	// PreviewServicePreviewStagesProcedure is the fully-qualified name of the PreviewService's
+	// PreviewStages RPC.
+	PreviewServicePreviewStagesProcedure = "/dominion.v1.PreviewService/PreviewStages"
 )
 
 // PreviewServiceClient is a client for the dominion.v1.PreviewService service.
@@ -86,6 +89,8 @@ type PreviewServiceClient interface {
 	// PreviewPolicy is like AccessService.CheckPolicy, with a draft in place of the policy in force. The caller needs the
 	// right overlord.policy, and must be allowed to read the facts of all machines.
 	PreviewPolicy(context.Context, *apipb.PreviewPolicyRequest) (*apipb.CheckPolicyResponse, error)
+	// PreviewStages returns the stages into which FleetService.RollOut would divide some machines now.
+	PreviewStages(context.Context, *apipb.StagesRequest) (*apipb.Rollout, error)
 }
 
 // NewPreviewServiceClient constructs a client for the dominion.v1.PreviewService service. By
@@ -153,6 +158,12 @@ func NewPreviewServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithSchema(previewServiceMethods.ByName("PreviewPolicy")),
 			connect.WithClientOptions(opts...),
 		),
+		previewStages: connect.NewClient[apipb.StagesRequest, apipb.Rollout](
+			httpClient,
+			baseURL+PreviewServicePreviewStagesProcedure,
+			connect.WithSchema(previewServiceMethods.ByName("PreviewStages")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -167,6 +178,7 @@ type previewServiceClient struct {
 	previewSetDestination    *connect.Client[apipb.SetDestinationRequest, apipb.Preview]
 	previewRemoveDestination *connect.Client[apipb.RemoveDestinationRequest, apipb.Preview]
 	previewPolicy            *connect.Client[apipb.PreviewPolicyRequest, apipb.CheckPolicyResponse]
+	previewStages            *connect.Client[apipb.StagesRequest, apipb.Rollout]
 }
 
 // PreviewSetGroup calls dominion.v1.PreviewService.PreviewSetGroup.
@@ -250,6 +262,15 @@ func (c *previewServiceClient) PreviewPolicy(ctx context.Context, req *apipb.Pre
 	return nil, err
 }
 
+// PreviewStages calls dominion.v1.PreviewService.PreviewStages.
+func (c *previewServiceClient) PreviewStages(ctx context.Context, req *apipb.StagesRequest) (*apipb.Rollout, error) {
+	response, err := c.previewStages.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PreviewServiceHandler is an implementation of the dominion.v1.PreviewService service.
 type PreviewServiceHandler interface {
 	// PreviewSetGroup previews FleetService.SetGroup.
@@ -274,6 +295,8 @@ type PreviewServiceHandler interface {
 	// PreviewPolicy is like AccessService.CheckPolicy, with a draft in place of the policy in force. The caller needs the
 	// right overlord.policy, and must be allowed to read the facts of all machines.
 	PreviewPolicy(context.Context, *apipb.PreviewPolicyRequest) (*apipb.CheckPolicyResponse, error)
+	// PreviewStages returns the stages into which FleetService.RollOut would divide some machines now.
+	PreviewStages(context.Context, *apipb.StagesRequest) (*apipb.Rollout, error)
 }
 
 // NewPreviewServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -337,6 +360,12 @@ func NewPreviewServiceHandler(svc PreviewServiceHandler, opts ...connect.Handler
 		connect.WithSchema(previewServiceMethods.ByName("PreviewPolicy")),
 		connect.WithHandlerOptions(opts...),
 	)
+	previewServicePreviewStagesHandler := connect.NewUnaryHandlerSimple(
+		PreviewServicePreviewStagesProcedure,
+		svc.PreviewStages,
+		connect.WithSchema(previewServiceMethods.ByName("PreviewStages")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/dominion.v1.PreviewService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case PreviewServicePreviewSetGroupProcedure:
@@ -357,6 +386,8 @@ func NewPreviewServiceHandler(svc PreviewServiceHandler, opts ...connect.Handler
 			previewServicePreviewRemoveDestinationHandler.ServeHTTP(w, r)
 		case PreviewServicePreviewPolicyProcedure:
 			previewServicePreviewPolicyHandler.ServeHTTP(w, r)
+		case PreviewServicePreviewStagesProcedure:
+			previewServicePreviewStagesHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -400,4 +431,8 @@ func (UnimplementedPreviewServiceHandler) PreviewRemoveDestination(context.Conte
 
 func (UnimplementedPreviewServiceHandler) PreviewPolicy(context.Context, *apipb.PreviewPolicyRequest) (*apipb.CheckPolicyResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewPolicy is not implemented"))
+}
+
+func (UnimplementedPreviewServiceHandler) PreviewStages(context.Context, *apipb.StagesRequest) (*apipb.Rollout, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.PreviewService.PreviewStages is not implemented"))
 }

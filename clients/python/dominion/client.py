@@ -140,15 +140,21 @@ class Client:
         where: str | None = None,
         canary: str | None = None,
         batch: str | None = None,
+        one_per: str | None = None,
+        not_after: str | None = None,
         max_failures: int | None = None,
         healthy_for: float | None = None,
         no_health_check: bool = False,
         yes_count: int | None = None,
         dry_run: bool = False,
     ) -> Answers:
-        """Run steps as call runs a method. A result has "changed", and under "steps" the outcome of each."""
+        """Run steps as call runs a method. A result has "changed", and under "steps" the outcome of each.
+
+        one_per is a key such as "labels.pair", and not_after a time such as "04:00".
+        """
         flags = program.flags(exclude=exclude, where=where, yes_count=yes_count, dry_run=dry_run)
         flags += program.flags(canary=canary, batch=batch, max_failures=max_failures)
+        flags += program.flags(one_per=one_per, not_after=not_after)
         flags += program.flags(healthy_for=_duration(healthy_for), no_health_check=no_health_check or None)
         flags += self._force
         file, text = _read_steps(steps)

@@ -83,6 +83,11 @@ var flags = []struct {
 		"cron",
 		"specify the times in crontab format, such as --cron '0 3 * * *'",
 	}},
+	{"--one-per --not-after", FlagAdvice{
+		"cron",
+		"a schedule has no stages, because each machine runs it by itself; give each partner a schedule with its " +
+			"own --cron, and limit late starts with --within",
+	}},
 	{"--last --after --from", FlagAdvice{Flag: "since"}},
 	{"--duration", FlagAdvice{Flag: "for"}},
 	{"--expires --expiry --duration", FlagAdvice{Flag: "ttl"}},

@@ -1,6 +1,7 @@
 package jobview
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,7 +112,7 @@ func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 	if f.Async {
 		o.Approval = client.LeaveRequest
 	}
-	if err = f.Stages.set(cmd, o); err != nil {
+	if err = f.Stages.set(cmd, o, cmp.Or(o.At, f.askedAt)); err != nil {
 		return err
 	}
 	return f.delegate.Set(cmd, o)

@@ -55,6 +55,9 @@ func (o *Ordering) Connect(ctx context.Context) (err error) {
 		o.View.App.Note("%s: no stage can begin after %s, when your login expires",
 			o.View.Name, phrase.StampOf(&login.Until))
 	}
+	if limit := o.Request.Options.Rollout.NotAfter; !limit.IsZero() {
+		o.View.App.Note("%s: no stage begins after %s", o.View.Name, phrase.LocalStamp(limit))
+	}
 	return nil
 }
 

@@ -47,6 +47,11 @@ func (v *View) writePreview(d *document.Preview, denied []string) error {
 			return err
 		}
 	}
+	for _, stage := range d.Stages {
+		if err := v.App.Text("    %s\n", stage.Describe()); err != nil {
+			return err
+		}
+	}
 	for _, w := range d.Ways {
 		if err := v.App.Text("    %s: %s\n", HopsText(append(w.Hops, "")), phrase.FoldedNames(w.Names)); err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,6 +26,10 @@ const RolloutHelp = `--canary and --batch run the order in stages; see: dominion
 type RolloutFlags struct {
 	rules                        rollout.Rules
 	canary, batch, most, orderBy string
+	notAfter                     string
+
+	// HasJobStages lets --not-after stand alone, because the command takes the stages of a job.
+	HasJobStages bool
 }
 
 // Register adds the flags to cmd.
@@ -45,9 +50,13 @@ func (f *RolloutFlags) Register(cmd *cobra.Command) {
 			"resume)")
 	fl.BoolVar(&f.rules.NoTurn, "no-turn", false, "do not wait for other rollouts; this is audited")
 	fl.StringVar(&f.orderBy, "order-by", "", "run on one group at a time, by `KEY`: group, group=rack*, labels.rack or a fact such as facts.os")
+	fl.StringVar(&f.rules.OnePer, "one-per", "",
+		"never take down two machines with the same value of `KEY`, such as labels.pair; the keys are those of --order-by")
+	fl.StringVar(&f.notAfter, "not-after", "",
+		"begin no stage after `TIME` in your time zone, such as 04:00 or +2h, and skip the remaining machines (default: no limit)")
 	for flag, words := range map[string][]string{
 		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts.", "labels."},
-		"healthy-for": {"30s", "5m"},
+		"healthy-for": {"30s", "5m"}, "one-per": {"group=", "facts.", "labels."}, "not-after": {"+1h", "04:00"},
 	} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)); err != nil {
 			panic(err) // a bug: the flag does not exist
@@ -55,8 +64,8 @@ func (f *RolloutFlags) Register(cmd *cobra.Command) {
 	}
 }
 
-// set validates the flags and applies them to o.
-func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
+// set validates the flags and applies them to o. start is the time of --at, or zero.
+func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options, start time.Time) (err error) {
 	given, any := cmd.Flags().Changed, false
 	for _, flag := range []struct {
 		name string
@@ -66,6 +75,8 @@ func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		{"batch", func() error { f.rules.Batch, err = rollout.ParseBatch(f.batch); return err }},
 		{"max-failures", func() error { f.rules.MaxFailures, err = rollout.ParseFailures(f.most); return err }},
 		{"order-by", func() error { f.rules.OrderBy = f.orderBy; return nil }},
+		{"one-per", f.checkOnePer},
+		{"not-after", func() error { f.rules.NotAfter, err = cli.ParseNotAfter(f.notAfter, start, time.Now()); return err }},
 		{"ignore-unreachable", nil},
 		{"pause", nil},
 		{"healthy-for", nil},
@@ -86,13 +97,27 @@ func (f *RolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 	if !any {
 		return nil
 	}
-	if err := f.rules.Check(); err != nil {
+	if given("wait-for") && given("not-after") {
+		return cli.Usagef("--not-after is for stages, which cannot wait for offline machines; omit it, because no " +
+			"machine starts after --wait-for is over, or omit --wait-for")
+	}
+	limit := rollout.Rules{NotAfter: f.rules.NotAfter}
+	changesOnlyLimit := f.HasJobStages && limit.HasLimits() && f.rules.String() == limit.String()
+	if err := f.rules.Check(); err != nil && !changesOnlyLimit {
 		return cli.Usagef("%s", call.DetailOf(err))
 	}
 	if given("wait-for") {
 		return cli.Usagef("--wait-for cannot be used with stages, because offline machines would delay the next stage")
 	}
 	o.Rollout = f.rules
+	return nil
+}
+
+// checkOnePer refuses an empty key, as from a variable that is not set. The rules would take it for no limit.
+func (f *RolloutFlags) checkOnePer() error {
+	if f.rules.OnePer == "" {
+		return errors.New("--one-per: expected a key such as labels.pair")
+	}
 	return nil
 }
 

@@ -89,7 +89,7 @@ it would skip, and asks for confirmation.`,
 		}
 		r.cmd, r.terms.Check, r.terms.IsScript = cmd, r.check, !a.InTerm
 		r.terms.ForReal = !how.DryRun && cmd.Flags().Changed("dry-run")
-		if r.terms.NoStages && opt.Rollout.On() {
+		if r.terms.NoStages && (opt.Rollout.On() || opt.Rollout.HasLimits()) {
 			return cli.Usagef("--no-stages cannot be used with rollout flags such as --batch")
 		}
 		dash := cmd.ArgsLenAtDash()
@@ -120,6 +120,7 @@ it would skip, and asks for confirmation.`,
 	cmd.Flags().StringVar(&r.raw, "args", "", "pass all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
+	how.Stages.HasJobStages = true
 	cmd.Flags().Lookup("dry-run").Usage += " (default: as in the original job)"
 	return cmd
 }

@@ -3,6 +3,7 @@ package orders
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -26,7 +27,7 @@ const (
 var runFields = []string{"user", "dir", "login", "env", "stdin"}
 
 // stageFlagNames are the flags that decide about the stages of a rerun.
-var stageFlagNames = []string{"canary", "batch", "order-by", "no-stages"}
+var stageFlagNames = []string{"canary", "batch", "order-by", "one-per", "no-stages"}
 
 // rerunHint builds the command that repeats a job. Each text of the overlord in it is one quoted value.
 type rerunHint struct {
@@ -143,6 +144,9 @@ func (h *rerunHint) keptFlags() []string {
 	rules, err := rollout.Parse(h.job.Rollout.Rules)
 	if err != nil {
 		return append(words, "--batch", valuePlaceholder)
+	}
+	if h.isTyped("not-after") || rules.IsOverdue(time.Now()) {
+		rules.NotAfter = time.Time{}
 	}
 	return append(words, cli.QuoteWords(strings.Fields(rules.String()))...)
 }

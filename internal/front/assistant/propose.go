@@ -58,6 +58,8 @@ type stages struct {
 	MaxFailures string `json:"max_failures,omitempty" jsonschema:"stop after more failures than this, such as 2 or 5%; default: 0"`
 	Pause       string `json:"pause,omitempty" jsonschema:"the time between two stages, such as 5m"`
 	HealthyFor  string `json:"healthy_for,omitempty" jsonschema:"check the machines so long after a stage, such as 1m"`
+	OnePer      string `json:"one_per,omitempty" jsonschema:"never take down two machines with the same value of a key, such as labels.pair"`
+	NotAfter    string `json:"not_after,omitempty" jsonschema:"begin no stage after a time, such as 2027-01-05T04:00:00Z"`
 }
 
 type proposeAnswer struct {
@@ -171,7 +173,7 @@ func (c *session) findProposable(method string) (module.Schema, error) {
 }
 
 func (s stages) parse() (rules rollout.Rules, _ error) {
-	var badCanary, badBatch, badFailures, badPause, badHealth error
+	var badCanary, badBatch, badFailures, badPause, badHealth, badLimit error
 	if s.Canary != "" {
 		rules.Canary, badCanary = rollout.ParseStages(s.Canary)
 	}
@@ -181,10 +183,14 @@ func (s stages) parse() (rules rollout.Rules, _ error) {
 	if s.MaxFailures != "" {
 		rules.MaxFailures, badFailures = rollout.ParseFailures(s.MaxFailures)
 	}
+	if s.NotAfter != "" {
+		rules.NotAfter, badLimit = rollout.ParseNotAfter(s.NotAfter)
+	}
+	rules.OnePer = s.OnePer
 	rules.Pause, badPause = parseDuration("pause", s.Pause)
 	rules.HealthyFor, badHealth = parseDuration("healthy_for", s.HealthyFor)
 
-	if err := cmp.Or(badCanary, badBatch, badFailures, badPause, badHealth); err != nil || s == (stages{}) {
+	if err := cmp.Or(badCanary, badBatch, badFailures, badPause, badHealth, badLimit); err != nil || s == (stages{}) {
 		return rules, err
 	}
 	return rules, rules.Check()

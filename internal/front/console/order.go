@@ -204,7 +204,7 @@ func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft, ha
 	if d.Away = ui.Shorten(phrase.ReadableNames(away), 500); d.Count == 0 {
 		return errors.New("no machine would get the order")
 	}
-	if rules := d.request.Options.Rollout; rules.On() && rules.OrderBy == "" { // Only the overlord knows the racks.
+	if rules := d.request.Options.Rollout; rules.On() && rules.OrderBy == "" && rules.OnePer == "" { // Only the overlord knows the values.
 		stages, err := rules.Stages(found.Names, nil)
 		var sizes []string
 		for _, stage := range stages {

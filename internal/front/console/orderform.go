@@ -190,6 +190,8 @@ func readStages(form url.Values) (r rollout.Rules, err error) {
 		{"pause", func(s string) { r.Pause, err = input.DurationWithUnit(s) }},
 		{"healthy-for", func(s string) { r.HealthyFor, err = input.DurationWithUnit(s) }},
 		{"order-by", func(s string) { r.OrderBy = s }},
+		{"one-per", func(s string) { r.OnePer = s }},
+		{"not-after", func(s string) { r.NotAfter, err = rollout.ParseNotAfter(s) }},
 	} {
 		if text := strings.TrimSpace(form.Get(f.key)); text != "" {
 			if f.read(text); err != nil {

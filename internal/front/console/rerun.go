@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/order"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/rollout"
 	"dominion/target"
 )
 
@@ -61,7 +63,7 @@ func (s *sentOrders) fillIn(job call.JobID, form url.Values) (lacking []string, 
 func fillInStages(flags string, form url.Values) {
 	fields := []string{
 		"canary", "batch", "max-failures", "pause", "order-by", "confirm", "ignore-unreachable", "no-turn",
-		"healthy-for", "no-health-check",
+		"healthy-for", "no-health-check", "one-per", "not-after",
 	}
 	key := ""
 	for word := range strings.FieldsSeq(flags) {
@@ -71,6 +73,9 @@ func fillInStages(flags string, form url.Values) {
 		if slices.Contains(fields, key) {
 			form.Set(key, word)
 		}
+	}
+	if limit, err := rollout.ParseNotAfter(form.Get("not-after")); err == nil && limit.Before(time.Now()) {
+		form.Del("not-after")
 	}
 }
 

@@ -31,6 +31,9 @@ type Preview struct {
 	Silent    []string `json:"silent,omitempty"`    // sub-overlords that did not report their groups' members
 	Ways      []Way    `json:"ways,omitempty"`
 
+	// Stages is set for an order with --one-per or --not-after.
+	Stages []Stage `json:"stages,omitempty" csv:"optional"`
+
 	// Unreachable has the machines that may match, but whose sub-overlord did not say so.
 	Unreachable []string `json:"unreachable,omitempty" csv:"optional"`
 }

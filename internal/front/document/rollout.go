@@ -1,6 +1,7 @@
 package document
 
 import (
+	"fmt"
 	"time"
 
 	"dominion/client"
@@ -51,9 +52,20 @@ func RolloutOf(r *client.Rollout) *Rollout {
 	if r == nil {
 		return nil
 	}
-	d := &Rollout{Rules: r.Rules, Now: RolloutProgressOf(&r.Now), Stages: make([]Stage, len(r.Stages))}
-	for i, s := range r.Stages {
-		d.Stages[i] = Stage{i + 1, s.Key, s.Names, s.Machines, s.Answered, s.Failed, s.Unreachable, s.Skipped}
-	}
-	return d
+	return &Rollout{Rules: r.Rules, Now: RolloutProgressOf(&r.Now), Stages: StagesOf(r)}
 }
+
+// StagesOf converts the stages of a rollout. It returns nil for nil.
+func StagesOf(r *client.Rollout) []Stage {
+	if r == nil {
+		return nil
+	}
+	stages := make([]Stage, len(r.Stages))
+	for i, s := range r.Stages {
+		stages[i] = Stage{i + 1, s.Key, s.Names, s.Machines, s.Answered, s.Failed, s.Unreachable, s.Skipped}
+	}
+	return stages
+}
+
+// Describe returns the line that a dry run shows for a stage.
+func (s Stage) Describe() string { return fmt.Sprintf("stage %d: %s", s.Stage, s.Machines) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"dominion/call"
 	"dominion/client"
@@ -82,7 +83,8 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 	if err := compare(ctx, &r); err != nil {
 		return Outcome{}, err
 	}
-	if needsStages(&info, len(names)) && !opt.NoStages {
+	hasNewLimit := info.Rollout != nil && r.Options.Rollout.HasLimits()
+	if (needsStages(&info, len(names)) || hasNewLimit) && !opt.NoStages {
 		if err := again.keepStages(ctx, &r.Options); err != nil {
 			return Outcome{}, err
 		}
@@ -101,7 +103,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 // explainEmptyRerun returns an error unless the job is done.
 func (s *Sender) explainEmptyRerun(left *client.Rerun) error {
 	switch {
-	case len(left.Unknown) > 0:
+	case len(left.Unknown) > 0, len(left.Held) > 0:
 		return NoMachineError("no machines remain; nothing to rerun")
 	case len(left.Ran) > 0:
 		s.Face.Tell("nothing to rerun; to run the call again on %s, add --repeat", phrase.FoldedNames(left.Ran))
@@ -114,15 +116,15 @@ func (s *Sender) explainEmptyRerun(left *client.Rerun) error {
 	return nil
 }
 
-// needsStages reports whether the stages of a job still matter on some of its machines. A check of health matters even
-// on one.
+// needsStages reports whether the stages of a job still matter on some of its machines. A check of health and the
+// limits matter even on one.
 func needsStages(job *client.JobInfo, machines int) bool {
 	if job.Rollout == nil {
 		return false
 	}
 
 	rules, _ := rollout.Parse(job.Rollout.Rules) // keepStages reports the error.
-	return machines > 1 || rules.HealthyFor > 0
+	return machines > 1 || rules.HealthyFor > 0 || rules.HasLimits()
 }
 
 var excludesGroup = lazyregexp.New(`(!|\^| -x ).*@`)
@@ -173,6 +175,13 @@ type repetition struct {
 // keepStages gives an order the job's stages, unless it has its own.
 func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 	rules, err := rollout.Parse(p.job.Rollout.Rules)
+	if rules.IsOverdue(time.Now()) || rules.IsOverdue(o.At) {
+		if o.Rollout.NotAfter.IsZero() {
+			p.Face.Tell("the job's --not-after %s is over, so the rerun has none", phrase.LocalStamp(rules.NotAfter))
+		}
+		rules.NotAfter = time.Time{}
+	}
+
 	switch {
 	case o.Rollout.On():
 		if o.Rollout.String() != p.job.Rollout.Rules {
@@ -181,6 +190,14 @@ func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 		if o.Rollout.HealthyFor == 0 && rules.HealthyFor > 0 && !o.Rollout.NoHealthCheck {
 			o.Rollout.HealthyFor = rules.HealthyFor
 			p.Face.Tell("keeping the job's --healthy-for %s", rules.HealthyFor)
+		}
+		if o.Rollout.OnePer == "" && rules.OnePer != "" {
+			o.Rollout.OnePer = rules.OnePer
+			p.Face.Tell("keeping the job's --one-per %s", rules.OnePer)
+		}
+		if o.Rollout.NotAfter.IsZero() && !rules.NotAfter.IsZero() {
+			o.Rollout.NotAfter = rules.NotAfter
+			p.Face.Tell("keeping the job's --not-after %s", phrase.LocalStamp(rules.NotAfter))
 		}
 		return nil
 	case err != nil:
@@ -191,6 +208,9 @@ func (p *repetition) keepStages(ctx context.Context, o *client.Options) error {
 			"omit --wait-for, or add --no-stages to run on all machines at once", p.job.ID)
 	}
 
+	if !o.Rollout.NotAfter.IsZero() {
+		rules.NotAfter = o.Rollout.NotAfter
+	}
 	o.Rollout = rules
 	isPersonal, err := p.Conn.SignsPersonally(ctx)
 	if isPersonal {

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/module"
+	"dominion/rollout"
 )
 
 // checkRerunFilter reports an order that repeats the job of its --rerun without that job's other arguments or stages.
@@ -57,6 +58,7 @@ func (s *Sender) checkRerunFilter(ctx context.Context, r *Request, schema module
 			"specify the stages again, or confirm with --batch 100%%", job.ID))
 	}
 	tell(ctx, findEarlyStart(&job, *r)...)
+	tell(ctx, findDroppedLimits(&job, r.Options.Rollout)...)
 	if err := s.reportUndoneSteps(ctx, &job, schema, args); err != nil {
 		return err
 	}
@@ -113,4 +115,20 @@ func findEarlyStart(job *client.JobInfo, r Request) []string {
 	}
 	const text = "the job was scheduled for %s, but this order would run now; specify --at again"
 	return []string{fmt.Sprintf(text, phrase.LocalStamp(job.Starts))}
+}
+
+// findDroppedLimits returns the likely mistakes of repeating a job without its limits for stages.
+func findDroppedLimits(job *client.JobInfo, given rollout.Rules) (mistakes []string) {
+	if job.Rollout == nil {
+		return nil
+	}
+	const text = "job %s had %s %s, but this order does not; specify it again"
+	rules, _ := rollout.Parse(job.Rollout.Rules) // Rules that cannot be read have no limit that could be named.
+	if rules.OnePer != "" && given.OnePer == "" {
+		mistakes = append(mistakes, fmt.Sprintf(text, job.ID, "--one-per", rules.OnePer))
+	}
+	if rules.NotAfter.After(time.Now()) && given.NotAfter.IsZero() {
+		mistakes = append(mistakes, fmt.Sprintf(text, job.ID, "--not-after", phrase.LocalStamp(rules.NotAfter)))
+	}
+	return mistakes
 }

@@ -99,6 +99,7 @@ func (s *Sender) preview(ctx context.Context, p *Prepared) (*document.Preview, e
 		Names: slices.Concat([]string{}, r.Names), Unknown: slices.Concat([]string{}, ListMissing(r)),
 		Guarded: p.NeedsConfirmation(), Conflicts: r.Conflicts, Silent: r.Silent,
 		Maintenance: document.MaintenanceOf(r.Maintenance), Offline: r.Offline, Unreachable: ListUndecided(r),
+		Stages: document.StagesOf(p.Rollout),
 	}
 	if d.Count > 0 {
 		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, p.Args, r.Names, request.PreviewAt)

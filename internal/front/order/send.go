@@ -146,6 +146,11 @@ func (s *Sender) SendPrepared(ctx context.Context, p *Prepared) (out Outcome, er
 		out.Preview, err = s.preview(ctx, p)
 		return out, err
 	}
+	if p.IsDryRun {
+		for _, stage := range document.StagesOf(p.Rollout) {
+			s.Face.Tell("%s", stage.Describe())
+		}
+	}
 	out.Undecided = ListUndecided(p.Resolved)
 	out.Job, err = p.Send(ctx)
 	return out, err

@@ -137,6 +137,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	SignOnService/Provider SignOnService/SignOn RosterService/ReadRoster RosterService/ForgetRoster
 	RosterService/RosterStates RosterService/AskApproval RosterService/ListRequests RosterService/AnswerRequest
 	RosterService/ReadRequestFile RosterPreviewService/PreviewRoster PreviewService/PreviewSetSchedule
+	PreviewService/PreviewStages
 	ScheduleControlService/ResumeSchedule ScheduleControlService/PreviewRename CleanupService/ListRunningSteps
 	OwnerService/FindOwners HealthService/ProbeServices HealthService/ShowReadRights`
 

@@ -42,7 +42,8 @@ func (s *site) order(groups int) *store.Job {
 		}
 		ctx := s.t.Context()
 		return errors.Join(tx.AddResults(ctx, j.ID, rows), tx.AddRollout(ctx, store.Rollout{Job: j.ID, Since: s.now}),
-			store.MetaHealth.At(j.ID.String()).Set(ctx, tx, job.Health{}))
+			store.MetaHealth.At(j.ID.String()).Set(ctx, tx, job.Health{}),
+			store.MetaPartners.At(j.ID.String()).Set(ctx, tx, job.Partners{}))
 	})
 	s.jobs = append(s.jobs, j)
 	return &s.jobs[len(s.jobs)-1]
@@ -84,6 +85,9 @@ func (s *site) there(j store.Job) bool {
 	_, rerr := s.db.Rollout(s.t.Context(), j.ID)
 	if errors.Is(err, store.ErrNotFound) != errors.Is(rerr, store.ErrNotFound) {
 		s.t.Errorf("job %s: %v; its stages: %v", j.ID, err, rerr)
+	}
+	if _, found, _ := store.MetaPartners.At(j.ID.String()).Get(s.t.Context(), s.db); found != (err == nil) {
+		s.t.Errorf("job %s: its partners are stored: %t; reading the job: %v", j.ID, found, err)
 	}
 	if _, found, _ := store.MetaHealth.At(j.ID.String()).Get(s.t.Context(), s.db); found != (err == nil) {
 		s.t.Errorf("job %s: %v; its health is stored: %t", j.ID, err, found)

@@ -21,6 +21,8 @@ import (
 type Script struct {
 	Line string // Line is the shell code for an order or a step. A real shell would fail with it.
 	Lock string // Lock names a thing whose lock the script takes before it runs. It may be empty.
+	// Work, if set, is called at the start of each run, and may take time. The run fails if it returns false.
+	Work func(machine string) bool
 
 	released chan struct{}
 	takes    time.Duration // takes is zero unless the script finishes by itself after that time.
@@ -122,6 +124,9 @@ func (d *hostedDaemon) Run(ctx context.Context, c process.Command) (*process.Res
 	}
 
 	finished := s.noteStart(d.host)
+	if s.Work != nil && !s.Work(filepath.Base(d.host.dir)) {
+		return &process.Result{Exit: 1}, nil
+	}
 	select {
 	case <-finished:
 	case <-s.released:

@@ -206,7 +206,8 @@ func declareFields() map[string]fields {
 			"waits_for": text,
 		},
 		"Rollout": {
-			"rules": text,
+			"rules":    text,
+			"partners": folded,
 		},
 		"Stage": {
 			"names":       folded,

@@ -9,5 +9,8 @@ func (s *Stalls) PretendStall(d time.Duration) {
 	s.latest, s.looked = noteLook(s.latest, time.Now().Add(-d), time.Now()), time.Now()
 }
 
+// NoPartners completes a wire for rollouts without --one-per, which use none of its methods.
+type NoPartners struct{ partnerFinder }
+
 // TakesTurns exports takesTurns.
 func (p *Plan) TakesTurns() bool { return p.takesTurns() }

@@ -44,6 +44,14 @@ func (p *Plan) holdsSuccesses() bool { return p.Rollout != nil && p.Rollout.Rule
 const detailNoCanary = "stopped after stage 1, because no canary was reachable; " +
 	"to choose among the connected machines, use --connected"
 
+func (r *Run) explainNoCanary() string {
+	if r.Plan.Rollout.Rules.OnePer == "" {
+		return detailNoCanary
+	}
+	return "stopped after stage 1, because no canary was reachable and had all its partners up; exclude the canaries " +
+		"and their partners with -x"
+}
+
 // lacksCanary reports whether no machine has tried a change in the stage of the canaries.
 func (r *Run) lacksCanary() bool {
 	r.mu.Lock()

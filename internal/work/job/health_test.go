@@ -16,7 +16,7 @@ import (
 )
 
 // noProbes is a wire whose machines never answer a probe.
-type noProbes struct{}
+type noProbes struct{ job.NoPartners }
 
 func (noProbes) Probe(context.Context, *fleetpb.Branch) map[string]probe.Report { return nil }
 

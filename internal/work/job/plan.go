@@ -70,6 +70,8 @@ type Plan struct {
 	// Set with Rollout: each machine's stage, from 0, and each stage's positions in Machines, ascending.
 	stageOf []int32
 	stages  [][]int32
+
+	setsOf map[string][][]string // setsOf has the sets of Rollout.Partners that contain a machine.
 }
 
 // NewPlan checks that the arguments and salt match the order's digest, and that the names match its root

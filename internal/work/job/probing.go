@@ -31,12 +31,20 @@ type prober interface {
 func (r *Run) probeMachines(
 	ctx context.Context, p prober, machines []string, patience time.Duration,
 ) map[string]probe.Report {
+	attempt := func(left []string) map[string]probe.Report { return p.Probe(ctx, r.Plan.findReach(left)) }
+	return r.repeatProbes(ctx, attempt, machines, patience)
+}
+
+// repeatProbes is probeMachines with a function that makes one attempt on some sorted machines.
+func (r *Run) repeatProbes(
+	ctx context.Context, attempt func([]string) map[string]probe.Report, machines []string, patience time.Duration,
+) map[string]probe.Report {
 	reports := make(map[string]probe.Report, len(machines))
 	health := r.readHealth()
 	began := time.Now()
 	for left := slices.Sorted(slices.Values(machines)); len(left) > 0; {
 		asked := time.Now()
-		maps.Copy(reports, p.Probe(ctx, r.Plan.findReach(left)))
+		maps.Copy(reports, attempt(left))
 
 		end := later(r.postpone(began.Add(patience)), r.findOwnGraceEnd())
 		left = slices.DeleteFunc(left, func(machine string) bool {

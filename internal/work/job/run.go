@@ -73,6 +73,7 @@ type wire interface {
 	SkipSuperseded(ctx context.Context, machines []string) error
 	carrier
 	prober
+	partnerFinder
 }
 
 // A keeper makes results durable.

@@ -20,6 +20,8 @@ type Rollout struct {
 	Stages []rollout.Stage // each of Plan.Machines is in exactly one
 	State  rollout.State   // the stored state
 	Health Health          // as stored
+
+	Partners Partners // Partners is empty without Rules.OnePer.
 }
 
 // IsFailure reports whether a result counts against the tolerated failures. With a check of health, so does each
@@ -59,7 +61,7 @@ func (p *Plan) divide() error {
 	for i, k := range p.stageOf {
 		p.stages[k] = append(p.stages[k], int32(i))
 	}
-	return nil
+	return p.indexPartners()
 }
 
 // rolling is the state of a running rollout. Run.mu guards the fields that change.
@@ -82,6 +84,8 @@ type rolling struct {
 	reported  chan struct{}    // reported holds a token after a result was held or stored.
 	succeeded map[int][]string // succeeded has, by stage, the machines for checkStage.
 	watched   int              // watched is Rollout.CountWatchedStages.
+
+	harmed map[string]string // harmed has DescribeHarm of each stored result that has one, with Rules.OnePer.
 }
 
 func newRolling(p *Plan) *rolling {
@@ -93,6 +97,7 @@ func newRolling(p *Plan) *rolling {
 		exceeded: make(chan struct{}), steered: make(chan struct{}, 1),
 		health: p.Rollout.Health, held: newFolder(p), reported: make(chan struct{}, 1),
 		succeeded: make(map[int][]string), watched: p.Rollout.CountWatchedStages(),
+		harmed: make(map[string]string),
 	}
 	for k, at := range p.stages {
 		ro.awaited[k], ro.over[k] = len(at), make(chan struct{})
@@ -115,13 +120,16 @@ func (r *Run) countFailuresLocked(at []int32, res call.Result, status call.Statu
 	if ro == nil {
 		return
 	}
-	if res.Code == call.Stopped && res.Cause != call.Superseded {
+	if res.Code == call.Stopped && !isSingleSkip(res.Cause) {
 		ro.leftWhy = res.Detail
 	}
 	if r.Plan.Rollout.IsFailure(res.Code, res.Cause, status) {
 		r.addFailuresLocked(at)
 	}
 }
+
+// isSingleSkip reports whether a machine was skipped for a reason of its own, while the rollout goes on.
+func isSingleSkip(c call.Cause) bool { return c == call.Superseded || c == call.Partner }
 
 func (r *Run) addFailuresLocked(at []int32) {
 	ro := r.rolling
@@ -162,8 +170,11 @@ func (r *Run) countStoredLocked(g Group) {
 			continue
 		}
 		k := int(r.Plan.stageOf[i])
-		if k == 0 && g.Status != call.Unreachable && g.Cause != call.Superseded {
+		if k == 0 && g.Status != call.Unreachable && !isSingleSkip(g.Cause) {
 			ro.hasTested = true
+		}
+		if harm := DescribeHarm(g.Code, g.Cause, g.Status); harm != "" && r.Plan.Rollout.Rules.OnePer != "" {
+			ro.harmed[name] = harm
 		}
 		if g.Code == call.OK && r.Plan.Rollout.looksBack() {
 			ro.succeeded[k] = append(ro.succeeded[k], name)
@@ -240,7 +251,6 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			return
 		}
 		now, running := r.readStage()
-		expiry := r.expiry
 		switch {
 		case r.restored != nil && r.Cancelled():
 			r.surveyStages(ctx, w)
@@ -262,10 +272,10 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			r.leaveOut(neverSent())
 			return
 		case now.Stage == 1 && r.lacksCanary():
-			r.leaveOut(call.Result{Code: call.Stopped, Cause: call.NoCanary, Detail: detailNoCanary})
+			r.leaveOut(call.Result{Code: call.Stopped, Cause: call.NoCanary, Detail: r.explainNoCanary()})
 			return
-		case !time.Now().Before(expiry):
-			r.leaveOut(call.Result{Code: call.Expired, Detail: fmt.Sprintf("the order expired at %s, before stage %d of %d", expiry.UTC().Format(time.RFC3339), now.Stage+1, now.Stages)})
+		case r.isTooLate():
+			r.leaveOut(call.Result{Code: call.Expired, Detail: r.explainExpiry(now)})
 			return
 		case r.Plan.Order.Early(time.Now()):
 			r.shared.turns.leave(r)
@@ -283,11 +293,39 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			if !r.probeBeforeStage(ctx, w, k, now.Stage) {
 				continue
 			}
-			if r.skipSuperseded(ctx, w, r.Plan.Rollout.Stages[now.Stage].Names) != nil || r.begin(ctx, k) != nil {
+			if r.skipSuperseded(ctx, w, r.Plan.Rollout.Stages[now.Stage].Names) != nil {
+				return
+			}
+			if !r.checkPartners(ctx, w, now.Stage) || !r.mayBegin() {
+				continue
+			}
+			if r.begin(ctx, k) != nil {
 				return
 			}
 		}
 	}
+}
+
+// isTooLate reports whether no further stage may begin.
+func (r *Run) isTooLate() bool {
+	now := time.Now()
+	return !now.Before(r.expiry) || r.Plan.Rollout.Rules.IsOverdue(now)
+}
+
+// explainExpiry returns the detail for the machines whose stage would begin too late.
+func (r *Run) explainExpiry(now *rollout.Progress) string {
+	stage := fmt.Sprintf("stage %d of %d", now.Stage+1, now.Stages)
+	rules := &r.Plan.Rollout.Rules
+	if rules.IsOverdue(later(time.Now(), r.Plan.Order.Expiry)) {
+		return fmt.Sprintf("--not-after %s has passed before %s", rules.NotAfter.UTC().Format(time.RFC3339), stage)
+	}
+	return fmt.Sprintf("the order expired at %s, before %s", r.expiry.UTC().Format(time.RFC3339), stage)
+}
+
+// mayBegin reports whether the next stage is still due, after the time that its checks have taken.
+func (r *Run) mayBegin() bool {
+	now, _ := r.readStage()
+	return now.Step == rollout.Begin && !r.isTooLate() && !r.Cancelled()
 }
 
 // probeBeforeStage makes the probes that a stage needs, and reports whether it may still begin after them.
@@ -308,10 +346,7 @@ func (r *Run) probeBeforeStage(ctx context.Context, p prober, k keeper, stage in
 	if err == nil && willBeChecked && !await.Closed(r.rolling.exceeded) {
 		err = r.recordBefore(ctx, p, k, stage)
 	}
-
-	now, _ := r.readStage()
-	isDue := now.Step == rollout.Begin && time.Now().Before(r.expiry)
-	return err == nil && isDue && !r.Cancelled()
+	return err == nil && r.mayBegin()
 }
 
 // A stageWatcher is a wire that may refuse machines when their stage is about to begin.
@@ -332,6 +367,7 @@ func (r *Run) hold(ctx context.Context, until time.Time) {
 	if until.IsZero() || until.After(r.expiry) {
 		until = r.expiry
 	}
+	until = pickSooner(until, r.Plan.Rollout.Rules.NotAfter)
 	t := time.NewTimer(time.Until(until))
 	defer t.Stop()
 	select {

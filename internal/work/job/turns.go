@@ -25,6 +25,9 @@ func (p *Plan) takesTurns() bool {
 	if p.Rollout == nil || !p.changesMachines() {
 		return false
 	}
+	if p.Rollout.Rules.OnePer != "" {
+		return true
+	}
 	if p.Steps != nil {
 		return p.Steps.Restarts || p.Steps.Cleanup > 0
 	}
@@ -53,14 +56,21 @@ func (q *turnQueue) join(r *Run, skipsWait bool) (blocker *Run) {
 	return findBlocker(r, q.runs[:slices.Index(q.runs, r)])
 }
 
-// findBlocker returns the first of the rollouts ahead that shares a machine with r, or nil.
+// findBlocker returns the first of the rollouts ahead that shares a machine with r, or has a partner of one, or nil.
 func findBlocker(r *Run, ahead []*Run) *Run {
 	for _, other := range ahead {
-		if slices.ContainsFunc(other.Plan.Machines(), r.Concerns) {
+		if r.dependsOn(other) || other.dependsOn(r) {
 			return other
 		}
 	}
 	return nil
+}
+
+// dependsOn reports whether another rollout has one of the machines of this one, or a partner of one.
+func (r *Run) dependsOn(other *Run) bool {
+	return slices.ContainsFunc(other.Plan.Machines(), func(machine string) bool {
+		return r.Concerns(machine) || r.Plan.setsOf[machine] != nil
+	})
 }
 
 // leave removes a rollout's place, if it has one, and wakes the rollouts behind it.

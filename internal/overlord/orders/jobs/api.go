@@ -251,7 +251,7 @@ func tookPB(took []time.Duration) []uint64 {
 }
 
 func sendGroup(ctx context.Context, g job.Group, out eventSender) error {
-	return out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: hideServices(ctx, groupPB(g))}})
+	return out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: hidePartner(ctx, hideServices(ctx, groupPB(g)))}})
 }
 
 func groupPB(g job.Group) *apipb.ResultGroup {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,10 +15,12 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/machine/label"
+	"dominion/internal/machine/partial"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/unstoredstops"
 	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/policy"
 	"dominion/internal/work/job"
@@ -39,18 +42,69 @@ func (jm *Manager) RollOut(ctx context.Context, r *apipb.RollOutRequest, out *co
 
 // stagesOf assigns the machines of an order to stages.
 func (jm *Manager) stagesOf(ctx context.Context, rules *rollout.Rules, names []string) (*job.Rollout, error) {
-	if _, hidden := caller.ViewOf(ctx).Split(policy.Facts, names); hidden != nil && rules.OrderBy != "" {
+	_, hidden := caller.ViewOf(ctx).Split(policy.Facts, names)
+	if hidden != nil && rules.OrderBy != "" {
 		return nil, caller.ErrUnreadable(ctx, policy.Facts, "all machines of a rollout with --order-by")
 	}
+	if hidden != nil && rules.OnePer != "" {
+		return nil, caller.ErrUnreadable(ctx, policy.Facts, "all machines of a rollout with --one-per")
+	}
+
 	keys, err := jm.keysOf(ctx, rules.OrderBy, names)
 	if err != nil {
 		return nil, err
 	}
-	stages, err := rules.Stages(names, keys)
+	values, err := jm.findValues(ctx, rules.OnePer)
 	if err != nil {
 		return nil, err
 	}
-	return &job.Rollout{Rules: *rules, Stages: stages}, nil
+	stages, err := rules.StagesApart(names, keys, values)
+	if err != nil {
+		return nil, err
+	}
+	return &job.Rollout{Rules: *rules, Stages: stages, Partners: job.Partners{Sets: listSets(names, values)}}, nil
+}
+
+// StagePreview answers the preview of a rollout.
+type StagePreview struct{ Jobs *Manager }
+
+// PreviewStages implements PreviewServiceHandler.
+func (p StagePreview) PreviewStages(ctx context.Context, r *apipb.StagesRequest) (*apipb.Rollout, error) {
+	rules, err := rollout.Parse(r.Rules)
+	if err != nil {
+		return nil, err
+	}
+	names, err := target.Unfold(r.Names)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "names: %v", err)
+	}
+	ro, err := p.Jobs.stagesOf(ctx, &rules, nameset.Sort(names))
+	if err != nil {
+		return nil, err
+	}
+
+	return describeStages(ro), nil
+}
+
+// describeStages converts a rollout without its progress. It names no partner outside the order.
+func describeStages(ro *job.Rollout) *apipb.Rollout {
+	out := &apipb.Rollout{Rules: ro.Rules.String()}
+	isOrdered := make(map[string]bool)
+	for _, s := range ro.Stages {
+		stage := &apipb.Stage{Names: target.Fold(s.Names), Key: s.Key, Machines: uint64(len(s.Names))}
+		out.Stages = append(out.Stages, stage)
+		for _, name := range s.Names {
+			isOrdered[name] = true
+		}
+	}
+
+	for _, folded := range ro.Partners.Sets {
+		set, _ := target.Unfold(folded) // This overlord has folded them.
+		if set = slices.DeleteFunc(set, func(name string) bool { return !isOrdered[name] }); len(set) > 1 {
+			out.Partners = append(out.Partners, target.Fold(set))
+		}
+	}
+	return out
 }
 
 // keysOf returns each machine's --order-by key, such as its rack or group, where it has one.
@@ -70,19 +124,7 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 			return nil, call.Errorf(call.Invalid, text, by)
 		}
 	case fact:
-		steps := strings.Split(path, ".")
-		for m, err := range jm.Storage.DB.Facts(ctx) {
-			if err != nil {
-				return nil, fmt.Errorf("read the facts: %w", err)
-			}
-			if _, asked := slices.BinarySearch(names, m.Name); !asked {
-				continue
-			}
-			if key := factAt(m.Facts, steps); key != "" {
-				keys[m.Name] = key
-			}
-		}
-		if err := jm.addFactsBelow(ctx, steps, names, keys); err != nil {
+		if _, err := jm.readFact(ctx, path, names, keys); err != nil {
 			return nil, err
 		}
 	default:
@@ -96,45 +138,57 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 	return keys, nil
 }
 
-// addFactsBelow sets the keys of the machines below sub-overlords to a fact.
-func (jm *Manager) addFactsBelow(ctx context.Context, path, names []string, keys map[string]string) error {
-	below := slices.DeleteFunc(slices.Clone(names), jm.Directory.Now().IsOwn)
-	if len(below) == 0 {
-		return nil
+// readFact sets the keys of some sorted machines to a fact. It returns those whose sub-overlord has not answered.
+func (jm *Manager) readFact(ctx context.Context, fact string, names []string, keys map[string]string) ([]string, error) {
+	path := strings.Split(fact, ".")
+	for m, err := range jm.Storage.DB.Facts(ctx) {
+		if err != nil {
+			return nil, fmt.Errorf("read the facts: %w", err)
+		}
+		if _, asked := slices.BinarySearch(names, m.Name); !asked {
+			continue
+		}
+		if key := factAt(m.Facts, path); key != "" {
+			keys[m.Name] = key
+		}
 	}
 
+	below := slices.DeleteFunc(slices.Clone(names), jm.Directory.Now().IsOwn)
+	if len(below) == 0 {
+		return nil, nil
+	}
 	facts, err := jm.routes.FetchFacts(ctx, below)
 	for name, doc := range facts {
 		if key := factAt(doc, path); key != "" {
 			keys[name] = key
 		}
 	}
-	return err
+	return nameset.Subtract(below, slices.Sorted(maps.Keys(facts))), err
 }
 
 // groupOf sets each machine's key to its first matching group by name; by is "group" or "group=GLOB".
 func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys map[string]string) error {
-	_, glob, _ := strings.Cut(by, "=")
-	pattern, err := target.Glob(cmp.Or(glob, "*"))
-	if err != nil {
-		return call.Errorf(call.Invalid, "--order-by %s: %v", by, err)
-	}
-	groups, err := jm.targets.FindGroups(ctx, targets.GroupQuery{All: true, Among: names, Freshness: targets.ByAsking})
-	if err != nil {
-		return err
-	}
+	groups, err := jm.matchGroups(ctx, "--order-by", by, names)
 	for group, found := range groups {
-		members := found.Members
-		if !pattern.Match(group) {
-			continue
-		}
-		for _, m := range members {
+		for _, m := range found.Members {
 			if _, asked := slices.BinarySearch(names, m); asked && (keys[m] == "" || group < keys[m]) {
 				keys[m] = group
 			}
 		}
 	}
-	return nil
+	return err
+}
+
+// matchGroups returns the groups that the value of a flag, "group" or "group=GLOB", stands for.
+func (jm *Manager) matchGroups(ctx context.Context, flag, by string, names []string) (targets.Groups, error) {
+	_, glob, _ := strings.Cut(by, "=")
+	pattern, err := target.Glob(cmp.Or(glob, "*"))
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%s %s: %v", flag, by, err)
+	}
+	groups, err := jm.targets.FindGroups(ctx, targets.GroupQuery{All: true, Among: names, Freshness: targets.ByAsking})
+	maps.DeleteFunc(groups, func(group string, _ partial.Group) bool { return !pattern.Match(group) })
+	return groups, err
 }
 
 const maxKey = 100 // bytes of a key taken from a fact
@@ -293,7 +347,7 @@ func (jm *Manager) addStages(ctx context.Context, j store.Job, summary *apipb.Jo
 	hasSucceeded := func(machine string) bool { return status[machine] == call.Answered }
 	summary.Checks = listChecksPB(ctx, ro.ListChecks(!j.Closed.IsZero(), hasSucceeded))
 
-	out := &apipb.Rollout{Rules: ro.Rules.String(), Stages: make([]*apipb.Stage, len(ro.Stages))}
+	out := describeStages(ro)
 	at := rollout.Position{Stages: len(ro.Stages), Failures: failures, Over: ro.State.Begun}
 	at.Watched = ro.CountWatchedStages()
 	for i, s := range ro.Stages {
@@ -305,10 +359,11 @@ func (jm *Manager) addStages(ctx context.Context, j store.Job, summary *apipb.Jo
 		if i < ro.State.Begun && len(by[0]) > 0 {
 			at.Over = min(at.Over, i)
 		}
-		out.Stages[i] = &apipb.Stage{
-			Names: target.Fold(s.Names), Key: s.Key, Machines: uint64(len(s.Names)), Answered: uint64(len(by[call.Answered])),
-			Failed: target.Fold(by[call.DidFail]), Unreachable: target.Fold(by[call.Unreachable]), Skipped: target.Fold(by[call.Skipped]),
-		}
+		stage := out.Stages[i]
+		stage.Answered = uint64(len(by[call.Answered]))
+		stage.Failed = target.Fold(by[call.DidFail])
+		stage.Unreachable = target.Fold(by[call.Unreachable])
+		stage.Skipped = target.Fold(by[call.Skipped])
 	}
 	if n := ro.State.Begun; n < at.Stages {
 		at.Coming = len(ro.Stages[n].Names)

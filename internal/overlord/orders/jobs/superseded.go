@@ -62,7 +62,11 @@ func (r *Running) skip(machines []string, why string) {
 	r.sending.Lock()
 	defer r.sending.Unlock()
 	r.Run.Skip(machines, call.Result{Code: call.Stopped, Cause: call.Superseded, Detail: why})
+	r.refuseSkippedLocked(machines, why)
+}
 
+// refuseSkippedLocked needs r.sending.
+func (r *Running) refuseSkippedLocked(machines []string, why string) {
 	below := slices.DeleteFunc(machines, func(m string) bool { return r.Run.NextHop(m) == m })
 	if len(below) > 0 {
 		refusal := recheck.Refusal{Machines: nameset.Sort(below), Why: call.Errorf(call.Denied, "%s", why)}

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/overlord/lifecycle/labels"
 	"dominion/internal/overlord/monitoring/alerts"
 	"dominion/internal/overlord/monitoring/sharedrules"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/overlord/orders/scheduler"
 	"dominion/internal/overlord/permissions/access"
 	"dominion/internal/overlord/server/policyapi"
@@ -24,6 +25,7 @@ type API struct {
 	labels.LabelPreview
 	sharedrules.RulePreview
 	scheduler.SchedulePreview
+	jobs.StagePreview
 	*alerts.DestinationPreview
 	*policyapi.PolicyPreview
 }
@@ -31,13 +33,14 @@ type API struct {
 // New returns an API.
 func New(
 	tr *targets.Resolver, ms *labels.Service, rk *sharedrules.Keeper,
-	sk *scheduler.Keeper, as *alerts.Service, ra policyapi.API,
+	sk *scheduler.Keeper, as *alerts.Service, ra policyapi.API, jm *jobs.Manager,
 ) API {
 	return API{
 		GroupPreview:       targets.GroupPreview{Resolver: tr},
 		LabelPreview:       labels.LabelPreview{Service: ms},
 		RulePreview:        sharedrules.RulePreview{Keeper: rk},
 		SchedulePreview:    scheduler.SchedulePreview{Keeper: sk},
+		StagePreview:       jobs.StagePreview{Jobs: jm},
 		DestinationPreview: alerts.NewDestinationPreview(as),
 		PolicyPreview:      policyapi.NewPolicyPreview(ra),
 	}

@@ -79,7 +79,7 @@ func (c Caller) MayUse(path string) error {
 		"FleetService/Watch", "FleetService/Jobs", "FleetService/Cancel", "HistoryService/LateResults", "AdminService/RenewOperator",
 		"WatcherService/Heartbeat", "AccessService/ShowPolicy", "RosterService/ReadRoster", "RosterService/RosterStates",
 		"RosterService/AskApproval", "RosterService/ListRequests", "RosterService/AnswerRequest",
-		"AccessService/CheckPolicy", "HistoryService/Recheck":
+		"AccessService/CheckPolicy", "HistoryService/Recheck", "PreviewService/PreviewStages":
 		return nil
 	}
 	if strings.HasPrefix(path, serving.PathFiles) && (method == callargs.MethodPut || method == callargs.MethodScript || method == upgrade.MethodUpgrade) {

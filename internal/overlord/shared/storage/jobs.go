@@ -48,6 +48,11 @@ func (k *Storage) Rollout(ctx context.Context, id call.JobID) (*job.Rollout, err
 	if ro.Health, _, err = store.MetaHealth.At(id.String()).Get(ctx, k.DB); err != nil {
 		return nil, err
 	}
+	if ro.Rules.OnePer != "" {
+		if ro.Partners, _, err = store.MetaPartners.At(id.String()).Get(ctx, k.DB); err != nil {
+			return nil, err
+		}
+	}
 	for line := range strings.SplitSeq(row.Stages, "\n") {
 		key, folded, _ := strings.Cut(line, "\t")
 		names, err := target.Unfold(folded)
@@ -104,6 +109,11 @@ func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record
 		}
 		if p.Rollout != nil {
 			if err := tx.AddRollout(ctx, stages); err != nil {
+				return err
+			}
+		}
+		if p.Rollout != nil && p.Rollout.Rules.OnePer != "" {
+			if err := store.MetaPartners.At(p.ID.String()).Set(ctx, tx, p.DescribePartners()); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,162 @@
+package simtest
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"dominion/internal/testing/fleettest/memnet"
+)
+
+// startPairs starts four machines, of which m01 and m02 are one pair, and m03 and m04 another.
+func (s *site) startPairs() []*agent {
+	agents := s.startAgents(4)
+	s.root.do("label set m01,m02 pair=a")
+	s.root.do("label set m03,m04 pair=b")
+	return agents
+}
+
+// ranOn wants the command to have run on exactly some sorted machines.
+func (l *ledger) ranOn(machines ...string) {
+	l.t.Helper()
+	if !slices.Equal(l.Runs(), machines) {
+		l.t.Errorf("%q ran on %q; want %q", l.Line, l.Runs(), machines)
+	}
+}
+
+func TestOnePerShowsStagesAndRefusesEarly(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.startPairs()
+		s.root.do("run m* --one-per labels.pair --dry-run -- true").prints("stage 1: m[01,03]", "stage 2: m[02,04]")
+		s.root.do("run m* --one-per labels.pair --canary 1 --dry-run -o jsonl -- true").prints(`"stage":3`)
+		s.root.do("call m* file.write --one-per labels.pair --dry-run content=x path=" + s.path("f")).
+			tells("stage 1: m[01,03]")
+
+		s.root.do("label remove m04 pair")
+		for line, text := range map[string]string{
+			"call m* test.ping --one-per labels.pair":                 "no value for m04",
+			"call m01 test.ping --one-per pair":                       "expected group",
+			"call m01 test.ping --batch 1 --one-per=":                 "expected a key",
+			"call m01 test.ping --one-per labels.pair --wait-for 1h":  "cannot be used with stages",
+			"call m01 test.ping --not-after +1h":                      "--batch 100%",
+			"call m01 test.ping --not-after +1h --wait-for 1h":        "omit it",
+			"call m01 test.ping --batch 1 --not-after +1h --at +2h":   "not after --at",
+			"call m01 test.ping --batch 1 --not-after 1999-01-01":     "in the past",
+			"schedule set a m01 --every 1h --one-per group test.ping": "a schedule has no stages",
+		} {
+			before := s.findNewestJob()
+			if s.root.ends(2, line).tells(text); s.findNewestJob() != before {
+				t.Errorf("%s has made a job", line)
+			}
+		}
+		s.root.do("call m* -x m04 test.ping --one-per labels.pair")
+		s.root.do("call m* test.ping --one-per facts.os").tells("stage 4 of 4")
+	})
+}
+
+func TestRerunKeepsPartnersApart(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.startPairs()
+		work := s.ledger("work")
+		work.Work = func(machine string) bool { return machine != "m01" }
+		s.root.try("run m* --one-per labels.pair --max-failures 4 --shell --", work.Line).exits(3).
+			tells("m02: its partner m01 has failed")
+		work.ranOn("m01", "m03", "m04")
+		job := s.findNewestJob()
+
+		s.root.try("run m* --rerun "+job+" --batch 2 --shell --", work.Line).exits(2).tells("had --one-per labels.pair")
+		s.root.try("job rerun "+job+" --batch 2 --max-failures 4 --shell --", work.Line).exits(3).
+			tells("keeping the job's --one-per", "m02: its partner m01 has failed")
+		work.ranOn("m01", "m01", "m03", "m04")
+
+		work.Work = nil
+		s.root.do("job rerun "+job+" --shell --", work.Line)
+		work.ranOn("m01", "m01", "m01", "m02", "m03", "m04")
+	})
+}
+
+func TestRerunHoldsThePartnerOfAnUnknown(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		agents := s.startPairs()
+		work := s.slowLedger("work", 10*time.Second)
+		c := s.root.start("run m01,m02 --one-per labels.pair --max-failures 2 --shell --", work.Line)
+		s.Until("m01 works", func() bool { return len(work.Runs()) == 1 })
+		agents[0].Kill()
+		s.minion("m01")
+		c.exits(3).tells("its partner m01 has an unknown outcome")
+
+		job := s.findNewestJob()
+		s.root.try("job rerun "+job+" --shell --", work.Line).tells("left out m02, because the job may have left")
+		work.ranOn("m01")
+		s.root.do("job rerun "+job+" --include-unknown --shell --", work.Line)
+		work.ranOn("m01", "m01", "m02")
+	})
+}
+
+func TestUnhealthyPartnerCountsAsFailed(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		agents := s.startPairs()
+		c, change := s.root.startChange("run m* --one-per labels.pair --max-failures 4 --pause 30s")
+		agents[0].failService("db.service")
+		c.exits(3).tells("its partner m01 has failed")
+		s.root.try("job rerun "+s.findNewestJob()+" --shell --", change.Line).tells("failed the health check again")
+		change.ranOn("m01", "m03", "m04")
+	})
+}
+
+func TestPartnersInMaintenanceAndHiddenOnes(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.config.Policy = s.write("policy.yaml", "rules:\n- {who: [ann], calls: ['*'], on: m01, read: [facts, jobs]}\n")
+		agents := s.startPairs()
+		s.root.do("maintenance m04 --for 1h")
+		work := s.ledger("work")
+		const line = "run m03,m04 --one-per labels.pair --during-maintenance --shell --"
+		s.root.try(line, work.Line).exits(3).tells("m03: its partner m04 is in maintenance")
+		s.root.do("maintenance m03 --for 1h")
+		s.root.do(line, work.Line)
+		work.ranOn("m03", "m04", "m04")
+
+		s.root.do("group set pair-a m01,m02")
+		ann := s.login("ann")
+		ann.do("call m01 test.ping --one-per group=pair-*")
+		defer agents[1].Host.Cut(memnet.Reset)()
+		for _, key := range []string{"labels.pair", "group=pair-*"} {
+			ann.ends(3, "call m01 test.ping --one-per "+key).tells("a partner may be down").neverTells("m02").lacks("m02")
+		}
+	})
+}
+
+func TestNoStageBeginsAfterTheLimit(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(4)
+		work := s.slowLedger("work", 40*time.Second)
+		s.root.try("run m* --batch 1 --not-after +1m --shell --", work.Line).exits(3).
+			tells("no stage begins after", "2 skipped", "has passed before stage 3 of 4")
+		work.ranOn("m01", "m02")
+		job := s.findNewestJob()
+
+		s.root.try("job rerun "+job+" --not-after +10s --shell --", work.Line).exits(3).tells("before stage 2 of 2")
+		s.root.do("job rerun "+job+" --shell --", work.Line).tells("so the rerun has none")
+		work.once(4)
+
+		for name, delay := range map[string]func(job string){
+			"pause":   func(job string) { s.root.do("job pause " + job); s.bubble.Pass(2 * time.Minute) },
+			"restart": func(string) { s.Kill(); s.bubble.Pass(2 * time.Minute); s.Up() },
+		} {
+			work := s.slowLedger(name, 10*time.Second)
+			job := s.root.do("run m* --batch 1 --not-after +1m --async --shell --", work.Line).word()
+			s.Until("m01 works", func() bool { return len(work.Runs()) == 1 })
+			delay(job)
+			s.root.ends(3, "job watch "+job).tells("3 skipped")
+			work.ranOn("m01")
+			s.Await(4)
+		}
+
+		// A time of day follows the start, however far ahead that is.
+		start := time.Now().AddDate(0, 0, 3).Format(time.DateOnly)
+		job = s.root.do("call m* test.ping --batch 1 --not-after 04:00 --at", start+" 02:00").word()
+		limit, err := time.ParseInLocation(time.DateTime, start+" 04:00:00", time.Local)
+		noError(t, err)
+		s.root.do("job show " + job).prints("--not-after " + limit.UTC().Format(time.RFC3339))
+	})
+}
