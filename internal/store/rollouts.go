@@ -65,7 +65,7 @@ func (r *Reader) Rollout(ctx context.Context, job call.JobID) (Rollout, error) {
 	return scan.One(ctx, r.q, scanRollout, "rollout "+job.String(), "SELECT "+rolloutColumns+" FROM rollouts WHERE job = $1", job[:])
 }
 
-// ListPartnerRollouts returns the jobs with --one-per that are open, or have closed since a time.
+// ListPartnerRollouts returns the jobs with --one-per that are open, or have closed after a time.
 func (r *Reader) ListPartnerRollouts(ctx context.Context, since time.Time) ([]call.JobID, error) {
 	scanID := func(s scan.Row) (id call.JobID, err error) {
 		raw, err := scan.Bytes(s)
@@ -73,7 +73,7 @@ func (r *Reader) ListPartnerRollouts(ctx context.Context, since time.Time) ([]ca
 		return id, err
 	}
 	const query = `SELECT id FROM jobs JOIN rollouts ON job = id
-		WHERE (closed_ms = 0 OR closed_ms >= $1) AND rules LIKE '%--one-per %' ORDER BY num`
+		WHERE (closed_ms = 0 OR closed_ms > $1) AND rules LIKE '%--one-per %' ORDER BY num`
 	return scan.All(ctx, r.q, scanID, query, column.Millis(since))
 }
 

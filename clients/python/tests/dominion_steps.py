@@ -9,6 +9,12 @@ fleet = dominion.Client(delegate=True)
 steps = [{"id": "sum", "call": "test.add", "with": {"a": 1, "b": 2}}, {"run": ["echo", "\N{GRINNING FACE}"]}]
 for machine, result in fleet.steps("top-1,low-1", steps, batch="1").results().items():
     print(machine, [step["status"] for step in result["steps"]], ascii(result["steps"][1]["result"]["stdout"]))
+apart = fleet.steps("top-1,low-1", steps, one_per="facts.os", not_after="+1h")
+print([a.machine for a in apart])
+try:
+    fleet.steps("top-1", steps, not_after="+1h")
+except dominion.Error as e:
+    print("--not-after needs stages" in str(e))
 file = pathlib.Path("steps.yaml")
 file.write_text("- run: exit 3\n")
 print([(a.status, a.reason) for a in fleet.steps("low-1", file)])

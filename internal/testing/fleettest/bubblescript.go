@@ -125,7 +125,7 @@ func (d *hostedDaemon) Run(ctx context.Context, c process.Command) (*process.Res
 
 	finished := s.noteStart(d.host)
 	if s.Work != nil && !s.Work(filepath.Base(d.host.dir)) {
-		return &process.Result{Exit: 1}, nil
+		return &process.Result{Exit: 1}, errors.New("exit 1")
 	}
 	select {
 	case <-finished:

@@ -1,7 +1,6 @@
 package simtest
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -14,14 +13,6 @@ func (s *site) startPairs() []*agent {
 	s.root.do("label set m01,m02 pair=a")
 	s.root.do("label set m03,m04 pair=b")
 	return agents
-}
-
-// ranOn wants the command to have run on exactly some sorted machines.
-func (l *ledger) ranOn(machines ...string) {
-	l.t.Helper()
-	if !slices.Equal(l.Runs(), machines) {
-		l.t.Errorf("%q ran on %q; want %q", l.Line, l.Runs(), machines)
-	}
 }
 
 func TestOnePerShowsStagesAndRefusesEarly(t *testing.T) {
@@ -60,18 +51,18 @@ func TestRerunKeepsPartnersApart(t *testing.T) {
 		work := s.ledger("work")
 		work.Work = func(machine string) bool { return machine != "m01" }
 		s.root.try("run m* --one-per labels.pair --max-failures 4 --shell --", work.Line).exits(3).
-			tells("m02: its partner m01 has failed")
-		work.ranOn("m01", "m03", "m04")
+			tells("its partner m01 has failed")
+		work.ranOn("m01 m03 m04")
 		job := s.findNewestJob()
 
 		s.root.try("run m* --rerun "+job+" --batch 2 --shell --", work.Line).exits(2).tells("had --one-per labels.pair")
 		s.root.try("job rerun "+job+" --batch 2 --max-failures 4 --shell --", work.Line).exits(3).
-			tells("keeping the job's --one-per", "m02: its partner m01 has failed")
-		work.ranOn("m01", "m01", "m03", "m04")
+			tells("keeping the job's --one-per", "its partner m01 has failed")
+		work.ranOn("m01 m03 m04")
 
 		work.Work = nil
 		s.root.do("job rerun "+job+" --shell --", work.Line)
-		work.ranOn("m01", "m01", "m01", "m02", "m03", "m04")
+		work.ranOn("m01 m02 m03 m04")
 	})
 }
 
@@ -89,7 +80,7 @@ func TestRerunHoldsThePartnerOfAnUnknown(t *testing.T) {
 		s.root.try("job rerun "+job+" --shell --", work.Line).tells("left out m02, because the job may have left")
 		work.ranOn("m01")
 		s.root.do("job rerun "+job+" --include-unknown --shell --", work.Line)
-		work.ranOn("m01", "m01", "m02")
+		work.ranOn("m01 m02")
 	})
 }
 
@@ -100,21 +91,21 @@ func TestUnhealthyPartnerCountsAsFailed(t *testing.T) {
 		agents[0].failService("db.service")
 		c.exits(3).tells("its partner m01 has failed")
 		s.root.try("job rerun "+s.findNewestJob()+" --shell --", change.Line).tells("failed the health check again")
-		change.ranOn("m01", "m03", "m04")
+		change.ranOn("m01 m03 m04")
 	})
 }
 
 func TestPartnersInMaintenanceAndHiddenOnes(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
-		s.config.Policy = s.write("policy.yaml", "rules:\n- {who: [ann], calls: ['*'], on: m01, read: [facts, jobs]}\n")
+		s.config.Policy = s.write("policy.yaml", `- {operators: ann, methods: "*", read: facts, targets: m01}`)
 		agents := s.startPairs()
 		s.root.do("maintenance m04 --for 1h")
 		work := s.ledger("work")
 		const line = "run m03,m04 --one-per labels.pair --during-maintenance --shell --"
-		s.root.try(line, work.Line).exits(3).tells("m03: its partner m04 is in maintenance")
+		s.root.try(line, work.Line).exits(3).tells("its partner m04 is in maintenance")
 		s.root.do("maintenance m03 --for 1h")
 		s.root.do(line, work.Line)
-		work.ranOn("m03", "m04", "m04")
+		work.ranOn("m03 m04")
 
 		s.root.do("group set pair-a m01,m02")
 		ann := s.login("ann")
@@ -131,8 +122,8 @@ func TestNoStageBeginsAfterTheLimit(t *testing.T) {
 		s.start(4)
 		work := s.slowLedger("work", 40*time.Second)
 		s.root.try("run m* --batch 1 --not-after +1m --shell --", work.Line).exits(3).
-			tells("no stage begins after", "2 skipped", "has passed before stage 3 of 4")
-		work.ranOn("m01", "m02")
+			tells("no stage begins after", "2 of 4 machines skipped", "has passed before stage 3 of 4")
+		work.ranOn("m01 m02")
 		job := s.findNewestJob()
 
 		s.root.try("job rerun "+job+" --not-after +10s --shell --", work.Line).exits(3).tells("before stage 2 of 2")
@@ -147,7 +138,7 @@ func TestNoStageBeginsAfterTheLimit(t *testing.T) {
 			job := s.root.do("run m* --batch 1 --not-after +1m --async --shell --", work.Line).word()
 			s.Until("m01 works", func() bool { return len(work.Runs()) == 1 })
 			delay(job)
-			s.root.ends(3, "job watch "+job).tells("3 skipped")
+			s.root.ends(3, "job watch "+job).tells("3 of 4 machines skipped")
 			work.ranOn("m01")
 			s.Await(4)
 		}

@@ -174,3 +174,29 @@ func TestFleetExclusionsWorkBelowAReleasedSite(t *testing.T) {
 	f.deep.root.do("label set web3 env=prod") // An order asks the sites, so it needs no time to learn of this.
 	f.root.do("call web*,db*!@prod test.ping -o json").account("db1", "web1")
 }
+
+func TestFleetRolloutLimitsWithTheLastRelease(t *testing.T) {
+	t.Parallel()
+	t.Run("its overlord refuses them", func(t *testing.T) {
+		s := startSite(t, program.LastRelease(t), 1)
+		root := s.user("today", "DOMINION_STATE="+s.state)
+		root.binary = program.Today(t)
+		root.do("call * test.ping --batch 1")
+		root.try("call * test.ping --one-per facts.os").exits(2).tells("upgrade it")
+		root.try("call * test.ping --batch 1 --not-after +1h").exits(2).tells("upgrade it")
+	})
+
+	t.Run("they hold below its sites", func(t *testing.T) {
+		f := startReleasedTree(t, program.Today(t), keysForSites, "[]")
+		f.root.do("label set web1,web2 pair=a")
+		f.east.root.do("label set db1,db2,web3 pair=b")
+		f.root.do("call web*,db* test.ping --one-per labels.pair --not-after +1h").tells("stage 3 of 3")
+		f.root.do("call web*,db* test.ping --one-per facts.os").tells("stage 5 of 5")
+
+		f.deep.root.do("maintenance db2 --for 1h")
+		c := f.root.try("call web*,db1 test.ping --one-per labels.pair -o jsonl").exits(3)
+		if got := listAnswered(c.prints("its partner db2 is in maintenance")); !slices.Equal(got, []string{"web1", "web2"}) {
+			t.Errorf("%q have answered; want web1 and web2", got)
+		}
+	})
+}
