@@ -149,6 +149,9 @@ func (m errorMapper) explain(ctx context.Context, ce *connect.Error) *call.Error
 				"operator list on the overlord shows its state", m.where, alert)
 	case ce.Code() == connect.CodeDeadlineExceeded:
 		return call.Errorf(call.Timeout, "request to the overlord at %s failed: %s", m.where, withoutURL(ce))
+	case ce.Code() == connect.CodeUnimplemented:
+		return call.Errorf(call.Internal, "request to the overlord at %s failed: %s; if the overlord is older than "+
+			"this program, upgrade it", m.where, withoutURL(ce))
 	case ce.Code() == connect.CodeUnavailable:
 		return call.Errorf(call.Unavailable, "no overlord answers at %s: %s", m.where, withoutURL(ce))
 	}

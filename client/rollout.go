@@ -34,10 +34,10 @@ type Stage struct {
 // previewStages asks the overlord for the stages of an order.
 func (c *Conn) previewStages(ctx context.Context, rules rollout.Rules, names []string) (*Rollout, error) {
 	resp, err := c.Previews.PreviewStages(ctx, &apipb.StagesRequest{Names: target.Fold(names), Rules: rules.String()})
-	if call.CodeOf(err) == call.NotFound {
-		return nil, call.Errorf(call.Invalid, "the overlord does not support --one-per and --not-after; upgrade it")
+	if err != nil {
+		return nil, err
 	}
-	return rolloutOf(resp), err
+	return rolloutOf(resp), nil
 }
 
 // PauseJob holds back the next stage of a job; running calls continue. The error has the code Invalid if

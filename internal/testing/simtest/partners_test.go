@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dominion/internal/testing/fleettest/memnet"
+	rt "dominion/internal/trust/roster/rostertest"
 )
 
 // startPairs starts four machines, of which m01 and m02 are one pair, and m03 and m04 another.
@@ -149,5 +150,39 @@ func TestNoStageBeginsAfterTheLimit(t *testing.T) {
 		limit, err := time.ParseInLocation(time.DateTime, start+" 04:00:00", time.Local)
 		noError(t, err)
 		s.root.do("job show " + job).prints("--not-after " + limit.UTC().Format(time.RFC3339))
+	})
+}
+
+func TestLimitsHoldThroughAnApproval(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		agents := s.startPairs()
+		alice, bob := s.login("alice"), s.login("bob")
+		rt.WriteKey(alice.home, "alice")
+		rt.WriteKey(bob.home, "bob")
+		const lines = `{operators: alice, methods: '*', targets: '*', approvals: 1, approvers: ops}`
+		_, err := s.Conn.ProposeRoster(t.Context(), nil, rt.First(s.Pin, lines))
+		noError(t, err)
+		s.bubble.Pass(10 * time.Second)
+
+		type request struct{ Job, Request string }
+		ask := func(work *ledger) request {
+			const line = "run m01,m03,m04 --one-per labels.pair --not-after +10m --async -o jsonl --shell --"
+			return decode[request](alice.do(line, work.Line))[0]
+		}
+		early, late := s.ledger("early"), s.ledger("late")
+		first, second := ask(early), ask(late)
+
+		agents[1].stop()
+		bob.do("approve --yes " + first.Request)
+		s.root.sees("job list -o jsonl", first.Job)
+		s.root.ends(3, "job watch "+first.Job).tells("its partner m02 is offline")
+		early.ranOn("m03 m04")
+
+		s.bubble.Pass(10 * time.Minute)
+		if c := bob.try("approve --yes " + second.Request); c.status == 0 {
+			t.Errorf("approved too late: %s", c)
+		}
+		s.bubble.Pass(time.Minute)
+		late.once(0)
 	})
 }

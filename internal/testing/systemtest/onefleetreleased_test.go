@@ -182,8 +182,8 @@ func TestFleetRolloutLimitsWithTheLastRelease(t *testing.T) {
 		root := s.user("today", "DOMINION_STATE="+s.state)
 		root.binary = program.Today(t)
 		root.do("call * test.ping --batch 1")
-		root.try("call * test.ping --one-per facts.os").exits(2).tells("upgrade it")
-		root.try("call * test.ping --batch 1 --not-after +1h").exits(2).tells("upgrade it")
+		root.try("call * test.ping --one-per facts.os").exits(1).tells("upgrade it")
+		root.try("call * test.ping --batch 1 --not-after +1h").exits(1).tells("upgrade it")
 	})
 
 	t.Run("they hold below its sites", func(t *testing.T) {
