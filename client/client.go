@@ -369,6 +369,9 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	if r.needsApproval && c.opt.Wait == 0 && start.Equal(now) && expiry.Sub(now) < roster.MaxWait {
 		expiry = now.Add(roster.MaxWait)
 	}
+	if c.opt.Rollout.IsOverdue(expiry) {
+		expiry = c.opt.Rollout.NotAfter.Truncate(time.Second)
+	}
 	o := &call.Order{
 		Job: call.NewJobID(now), Method: method, ArgsDigest: call.Digest(salt, args),
 		IssuedAt: now, NotBefore: start, Expiry: expiry, Count: tree.Len(), Root: tree.Root(),

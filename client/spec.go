@@ -153,9 +153,6 @@ func (o *Options) times(now time.Time, cert []byte) (start, expiry time.Time, er
 		if leaf, _ := x509.ParseCertificate(cert); pki.IsSignOn(leaf) { // Its stages cannot outlast the login.
 			life = min(life, max(leaf.NotAfter.Sub(start), time.Second))
 		}
-		if limit := o.Rollout.NotAfter; !limit.IsZero() {
-			life = min(life, limit.Sub(start))
-		}
 	}
 	if expiry = start.Add(life); o.Wait > 0 || start.After(now) {
 		err = checkCertLasts(cert, expiry)

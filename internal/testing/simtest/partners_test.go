@@ -186,3 +186,25 @@ func TestLimitsHoldThroughAnApproval(t *testing.T) {
 		late.once(0)
 	})
 }
+
+func TestEachCommandWithStagesHasTheLimits(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.startPairs()[1].stop()
+		list := s.write("list.yaml", "- call: test.ping\n")
+		s.root.do("schedule set ping m01,m03 --every 1h test.ping")
+		for _, line := range []string{
+			"copy " + list + " m01,m03:" + s.makeDir("to") + "/",
+			"script " + s.write("script", "#!/bin/sh\n") + " m01,m03",
+			"schedule run ping",
+			"steps " + list + " m01,m03",
+		} {
+			s.root.ends(3, line+" --one-per labels.pair --not-after +1h").tells("its partner m02 is offline", "1 of 2")
+			s.bubble.Pass(time.Second)
+		}
+
+		job := s.findNewestJob()
+		s.minion("m02")
+		s.Await(4)
+		s.root.do("job rerun "+job+" --not-after +2h --steps "+list).tells("--one-per labels.pair --not-after")
+	})
+}

@@ -24,6 +24,8 @@ var (
 
 // script is a wire that records what a run does, and whose peers stay silent unless a test makes them act.
 type script struct {
+	job.NoPartners
+
 	run   *job.Run
 	shelf *shelf
 	began time.Time
