@@ -199,11 +199,22 @@ type pairedOrder struct {
 	goesOn   bool // goesOn reports whether no failure stops it.
 }
 
-func (f *pairedFleet) giveOrder(key string) pairedOrder {
-	o := pairedOrder{work: f.newWork()}
-	for _, at := range f.rand.Perm(len(f.names))[:3+f.rand.IntN(len(f.names)-2)] {
-		o.machines = append(o.machines, f.names[at])
+// drawTargets returns one target, two that overlap, or two that share nothing but partners.
+func (f *pairedFleet) drawTargets() [][]string {
+	names := slices.Clone(f.names)
+	f.rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	cut := 3 + f.rand.IntN(len(names)-4)
+	switch f.rand.IntN(3) {
+	case 0:
+		return [][]string{names[:cut+2]}
+	case 1:
+		return [][]string{names[:cut+1], names[2:]}
 	}
+	return [][]string{names[:cut], names[cut:]}
+}
+
+func (f *pairedFleet) giveOrder(key string, machines []string) pairedOrder {
+	o := pairedOrder{machines: machines, work: f.newWork()}
 	stages := []string{"", "--batch 1", "--batch 3", "--batch 50% --pause 5s", "--canary 1", "--healthy-for 5s"}
 	flags := stages[f.rand.IntN(len(stages))]
 	if f.rand.IntN(4) > 0 {
@@ -227,8 +238,8 @@ func (f *pairedFleet) playRound(round int) {
 		repairs = append(repairs, f.causeFault(0))
 	}
 	var orders []pairedOrder
-	for range 1 + f.rand.IntN(2) {
-		orders = append(orders, f.giveOrder(key))
+	for _, machines := range f.drawTargets() {
+		orders = append(orders, f.giveOrder(key, machines))
 	}
 	for range f.rand.IntN(3) {
 		f.bubble.Pass(time.Duration(f.rand.IntN(20_000)) * time.Millisecond)
