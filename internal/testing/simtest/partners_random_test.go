@@ -66,6 +66,7 @@ func startPairedFleet(s *site, seed uint64) *pairedFleet {
 	}
 	f.names = slices.Sorted(maps.Keys(f.agents))
 	f.awaitAll()
+	f.bubble.Pass(time.Minute) // The top gets the records of the site.
 	return f
 }
 
