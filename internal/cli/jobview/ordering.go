@@ -55,7 +55,7 @@ func (o *Ordering) Connect(ctx context.Context) (err error) {
 		o.View.App.Note("%s: no stage can begin after %s, when your login expires",
 			o.View.Name, phrase.StampOf(&login.Until))
 	}
-	if limit := o.Request.Options.Rollout.NotAfter; !limit.IsZero() {
+	if limit := o.Request.Options.Rollout.NotAfter; !limit.IsZero() && o.View.App.ErrTerm {
 		o.View.App.Note("%s: no stage begins after %s", o.View.Name, phrase.LocalStamp(limit))
 	}
 	return nil

@@ -123,7 +123,7 @@ func TestNoStageBeginsAfterTheLimit(t *testing.T) {
 		s.start(4)
 		work := s.slowLedger("work", 40*time.Second)
 		s.root.try("run m* --batch 1 --not-after +1m --shell --", work.Line).exits(3).
-			tells("no stage begins after", "2 of 4 machines skipped", "has passed before stage 3 of 4")
+			tells("2 of 4 machines skipped", "has passed before stage 3 of 4")
 		work.ranOn("m01 m02")
 		job := s.findNewestJob()
 
@@ -205,6 +205,6 @@ func TestEachCommandWithStagesHasTheLimits(t *testing.T) {
 		job := s.findNewestJob()
 		s.minion("m02")
 		s.Await(4)
-		s.root.do("job rerun "+job+" --not-after +2h --steps "+list).tells("--one-per labels.pair --not-after")
+		s.root.do("job rerun " + job + " --not-after +2h --steps " + list).tells("--one-per labels.pair --not-after")
 	})
 }
