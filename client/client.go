@@ -77,7 +77,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 	if opt.Wait < 0 || opt.Wait > call.MaxLife {
 		return nil, call.Errorf(call.Invalid, "an order cannot wait for %s; the limit is %s", opt.Wait, call.MaxLife)
 	}
-	if opt.Rollout.On() {
+	if opt.Rollout.On() || opt.Rollout.HasLimits() {
 		if err := opt.Rollout.Check(); err != nil {
 			return nil, err
 		}
@@ -368,6 +368,9 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	}
 	if r.needsApproval && c.opt.Wait == 0 && start.Equal(now) && expiry.Sub(now) < roster.MaxWait {
 		expiry = now.Add(roster.MaxWait)
+	}
+	if c.opt.Rollout.IsOverdue(expiry) {
+		expiry = c.opt.Rollout.NotAfter.Truncate(time.Second)
 	}
 	o := &call.Order{
 		Job: call.NewJobID(now), Method: method, ArgsDigest: call.Digest(salt, args),
