@@ -51,7 +51,8 @@ func (a *Agent) CheckEntrance(ctx context.Context) bool {
 	}
 	return slices.ContainsFunc(a.allLinks(), func(l *Link) bool {
 		var out session.DialBackResult
-		return l.session.Ask(ctx, session.MethodDialBack, session.DialBackArgs{Entrance: true}, &out) == nil && out.Entered
+		err := l.session.Ask(ctx, session.MethodDialBack, session.DialBackArgs{Entrance: true}, &out)
+		return err == nil && out.Entered
 	})
 }
 

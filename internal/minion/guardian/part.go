@@ -1,5 +1,5 @@
-// Package guardian is the part of an agent that keeps the records of guarded changes, and finishes those that an earlier
-// process has left open.
+// Package guardian is the part of an agent that keeps the records of guarded changes, and finishes those that an
+// earlier process has left open.
 package guardian
 
 import (

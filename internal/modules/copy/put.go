@@ -124,7 +124,8 @@ func (p *putter) put() (err error) {
 			return err
 		}
 	}
-	if len(m.Entries) > blob.MinPack && !p.reports() && p.writes() { // A report lists the changes in the manifest's order.
+	keepsOrder := p.reports() || !p.writes() // A report and a plan list the changes in the manifest's order.
+	if len(m.Entries) > blob.MinPack && !keepsOrder {
 		p.batch = newBatch()
 	}
 	p.ahead = lookahead{manifest: m}

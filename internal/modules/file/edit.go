@@ -152,12 +152,10 @@ func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fr
 	if other && !large {
 		e.addDiff(ctx, &out, old, content, show, isClosed)
 	}
-	if e.plan(ctx, out.Changed, guarded.Entry{
-		As: place.As{Mode: d.mode, UID: d.uid, GID: d.gid, New: fresh}, Fill: guarded.FillWith(content), Verify: d.verify,
-	}) {
-		return out, nil
-	}
-	if !out.Changed || show.DryRun {
+	entry := guarded.Entry{As: d.draftAs(), Fill: guarded.FillWith(content), Verify: d.verify}
+	entry.As.New = fresh
+	isGuarded := e.plan(ctx, out.Changed, entry)
+	if !out.Changed || show.DryRun || isGuarded {
 		return out, nil
 	}
 	if err := e.commit(d, fresh, guarded.FillWith(content)); err != nil {

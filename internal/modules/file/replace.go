@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/internal/work/callargs"
 	"dominion/call"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 

@@ -160,7 +160,9 @@ func (r *record) appendTo(at *place.Place, it *item) error {
 func (r *record) nameDraft() string { return place.DraftPrefix + r.name }
 
 // writeFile replaces a file by one of the record's folder. With nil attributes it keeps those of the replaced file.
-func (r *record) writeFile(ctx context.Context, at *place.Place, name string, as place.As, attributes map[string][]byte) error {
+func (r *record) writeFile(
+	ctx context.Context, at *place.Place, name string, as place.As, attributes map[string][]byte,
+) error {
 	draft, err := at.CreateNamed(r.nameDraft())
 	if err != nil {
 		return err

@@ -48,6 +48,7 @@ type Keeper struct {
 	options   Options
 	recovered chan struct{} // recovered is closed when no change of an earlier process is open.
 	stopping  chan struct{}
+	inherited []*record // inherited has the records of earlier processes.
 
 	mu sync.Mutex
 	// records has those whose results the journal may still lack.
@@ -89,19 +90,21 @@ func Open(options Options) *Keeper {
 		r.Job, _ = call.ParseJobID(job) // No call asks for a folder with another name.
 		k.records = append(k.records, r)
 	}
+
+	k.inherited = slices.Clone(k.records)
+	if len(k.inherited) == 0 {
+		close(k.recovered)
+	}
 	return k
 }
 
 // Recover undoes the changes that an earlier process has left open. It returns the jobs that have records, whose calls
 // [Resume] can answer now.
 func (k *Keeper) Recover(ctx context.Context) (jobs []call.JobID) {
-	k.mu.Lock()
-	left := slices.Clone(k.records)
-	k.mu.Unlock()
-
-	for _, r := range left {
+	for _, r := range k.inherited {
 		c := &Change{
-			keeper: k, isRecovery: true, env: &module.Env{Job: r.Job}, record: r, placed: len(r.Items), begun: len(r.listActions()),
+			keeper: k, isRecovery: true, env: &module.Env{Job: r.Job}, record: r,
+			placed: len(r.Items), begun: len(r.listActions()),
 			facts: facts{isChanged: r.IsChanged, hasActions: r.hasActions()},
 		}
 		r.removeDrafts()
@@ -110,7 +113,9 @@ func (k *Keeper) Recover(ctx context.Context) (jobs []call.JobID) {
 		}
 		jobs = append(jobs, r.Job)
 	}
-	close(k.recovered)
+	if len(k.inherited) > 0 {
+		close(k.recovered)
+	}
 	k.Review()
 	return jobs
 }

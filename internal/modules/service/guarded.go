@@ -96,7 +96,7 @@ type Refresh struct {
 	SparesRunning bool
 }
 
-// Run acts and judges the outcome as the module's methods do. After a failure it also returns the end of the unit's log.
+// Run acts and judges the outcome as the module's methods do. After a failure it also returns the unit's latest log.
 func (r Refresh) Run(ctx context.Context) (log string, _ error) {
 	began := time.Now()
 	limited, stop := context.WithTimeout(ctx, callargs.GuardUnitTime)

@@ -62,7 +62,7 @@ func ReadAttributes(f *os.File) (map[string][]byte, error) {
 func SetAttributes(f *os.File, wanted map[string][]byte) error {
 	now, err := ReadAttributes(f)
 	for name := range now {
-		if _, isWanted := wanted[name]; !isWanted && !strings.HasPrefix(name, "security.") { // Labels cannot be removed.
+		if _, isWanted := wanted[name]; !isWanted && !strings.HasPrefix(name, "security.") { // A label must stay.
 			err = errors.Join(err, unix.Fremovexattr(int(f.Fd()), name))
 		}
 	}

@@ -153,7 +153,7 @@ func (p *Plan) PolicyRequest() policy.Request {
 	return r
 }
 
-// cleanupTime returns how long steps, or the undo of a guarded change, may still run after a cancellation or the timeout.
+// cleanupTime returns how long steps or an undo may still run after a cancellation or the timeout.
 func (p *Plan) cleanupTime() time.Duration {
 	if p.Steps == nil {
 		return p.undoTime
