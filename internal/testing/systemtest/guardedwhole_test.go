@@ -190,9 +190,9 @@ func fillDiskOfGuardedChanges(t *testing.T) {
 	}
 }
 
-// cutPowerScript resets the machine without a sync, some time after the record of a change appears.
-const cutPowerScript = `until ls /var/lib/dominion/*/guarded/*/planned /var/lib/dominion/*/guarded/*/begun 2>/dev/null | grep -q .
-do :; done; sleep $1; echo b >/proc/sysrq-trigger`
+// cutPowerScript resets the machine without a sync, some time after a change has begun.
+const cutPowerScript = `until [ -e /var/lib/dominion/minion/guarded/*/begun ]; do sleep 0.01; done
+sleep $1; echo b >/proc/sysrq-trigger`
 
 func cutPowerOfGuardedChanges(t *testing.T) {
 	night.Only(t)
@@ -203,7 +203,7 @@ func cutPowerOfGuardedChanges(t *testing.T) {
 	inBox(f.server, "cd /srv; "+newAppScript)
 	inGuest := func(script string, args ...string) (said string) {
 		wait.Within(t, 15*time.Minute, "the virtual machine answers", func() bool {
-			said = f.startCommand(append([]string{"run", "m2", "--quiet", "--", "sh", "-ec", "cd /srv; " + script}, args...)...)()
+			said = f.startCommand(append([]string{"run", "m2", "--", "sh", "-ec", "cd /srv; " + script}, args...)...)()
 			if strings.HasSuffix(said, "exit status 0") {
 				return true
 			}
@@ -222,11 +222,12 @@ func cutPowerOfGuardedChanges(t *testing.T) {
 	inGuest(`echo "$0" >load; echo "$1" >/etc/systemd/system/app.service; `+oldAppScript+"systemctl enable --now app",
 		loadAppScript, appUnit)
 	j := &wholeJudge{t: t, old: describe()}
-	began := time.Now()
 	change("good")
-	takes := time.Since(began)
-	j.new = describe()
+	if j.new = describe(); j.new == j.old {
+		t.Fatalf("the change leaves no trace: %s", j.new)
+	}
 
+	takes := time.Second
 	for round := range 10 {
 		delay := fmt.Sprintf("%.3f", random.Float64()*takes.Seconds())
 		boot := inGuest(oldAppScript + "systemctl restart app; sync; cat /proc/sys/kernel/random/boot_id")
@@ -236,6 +237,9 @@ func cutPowerOfGuardedChanges(t *testing.T) {
 			return inGuest("cat /proc/sys/kernel/random/boot_id") != boot
 		})
 		j.judge("after a power cut at "+delay+" s", said, describe())
+		if !strings.Contains(said, "went down") { // The cut came too late.
+			takes /= 2
+		}
 	}
 	j.wantSeen("undone")
 }
