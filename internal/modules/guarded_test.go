@@ -1,6 +1,6 @@
 //go:build linux
 
-package guarded_test
+package modules_test
 
 import (
 	"bytes"
@@ -29,8 +29,6 @@ import (
 	"dominion/internal/work/callargs"
 	"dominion/module"
 )
-
-type args map[string]any
 
 type result struct {
 	callargs.GuardOut
