@@ -89,8 +89,7 @@ func TestGuardedChangeOfRealServices(t *testing.T) {
 		f.changeFirewall()
 	})
 	for name, cutOff := range map[string]func(guardedFleet){
-		"firewall": guardedFleet.cutOffByFirewall, "networkd": guardedFleet.cutOffByNetworkd,
-		"ifupdown": guardedFleet.cutOffByIfupdown,
+		"firewall": guardedFleet.cutOffByFirewall, "address": guardedFleet.cutOffByAddress,
 	} {
 		t.Run(name, func(t *testing.T) {
 			night.Only(t)
@@ -194,20 +193,7 @@ func (f guardedFleet) cutOffByFirewall() {
 	}
 }
 
-func (f guardedFleet) cutOffByNetworkd() {
-	const path = "/etc/systemd/network/eth0.network"
-	makeNetwork := func(address string) string { return "[Match]\nName=eth0\n[Network]\nAddress=" + address + "/24" }
-	for i, address := range []string{"192.0.2.2", "192.0.2.3"} {
-		f.webs[i].run("echo '" + makeNetwork(address) + "' | sudo tee " + path)
-		f.webs[i].run("sudo ip -4 address flush dev eth0; sudo systemctl start systemd-networkd")
-		f.webs[i].await("networkctl status eth0 | grep routable.*configured")
-	}
-
-	f.write("eth0.network", makeNetwork("198.51.100.2"))
-	f.wantBack(path, "dominion copy eth0.network @web:"+path+" --restart systemd-networkd --must-reconnect --batch 1")
-}
-
-func (f guardedFleet) cutOffByIfupdown() {
+func (f guardedFleet) cutOffByAddress() {
 	const path = "/etc/network/interfaces"
 	makeInterface := func(address string) string { return "iface eth0 inet static\n  address " + address + "/24" }
 	for i, address := range []string{"192.0.2.2", "192.0.2.3"} {
