@@ -149,7 +149,8 @@ func (f guardedFleet) changeSSH() {
 }
 
 func makeRuleset(hook, rules string) string {
-	return "flush ruleset\ntable inet filter { chain rules { type filter hook " + hook + " priority 0; " + rules + "; }; }"
+	chain := "chain rules { type filter hook " + hook + " priority 0; " + rules + "; }"
+	return "flush ruleset\ntable inet filter { " + chain + "; }"
 }
 
 func (f guardedFleet) readFirewallOrder() string {

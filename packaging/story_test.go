@@ -45,7 +45,8 @@ func firstDay() []page {
 			"setup overlord": {first: checkInstalledFiles, install: "web1 web2"},
 			"dominion ping":  {says: "web[1,2] (2): online"},
 			"--validate": {
-				before: "(cat /etc/nginx/nginx.conf; echo '# checked') >nginx.conf\n" + startNginx, says: "reload nginx.service",
+				before: "(cat /etc/nginx/nginx.conf; echo '# checked') >nginx.conf\n" + startNginx,
+				says:   "reload nginx.service",
 			},
 			"sudo func '*'": {says: "[ ok ... ] web2"},
 			"map -o -v":     {says: "wrote a copy", after: "test -s /usr/local/share/man/man1/func-build-map.1.gz"},

@@ -56,7 +56,8 @@ func (c *Change) noteLog(ctx context.Context, log string) {
 	if c.out.Log != "" || log == "" {
 		return
 	}
-	c.out.Log = strings.ToValidUTF8(strings.TrimSpace(strings.ReplaceAll(log, "\r\n", "\n")), "\ufffd") // sshd writes CRLF.
+	log = strings.ReplaceAll(log, "\r\n", "\n") // sshd writes CRLF.
+	c.out.Log = strings.ToValidUTF8(strings.TrimSpace(log), "\ufffd")
 
 	for _, it := range c.record.Items {
 		if mode := it.entry.As.Mode; it.Staged != "" && mode != nil && closedfile.HasClosedMode(*mode) {

@@ -4,6 +4,7 @@ package systemtest_test
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -73,7 +74,10 @@ func (p guardProbe) wantScheduleRefused(u *user, machine, why string) {
 
 func (p guardProbe) awaitScheduledRun() {
 	p.t.Helper()
-	p.until("the schedule has run", func() bool { return p.root.shell().run("-c", "test -e ran").cmd.ProcessState.Success() })
+	p.until("the schedule has run", func() bool {
+		_, err := os.Stat(filepath.Join(p.dir, "ran"))
+		return err == nil
+	})
 }
 
 func startWithPolicy(t *testing.T, binary, lines string) *site {
