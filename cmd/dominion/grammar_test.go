@@ -16,7 +16,7 @@ func TestEachGuessLeadsToACommandThatExists(t *testing.T) {
 			if strings.HasPrefix(line, "dominion help") || strings.Contains(line, "MODULE.METHOD") {
 				continue
 			}
-			values := strings.NewReplacer("PATH", "/path", "PACKAGE", "nginx", "NAME", "web")
+			values := strings.NewReplacer("PATH", "/path", "PACKAGE", "nginx", "NAME", "web", "URL", "http://web/")
 			if err := parseExample(values.Replace(line)); err != nil {
 				t.Errorf("%s: %v", line, err)
 			}

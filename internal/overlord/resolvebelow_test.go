@@ -71,6 +71,10 @@ func TestGroupsBelow(t *testing.T) {
 			return !slices.ContainsFunc(o.Fleet.Subs(), func(n string) bool { return o.Fleet.Session(n) == nil })
 		})
 	}
+	wait.Until(t, "the top has heard of all sites", func() bool {
+		d := top.Directory.Last()
+		return len(d.ListSites()) == 3 && d.Unheard.Len() == 0
+	})
 	coretest.WriteFile(t, top.Core, "map", "---\nmid:\n    low:\n        low-1: {}\n        low-2: {}\n    mid-1: {}\n    side:\n        side-1: {}\ntop-1: {}\n")
 	coretest.SetGroup(t, top.Core, "web", "top-1")
 	coretest.SetGroup(t, mid.Core, "web", "mid-1", "side-1", "top-1", "nobody") // side-1 is below it, top-1 is not
