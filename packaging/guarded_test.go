@@ -87,9 +87,11 @@ func TestGuardedChangeOfRealServices(t *testing.T) {
 		f.changeNginx()
 		f.changeSSH()
 		f.changeFirewall()
+		f.changeUnitsThatCannotAct()
 	})
 	for name, cutOff := range map[string]func(guardedFleet){
 		"firewall": guardedFleet.cutOffByFirewall, "address": guardedFleet.cutOffByAddress,
+		"new table": guardedFleet.cutOffByNewTable, "half an interface": guardedFleet.cutOffByFailedRestart,
 	} {
 		t.Run(name, func(t *testing.T) {
 			night.Only(t)
@@ -170,12 +172,24 @@ func (f guardedFleet) changeFirewall() {
 	f.wantAnswer("2222", "OpenSSH")
 }
 
+func (f guardedFleet) changeUnitsThatCannotAct() {
+	const order = "sudo dominion copy note web1:/etc/ "
+	f.write("note", "first")
+	f.server.exits(3, order+"--restart dominion-minion", "nothing was changed")
+
+	f.webs[0].run("sudo systemctl stop nginx")
+	f.server.exits(3, order+"--reload nginx --must-reconnect", "nginx.service is not running")
+	f.webs[0].run("test ! -e /etc/note")
+	f.server.run(order+"--reload nginx", "left_stopped")
+	f.webs[0].run("test -e /etc/note; ! systemctl is-active nginx")
+}
+
 // wantBack is wantUndone for an order that cuts web1 off.
-func (f guardedFleet) wantBack(path, order string) {
+func (f guardedFleet) wantBack(path, order, why string) {
 	t := f.server.t
 	t.Helper()
 	began := time.Now()
-	f.wantUndone(path, order, "undone: true", "connection")
+	f.wantUndone(path, order, "undone: true", why)
 	f.server.run("sudo dominion run web1 -- true")
 	f.wantAnswer("80", "Welcome")
 
@@ -190,7 +204,7 @@ func (f guardedFleet) cutOffByFirewall() {
 	// The second ruleset lets the session live, so that the machine seems well until it next connects.
 	for _, rules := range []string{"policy drop", "policy drop; ct state established accept"} {
 		f.write("nftables.conf", makeRuleset("output", rules))
-		f.wantBack("/etc/nftables.conf", f.readFirewallOrder())
+		f.wantBack("/etc/nftables.conf", f.readFirewallOrder(), "connection")
 	}
 }
 
@@ -203,5 +217,31 @@ func (f guardedFleet) cutOffByAddress() {
 
 	f.write("interfaces", makeInterface("198.51.100.2"))
 	f.wantBack(path, "dominion copy interfaces @web:"+path+" --apply 'ip address flush dev eth0; ifup --force eth0' "+
-		"--must-reconnect --batch 1")
+		"--must-reconnect --batch 1", "connection")
+}
+
+// The old file resets only its own table, so its reload leaves the new one in force.
+func (f guardedFleet) cutOffByNewTable() {
+	f.write("nftables.conf", "table inet old\ndelete table inet old\ntable inet old {}")
+	f.server.run("sudo " + f.readFirewallOrder())
+
+	f.write("nftables.conf", "table inet fresh { chain rules { type filter hook input priority 0; policy drop; }; }")
+	f.wantBack("/etc/nftables.conf", f.readFirewallOrder(), "connection")
+	f.webs[0].run(`test "$(sudo nft list tables)" = "table inet old"`)
+}
+
+// The restart fails after eth0 has got the wrong address, and ifup then takes eth0 for configured.
+func (f guardedFleet) cutOffByFailedRestart() {
+	const path = "/etc/network/interfaces"
+	makeInterface := func(name, address string) string {
+		return "auto " + name + "\niface " + name + " inet static\n  address " + address + "/24\n"
+	}
+	for i, address := range []string{"192.0.2.2", "192.0.2.3"} {
+		f.webs[i].run("echo '" + makeInterface("eth0", address) + "' | sudo tee " + path +
+			"\nsudo ip address flush dev eth0; sudo systemctl restart networking")
+	}
+
+	f.write("interfaces", makeInterface("eth0", "198.51.100.2")+makeInterface("eth1", "203.0.113.2"))
+	f.wantBack(path, "dominion copy interfaces @web:"+path+" --restart networking --must-reconnect --batch 1",
+		"networking.service")
 }

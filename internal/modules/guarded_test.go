@@ -287,6 +287,13 @@ func TestValidatorGetsEachNameAsOneWord(t *testing.T) {
 	m.want("cat run/seen run/word", "1\nold\n%s\n")
 }
 
+func TestValidatorSeesTheSuffixAndModeOfAFile(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	validate := "f=%s; case $f in *.sh) $f; stat -c %a $f; esac >>run/seen"
+	must(t, m.call("copy.put", m.copyOf("echo 'echo ran' >a.sh; chmod 750 a.sh", args{"validate": validate})).err)
+	m.want("cat run/seen; ls -A etc | grep -c dominion || true", "ran\n750\n0\n")
+}
+
 func TestUnchangedFileIsValidatedAndNotApplied(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	for _, validate := range []string{"! grep old %s", "! grep old etc/conf"} {

@@ -6,16 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"dominion/internal/modules/service"
-	"dominion/internal/sys/await"
 	"dominion/internal/work/callargs"
-)
-
-const (
-	reconnectTime  = time.Minute
-	reconnectPause = time.Second
 )
 
 // A unit is one that a change reloads or restarts.
@@ -59,7 +52,8 @@ func (c *Change) readUnits(ctx context.Context) (err error) {
 		if u.Before, err = service.Inspect(ctx, u.Name, u.IsRestart, changesUnits); err != nil {
 			return err
 		}
-		if u.staysStopped() && c.facts.mustReconnect && c.facts.isChanged {
+		isDown := u.staysStopped() || u.Before == service.Failed // What it has left behind could carry the connection.
+		if isDown && c.facts.mustReconnect && c.facts.isChanged {
 			return fmt.Errorf("%s is not running, so must_reconnect cannot test the new files; start it first", u.Name)
 		}
 	}
@@ -138,28 +132,4 @@ func (c *Change) restoreServices(ctx context.Context) (err error) {
 		}
 	}
 	return err
-}
-
-// awaitConnection repeats the attempt, since an address or a route may need some seconds.
-func (c *Change) awaitConnection(whole context.Context) error {
-	ctx, stop := context.WithTimeout(whole, reconnectTime)
-	defer stop()
-
-	var last error
-	for {
-		err := c.reconnect(ctx)
-		if err == nil {
-			return nil
-		}
-		if last == nil || ctx.Err() == nil {
-			last = err
-		}
-		if await.Sleep(ctx, reconnectPause) != nil {
-			break
-		}
-	}
-	if whole.Err() != nil {
-		return context.Cause(whole)
-	}
-	return fmt.Errorf("must_reconnect: no new connection with an overlord opened within a minute: %s", shorten(last))
 }

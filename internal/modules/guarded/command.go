@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path"
 	"strings"
 
+	"dominion/blob"
 	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/fileop"
 	"dominion/internal/sys/place"
@@ -112,15 +114,45 @@ func (r *record) withDraft(ctx context.Context, it *item, use func(path string) 
 	}
 	defer at.Close()
 
-	draft, err := at.Dir.OpenFile(r.nameDraft(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	name := r.nameStandIn(at)
+	draft, err := at.Dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
-		defer func() { _ = at.Dir.Remove(r.nameDraft()) }() // The validator may have removed it.
-		err = errors.Join(r.writeWhole(ctx, draft, at, it), draft.Close())
+		defer func() { _ = at.Dir.Remove(name) }() // The validator may have removed it.
+		err = errors.Join(r.writeWhole(ctx, draft, at, it), it.setStandInAccess(draft), draft.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("write beside %s: %w", it.Path, fileop.Cause(err))
 	}
-	return use(path.Join(path.Dir(at.Path()), r.nameDraft()))
+	return use(path.Join(path.Dir(at.Path()), name))
+}
+
+// nameStandIn keeps the file's suffix, by which some validators choose the format.
+func (r *record) nameStandIn(at *place.Place) string {
+	return fmt.Sprintf("%s%.20s", r.nameDraft(), path.Ext(at.Base))
+}
+
+// setStandInAccess lets a validator read or run a draft as it could the file. No setuid bit comes before the check.
+func (it *item) setStandInAccess(draft *os.File) error {
+	const acl = "system.posix_acl_access"
+	as := it.entry.As
+	as.ModTime = nil
+	var attributes map[string][]byte
+	if it.Old.Type == blob.File {
+		as.Mode = cmp.Or(as.Mode, &it.Old.Mode)
+		as.UID = cmp.Or(as.UID, &it.Old.UID)
+		as.GID = cmp.Or(as.GID, &it.Old.GID)
+		if rights, ok := it.Old.Attributes[acl]; ok { // Without it, the group would get all that its mask allows.
+			attributes = map[string][]byte{acl: rights}
+		}
+	}
+	if as.Mode != nil {
+		as.Mode = new(as.Mode.Perm())
+	}
+
+	if err := setAccess(draft, as, attributes); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return nil // An agent that is not root keeps the draft to itself.
 }
 
 // writeWhole writes the content that a file has after the change.

@@ -68,11 +68,13 @@ func (c *Change) runStage(ctx context.Context, s stage) error {
 	case stageAct:
 		return c.act(ctx)
 	case stageReconnect:
-		return c.awaitConnection(ctx)
+		return c.awaitConnection(ctx, reconnectTime)
 	case stageCommit:
 		return c.record.enterPhase(phaseDone)
 	case stageRestoreFiles:
 		return c.restoreItems(ctx)
+	case stageRegain:
+		return c.regainConnection(ctx)
 	}
 	return c.restoreServices(ctx)
 }
@@ -111,6 +113,9 @@ func (c *Change) check(ctx context.Context) (err error) {
 	}
 	if c.reconnect, err = c.keeper.options.Connect(ctx); err != nil {
 		return fmt.Errorf("must_reconnect: no new connection opens even before the change: %s", shorten(err))
+	}
+	if c.facts.hasActions {
+		c.runNetworkScript(ctx, "save")
 	}
 	return nil
 }

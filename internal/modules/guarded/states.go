@@ -16,6 +16,8 @@ const (
 	stageCommit
 	stageRestoreFiles
 	stageRestoreServices
+	// stageRegain makes sure that the old state lets the overlord in again.
+	stageRegain
 
 	// The outcomes follow.
 	stageDone
@@ -37,8 +39,8 @@ type state struct {
 	stage stage
 	// hasActed reports whether an action may have begun.
 	hasActed bool
-	// hasLostFiles reports whether an old file could not be put back.
-	hasLostFiles bool
+	// isUndoIncomplete reports whether a stage of the undo has failed.
+	isUndoIncomplete bool
 }
 
 func (s state) isOver() bool { return s.stage >= stageDone }
@@ -46,7 +48,7 @@ func (s state) isOver() bool { return s.stage >= stageDone }
 // advance returns the state that follows when the stage of s has succeeded, or failed.
 func (s state) advance(f facts, hasFailed bool) state {
 	s.hasActed = s.hasActed || s.stage == stageAct
-	s.hasLostFiles = s.hasLostFiles || s.stage == stageRestoreFiles && hasFailed
+	s.isUndoIncomplete = s.isUndoIncomplete || s.stage >= stageRestoreFiles && hasFailed
 	s.stage = s.chooseStage(f, hasFailed)
 	return s
 }
@@ -56,7 +58,9 @@ func (s state) chooseStage(f facts, hasFailed bool) stage {
 	switch {
 	case s.stage == stageRestoreFiles && s.hasActed: // Even with a file missing, this may let the overlord in again.
 		return stageRestoreServices
-	case isUndoing && (hasFailed || s.hasLostFiles):
+	case s.stage == stageRestoreServices && f.mustReconnect:
+		return stageRegain
+	case s.isUndoIncomplete:
 		return stageStuck
 	case isUndoing && f.isChanged:
 		return stageUndone

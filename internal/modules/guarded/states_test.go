@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-var stageNames = strings.Fields("check keep place validate act reconnect commit files services done refused undone stuck")
+var stageNames = strings.Fields("check keep place validate act reconnect commit files services regain " +
+	"done refused undone stuck")
 
 // follow returns the stages from s to the outcome, if those with some names fail.
 func follow(s state, f facts, failing string) string {
@@ -35,12 +36,14 @@ func TestStagesLeadToTheNewStateOrToTheOld(t *testing.T) {
 		{"no room for the old files", all, "keep", "check keep refused"},
 		{"no room for the new files", all, "place", "check keep place files undone"},
 		{"a bad whole", all, "validate", placed + "files undone"},
-		{"an action fails", all, "act", placed + "act files services undone"},
-		{"cut off", all, "reconnect", placed + "act reconnect files services undone"},
-		{"no commit", all, "commit", placed + "act reconnect commit files services undone"},
+		{"an action fails", all, "act", placed + "act files services regain undone"},
+		{"cut off", all, "reconnect", placed + "act reconnect files services regain undone"},
+		{"cut off for good", all, "reconnect regain", placed + "act reconnect files services regain stuck"},
+		{"no connection is asked for", facts{isChanged: true, hasActions: true}, "act", placed + "act files services undone"},
+		{"no commit", all, "commit", placed + "act reconnect commit files services regain undone"},
 		{"edited before an action", all, "validate files", placed + "files stuck"},
-		{"edited after an action", all, "act files", placed + "act files services stuck"},
-		{"a service stays dead", all, "act services", placed + "act files services stuck"},
+		{"edited after an action", all, "act files", placed + "act files services regain stuck"},
+		{"a service stays dead", all, "act services", placed + "act files services regain stuck"},
 	} {
 		if got := follow(state{stage: stageCheck}, c.facts, c.failing); got != c.want {
 			t.Errorf("%s: %s; want %s", c.name, got, c.want)

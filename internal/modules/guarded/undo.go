@@ -114,6 +114,7 @@ func (r *record) removeDrafts() {
 	for i := range r.Items {
 		if at, err := r.Items[i].openPlace(); err == nil {
 			_ = at.Dir.Remove(r.nameDraft()) // Usually there is none.
+			_ = at.Dir.Remove(r.nameStandIn(at))
 			at.Close()
 		}
 	}

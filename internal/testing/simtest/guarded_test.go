@@ -52,7 +52,7 @@ func TestMachineThatIsCutOffUndoesItsChangeAndSaysWhy(t *testing.T) {
 					return s.root.start("steps " + s.write("list.yaml", fmt.Sprintf(format, s.path("conf"), apply)) + " m01")
 				}
 
-				const why = "no new connection with an overlord opened within a minute"
+				const why = "no new connection with an overlord opened within 60 s"
 				cutNear := func() func() { return near.Host.Cut(fault) }
 				s.cutOffBy(s.writeGuarded("m01"), cutNear).tells(why, "the change was undone").prints("undone: true")
 				s.cutOffBy(inSteps, cutNear).tells(why, "the change was undone")
@@ -62,6 +62,19 @@ func TestMachineThatIsCutOffUndoesItsChangeAndSaysWhy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUndoFailsIfTheMachineStaysCutOff(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(0)
+		m := s.minion("m01")
+		s.Await(1)
+		cutForLong := func() func() {
+			heal := m.Host.Cut(memnet.Firewall)
+			return func() { time.AfterFunc(50*time.Second, heal) }
+		}
+		s.cutOffBy(s.writeGuarded("m01"), cutForLong).tells("the undo failed", "within 30 s").lacks("undone: true")
+	})
 }
 
 func TestGuardedChangeNeedsTheConnectionsThatComeIn(t *testing.T) {

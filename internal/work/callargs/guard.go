@@ -10,6 +10,7 @@ import (
 const (
 	GuardCommandTime = 2 * time.Minute                // GuardCommandTime limits each run of validate or apply.
 	GuardUnitTime    = 3*time.Minute + 10*time.Second // GuardUnitTime limits each reload or restart.
+	GuardRegainTime  = time.Minute                    // GuardRegainTime limits the wait for a connection after an undo.
 )
 
 // Guard holds the arguments that make a change of files guarded: the machine ends with the new state in force, or with
@@ -39,7 +40,7 @@ func (g Guard) LimitUndo() time.Duration {
 	if !g.IsGuarded() {
 		return 0
 	}
-	return GuardCommandTime + time.Duration(len(g.Reload)+len(g.Restart))*GuardUnitTime
+	return GuardCommandTime + GuardRegainTime + time.Duration(len(g.Reload)+len(g.Restart))*GuardUnitTime
 }
 
 // IsGuarded reports whether any of the arguments is given.
