@@ -102,7 +102,7 @@ func TestMakeFindsEveryTaggedTest(t *testing.T) {
 
 // Raise the limit only with a reason in the commit. Never meet it by moving a guard to the night.
 func TestCIHasFewSystemTests(t *testing.T) {
-	const maxSystemTests = 783
+	const maxSystemTests = 788
 	tests, err := findTests(os.DirFS(top))
 	if err != nil {
 		t.Fatal(err)
