@@ -263,6 +263,6 @@ systemctl start dominion-minion`, f.unit)
 	inBox(f.server, "until [ -e /srv/applied ]; do sleep 0.1; done")
 	f.machines[0].DropNewConnections()
 	inBox(f.server, "rm /srv/held")
-	f.says(answer(), "no machine can connect to the overlord on this host", "undone: true")
+	f.says(answer(), "no machine can connect to the overlord on this host", "the undo failed") // The block stays.
 	inBox(f.server, "grep -q open /srv/conf")
 }

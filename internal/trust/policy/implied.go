@@ -14,8 +14,12 @@ func TakesGuard(method string) bool {
 type rawFields map[string]json.RawMessage
 
 // readFields returns nil for a method that implies no other call, and for malformed arguments, which it refuses.
-func readFields(method string, args []byte) (fields rawFields) {
-	if !TakesGuard(method) || json.Unmarshal(args, &fields) != nil {
+func readFields(method string, args []byte) rawFields {
+	if !TakesGuard(method) {
+		return nil
+	}
+	var fields rawFields
+	if json.Unmarshal(args, &fields) != nil {
 		return nil
 	}
 	return fields
@@ -38,7 +42,10 @@ func ListCalls(method string, args []byte) []Call {
 // that method of the module service, with the change's dry_run. It also returns the further call of a package's file,
 // which an overlord of 0.6.0 does not judge either.
 func ListGuardCalls(method string, args []byte) []Call {
-	return append(readFields(method, args).listGuardCalls(), listFileInstallCalls(method, args)...)
+	if TakesGuard(method) {
+		return readFields(method, args).listGuardCalls()
+	}
+	return listFileInstallCalls(method, args)
 }
 
 func (f rawFields) listGuardCalls() (calls []Call) {

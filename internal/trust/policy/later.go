@@ -19,8 +19,11 @@ func IsNamedInFull(method string) bool {
 // listFileInstallCalls returns the further call of a package.install that names a file, whose scripts run as root. Its
 // arguments are unknown, so no condition on a command allows it.
 func listFileInstallCalls(method string, args []byte) []Call {
+	if method != "package.install" {
+		return nil
+	}
 	var fields rawFields
-	if method != "package.install" || json.Unmarshal(args, &fields) != nil {
+	if json.Unmarshal(args, &fields) != nil {
 		return nil // The method refuses malformed arguments.
 	}
 	var names []string

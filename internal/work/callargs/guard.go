@@ -25,10 +25,12 @@ type Guard struct {
 }
 
 // ReadGuard returns the guard in the arguments of a call. It is zero if the method takes none.
-func ReadGuard(method string, args []byte) (g Guard) {
-	if method == MethodPut || strings.HasPrefix(method, "file.") {
-		_ = json.Unmarshal(args, &g) // The method's schema refuses what cannot be read.
+func ReadGuard(method string, args []byte) Guard {
+	if method != MethodPut && !strings.HasPrefix(method, "file.") {
+		return Guard{}
 	}
+	var g Guard
+	_ = json.Unmarshal(args, &g) // The method's schema refuses what cannot be read.
 	return g
 }
 
