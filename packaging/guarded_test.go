@@ -119,8 +119,8 @@ func (f guardedFleet) changeNginx() {
 		f.server.t.Errorf("nginx was reloaded although no file has changed:\n%s", said)
 	}
 
-	f.write("nginx.conf", "worker_procesess 4;\n"+makeNginxConfig("80", "second"))
-	f.wantUndone(path, order, "undone: true", `unknown directive "worker_procesess"`)
+	f.write("nginx.conf", "worker_prozesses 4;\n"+makeNginxConfig("80", "second"))
+	f.wantUndone(path, order, "undone: true", `unknown directive "worker_prozesses"`)
 	f.wantUndone(path, "dominion copy nginx.conf @web:/etc/nginx/ --reload nginx --batch 1", "undone: true")
 	f.wantAnswer("80", "first")
 

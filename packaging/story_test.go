@@ -209,7 +209,7 @@ func dailyWork() []page {
 			"uploads --dry-run": {before: "dominion run web1 -- touch /srv/site/old.html", says: "old.html"},
 			"--max-delete":      {after: "dominion run web1 -- test ! -e /srv/site/old.html"},
 			"--canary":          {before: "echo >>nginx.conf", says: "reload nginx.service"},
-			"typo.conf":         {before: "echo 'worker_procesess 4;' >typo.conf", status: 3, varies: stages + "|" + nginxLog},
+			"typo.conf":         {before: "echo 'worker_prozesses 4;' >typo.conf", status: 3, varies: stages + "|" + nginxLog},
 			"--must-reconnect":  {by: "TestGuardedChangeOfRealServices"},
 			"openssl passwd":    {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},

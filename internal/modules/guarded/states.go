@@ -72,11 +72,13 @@ func (s state) chooseStage(f facts, hasFailed bool) stage {
 		return stageDone
 	}
 
+	acts := f.isChanged && f.hasActions
+	reconnects := f.isChanged && f.mustReconnect
 	next := s.stage + 1
-	if next == stageAct && !(f.isChanged && f.hasActions) {
+	if next == stageAct && !acts {
 		next++
 	}
-	if next == stageReconnect && !(f.isChanged && f.mustReconnect) {
+	if next == stageReconnect && !reconnects {
 		next++
 	}
 	return next

@@ -73,7 +73,7 @@ func (in HTTPIn) send(req *http.Request) (Requested, error) {
 			MaxResponseHeaderBytes: maxHeader,
 		},
 	}
-	response, err := client.Do(req)
+	response, err := client.Do(req) //nolint:gosec // To ask for the signed URL is what the method is for.
 	if err != nil {
 		return Requested{}, err
 	}
