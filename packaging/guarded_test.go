@@ -224,10 +224,13 @@ func (f guardedFleet) cutOffByAddress() {
 func (f guardedFleet) cutOffByNewTable() {
 	f.write("nftables.conf", "table inet old\ndelete table inet old\ntable inet old {}")
 	f.server.run("sudo " + f.readFirewallOrder())
+	before := f.webs[0].run("sudo nft list ruleset", "table inet old")
 
 	f.write("nftables.conf", "table inet fresh { chain rules { type filter hook input priority 0; policy drop; }; }")
 	f.wantBack("/etc/nftables.conf", f.readFirewallOrder(), "connection")
-	f.webs[0].run(`test "$(sudo nft list tables)" = "table inet old"`)
+	if after := f.webs[0].run("sudo nft list ruleset"); after != before {
+		f.server.t.Errorf("the rules were\n%s\nand are now\n%s", before, after)
+	}
 }
 
 // The restart fails after eth0 has got the wrong address, and ifup then takes eth0 for configured.
