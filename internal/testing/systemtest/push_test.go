@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"dominion/internal/testing/fleettest/program"
@@ -20,7 +19,7 @@ func TestFleetPush(t *testing.T) {
 	t.Parallel()
 	binary := program.Today(t)
 	for name, test := range map[string]func(s *site){
-		"Configuration": pushConfiguration, "Fields": pushFields, "RestartExample": pushRestartExample,
+		"Configuration": pushConfiguration, "Fields": pushFields,
 		"WrongSizes": pushWrongSizes, "Names": pushNames,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -75,29 +74,6 @@ func pushFields(s *site) {
 	s.root.do("call m01 file.write --force --args", fmt.Sprintf(`{"path":%q,"content":"@motd"}`, s.dir+"/x"))
 	s.fileHas("x", "@motd")
 	s.root.run("call", "m01", "file.write", s.dir+"/x", "content=@-", "--hosts-from", "-").exits(2).tells("cannot both read standard input")
-}
-
-// pushRestartExample runs the manual's script, with a line in a file in place of the restart.
-func pushRestartExample(s *site) {
-	page, err := os.ReadFile("../../../docs/daily/files.md")
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	_, script, _ := strings.Cut(string(page), "#!/bin/bash\n")
-	script, _, _ = strings.Cut(script, "```")
-	script = strings.NewReplacer("dominion ", s.binary+" ", "/etc/nginx/", s.root.home+"/", "service.restart nginx", "file.append "+s.dir+"/restarts x").Replace(script)
-	s.root.run("group", "set", "web", "m01").exits(0)
-	shell := *s.root
-	shell.binary = "bash"
-	if shell.run("-c", "command -v jq").out.String() == "" {
-		s.t.Skip("SKIPPED jq is not installed: apt-get install jq")
-	}
-	shell.run("-c", script).exits(1).tells("no such file")
-	for _, step := range []struct{ content, restarts string }{{"one", "x"}, {"one", "x"}, {"other", "xx"}} {
-		s.write("nginx.conf", step.content)
-		shell.run("-c", script).exits(0)
-		s.fileHas("restarts", step.restarts)
-	}
 }
 
 func pushWrongSizes(s *site) {

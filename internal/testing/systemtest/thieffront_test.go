@@ -25,6 +25,7 @@ func (s *site) lieTo(u *user, old, lie string) string {
 	}}
 	front := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.URL.Scheme, r.URL.Host = "https", s.address
+		r.Header.Del("Accept-Encoding") // A long answer would be compressed.
 		resp, err := transport.RoundTrip(r)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)
