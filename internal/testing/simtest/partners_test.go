@@ -42,7 +42,8 @@ func TestOnePerShowsStagesAndRefusesEarly(t *testing.T) {
 			}
 		}
 		s.root.do("call m* -x m04 test.ping --one-per labels.pair")
-		s.root.do("call m* test.ping --one-per facts.os").tells("stage 4 of 4")
+		s.root.do("call m* test.ping --one-per facts.os --dry-run").prints("stage 4: m04")
+		s.root.do("call m* test.ping --one-per facts.os")
 	})
 }
 

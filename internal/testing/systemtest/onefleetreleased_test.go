@@ -190,8 +190,10 @@ func TestFleetRolloutLimitsWithTheLastRelease(t *testing.T) {
 		f := startReleasedTree(t, program.Today(t), keysForSites, "[]")
 		f.root.do("label set web1,web2 pair=a")
 		f.east.root.do("label set db1,db2,web3 pair=b")
-		f.root.do("call web*,db* test.ping --one-per labels.pair --not-after +1h").tells("stage 3 of 3")
-		f.root.do("call web*,db* test.ping --one-per facts.os").tells("stage 5 of 5")
+		f.root.do("call web*,db* test.ping --one-per labels.pair --not-after +1h")
+		f.root.do("job show " + f.newest()).prints("all 3 stages")
+		f.root.do("call web*,db* test.ping --one-per facts.os")
+		f.root.do("job show " + f.newest()).prints("all 5 stages")
 
 		f.deep.root.do("maintenance db2 --for 1h")
 		c := f.root.try("call web*,db1 test.ping --one-per labels.pair -o jsonl").exits(3)
