@@ -30,7 +30,8 @@ func listUnits(g callargs.Guard, resolve func(string) string) (units []unit) {
 
 // isStarted reports whether the unit must run after its action.
 func (u unit) isStarted() bool {
-	return u.Before == service.Running || u.Before == service.Failed && u.IsRestart
+	isRevived := u.Before == service.Failed && u.IsRestart
+	return u.Before == service.Running || isRevived
 }
 
 func (u unit) staysStopped() bool { return !u.isStarted() && u.Before != service.AwaitsClient }

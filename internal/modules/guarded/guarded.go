@@ -103,7 +103,8 @@ func Wrap[In input, Out any, P output[Out]](
 func newChange(ctx context.Context, env *module.Env, guard callargs.Guard) (*Change, error) {
 	k := findKeeper(ctx)
 	isDryRun := turn.IsDryRun(ctx)
-	if k == nil || env.Keep == nil && !isDryRun {
+	lacksJournal := env.Keep == nil && !isDryRun
+	if k == nil || lacksJournal {
 		return nil, call.Errorf(call.Invalid, "validate, reload, restart, apply and must_reconnect need a signed "+
 			"order, and an agent with a state directory")
 	}

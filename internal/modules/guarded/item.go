@@ -76,7 +76,8 @@ func (r *record) placeItem(ctx context.Context, it *item, begin func()) error {
 
 // clearWay removes what a rename cannot replace.
 func clearWay(at *place.Place, now, wanted blob.Type) error {
-	isReplaceable := now == wanted || now == blob.File && wanted == blob.Link
+	becomesLink := now == blob.File && wanted == blob.Link
+	isReplaceable := now == wanted || becomesLink
 	if now == "" || isReplaceable {
 		return nil
 	}

@@ -160,8 +160,9 @@ func setAccess(f *os.File, as place.As, attributes map[string][]byte) error {
 	}
 	owner := info.Sys().(*syscall.Stat_t)
 	uid, gid := getID(as.UID), getID(as.GID)
-	getsOwner := uid >= 0 && uid != int(owner.Uid) || gid >= 0 && gid != int(owner.Gid)
-	if getsOwner { // It clears the setuid bit and the capabilities, so it comes first.
+	getsUser := uid >= 0 && uid != int(owner.Uid)
+	getsGroup := gid >= 0 && gid != int(owner.Gid)
+	if getsUser || getsGroup { // It clears the setuid bit and the capabilities, so it comes first.
 		if err := f.Chown(uid, gid); err != nil {
 			return err
 		}

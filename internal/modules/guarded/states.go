@@ -48,7 +48,8 @@ func (s state) isOver() bool { return s.stage >= stageDone }
 // advance returns the state that follows when the stage of s has succeeded, or failed.
 func (s state) advance(f facts, hasFailed bool) state {
 	s.hasActed = s.hasActed || s.stage == stageAct
-	s.isUndoIncomplete = s.isUndoIncomplete || s.stage >= stageRestoreFiles && hasFailed
+	hasUndoFailed := s.stage >= stageRestoreFiles && hasFailed
+	s.isUndoIncomplete = s.isUndoIncomplete || hasUndoFailed
 	s.stage = s.chooseStage(f, hasFailed)
 	return s
 }
