@@ -340,7 +340,8 @@ func olderSystems() []page {
 		path: "examples/func/README.md",
 		on:   "laptop",
 	}, {
-		path: "docs/migrate/ganeti-confd.md",
+		path:   "docs/migrate/ganeti-confd.md",
+		except: "Python scripts",
 		notes: map[string]note{
 			"cluster show": {before: awaitCandidates},
 			"confd query":  {says: "web1"},
@@ -353,8 +354,13 @@ func olderSystems() []page {
 		notes: map[string]note{
 			"dominion.Client": {after: "python3 block", says: "web2 "},
 			"is_error":        {after: "python3 block", says: "load average"},
-			"asyncio":         {after: "python3 block", says: "web1"},
-			"WaitForReply":    {after: "python3 block", says: "web1"},
+		},
+	}, {
+		path: "docs/migrate/ganeti-confd.md",
+		only: "Python scripts",
+		notes: map[string]note{
+			"asyncio":      {after: "python3 block", says: "web1"},
+			"WaitForReply": {after: "python3 block", says: "web1"},
 		},
 	}}
 }
