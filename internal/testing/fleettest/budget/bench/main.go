@@ -44,7 +44,7 @@ func run(ctx context.Context, opt options) error {
 	machine := describeMachine(ctx, began)
 	report := machine + r.formatTables()
 	fmt.Printf("\n%s\n%d benchmarks took %s.\n", report, r.finished, time.Since(began).Round(time.Second))
-	return publish(opt, r.formatPageTables()+"\n## The run\n\n"+machine, errors.Join(r.check(), err))
+	return publish(opt, r.formatPageTables(opt.prefix)+"\n## The run\n\n"+machine, errors.Join(r.check(), err))
 }
 
 // publish writes the report into the page, but only that of a whole run at full size without a failure.

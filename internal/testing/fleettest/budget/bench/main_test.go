@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -59,25 +60,25 @@ func TestRowsGoToTheirTablesAndAMissedGoalFailsNothing(t *testing.T) {
 
 func TestPageKeepsLossesButNoGoalsOrLastRelease(t *testing.T) {
 	r, _ := readEvents(t, "run A",
-		"attr A peers | copy | 3 s | scp | 1 s | 3 | 2, missed |",
-		"attr A traffic | status | 308 B | 10 KB | 2 MB | none |  |",
+		"attr A peers | `copy` of a new file | 3 s | scp | 1 s | 3 | 2, missed |",
+		"attr A traffic | `fetch` | 308 B | 10 KB | 2 MB | rsync | 100 B |",
 		"attr A itself | run | 2 s | last release | 1 s | 2 | 1, missed |",
 		"attr A agent | system calls for run | 110 | 120 |",
 		"pass A")
-	const want = `
+	want := strings.ReplaceAll(`
 ## Beside other tools
 
 | work | Dominion | the other tool | its time | ratio |
 |---|---|---|---|---|
-| copy | 3 s | scp | 1 s | 3 |
+| 'copy' of a new file | 3 s | scp | 1 s | 3 |
 
 ## Bytes on a slow link
 
 | work | Dominion | the other tool | its bytes |
 |---|---|---|---|
-| status | 308 B | none |  |
-`
-	if got := r.formatPageTables(); got != want {
+| 'fetch' | 308 B | rsync | 100 B |
+`, "'", "`")
+	if got := r.formatPageTables("TestBench") + r.formatPageTables("TestDistant"); got != want {
 		t.Errorf("the page has %s; want %s", got, want)
 	}
 	for _, text := range []string{"2, missed", "2 MB", "last release", "system calls"} {
@@ -87,29 +88,30 @@ func TestPageKeepsLossesButNoGoalsOrLastRelease(t *testing.T) {
 	}
 }
 
-func TestPageBeginsWithTheTenMainRows(t *testing.T) {
-	lines := []string{"run A", "attr A agent | memory | 1 MB | none |", "attr A peers | confd | 1 s | echo | 2 s | 0.5 | none |"}
-	want := "\n## Ten comparisons\n\n| work | Dominion | the other tool | its time | ratio |\n|---|---|---|---|---|\n"
-	for _, row := range mainRows {
-		cells := "| " + row[0] + " | 3 s | " + row[1] + " | 1 s | 3 |"
-		lines = slices.Insert(lines, 3, "attr A peers "+cells+" none |")
-		want += cells + "\n"
-	}
-	r, _ := readEvents(t, append(lines, "pass A")...)
-
-	rest, beginsWell := strings.CutPrefix(r.formatPageTables(), want)
-	if !beginsWell || !strings.Contains(rest, "| confd |") || strings.Contains(rest, "3 s") {
-		t.Errorf("the page has %s; want first %s, and then only the other rows", r.formatPageTables(), want)
+func TestPageHasOnlyItsRowsInItsOrder(t *testing.T) {
+	const (
+		copied = "| `copy` of a new file | 3 s | `scp` | 1 s | 3 |"
+		ran    = "| `run -- true` | 2 s | `ssh` | 1 s | 2 |"
+	)
+	r, _ := readEvents(t, "run A",
+		"attr A agent | stack | 1 MB | none |",
+		"attr A peers | confd | 1 s | echo | 2 s | 0.5 | none |",
+		"attr A peers "+copied+" none |",
+		"attr A peers "+ran+" none |",
+		"pass A")
+	want := formatTable("Beside other tools", "| work | Dominion | the other tool | its time | ratio |", []string{ran, copied})
+	if got := r.formatPageTables("TestBench"); got != want {
+		t.Errorf("the page has %s; want %s", got, want)
 	}
 }
 
 func TestPageLeavesOutDifferencesWithinTheNoise(t *testing.T) {
 	r, _ := readEvents(t, "run A",
-		"attr A itself | ping | 104 ms | flat | 100 ms | 1.04"+budget.WithinNoise+" | 2 |",
-		"attr A agent | extra CPU | -160 µs"+budget.WithinNoise+" | 2 ms |",
+		"attr A peers | `run -- true` | 104 ms | ssh | 100 ms | 1.04"+budget.WithinNoise+" | 2 |",
+		"attr A agent | private memory when idle | -160 KB"+budget.WithinNoise+" | 2 MB |",
 		"pass A")
-	got := r.formatPageTables()
-	if !strings.Contains(got, "| ping | 104 ms | flat | 100 ms | same |") || strings.Contains(got, "extra CPU") {
+	got := r.formatPageTables("TestBench")
+	if !strings.Contains(got, "| 104 ms | ssh | 100 ms | same |") || strings.Contains(got, "private memory") {
 		t.Errorf("the page has %s; want no ratio and no difference", got)
 	}
 }
@@ -155,12 +157,46 @@ func TestOnlyAWholeRunChangesThePage(t *testing.T) {
 	}
 }
 
-func TestPagesOfTheManualHaveTheirMarks(t *testing.T) {
-	for _, name := range []string{"performance.md", "performance-scale.md"} {
+// readPageRows returns the rows of a page as a run reports them, with "none" in the columns that the page omits.
+func readPageRows(page string) *results {
+	r := newResults(io.Discard)
+	for _, l := range layouts {
+		_, section, _ := strings.Cut(page, "\n## "+l.heading+"\n")
+		_, section, _ = strings.Cut(section, "---|\n")
+		section, _, _ = strings.Cut(section, "\n\n")
+		for row := range strings.Lines(section) {
+			cells := strings.Split(strings.Trim(row, "|\n"), "|")
+			for i, column := range strings.Split(l.columns, " | ") {
+				if contributorColumn.MatchString(column) {
+					cells = slices.Insert(cells, i, " none ")
+				}
+			}
+			r.addRow("A", l.table, "|"+strings.Join(cells, "|")+"|")
+		}
+	}
+	return r
+}
+
+func TestPagesOfTheManualAreAsARunWritesThem(t *testing.T) {
+	for prefix, name := range map[string]string{
+		"TestBench": "performance.md", "TestDistant": "performance-distance.md", "TestScale": "performance-scale.md",
+	} {
 		text, err := os.ReadFile("../../../../../docs/reference/" + name)
 		page := filepath.Join(t.TempDir(), name)
 		if err := errors.Join(err, os.WriteFile(page, text, 0o600), writePage(page, "")); err != nil {
 			t.Errorf("%s: %v", name, err)
+		}
+
+		r := readPageRows(string(text))
+		if want := beginMark + r.formatPageTables(prefix) + "\n## The run\n"; !strings.Contains(string(text), want) {
+			t.Errorf("%s lacks:\n%s", name, want)
+		}
+		for _, p := range pageTables[prefix] {
+			for _, beginning := range p.rows {
+				if one := (pageTable{rows: []string{beginning}}); one.pickRows(r.rows[p.table]) == nil {
+					t.Errorf("%s has no row that begins with %q", name, beginning)
+				}
+			}
 		}
 	}
 }

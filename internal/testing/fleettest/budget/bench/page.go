@@ -51,18 +51,36 @@ var (
 		`last release|^\| (system calls|syncs|checks of|storing|CPU (of|for)|round trips to|handshakes|the top's CPU)`)
 )
 
-// mainRows are the beginnings of the ten rows with which the page of make bench starts, with the other tool of each.
-var mainRows = [][2]string{
-	{"`run -- true`", "`ssh`"},
-	{"`run -- true`", "`ssh`, new connection"},
-	{"`run -- echo ok`", "`clush`"},
-	{"`run --batch 1", "a loop of `ssh`"},
-	{"`copy` of a new file", "`scp`"},
-	{"`copy` of 100 MB to 10 machines", "`clush --copy`"},
-	{"`copy` of 5,000 new files", "`rsync -a`"},
-	{"the same with nothing changed", "`rsync -ac`"},
-	{"`fetch` of that tree", "`rsync -a`"},
-	{"`forward` of 256 MiB from", "`ssh -L`"},
+// A pageTable is the part of a table that a page shows.
+type pageTable struct {
+	table budget.Table
+	rows  []string // rows are expressions for the beginnings of the rows, in the page's order. Nil means all rows.
+}
+
+// pageTables has the tables of each page, by the prefix of its benchmarks. The output of a run has all the others.
+var pageTables = map[string][]pageTable{
+	"TestBench": {
+		{table: budget.Peers, rows: []string{
+			"`run -- true`",
+			"`run -- echo ok`",
+			"`run --batch 1",
+			"`copy` of a new file",
+			"`copy` of .* without SHA",
+			"`copy` of 100 MB to 10 machines",
+			"`copy` of 5,000 new files.*`rsync -a`",
+			"the same with nothing changed",
+			"`fetch` of that tree",
+			"`forward` of 256 MiB from",
+			"confd's reply to a role query.*`ganeti-confd`",
+		}},
+		{table: budget.Overlord, rows: []string{"signed and stored", "order that", "a standby host takes over"}},
+		{table: budget.Agent, rows: []string{"private memory when idle"}},
+	},
+	"TestDistant": {
+		{table: budget.RoundTrips},
+		{table: budget.Traffic, rows: []string{"`copy`", "`fetch`"}},
+	},
+	"TestScale": {{table: budget.LargeFleet}, {table: budget.Groups}, {table: budget.LargeTree}},
 }
 
 // ratioWithinNoise matches a cell whose ratio says nothing.
@@ -78,18 +96,19 @@ func (r *results) formatTables() string {
 }
 
 // formatPageTables returns the rows and columns that a user compares, whether Dominion wins or loses.
-func (r *results) formatPageTables() string {
+func (r *results) formatPageTables(prefix string) string {
 	var text strings.Builder
-	for _, l := range layouts {
+	for _, p := range pageTables[prefix] {
+		l := findLayout(p.table)
 		header := l.dropContributorCells("| " + l.columns + " |")
-		rows := l.selectPageRows(r.rows[l.table])
-		if first, rest := splitMainRows(rows); len(first) == len(mainRows) {
-			text.WriteString(formatTable("Ten comparisons", header, first))
-			rows = rest
-		}
+		rows := l.selectPageRows(p.pickRows(r.rows[p.table]))
 		text.WriteString(formatTable(l.heading, header, rows))
 	}
 	return text.String()
+}
+
+func findLayout(table budget.Table) layout {
+	return layouts[slices.IndexFunc(layouts, func(l layout) bool { return l.table == table })]
 }
 
 // selectPageRows also leaves out each difference that is within the noise.
@@ -103,19 +122,19 @@ func (l layout) selectPageRows(all []string) (rows []string) {
 	return rows
 }
 
-// splitMainRows returns the rows of mainRows in their order, and all others.
-func splitMainRows(rows []string) (first, rest []string) {
-	rest = slices.Clone(rows)
-	for _, wanted := range mainRows {
-		i := slices.IndexFunc(rest, func(row string) bool {
-			return strings.HasPrefix(row, "| "+wanted[0]) && strings.Contains(row, "| "+wanted[1]+" |")
-		})
-		if i >= 0 {
-			first = append(first, rest[i])
-			rest = slices.Delete(rest, i, i+1)
+func (p pageTable) pickRows(all []string) (rows []string) {
+	if p.rows == nil {
+		return all
+	}
+	for _, beginning := range p.rows {
+		wanted := regexp.MustCompile(`^\| ` + beginning)
+		for _, row := range all {
+			if wanted.MatchString(row) {
+				rows = append(rows, row)
+			}
 		}
 	}
-	return first, rest
+	return rows
 }
 
 func (l layout) dropContributorCells(row string) string {
