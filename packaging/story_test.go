@@ -198,9 +198,6 @@ func dailyWork() []page {
 		},
 		after: "dominion schedule remove trim; dominion schedule remove drift",
 	}, {
-		path:  "docs/reference/security.md",
-		notes: map[string]note{"audit explain": {by: "TestFleetOperatorExplainsARevertedMachine"}},
-	}, {
 		path:   "docs/daily/files.md",
 		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html",
 		notes: map[string]note{

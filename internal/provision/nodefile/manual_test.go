@@ -212,13 +212,19 @@ func csvKeys() program {
 	return p
 }
 
-// TestManualListsKeys gives each reader the keys in its table of the manual, and one that no program has.
+// TestManualListsKeys gives each reader the keys in its table of the manual. It also gives those that a note must
+// name: the keys of testdata/named-keys, and one that no program has.
 func TestManualListsKeys(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/node-import.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	row, code := regexp.MustCompile(`(?m)^\| (.*) \| (taken|named)\b.*\|$`), regexp.MustCompile("`([^`]+)`")
+	named, err := os.ReadFile("testdata/named-keys")
+	if err != nil {
+		t.Fatal(err)
+	}
+	row := regexp.MustCompile(`(?m)^\| (.*) \| .*\|$`)
+	code := regexp.MustCompile("`([^`]+)`")
 	for heading, p := range map[string]program{
 		"Warewulf": warewulfKeys(), "xCAT": xcatKeys(), "Cobbler": cobblerKeys(), "ISC dhcpd": iscKeys(), "Kea": keaKeys(),
 		"dnsmasq": dnsmasqKeys(), "CSV": csvKeys(),
@@ -228,7 +234,12 @@ func TestManualListsKeys(t *testing.T) {
 		keys := map[string][]string{"named": {"dhcp-of-the-future"}}
 		for _, cells := range row.FindAllStringSubmatch(section, -1) {
 			for _, key := range code.FindAllStringSubmatch(cells[1], -1) {
-				keys[cells[2]] = append(keys[cells[2]], key[1])
+				keys["taken"] = append(keys["taken"], key[1])
+			}
+		}
+		for line := range strings.Lines(string(named)) {
+			if key, found := strings.CutPrefix(strings.TrimSpace(line), heading+": "); found {
+				keys["named"] = append(keys["named"], key)
 			}
 		}
 		for key := range p.taken {

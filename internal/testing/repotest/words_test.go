@@ -38,16 +38,18 @@ type wordFinder struct {
 	perceus *regexp.Regexp
 }
 
+// compileWords returns an expression for whole words, whose spaces match line ends too.
+func compileWords(pattern string) *regexp.Regexp {
+	return regexp.MustCompile(`\b(` + strings.ReplaceAll(pattern, " ", `\s+`) + `)\b`)
+}
+
 func newWordFinder() wordFinder {
-	compile := func(pattern string) *regexp.Regexp {
-		return regexp.MustCompile(`\b(` + strings.ReplaceAll(pattern, " ", `\s+`) + `)\b`)
-	}
 	var f wordFinder
 	var patterns []string
 	for _, w := range oldWords {
-		patterns, f.each = append(patterns, w.pattern), append(f.each, compile(w.pattern))
+		patterns, f.each = append(patterns, w.pattern), append(f.each, compileWords(w.pattern))
 	}
-	f.all, f.perceus = compile(strings.Join(patterns, "|")), compile(oldWordsForPerceus)
+	f.all, f.perceus = compileWords(strings.Join(patterns, "|")), compileWords(oldWordsForPerceus)
 	return f
 }
 

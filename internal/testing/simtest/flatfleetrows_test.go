@@ -130,7 +130,7 @@ var differences = []struct{ commands, subject, inTree string }{
 	},
 	{subject: "a site's dynamic group", inTree: "has only machines below that site"},
 	{subject: "schedules and shared rules", inTree: "do not run on a sub-overlord's own host"},
-	{subject: "a silent site", inTree: "can leave machines [unknown](#while-a-site-is-silent)"},
+	{subject: "a site that does not answer", inTree: "can leave machines [unknown](#while-a-site-does-not-answer)"},
 	{subject: "output", inTree: "also shows routes, and the site that has set a label, group or maintenance"},
 	{subject: "what a site owns", inTree: "can be changed only there; [the command says how](#what-a-site-owns)"},
 	{
