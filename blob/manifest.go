@@ -20,6 +20,7 @@ const (
 	maxName     = 255  // bytes of one component
 	maxTarget   = 4095 // bytes of a link's target
 	maxOwner    = 64   // bytes of a user's or a group's name
+	maxSalt     = 64   // bytes
 	maxLine     = 64 << 10
 )
 
@@ -63,13 +64,17 @@ type Owner struct {
 type Manifest struct {
 	Entries []Entry
 	Bytes   int64 // of all files
+	// Salt is random text of at most 64 bytes, or empty. It keeps those who see the manifest's digest from guessing
+	// the content of a file.
+	Salt string
 }
 
 // header is the first line of an encoded manifest.
 type header struct {
-	Version int   `json:"dominion_manifest"`
-	Entries int   `json:"entries"`
-	Bytes   int64 `json:"bytes"`
+	Version int    `json:"dominion_manifest"`
+	Entries int    `json:"entries"`
+	Bytes   int64  `json:"bytes"`
+	Salt    string `json:"salt,omitempty"`
 }
 
 // wireEntry is the encoded form of an Entry; see EscapeName.
@@ -121,7 +126,7 @@ func (m *Manifest) version() int {
 // Append appends the encoded manifest: a JSON line for the header and one for each entry. The encoding is
 // canonical. The error wraps ErrManifest.
 func (m *Manifest) Append(b []byte) ([]byte, error) {
-	h := header{Version: m.version(), Entries: len(m.Entries)}
+	h := header{Version: m.version(), Entries: len(m.Entries), Salt: m.Salt}
 	c := checker{}
 	for i := range m.Entries {
 		if err := c.take(&m.Entries[i]); err != nil {
@@ -168,7 +173,7 @@ func ReadManifest(r io.Reader) (*Manifest, error) {
 	if h.Version < 1 || h.Version > 2 || h.Entries < 1 || h.Entries > MaxEntries || h.Bytes < 0 {
 		return nil, fmt.Errorf("%w: version %d, %d entries", ErrManifest, h.Version, h.Entries)
 	}
-	m := &Manifest{Entries: make([]Entry, 0, h.Entries)}
+	m := &Manifest{Entries: make([]Entry, 0, h.Entries), Salt: h.Salt}
 	var c checker
 	for range h.Entries {
 		e, err := readEntry(in)
@@ -272,6 +277,9 @@ func (c *checker) take(e *Entry) error {
 }
 
 func (c *checker) end(h header) error {
+	if len(h.Salt) > maxSalt {
+		return fmt.Errorf("%w: its salt is longer than %d bytes", ErrManifest, maxSalt)
+	}
 	if c.n != h.Entries || c.bytes != h.Bytes || c.n == 0 || c.n > MaxEntries {
 		return fmt.Errorf("%w: unexpected totals: %d entries, %d bytes", ErrManifest, c.n, c.bytes)
 	}

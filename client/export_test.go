@@ -22,3 +22,6 @@ func (c *Conn) Clock(now func() time.Time) { c.renewal.clock = now }
 
 // Look is the look at the certificate that comes once an hour.
 func (c *Conn) Look(ctx context.Context) error { return c.renewIfDue(ctx) }
+
+// CheckManifests is checkManifests.
+var CheckManifests = checkManifests

@@ -68,7 +68,7 @@ func (s *sender) addWhole(f *wholeFile, e *blob.Entry) {
 	s.all += int64(len(f.data)) - e.Size
 	e.Size, e.Mtime, e.Digest = int64(len(f.data)), f.mtime, new(f.digest)
 	switch {
-	case e.Size > blob.MaxPacked || len(s.paths) <= blob.MinPack:
+	case e.Size > blob.MaxPacked, len(s.paths) <= blob.MinPack, s.makesNoPacks:
 		s.addToBatch(newOutgoing(f.digest, f.data))
 	case s.packer.Add(f.digest, e.Size):
 		s.pack = append(s.pack, newOutgoing(f.digest, f.data))

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -17,6 +18,7 @@ import (
 	"dominion/call"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/bundle"
+	"dominion/internal/work/callargs"
 )
 
 // pathFiles is the overlord's upload endpoint; see docs/protocol/files.md.
@@ -54,6 +56,11 @@ type Sent struct {
 	Bytes        int64    // of the files
 	LeftOut      []string // paths of the devices, sockets and the like that were skipped
 	RegularFiles int      // It counts neither directories nor links.
+	// Manifests stands for Manifest and ManifestSize after Client.SendEach. The counts are then those of the machine
+	// with the most.
+	Manifests map[string]string
+	// VarsNote has the arguments vars and vars_file after Client.SendEach.
+	VarsNote callargs.VarsNote
 
 	deferred func(context.Context) error // deferred is nil if Send has uploaded everything.
 	tree     walkedTree
@@ -63,10 +70,7 @@ type Sent struct {
 // that the overlord already has is only read, not sent; the overlord keeps files as long as it has room. A
 // file that grows is sent as it was when Send opened it.
 func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, error) {
-	if opt.Reconnect == 0 {
-		opt.Reconnect = DefaultReconnect
-	}
-	s := &sender{c: c, opt: opt, out: &Sent{}, owners: make(map[[2]uint32]*blob.Owner)}
+	s := c.newSender(opt)
 	if err := s.walk(path); err != nil {
 		return nil, err
 	}
@@ -76,13 +80,9 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 	if err := s.files(ctx); err != nil {
 		return nil, err
 	}
-	text, err := s.m.Append(nil)
+	text, err := encodeManifest(&s.m, path)
 	if err != nil {
-		return nil, fmt.Errorf("send %s: %w", path, err)
-	}
-	if len(text) > blob.MaxManifest {
-		return nil, call.Errorf(call.Invalid, "send %s: the file list is too large: %d bytes (the limit is %d)",
-			path, len(text), blob.MaxManifest)
+		return nil, err
 	}
 	s.all += int64(len(text))
 	d := blob.Digest(sha256.Sum256(text))
@@ -91,8 +91,25 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 		return nil, fmt.Errorf("send %s: %w", path, err)
 	}
 	s.out.Manifest, s.out.ManifestSize, s.out.Files, s.out.Bytes = d, int64(len(text)), len(s.m.Entries), s.m.Bytes
-	s.out.RegularFiles = s.countFiles()
+	s.out.RegularFiles = countFiles(&s.m)
 	return s.out, nil
+}
+
+func encodeManifest(m *blob.Manifest, path string) ([]byte, error) {
+	text, err := m.Append(nil)
+	if err != nil {
+		return nil, fmt.Errorf("send %s: %w", path, err)
+	}
+	if len(text) > blob.MaxManifest {
+		return nil, call.Errorf(call.Invalid, "send %s: the file list is too large: %d bytes (the limit is %d)",
+			path, len(text), blob.MaxManifest)
+	}
+	return text, nil
+}
+
+func (c *Conn) newSender(opt SendOptions) *sender {
+	opt.Reconnect = cmp.Or(opt.Reconnect, DefaultReconnect)
+	return &sender{c: c, opt: opt, out: &Sent{}, owners: make(map[[2]uint32]*blob.Owner)}
 }
 
 // sender sends the files of one manifest.
@@ -107,6 +124,8 @@ type sender struct {
 	packer blob.Packer
 	pack   []*outgoing // pack has the files of the packer's current pack.
 	batch  batch
+
+	makesNoPacks bool
 
 	done, all   int64 // bytes
 	hasAdvanced bool  // hasAdvanced reports whether the current try of retry has seen bytes arrive.

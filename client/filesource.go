@@ -33,7 +33,7 @@ func (s *sender) unreadable(path string, err error) error {
 
 // files sends the files of the manifest, except the last batch, and removes the unreadable ones from it.
 func (s *sender) files(ctx context.Context) error {
-	read, all := 0, s.countFiles()
+	read, all := 0, countFiles(&s.m)
 	var ahead [filesAhead]*wholeFile
 	for i, path := range s.paths {
 		if i%filesAhead == 0 && len(s.paths) > blob.MinPack {
@@ -75,9 +75,9 @@ func (s *sender) files(ctx context.Context) error {
 	return nil
 }
 
-func (s *sender) countFiles() (n int) {
-	for i := range s.m.Entries {
-		if s.m.Entries[i].Type == blob.File {
+func countFiles(m *blob.Manifest) (n int) {
+	for i := range m.Entries {
+		if m.Entries[i].Type == blob.File {
 			n++
 		}
 	}

@@ -68,6 +68,9 @@ func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, e
 	if err := c.checkStepConditions(ctx, method, raw, p.Names); err != nil {
 		return nil, err
 	}
+	if err := checkManifests(method, raw, p.Names); err != nil {
+		return nil, err
+	}
 	calls.Report(ctx, method, raw)
 	if c.opt.Rollout.On() && p.changesMachines() {
 		if err := calls.CheckStaged(ctx, method, raw); err != nil {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/work/callargs"
+	"dominion/internal/work/copysource"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
 	"dominion/module"
@@ -23,8 +25,11 @@ const MethodSteps = steps.Method
 type Steps struct {
 	// DryRun makes each step show what it would change, as far as its method can.
 	DryRun bool
+	// Vars has the variables for the steps with template: true.
+	Vars Vars
 
-	file *steps.File
+	file       *steps.File
+	hasSentOwn bool // hasSentOwn reports whether SendOwnFiles has completed the steps.
 }
 
 // StepsResult is one machine's output for a list of steps.
@@ -142,7 +147,13 @@ func (s *Steps) StartAtFailure(job call.JobID, earlier *Group) (int, error) {
 // SendSteps uploads the large files of a list, and returns the arguments of MethodSteps.
 func (c *Conn) SendSteps(ctx context.Context, s *Steps, opt SendOptions) (json.RawMessage, error) {
 	opt.Defer = false
+	if s.HasOwnFiles() && !s.hasSentOwn {
+		return nil, call.Errorf(call.Invalid, "steps with template or per_machine need Client.SendOwnFiles first")
+	}
 	for _, u := range s.file.Uploads {
+		if u.Kind.IsOn() {
+			continue
+		}
 		if u.Script != nil {
 			if err := c.SendContent(ctx, u.Script); err != nil {
 				return nil, err
@@ -164,9 +175,66 @@ func (c *Conn) SendSteps(ctx context.Context, s *Steps, opt SendOptions) (json.R
 	return s.file.Encode(), nil
 }
 
+// HasOwnFiles reports whether a step has template or per_machine.
+func (s *Steps) HasOwnFiles() bool {
+	return slices.ContainsFunc(s.file.Uploads, func(u steps.Upload) bool { return u.Kind.IsOn() })
+}
+
+// HasTemplate reports whether a step reads Vars.
+func (s *Steps) HasTemplate() bool {
+	return slices.ContainsFunc(s.file.Uploads, func(u steps.Upload) bool { return u.Kind.Template })
+}
+
+// listOwnFiles returns the steps with template or per_machine, and the source of each.
+func (s *Steps) listOwnFiles() (uploads []steps.Upload, sources []*copysource.Each) {
+	for _, u := range s.file.Uploads {
+		if u.Kind.IsOn() {
+			uploads = append(uploads, u)
+			sources = append(sources, &copysource.Each{Kind: u.Kind, Path: u.Path, Exclude: u.Exclude})
+		}
+	}
+	return uploads, sources
+}
+
+// SendOwnFiles is SendEach for the steps with template or per_machine. It comes before Conn.SendSteps.
+func (c *Client) SendOwnFiles(ctx context.Context, s *Steps, opt SendOptions) error {
+	uploads, sources := s.listOwnFiles()
+	if len(sources) == 0 {
+		return nil
+	}
+	if _, err := c.readEach(ctx, callargs.MethodPut, s.Vars, sources...); err != nil {
+		return err
+	}
+
+	for i, source := range sources {
+		sent, err := c.conn.sendVariants(ctx, source, opt)
+		if err != nil {
+			return err
+		}
+		var note callargs.VarsNote
+		if source.Template {
+			note = s.Vars.makeNote()
+		}
+		s.file.SetManifests(uploads[i].Step, sent.Manifests, note)
+	}
+	s.hasSentOwn = true
+	return nil
+}
+
+// RenderSteps is RenderEach for the steps with template or per_machine.
+func (c *Client) RenderSteps(ctx context.Context, s *Steps, dir string) ([]string, error) {
+	uploads, sources := s.listOwnFiles()
+	machines, err := c.readEach(ctx, "", s.Vars, sources...)
+	for i := 0; err == nil && i < len(sources); i++ {
+		err = sources[i].WriteBelow(dir, uploads[i].To)
+	}
+	return machines, err
+}
+
 // SendContent uploads bytes that an order names by their digest, such as a large script.
 func (c *Conn) SendContent(ctx context.Context, content []byte) error {
-	s := &sender{c: c, opt: SendOptions{Reconnect: DefaultReconnect}, out: new(Sent), all: int64(len(content))}
+	s := c.newSender(SendOptions{})
+	s.all = int64(len(content))
 	s.addToBatch(newOutgoing(sha256.Sum256(content), content))
 	return s.sendBatch(ctx)
 }
@@ -174,6 +242,9 @@ func (c *Conn) SendContent(ctx context.Context, content []byte) error {
 // RunSteps is Call for a list of steps. While a machine works, a Recent event names each step that it begins.
 func (c *Client) RunSteps(ctx context.Context, s *Steps) (*Job, error) {
 	ctx, c = c.reportStepsByDefault(ctx, s)
+	if err := c.SendOwnFiles(ctx, s, SendOptions{}); err != nil {
+		return nil, err
+	}
 	args, err := c.conn.SendSteps(ctx, s, SendOptions{})
 	if err != nil {
 		return nil, err

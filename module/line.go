@@ -79,6 +79,8 @@ func (d *describer) describe(s Schema, args []byte) string {
 		case !given:
 		case s.Name == "command.run" && f.Name == "argv":
 			parts, command = append(parts, d.valueText(f.Name, v, " ")), true
+		case s.Name == "copy.put" && f.Name == "manifests": // Its keys differ in each rerun, and would fill the line.
+			parts = append(parts, f.Name+"="+masked)
 		case strings.HasPrefix(s.Name, "func.") && !f.Secret:
 			parts = append(parts, d.funcText(v))
 		default:

@@ -17,15 +17,19 @@ const filesGuide = "docs/daily/files.md"
 type guardedFleet struct {
 	server machine
 	webs   []machine
+
+	network     *box.Network
+	installLine string
 }
 
 func startGuardedFleet(t *testing.T) guardedFleet {
-	n := box.NewNetwork(t, "bookworm", "acl", "attr", "ifupdown", "iproute2", "nftables", "nginx", "openssh-server")
-	f := guardedFleet{server: add(t, n, "dc1", deb)}
-	line := f.server.line("sudo dpkg -i " + deb + "; sudo dominion setup overlord")
+	n := box.NewNetwork(t, "bookworm", "acl", "attr", "haproxy", "ifupdown", "iproute2", "nftables", "nginx", "openssh-server",
+		"procps")
+	f := guardedFleet{server: add(t, n, "dc1", deb), network: n}
+	f.installLine = f.server.line("sudo dpkg -i " + deb + "; sudo dominion setup overlord")
 	for _, name := range []string{"web1", "web2"} {
 		web := add(t, n, name)
-		web.run(line + "\nsudo systemctl start nftables")
+		web.run(f.installLine + "\nsudo systemctl start nftables")
 		f.webs = append(f.webs, web)
 	}
 	f.server.await("sudo dominion ping web1,web2")
@@ -88,6 +92,10 @@ func TestGuardedChangeOfRealServices(t *testing.T) {
 		f.changeSSH()
 		f.changeFirewall()
 		f.changeUnitsThatCannotAct()
+	})
+	t.Run("template", func(t *testing.T) {
+		t.Parallel()
+		followHAProxyGuide(t)
 	})
 	for name, cutOff := range map[string]func(guardedFleet){
 		"firewall": guardedFleet.cutOffByFirewall, "address": guardedFleet.cutOffByAddress,

@@ -211,6 +211,17 @@ func dailyWork() []page {
 			"openssl passwd":    {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},
 	}, {
+		path:   "docs/daily/templates.md",
+		before: `mkdir -p certs/web1 certs/web2; for m in web1 web2; do echo $m >certs/$m/key.pem; done; chmod 600 certs/*/key.pem`,
+		notes: map[string]note{
+			"node = ":          {after: "cp block app.conf"},
+			"web: {port":       {after: "cp block prod.yaml"},
+			"yaml --quiet":     {after: "web2$ grep -x 'port = 8081' /etc/app.conf"},
+			"listen site":      {by: "TestGuardedChangeOfRealServices"},
+			"--reload haproxy": {by: "TestGuardedChangeOfRealServices"},
+			"--per-machine":    {after: "web2$ grep -x web2 /etc/ssl/app/key.pem; stat -c %a /etc/ssl/app/key.pem | grep 600"},
+		},
+	}, {
 		path:   "docs/daily/shell.md",
 		on:     "laptop",
 		before: "web1$ git init -q --bare /root/repo.git",

@@ -201,6 +201,11 @@ func (e *Expr) String() string {
 	return s
 }
 
+// HasOpenGlob reports whether e adds machines by a glob that is not part of a group's term.
+func (e *Expr) HasOpenGlob() bool {
+	return slices.ContainsFunc(e.steps, func(st step) bool { return st.op == ',' && st.group == "" && st.pat.glob })
+}
+
 // UsesGroups reports whether e or one of its exclusions names a group.
 func (e *Expr) UsesGroups() bool {
 	for _, st := range e.steps {

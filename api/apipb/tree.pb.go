@@ -60,7 +60,8 @@ func (*TreeSummaryRequest) Descriptor() ([]byte, []int) {
 type TreeMinionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Minions       *MinionsRequest        `protobuf:"bytes,1,opt,name=minions,proto3" json:"minions,omitempty"`
-	Groups        bool                   `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"` // also return the groups of each machine
+	Groups        bool                   `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"`                              // also return the groups of each machine
+	CheckRights   bool                   `protobuf:"varint,3,opt,name=check_rights,json=checkRights,proto3" json:"check_rights,omitempty"` // also return sees_all and hidden_labels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,6 +110,13 @@ func (x *TreeMinionsRequest) GetGroups() bool {
 	return false
 }
 
+func (x *TreeMinionsRequest) GetCheckRights() bool {
+	if x != nil {
+		return x.CheckRights
+	}
+	return false
+}
+
 type TreeMinionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// sorted by name. If several machines with different keys use one name, each has its own entry
@@ -120,7 +128,12 @@ type TreeMinionsResponse struct {
 	// web[1-3])
 	Silent string `protobuf:"bytes,4,opt,name=silent,proto3" json:"silent,omitempty"`
 	// machines that may match, but whose sub-overlord did not answer (folded, as in web[1-3]). They are in minions too
-	Undecided     string `protobuf:"bytes,5,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	Undecided string `protobuf:"bytes,5,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	// with check_rights: true if the caller's rights cannot hide a machine of the target. For a caller who sees only some
+	// machines, it is false for every pattern that no group limits
+	SeesAll bool `protobuf:"varint,6,opt,name=sees_all,json=seesAll,proto3" json:"sees_all,omitempty"`
+	// with check_rights: the listed machines whose labels the caller may not read (folded, as in web[1-3])
+	HiddenLabels  string `protobuf:"bytes,7,opt,name=hidden_labels,json=hiddenLabels,proto3" json:"hidden_labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -186,6 +199,20 @@ func (x *TreeMinionsResponse) GetSilent() string {
 func (x *TreeMinionsResponse) GetUndecided() string {
 	if x != nil {
 		return x.Undecided
+	}
+	return ""
+}
+
+func (x *TreeMinionsResponse) GetSeesAll() bool {
+	if x != nil {
+		return x.SeesAll
+	}
+	return false
+}
+
+func (x *TreeMinionsResponse) GetHiddenLabels() string {
+	if x != nil {
+		return x.HiddenLabels
 	}
 	return ""
 }
@@ -272,16 +299,19 @@ var File_apipb_tree_proto protoreflect.FileDescriptor
 const file_apipb_tree_proto_rawDesc = "" +
 	"\n" +
 	"\x10apipb/tree.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"\x14\n" +
-	"\x12TreeSummaryRequest\"c\n" +
+	"\x12TreeSummaryRequest\"\x86\x01\n" +
 	"\x12TreeMinionsRequest\x125\n" +
 	"\aminions\x18\x01 \x01(\v2\x1b.dominion.v1.MinionsRequestR\aminions\x12\x16\n" +
-	"\x06groups\x18\x02 \x01(\bR\x06groups\"\xcc\x01\n" +
+	"\x06groups\x18\x02 \x01(\bR\x06groups\x12!\n" +
+	"\fcheck_rights\x18\x03 \x01(\bR\vcheckRights\"\x8c\x02\n" +
 	"\x13TreeMinionsResponse\x121\n" +
 	"\aminions\x18\x01 \x03(\v2\x17.dominion.v1.TreeMinionR\aminions\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x122\n" +
 	"\asummary\x18\x03 \x01(\v2\x18.dominion.v1.TreeSummaryR\asummary\x12\x16\n" +
 	"\x06silent\x18\x04 \x01(\tR\x06silent\x12\x1c\n" +
-	"\tundecided\x18\x05 \x01(\tR\tundecided\"\xa1\x01\n" +
+	"\tundecided\x18\x05 \x01(\tR\tundecided\x12\x19\n" +
+	"\bsees_all\x18\x06 \x01(\bR\aseesAll\x12#\n" +
+	"\rhidden_labels\x18\a \x01(\tR\fhiddenLabels\"\xa1\x01\n" +
 	"\n" +
 	"TreeMinion\x12+\n" +
 	"\x06minion\x18\x01 \x01(\v2\x13.dominion.v1.MinionR\x06minion\x12\x10\n" +

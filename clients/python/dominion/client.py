@@ -18,6 +18,7 @@ from dominion import program
 from dominion.errors import Error, Incomplete, NoMatch
 
 Steps = Union[str, "os.PathLike[str]", Sequence[Mapping[str, object]]]  # a file, or the list that it would have
+Variables = Union[str, "os.PathLike[str]", Mapping[str, object], None]  # a file, or the mapping that it would have
 
 # These messages are no notices: a job's progress, its counts, and the reasons that its answers have too.
 _SUMMARY = re.compile(
@@ -137,6 +138,9 @@ class Client:
         target: str,
         path: str,
         *,
+        template: bool = False,
+        per_machine: bool = False,
+        variables: Variables = None,
         validate: str | None = None,
         reload: str | Sequence[str] = (),
         restart: str | Sequence[str] = (),
@@ -152,20 +156,42 @@ class Client:
         yes_count: int | None = None,
         dry_run: bool = False,
     ) -> Answers:
-        """Copy a file or a directory to an absolute path. A result has "changed", and after a failure "undone"."""
+        """Copy a file or a directory to an absolute path. A result has "changed", and after a failure "undone".
+
+        variables is a file, or the mapping that it would have, such as {"all": {"port": 80}}. A mapping counts as
+        secret: a new file that uses it is readable only by its owner, unless you give mode.
+        """
         flags = program.flags(validate=validate, apply=apply, must_reconnect=must_reconnect or None)
         for name, units in ("reload", reload), ("restart", restart):
             flags += [f"--{name}={unit}" for unit in ([units] if isinstance(units, str) else units)]
         flags += program.flags(mode=mode, owner=owner, exclude=exclude, where=where, yes_count=yes_count)
         flags += program.flags(canary=canary, batch=batch, max_failures=max_failures, dry_run=dry_run)
-        words = ["copy", "--output=jsonl", *self._flags, *self._force, *flags, "--", os.fspath(source)]
-        return Answers(_follow([*words, f"{target}:{path}"], b""))
+        flags += program.flags(template=template or None, per_machine=per_machine or None)
+        words = ["--output=jsonl", *self._flags, *self._force, *flags, "--", os.fspath(source), f"{target}:{path}"]
+        return Answers(_follow_with_variables("copy", variables, words, b""))
+
+    def render(
+        self,
+        source: str | os.PathLike[str],
+        target: str,
+        path: str,
+        directory: str | os.PathLike[str],
+        *,
+        template: bool = False,
+        per_machine: bool = False,
+        variables: Variables = None,
+    ) -> list[str]:
+        """Write the files that copy would send to directory/MACHINE/path, and return the machines."""
+        flags = program.flags(template=template or not per_machine, per_machine=per_machine, render=os.fspath(directory))
+        with _name_variables(variables) as named:
+            return list(self._ask(["copy", *flags, *named], os.fspath(source), f"{target}:{path}")["machines"])
 
     def steps(
         self,
         target: str,
         steps: Steps,
         *,
+        variables: Variables = None,
         exclude: str | None = None,
         where: str | None = None,
         canary: str | None = None,
@@ -188,7 +214,8 @@ class Client:
         flags += program.flags(healthy_for=_duration(healthy_for), no_health_check=no_health_check or None)
         flags += self._force
         file, text = _read_steps(steps)
-        return Answers(_follow(["steps", "--output=jsonl", *self._flags, *flags, "--", file, target], text))
+        words = ["--output=jsonl", *self._flags, *flags, "--", file, target]
+        return Answers(_follow_with_variables("steps", variables, words, text))
 
     def set_schedule(
         self,
@@ -314,11 +341,35 @@ def _read_output(result: object, key: str) -> str:
 
 
 def _read_steps(steps: Steps) -> tuple[str, bytes]:
-    """Return the file to name, and the program's standard input. YAML has no escapes for surrogate pairs."""
+    """Return the file to name, and the program's standard input."""
     if isinstance(steps, (str, os.PathLike)):
         return os.fspath(steps), b""
-    text = json.dumps([dict(step) for step in steps], ensure_ascii=False, indent=1)
-    return "-", re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", text).encode()
+    return "-", _encode_yaml([dict(step) for step in steps])
+
+
+def _encode_yaml(value: object) -> bytes:
+    """Return JSON that is also YAML, which has no escapes for surrogate pairs."""
+    text = json.dumps(value, ensure_ascii=False, indent=1)
+    return re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", text).encode()
+
+
+@contextlib.contextmanager
+def _name_variables(variables: Variables) -> Iterator[list[str]]:
+    """Yield the flag for some variables. A mapping goes through a private file, since it may be secret."""
+    if not isinstance(variables, Mapping):
+        yield [] if variables is None else program.flags(vars=os.fspath(variables))
+        return
+    with tempfile.NamedTemporaryFile(prefix="variables-") as file:
+        file.write(_encode_yaml(dict(variables)))
+        file.flush()
+        yield program.flags(vars=file.name)
+
+
+def _follow_with_variables(
+    command: str, variables: Variables, words: list[str], arguments: bytes
+) -> Generator[Answer, None, None]:
+    with _name_variables(variables) as named:
+        yield from _follow([command, *named, *words], arguments)
 
 
 def _duration(seconds: float | None) -> str | None:

@@ -1,4 +1,4 @@
-"""A copy is checked and applied, and a bad one is undone."""
+"""A copy is checked and applied, and a bad one is undone. Templates get their variables."""
 
 import pathlib
 
@@ -15,3 +15,13 @@ try:
     fleet.copy(source, "low-1", str(copied), reload=["nginx", "nftables"])
 except dominion.Error as error:
     print("--must-reconnect" in str(error))
+
+source.write_text("{{ .name }} {{ .vars.word }}")
+variables = {"all": {"word": "general"}, "machines": {"low-1": {"word": "special"}}}
+machines = fleet.render(source, "low-1", "/etc/", "out", variables=variables)
+print(machines, pathlib.Path("out/low-1/etc/app.conf").read_text())
+fleet.copy(source, "low-1", str(copied), template=True, variables={"all": {"word": "a"}}).results()
+print(copied.read_text())
+step = {"copy": str(source.absolute()), "to": str(copied), "template": True}
+fleet.steps("low-1", [step], variables={"all": {"word": "b"}}).results()
+print(copied.read_text())

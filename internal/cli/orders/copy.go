@@ -20,6 +20,7 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/copysource"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 )
@@ -87,6 +88,10 @@ func (a *app) copyCmd() *cobra.Command {
   # Undo a firewall rule that cuts a machine off
   dominion copy nftables.conf '*:/etc/' --validate 'nft -c -f %s' \
     --reload nftables --must-reconnect --batch 10%
+  # Render a template for each machine; see docs/daily/templates.md
+  dominion copy app.conf '@web:/etc/' --template --vars prod.yaml
+  # Give web1 the files in certs/web1, and so on
+  dominion copy certs '@web:/etc/ssl/app' --per-machine
   # Set mode and owner
   dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
   # Copy a directory
@@ -117,7 +122,8 @@ func (a *app) copyCmd() *cobra.Command {
 		if err := own.set(cmd, c); err != nil {
 			return err
 		}
-		if err := c.setDestination(ctx, words[1], own.yes || how.DryRun || mistake.IsForced(ctx)); err != nil {
+		changesNothing := how.DryRun || own.templates.render != ""
+		if err := c.setDestination(ctx, words[1], own.yes || changesNothing || mistake.IsForced(ctx)); err != nil {
 			return err
 		}
 		opt.Stream = a.ErrTerm && a.Output == cli.OutText && !how.Async
@@ -126,6 +132,9 @@ func (a *app) copyCmd() *cobra.Command {
 			opt.Timeout = cmp.Or(opt.Timeout, -1)
 		}
 		c.Request.Options = opt
+		if own.templates.render != "" {
+			return c.Follow(ctx, func(ctx context.Context) (order.Outcome, error) { return c.render(ctx, &own.templates) })
+		}
 		err = c.Follow(ctx, c.upload)
 		if err == nil && c.unread > 0 {
 			return fmt.Errorf("%s in the local source %s could not be read", phrase.Plural(c.unread, "file"), c.from)
@@ -154,6 +163,8 @@ type copying struct {
 	from    string
 	to      string // to is the clean path of the destination.
 	exclude []string
+	kind    copysource.Kind
+	each    client.Each
 	in      callargs.PutIn
 	owner   bool
 	asks    bool // asks reports whether the operator must confirm the deletion.
@@ -167,6 +178,31 @@ type copying struct {
 
 func (c *copying) arguments(module.Schema) ([]byte, error) {
 	return callargs.Encode(c.in)
+}
+
+// render writes the machines' files to a local directory.
+func (c *copying) render(ctx context.Context, flags *templateFlags) (order.Outcome, error) {
+	return flags.renderLocally(ctx, c.Ordering, func(cl *client.Client) ([]string, error) {
+		return cl.RenderEach(ctx, c.from, c.to, flags.render, c.each, client.SendOptions{Exclude: c.exclude})
+	})
+}
+
+// sendFiles uploads the source, and names its manifests in the arguments.
+func (c *copying) sendFiles(ctx context.Context, opt client.SendOptions) (err error) {
+	if c.kind.IsOn() {
+		c.sent, err = c.Sender.UploadEach(ctx, c.Request, c.from, c.each, opt)
+		if err == nil {
+			c.in.Manifests = c.sent.Manifests
+			c.in.VarsNote = c.sent.VarsNote
+		}
+		return err
+	}
+
+	if c.sent, err = c.Sender.Upload(ctx, c.from, opt); err == nil {
+		c.in.Manifest = c.sent.Manifest.String()
+		c.in.ManifestSize = c.sent.ManifestSize
+	}
+	return err
 }
 
 // upload sends the files to the overlord, then orders the copy.
@@ -193,7 +229,7 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	opt := c.Request.Options
 	// The upload must not count against a time limit, nor outlast the command.
 	overlap := !c.Async && !c.Request.DryRun && opt.Timeout <= 0 && opt.Wait <= 0 && opt.At.IsZero()
-	if c.sent, err = c.Sender.Upload(ctx, c.from, client.SendOptions{
+	if err := c.sendFiles(ctx, client.SendOptions{
 		Owner: c.owner, Defer: overlap, Exclude: c.exclude,
 		Unreadable: func(err error) {
 			c.unread++
@@ -208,7 +244,6 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	if err := c.spareUnsent(); err != nil {
 		return order.Outcome{}, err
 	}
-	c.in.Manifest, c.in.ManifestSize = c.sent.Manifest.String(), c.sent.ManifestSize
 	if err := c.confirmDeletion(ctx, nameset.Of(r.Names...)); err != nil {
 		return order.Outcome{}, err
 	}

@@ -7,9 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/modules/copy"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/copysource"
 )
 
 // copyFlags are the flags that only copy has.
@@ -20,6 +22,8 @@ type copyFlags struct {
 	maxDelete   uint32
 	exclude     []string
 	guard       callargs.Guard
+	kind        copysource.Kind
+	templates   templateFlags
 }
 
 func (f *copyFlags) register(cmd *cobra.Command) {
@@ -35,6 +39,11 @@ func (f *copyFlags) register(cmd *cobra.Command) {
 	fl.BoolVar(&f.yes, "yes", false, "do not ask before --delete")
 	registerExcludeFiles(cmd, &f.exclude)
 	registerGuard(fl, &f.guard)
+	fl.BoolVar(&f.kind.Template, "template", false,
+		"render the file as a Go template for each machine; in a directory, the files whose names end in .tmpl")
+	fl.BoolVar(&f.kind.PerMachine, "per-machine", false,
+		"give each machine the file or directory in DIR that has its name")
+	f.templates.register(cmd)
 }
 
 // set validates the flags and applies them to c.
@@ -45,6 +54,15 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	if err := checkGuard(cmd.Flags(), f.guard); err != nil {
 		return err
 	}
+	vars, err := f.templates.readVars(cmd, f.kind.Template)
+	if err != nil {
+		return err
+	}
+	if f.templates.render != "" && !f.kind.IsOn() {
+		return cli.Usagef("--render requires --template or --per-machine")
+	}
+	c.kind = f.kind
+	c.each = client.Each{Template: f.kind.Template, PerMachine: f.kind.PerMachine, Vars: vars}
 	c.in.Guard = f.guard
 	c.in.Delete, c.exclude = f.delete, f.exclude
 	if cmd.Flags().Changed("max-delete") {

@@ -30,7 +30,7 @@ func (c *copying) setDestination(ctx context.Context, word string, isConfirmed b
 		return err
 	}
 
-	c.to, err = copysource.Resolve(c.from, typed)
+	c.to, err = c.kind.Resolve(c.from, typed)
 	hasOtherName := errors.Is(err, copysource.ErrOtherName)
 	if err != nil && !hasOtherName {
 		return cli.Usagef("%v", err)

@@ -116,6 +116,7 @@ it would skip, and asks for confirmation.`,
 		"send the arguments as given, even if the original job had more")
 	cmd.Flags().BoolVar(&r.terms.NoStages, "no-stages", false,
 		"run on all machines at once, even if the job had stages")
+	r.templates.registerVars(cmd)
 	cli.RerunFlags(cmd.Flags(), &r.widens)
 	cmd.Flags().StringVar(&r.raw, "args", "", "pass all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.Register(cmd)
@@ -139,6 +140,7 @@ type rerun struct {
 	widens client.RerunOptions
 
 	steps      string
+	templates  templateFlags
 	fromFailed bool
 	yes        bool
 	isPersonal bool            // The order gets a personal signature.
@@ -202,6 +204,9 @@ func (r *rerun) check(info *client.JobInfo) error {
 		return cli.Usagef("--user, --dir, --env, --login and --stdin apply only to jobs started by dominion run, " +
 			"and require the command after --")
 	case info.Method == client.MethodSteps:
+	case given("var") || given("vars"):
+		return cli.Usagef("--var and --vars apply only to a job with steps; otherwise repeat your command with "+
+			"--rerun %s", info.ID)
 	case r.steps != "" || r.fromFailed:
 		return cli.Usagef("job %s has no steps; omit --steps and --from-failed", info.ID)
 	case transferCommands[info.Method] != "" && (r.isPersonal || !hasWords):

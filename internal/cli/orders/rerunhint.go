@@ -244,6 +244,14 @@ func formatValue(a order.Argument) string {
 }
 
 func formatFlag(f *pflag.Flag) string {
+	if list, isRepeated := f.Value.(pflag.SliceValue); isRepeated && f.Value.Type() == "stringArray" {
+		var words []string
+		for _, value := range list.GetSlice() {
+			words = append(words, "--"+f.Name, shellword.Quote(value))
+		}
+		return strings.Join(words, " ")
+	}
+
 	switch value := f.Value.String(); {
 	case f.NoOptDefVal == "":
 		return "--" + f.Name + " " + shellword.Quote(value)

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/cli/jobview"
 	"dominion/internal/front/order"
 	"dominion/module"
+	"dominion/target"
 )
 
 const stepsLong = `Steps sends machines a list of calls as one order. Each machine runs the steps
@@ -30,6 +31,9 @@ example:
   - {copy: motd, to: /etc/motd}
   - {run: [/usr/local/bin/undrain], always: true}
 
+With "template: true" or "per_machine: true", a copy step gives each machine its
+own files, as the flags of dominion copy do.
+
 A step may also have the keys "until" (a condition that its result must meet),
 "retry" (for how long to repeat a read-only step that fails) and "may_fail"
 (continue if the step fails). A string after "run" stops at its first failing
@@ -46,6 +50,7 @@ func (a *app) stepsCmd() *cobra.Command {
 		flags jobview.JobFlags
 		how   jobview.OrderFlags
 		view  jobview.ViewFlags
+		own   templateFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "steps FILE TARGET",
@@ -71,7 +76,16 @@ func (a *app) stepsCmd() *cobra.Command {
 		o.View.SetMethod(r.Method)
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 			list, err := a.readSteps(ctx, o.Sender.Conn, words[0])
+			if err == nil {
+				list.Vars, err = own.readVars(cmd, list.HasTemplate())
+			}
 			if err != nil {
+				return order.Outcome{}, err
+			}
+			if own.render != "" {
+				return renderSteps(ctx, o, &own, list)
+			}
+			if err := o.Sender.UploadOwnFiles(ctx, o.Request, list); err != nil {
 				return order.Outcome{}, err
 			}
 			o.Request.Arguments = func(module.Schema) ([]byte, error) { return o.Sender.UploadSteps(ctx, list) }
@@ -83,8 +97,20 @@ func (a *app) stepsCmd() *cobra.Command {
 	how.Register(cmd)
 	how.Stages.Register(cmd)
 	view.Register(cmd)
+	own.register(cmd)
 	cmd.Flags().Lookup("dry-run").Usage = "show what each step would change, and mark the steps that have no dry run"
 	return cmd
+}
+
+func renderSteps(
+	ctx context.Context, o *jobview.Ordering, flags *templateFlags, list *client.Steps,
+) (order.Outcome, error) {
+	if !list.HasOwnFiles() {
+		return order.Outcome{}, cli.Usagef("--render requires a copy step with template or per_machine")
+	}
+	return flags.renderLocally(ctx, o, func(c *client.Client) ([]string, error) {
+		return c.RenderSteps(ctx, list, flags.render)
+	})
 }
 
 func (a *app) completeFileAndTarget(
@@ -110,6 +136,12 @@ func (r *rerun) prepareSteps(ctx context.Context, o *jobview.Ordering) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
+	if list.Vars, err = r.templates.readVars(r.cmd, list.HasTemplate()); err != nil {
+		return nil, err
+	}
+	if err := r.uploadOwnFiles(ctx, o, list); err != nil {
+		return nil, err
+	}
 	if args, err := sender.UploadSteps(ctx, list); err != nil || !r.fromFailed {
 		return args, err
 	}
@@ -117,4 +149,21 @@ func (r *rerun) prepareSteps(ctx context.Context, o *jobview.Ordering) ([]byte, 
 		return nil, err
 	}
 	return sender.UploadSteps(ctx, list) // The overlord has the files by now.
+}
+
+// uploadOwnFiles makes the files of the machines that the rerun takes.
+func (r *rerun) uploadOwnFiles(ctx context.Context, o *jobview.Ordering, list *client.Steps) error {
+	if !list.HasOwnFiles() {
+		return nil
+	}
+	left, err := order.PlanRerun(ctx, o.Sender.Conn, r.job, o.Request.Options)
+	if err != nil {
+		return err
+	}
+
+	again := order.Request{Target: target.Fold(left.Names), Method: client.MethodSteps, Options: o.Request.Options}
+	if !again.Options.IsReachDecided() {
+		again.Options.SetDelegate(r.job.Delegate)
+	}
+	return o.Sender.UploadOwnFiles(ctx, again, list)
 }

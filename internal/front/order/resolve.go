@@ -69,15 +69,21 @@ func (s *Sender) Resolve(ctx context.Context, r *Request) (client.Resolved, erro
 
 // ResolveAhead is Resolve with the request that Send begins with. If Send follows at once, it asks nothing more.
 func (s *Sender) ResolveAhead(ctx context.Context, r *Request) (client.Resolved, error) {
+	c, err := s.NewClient(ctx, r)
+	if err != nil {
+		return client.Resolved{}, err
+	}
+	return c.ResolveFor(ctx, r.Method)
+}
+
+// NewClient decides the reach of r, and returns a client for work that must come before the order.
+func (s *Sender) NewClient(ctx context.Context, r *Request) (*client.Client, error) {
 	before := r.Options.Delegate
 	c, err := NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
 	if err == nil && r.Options.Delegate != before {
 		err = c.Prefetch(ctx, r.Method)
 	}
-	if err != nil {
-		return client.Resolved{}, err
-	}
-	return c.ResolveFor(ctx, r.Method)
+	return c, err
 }
 
 // explainNoMatch adds the next step to the error for a target that matches no machine in the map.

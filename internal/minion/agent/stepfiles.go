@@ -51,6 +51,9 @@ func (a *Agent) fetchRemotes(ctx context.Context, w *Work) error {
 	defer source.Close()
 
 	for _, remote := range w.verdict.steps.Remotes() {
+		if !remote.IsFor(a.name) {
+			continue
+		}
 		if err := w.verdict.steps.trail.storeRemote(ctx, source, remote); err != nil {
 			return fmt.Errorf("fetch the files of the steps: %s", call.DetailOf(err))
 		}

@@ -3,6 +3,7 @@ package copy
 import (
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"os/user"
 	"strconv"
@@ -57,9 +58,23 @@ func (a access) firstDirMode() fs.FileMode {
 
 // draftAs returns the metadata for the draft of an entry.
 func (p *putter) draftAs(e *blob.Entry, a access) place.As {
-	return place.As{
-		Mode: new(a.fileMode()), IsModeDefault: p.hasDefaultAccess(e),
-		UID: &a.uid, GID: &a.gid, ModTime: new(time.Unix(0, e.Mtime)),
+	as := place.As{Mode: new(a.fileMode()), IsModeDefault: p.hasDefaultAccess(e), UID: &a.uid, GID: &a.gid}
+	if e.Mtime != noTime {
+		as.ModTime = new(time.Unix(0, e.Mtime))
+	}
+	return as
+}
+
+// noTime marks an entry whose time is that of its last change on this machine.
+const noTime = math.MinInt64
+
+// markUntimed gives noTime to the entries without a time. In the manifest of one machine, these have no single source
+// file, and a program that watches their time must see each change.
+func markUntimed(m *blob.Manifest) {
+	for i := range m.Entries {
+		if m.Entries[i].Mtime == 0 {
+			m.Entries[i].Mtime = noTime
+		}
 	}
 }
 
@@ -85,6 +100,9 @@ func (a access) apply(f *os.File, old access, mtime int64, isDefault bool) error
 		if err := place.SetMode(f, a.fileMode(), isDefault); err != nil {
 			return err
 		}
+	}
+	if mtime == noTime {
+		return nil
 	}
 	return place.SetTime(f, time.Unix(0, mtime))
 }

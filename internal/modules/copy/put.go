@@ -78,6 +78,9 @@ type level struct {
 }
 
 func put(ctx context.Context, env *module.Env, in callargs.PutIn) (PutOut, error) {
+	if err := in.ChooseManifest(env.Machine); err != nil {
+		return PutOut{}, err
+	}
 	p := &putter{ctx: ctx, env: env, in: in, buf: make([]byte, 128<<10), owners: make(map[blob.Owner]access)}
 	p.guard = guarded.Find(ctx)
 	err := p.putAndDelete()
@@ -99,6 +102,9 @@ func (p *putter) put() (err error) {
 	m, err := p.source.ReadManifest(p.ctx, p.in.Manifest, p.in.ManifestSize)
 	if err != nil {
 		return err
+	}
+	if p.in.Manifests != nil {
+		markUntimed(m)
 	}
 	at, err := follow(p.in.Path, p.in.Escaped)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -40,7 +40,8 @@ type change struct {
 
 // settled reports whether the existing file has the wanted mode, owner and time.
 func (c change) settled() bool {
-	return c.to == accessOf(c.old) && c.old.ModTime().UnixNano() == c.entry.Mtime
+	hasRightTime := c.entry.Mtime == noTime || c.old.ModTime().UnixNano() == c.entry.Mtime
+	return c.to == accessOf(c.old) && hasRightTime
 }
 
 // opensPrivateDirectory reports whether all users can enter a directory that was closed to them: on this machine or,

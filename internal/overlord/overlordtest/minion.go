@@ -50,7 +50,13 @@ func (m *FakeMinion) Closed(*session.Session, error)             {}
 // Connect gives m a session under that name.
 func (m *FakeMinion) Connect(t *testing.T, f *fleettest.Fleet, name string) {
 	t.Helper()
-	root, issuing := ReadAuthority(t, f, "root"), ReadAuthority(t, f, "issuing")
+	m.ConnectBelow(t, f, f, name)
+}
+
+// ConnectBelow is Connect for the overlord f in the tree of top.
+func (m *FakeMinion) ConnectBelow(t *testing.T, top, f *fleettest.Fleet, name string) {
+	t.Helper()
+	root, issuing := ReadAuthority(t, top, "root"), ReadAuthority(t, f, "issuing")
 	cert := Mint(t, issuing, root, "dominion://minion/"+name, m.Life)
 	conn, err := session.Dial(t.Context(), f.Address, session.ClientTLS(session.TLSOptions{
 		Certificate: func() (*tls.Certificate, error) { return &cert, nil },

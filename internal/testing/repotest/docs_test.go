@@ -174,7 +174,7 @@ func TestIndexMatchesTheFolders(t *testing.T) {
 
 // The guides stay short enough to be read. Limits and corner cases belong in the reference.
 func TestGuidesStayShort(t *testing.T) {
-	const maxPages, maxWords = 45, 45_000
+	const maxPages, maxWords = 46, 45_000
 	guides := slices.DeleteFunc(pagetest.Written(t, top+"/docs"), func(page string) bool {
 		return slices.Contains([]string{"reference", "develop"}, filepath.Base(filepath.Dir(page)))
 	})

@@ -93,7 +93,8 @@ func declareFields() map[string]fields {
 			"unknown": folded,
 			"silent":  folded,
 
-			"undecided": folded,
+			"undecided":     folded,
+			"hidden_labels": folded,
 		},
 		"TreeMinion": {
 			"via":    route,

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/roster"
 	"dominion/internal/work/builtin"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 	"dominion/target"
 )
@@ -166,6 +168,7 @@ func (d *Description) addCall(heading, method string, args []byte) error {
 		var content module.Bytes
 		var text string
 		switch field, _ := schema.Field(name); {
+		case method == callargs.MethodPut && name == "manifests": // addRemote shows each entry.
 		case field.Type == "bytes" && json.Unmarshal(value, &content) == nil:
 			d.addContent("  "+name, "", unwrapRoster(method, content))
 		case json.Unmarshal(value, &text) == nil && strings.Contains(text, "\n"):
@@ -201,6 +204,7 @@ func (d *Description) addRemote(method string, args []byte) error {
 		Digest, Manifest blob.Digest
 		Size             int64
 		ManifestSize     int64 `json:"manifest_size"`
+		Manifests        map[string]string
 	}
 	isScript := method == "command.script"
 	if !isScript && method != "copy.put" && method != "agent.upgrade" {
@@ -214,7 +218,23 @@ func (d *Description) addRemote(method string, args []byte) error {
 		d.addContent("  script", "", content)
 		return err
 	}
-	content, err := d.read(in.Manifest, in.ManifestSize)
+	if in.Manifests == nil {
+		return d.addManifest(in.Manifest, in.ManifestSize)
+	}
+
+	put := callargs.PutIn{ManifestSize: in.ManifestSize, Manifests: in.Manifests}
+	shares, err := put.ListShares()
+	slices.SortFunc(shares, func(a, b callargs.Share) int { return strings.Compare(a.Machines, b.Machines) })
+	for i := 0; err == nil && i < len(shares); i++ {
+		digest, _ := blob.ParseDigest(shares[i].Digest) // ListShares has checked it.
+		d.add("  only for", shares[i].Machines)
+		err = d.addManifest(digest, shares[i].Size)
+	}
+	return err
+}
+
+func (d *Description) addManifest(digest blob.Digest, size int64) error {
+	content, err := d.read(digest, size)
 	if err != nil {
 		return err
 	}

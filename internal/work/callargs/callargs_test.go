@@ -44,8 +44,8 @@ func TestEmptyFileAndProgramAreNoScripts(t *testing.T) {
 }
 
 func TestPlainPutHasOnlyFieldsOfTheFirstRelease(t *testing.T) {
-	const want = `{"path":"","manifest":"","manifest_size":0,"checksum":false,"dry_run":false}`
-	if got, err := json.Marshal(PutIn{}); err != nil || string(got) != want {
+	const want = `{"path":"","manifest":"m","manifest_size":1,"checksum":false,"dry_run":false}`
+	if got, err := json.Marshal(PutIn{Manifest: "m", ManifestSize: 1}); err != nil || string(got) != want {
 		t.Errorf("PutIn is %s, %v; want %s", got, err, want)
 	}
 }

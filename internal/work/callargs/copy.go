@@ -6,8 +6,8 @@ const MethodPut = "copy.put"
 // PutIn is the input of copy.put.
 type PutIn struct {
 	Path         string `json:"path" doc:"destination of the file, or of the directory's content; its parent must exist" required:"true" pattern:"/.*" max:"4095"`
-	Manifest     string `json:"manifest" doc:"digest of the manifest" required:"true" pattern:"sha256:[0-9a-f]{64}"`
-	ManifestSize int64  `json:"manifest_size" doc:"size of the manifest in bytes" required:"true" min:"1" max:"33554432"`
+	Manifest     string `json:"manifest,omitempty" doc:"digest of the manifest; required unless manifests is given" pattern:"sha256:[0-9a-f]{64}"`
+	ManifestSize int64  `json:"manifest_size,omitempty" doc:"size of the manifest in bytes" min:"1" max:"33554432"`
 	Checksum     bool   `json:"checksum" doc:"has no effect: agents always compare digests"`
 	DryRun       bool   `json:"dry_run" doc:"only show what would change"`
 
@@ -24,6 +24,9 @@ type PutIn struct {
 
 	// MaxDelete is a string, because the limit 0 differs from no limit.
 	MaxDelete string `json:"max_delete,omitempty" doc:"with delete: fail before anything is written if more than this number of files, directories and links would be deleted" pattern:"[0-9]{1,9}"`
+
+	Manifests map[string]string `json:"manifests,omitempty" doc:"in place of manifest: for each folded list of machines, the digest of their manifest, a slash, and its size" max:"2000"`
+	VarsNote
 
 	Guard
 }

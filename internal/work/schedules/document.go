@@ -189,6 +189,9 @@ func CheckName(name string) error {
 // CheckSteps refuses steps that machines cannot run by themselves.
 func (d *Document) CheckSteps(p *steps.Plan) error {
 	switch {
+	case p.HasOwnFiles():
+		return call.Errorf(call.Invalid, "a schedule cannot have template or per_machine, because machines that "+
+			"join later would have no files; use dominion copy or dominion steps")
 	case len(p.Remotes()) > 0:
 		return call.Errorf(call.Invalid, "a schedule can contain at most %d KiB of scripts and copies; "+
 			"put larger files on the machines with dominion copy", steps.MaxInline>>10)

@@ -160,7 +160,12 @@ func (l *lister) addCopy(method string, args []byte) {
 	if method == callargs.MethodPut && json.Unmarshal(args, put) == nil {
 		put.Path = l.Path
 		put.Guard = callargs.Guard{} // Its commands may contain secrets, and a Setting is stored.
-		l.list = append(l.list, Setting{Item: content + l.Path, Value: "manifest " + put.Manifest, Copy: put})
+		value := "manifest " + put.Manifest
+		if put.Manifests != nil { // Such a copy counts as one that may write anything at its destination.
+			value = "manifests " + digest(string(args))
+			put.Manifests = nil
+		}
+		l.list = append(l.list, Setting{Item: content + l.Path, Value: value, Copy: put})
 	}
 }
 

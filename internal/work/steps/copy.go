@@ -7,13 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/text/input"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/copysource"
 )
@@ -25,6 +28,45 @@ const entrySize = 256
 func (l *List) SetManifest(step int, manifest blob.Digest, size int64) {
 	l.Steps[step].setArgument("manifest", manifest)
 	l.Steps[step].setArgument("manifest_size", size)
+}
+
+// SetManifests completes the step of a copy that gives each machine its own files.
+func (l *List) SetManifests(step int, manifests map[string]string, note callargs.VarsNote) {
+	args := membersOf(l.Steps[step].With)
+	delete(args, "manifest")
+	delete(args, "manifest_size")
+	args["manifests"] = encode(manifests)
+	maps.Copy(args, membersOf(encode(note)))
+	l.Steps[step].With = encode(args)
+}
+
+// HasOwnFiles reports whether a copy of the list gives each machine its own files.
+func (l *List) HasOwnFiles() bool {
+	return slices.ContainsFunc(l.Steps, func(s Step) bool {
+		return s.Call == callargs.MethodPut && membersOf(s.With)["manifests"] != nil
+	})
+}
+
+// readCopyKind reads the keys template and per_machine of a step.
+func (r *fileReader) readCopyKind(m mapping) (kind copysource.Kind, _ error) {
+	for _, option := range []struct {
+		key  string
+		isOn *bool
+	}{{"template", &kind.Template}, {"per_machine", &kind.PerMachine}} {
+		n := m[option.key]
+		if n == nil {
+			continue
+		}
+		text, err := r.readText(n)
+		if err == nil {
+			*option.isOn, err = input.Bool(text)
+		}
+		if err != nil || m["copy"] == nil {
+			return kind, mistakeAt(n, option.key, fmt.Errorf("expected true or false in a copy step, as in "+
+				"{copy: app.conf, to: /etc/, %s: true}", option.key))
+		}
+	}
+	return kind, nil
 }
 
 func (s *Step) setArgument(name string, value any) {
@@ -53,12 +95,12 @@ func beginCopy(from, to string) (words, error) {
 }
 
 // completeCopy gives a step its destination and its files. from is the source as it was typed.
-func (r *fileReader) completeCopy(step int, from string) error {
+func (r *fileReader) completeCopy(step int, from string, kind copysource.Kind) error {
 	var in callargs.PutIn
 	if err := json.Unmarshal(r.list.Steps[step].With, &in); err != nil {
 		return err
 	}
-	to, err := copysource.Resolve(r.locate(from), in)
+	to, err := kind.Resolve(r.locate(from), in)
 	if errors.Is(err, copysource.ErrOtherName) {
 		if filepath.Base(from) != "." { // A final dot is consent too.
 			return fmt.Errorf("%w; if you mean that, add max_delete", err)
@@ -67,6 +109,11 @@ func (r *fileReader) completeCopy(step int, from string) error {
 		return err
 	}
 	r.list.Steps[step].setArgument("path", to)
+	if kind.IsOn() {
+		r.list.SetManifests(step, map[string]string{}, callargs.VarsNote{})
+		r.uploads = append(r.uploads, Upload{Step: step, Path: r.locate(from), Exclude: in.Spare, To: to, Kind: kind})
+		return nil
+	}
 
 	var m blob.Manifest
 	size := int64(r.size)

@@ -19,7 +19,8 @@ import (
 
 var (
 	kinds    = []string{"run", "call", "script", "copy"}
-	stepKeys = append(kinds[:4:4], "with", "to", "id", "if", "until", "retry", "timeout", "always", "may_fail")
+	stepKeys = append(kinds[:4:4],
+		"with", "to", "template", "per_machine", "id", "if", "until", "retry", "timeout", "always", "may_fail")
 )
 
 // File is a checked file of steps.
@@ -165,6 +166,10 @@ func hintAt(key string, known []string) string {
 	case isStep && slices.Contains([]string{"validate", "reload", "restart", "apply", "must_reconnect", "notify"}, key):
 		return "a step that writes files takes its check and its actions below the key with, as in {copy: nginx.conf, " +
 			"to: /etc/nginx/, with: {validate: nginx -t, reload: nginx}}"
+	case isStep && key == "vars":
+		return "give the variables of templates to the command, with --vars FILE or --var KEY=VALUE"
+	case key == "template" || key == "per_machine":
+		return fmt.Sprintf("it belongs to the step itself, as in {copy: app.conf, to: /etc/, %s: true}", key)
 	case len(known) == 0:
 		return "the method takes no arguments"
 	case isStep && key == "name":
@@ -215,6 +220,10 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 		return mistakeAt(n, "", errors.New("the keys copy and to must be used together, as in {copy: motd, to: "+
 			"/etc/motd}"))
 	}
+	copyKind, err := r.readCopyKind(m)
+	if err != nil {
+		return err
+	}
 	own, err := r.readKind(&s, given[0], m)
 	if err != nil {
 		return mistakeAt(m[given[0]], given[0], err)
@@ -227,7 +236,7 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 	}
 	r.list.Steps = append(r.list.Steps, s)
 	if source := m["copy"]; source != nil {
-		if err := r.completeCopy(len(r.list.Steps)-1, source.Value); err != nil {
+		if err := r.completeCopy(len(r.list.Steps)-1, source.Value, copyKind); err != nil {
 			return mistakeAt(source, "copy", err)
 		}
 	}

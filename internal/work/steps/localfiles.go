@@ -8,6 +8,7 @@ import (
 
 	"dominion/internal/text/input"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/copysource"
 )
 
 // MaxInline limits the bytes of scripts and copies that travel inside the list.
@@ -19,6 +20,10 @@ type Upload struct {
 	Path    string
 	Script  []byte   // It is nil for a copy, whose step needs SetManifest after the upload.
 	Exclude []string // Exclude has the patterns of the files that a copy leaves out.
+
+	// To and Kind are set for a copy that gives each machine its own files. Its step needs SetManifests.
+	To   string
+	Kind copysource.Kind
 }
 
 func (r *fileReader) locate(name string) string {
@@ -56,9 +61,8 @@ func (r *fileReader) addScript(name string) (words, error) {
 
 // Remote is a manifest or a script that machines fetch from the overlord.
 type Remote struct {
-	Digest string
-	Size   int64
-	Put    *callargs.PutIn // Put has the arguments of a copy. It is nil for a script.
+	callargs.Share
+	Put *callargs.PutIn // Put has the arguments of a copy. It is nil for a script.
 }
 
 // Remotes returns what the steps need beside the list itself.
@@ -68,9 +72,12 @@ func (l *List) Remotes() (remotes []Remote) {
 		var script callargs.ScriptIn
 		switch {
 		case s.Call == callargs.MethodPut && json.Unmarshal(s.With, &put) == nil && l.Files[put.Manifest] == nil:
-			remotes = append(remotes, Remote{put.Manifest, put.ManifestSize, &put})
+			shares, _ := put.ListShares() // The method reports the error.
+			for _, share := range shares {
+				remotes = append(remotes, Remote{Share: share, Put: &put})
+			}
 		case s.Call == callargs.MethodScript && json.Unmarshal(s.With, &script) == nil && len(script.Content) == 0:
-			remotes = append(remotes, Remote{script.Digest, script.Size, nil})
+			remotes = append(remotes, Remote{Share: callargs.Share{Digest: script.Digest, Size: script.Size}})
 		}
 	}
 	return remotes

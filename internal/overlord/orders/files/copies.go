@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -55,44 +56,15 @@ type listedFile struct {
 	pack         *blob.Pack // It holds these bytes at the offset. It is nil for a file in no pack.
 }
 
-// Copies are all sets of files of one job.
+// Copies are sets of files of one job.
 type Copies []*Copy
-
-// BeginAll pins the files that the machines of an order will read, until Copies.End. It needs only the plan's order
-// and spec.
-func (sv *Service) BeginAll(ctx context.Context, p *job.Plan) (all Copies) {
-	order := p.Order.Job.String()
-	for _, remote := range listRemotes(p) {
-		d, err := blob.ParseDigest(remote.Digest)
-		if err != nil || remote.Size < 0 || remote.Size > blob.MaxManifest {
-			continue
-		}
-		signers := sv.openSection(findSigner(p.Signed.Cert))
-		c := signers.pin(d, remote.Size)
-		all = append(all, c)
-
-		adopts := sv.isMigrating.Load()
-		if adopts {
-			signers.Blobs.Adopt([]blob.Digest{d})
-		}
-
-		// Reading a manifest pins its files. If a sub-overlord lacks the manifest, its parent keeps them. A script is
-		// no manifest, and a machine's request reports any other error.
-		if !signers.hasIntact(ctx, d) {
-			continue
-		}
-		if files, _ := c.load(ctx, order); adopts {
-			signers.Blobs.Adopt(slices.Collect(maps.Keys(files)))
-		}
-	}
-	return all
-}
 
 // Release says that the job has closed, before End. Private and closed files leave the cache with the last End.
 // hasClosedPlace reports whether a machine has called a destination closed.
 func (all Copies) Release(p *job.Plan, hasClosedPlace bool) {
+	remotes := listRemotes(p)
 	puts := func(is func(*callargs.PutIn) bool) bool {
-		return slices.ContainsFunc(listRemotes(p), func(r steps.Remote) bool { return r.Put != nil && is(r.Put) })
+		return slices.ContainsFunc(remotes, func(r steps.Remote) bool { return r.Put != nil && is(r.Put) })
 	}
 	hasClosedMode := puts(func(in *callargs.PutIn) bool { return callargs.IsClosedMode(in.Mode) })
 
@@ -186,7 +158,7 @@ func (all Copies) Open(
 	ctx context.Context, peer pki.Identity, d blob.Digest, text string,
 ) (io.ReadSeekCloser, int64, error) {
 	var denied error = call.Errorf(call.Denied, "%s may not read the file %s: no running order refers to it", peer, d)
-	for _, c := range all {
+	for c := range all.listLikelyFirst(d) {
 		listed, ok, err := c.findFile(ctx, d, text)
 		if err != nil && blob.Lasting(denied) {
 			denied = err // The next copy may still have the file: the script of a step is no manifest.
@@ -198,6 +170,26 @@ func (all Copies) Open(
 		return f, listed.size, err
 	}
 	return nil, 0, denied
+}
+
+// listLikelyFirst puts those copies last whose manifest would have to be fetched only to look for a file. A peer asks
+// for a manifest before it asks for its files.
+func (all Copies) listLikelyFirst(d blob.Digest) iter.Seq[*Copy] {
+	return func(yield func(*Copy) bool) {
+		if i := slices.IndexFunc(all, func(c *Copy) bool { return c.manifest == d }); i >= 0 {
+			yield(all[i])
+			return
+		}
+		var later Copies
+		for _, c := range all {
+			if _, isHere := c.b.Blobs.Has(c.manifest); !isHere {
+				later = append(later, c)
+			} else if !yield(c) {
+				return
+			}
+		}
+		slices.Values(later)(yield)
+	}
 }
 
 // openFile opens a listed file. A sub-overlord fetches the whole pack for one file, or the files would pass its link a

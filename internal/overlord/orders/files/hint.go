@@ -30,7 +30,7 @@ type Hint struct {
 	files   []byte // files is the value in encoded.
 }
 
-// LoadHint returns the hint for the calls of a job, or nil.
+// LoadHint returns the hint for the calls of a job, or nil. The receiver of the hint must be allowed to read the copies.
 func (all Copies) LoadHint(p *job.Plan) *Hint {
 	// A machine would write the hint of a timed order to its disk.
 	if len(all) == 0 || p.Order.Method != callargs.MethodPut || p.Order.Early(time.Now()) {

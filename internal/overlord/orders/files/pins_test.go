@@ -47,7 +47,7 @@ func planOf(t *testing.T, method string, in any) *job.Plan {
 func beginCopy(t *testing.T, sv *Sender, manifest string) *Copy {
 	t.Helper()
 	in := callargs.PutIn{Manifest: digestOf(manifest).String(), ManifestSize: int64(len(manifest))}
-	return sv.BeginAll(t.Context(), planOf(t, callargs.MethodPut, in))[0]
+	return sv.BeginAll(t.Context(), planOf(t, callargs.MethodPut, in)).Copies[0]
 }
 
 // readAs reads a file as a machine of the copy does.
@@ -79,7 +79,7 @@ func TestOnlyOrdersThatNameAFileHaveACopy(t *testing.T) {
 		"a negative size":      {callargs.MethodPut, callargs.PutIn{Manifest: d, ManifestSize: -1}, false},
 		"a huge manifest":      {callargs.MethodPut, callargs.PutIn{Manifest: d, ManifestSize: blob.MaxManifest + 1}, false},
 	} {
-		c := sv.BeginAll(t.Context(), planOf(t, tt.method, tt.in))
+		c := sv.BeginAll(t.Context(), planOf(t, tt.method, tt.in)).Copies
 		if c.End(); (c != nil) != tt.want || len(sv.copies) > 0 {
 			t.Errorf("%s: BeginAll = %v, and %d copies are left", name, c, len(sv.copies))
 		}

@@ -49,7 +49,7 @@ func (sv *Sender) prefetch(ctx context.Context, peer pki.Identity, digests []blo
 func (all Copies) findDownload(
 	ctx context.Context, d blob.Digest, job string,
 ) (in section, download blob.Digest, size int64, isMissing bool) {
-	for _, c := range all {
+	for c := range all.listLikelyFirst(d) {
 		listed, ok, _ := c.findFile(ctx, d, job) // Opening the file reports the error.
 		if !ok || c.b.isHereOrArriving(d) {
 			continue

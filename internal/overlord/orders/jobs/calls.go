@@ -56,7 +56,7 @@ type Running struct {
 	takesLargeOutput atomic.Bool // takesLargeOutput reports whether the watcher has asked for it. No parent does.
 
 	live     chan<- *apipb.Output // to the one watcher of live output
-	copied   files.Copies         // files that its machines may read; nil: none
+	copied   files.JobFiles       // files that its machines may read; nil: none
 	gone     chan struct{}        // closed when the watcher leaves; output is dropped from then on
 	leaving  sync.Once            // closes gone
 	forwards sync.WaitGroup       // goroutines that forward live output
@@ -83,7 +83,7 @@ func (r *Running) Send(machine string, again bool, shared, part []byte) error {
 	if r.finishIfRebooted(machine) {
 		return nil
 	}
-	hint := r.copied.LoadHint(r.Run.Plan)
+	hint := r.copied.ForMachine(machine).LoadHint(r.Run.Plan)
 	r.sending.Lock()
 	defer r.sending.Unlock()
 	if err := r.whyNot(machine); err != nil {
@@ -415,7 +415,7 @@ func (jm *Manager) carryOut(r *Running) {
 		jm.Log.Info("the job will continue at the next start", "job", id.String(), "why", err)
 		return
 	}
-	if len(r.copied) > 0 {
+	if len(r.copied.Copies) > 0 {
 		if counts := r.Run.Watch(math.MaxInt).Counts; counts.Answered == counts.Targeted {
 			r.copied.Confirm(r.Run.Plan.Order.Job.String())
 		}
@@ -444,8 +444,12 @@ func (r *Running) busy() bool {
 // FilesOf returns the files that the open jobs of an order let a peer read.
 func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Copy) {
 	for _, r := range jm.Table.Of(order) {
-		if r.copied != nil && (r.Run.Awaits(peer.Name) || peer.Role == pki.Overlord && r.Run.Routes.HasHop(peer.Name)) {
-			out = append(out, r.copied...)
+		if r.Run.Awaits(peer.Name) {
+			out = append(out, r.copied.ForMachine(peer.Name)...)
+		}
+		if peer.Role == pki.Overlord && r.Run.Routes.HasHop(peer.Name) {
+			isBelow := func(machine string) bool { return r.Run.Routes.Through(machine, peer.Name) }
+			out = append(out, r.copied.ForBranch(isBelow)...)
 		}
 	}
 	return out

@@ -110,7 +110,7 @@ func (r *Running) delegateOnce(
 	r.review()
 	d.Cancel = d.Cancel || r.Run.Cancelled()
 	d.Names, d.Via = r.Run.Plan.Folded(), append(slices.Clone(r.Run.Plan.Via), r.jm.Config.Name)
-	d.Files = r.copied.LoadHint(r.Run.Plan).ForDelegate(s)
+	d.Files = r.copied.ForAll().LoadHint(r.Run.Plan).ForDelegate(s)
 	c := &hopCall{r: r, hop: hop, id: r.jm.CallID.Add(1), session: s, answer: make(chan hopAnswer, 1), events: make(chan *session.Stream, 1), took: make(map[string]bool)}
 	r.sending.Lock()
 	c.addRefusals(d)

@@ -95,7 +95,7 @@ func (k *Keeper) PinFiles(ctx context.Context) {
 			p := &job.Plan{Order: order}
 			p.Args = r.stored.Call.Args
 			p.Signed.Cert = r.stored.Call.OperatorCert
-			r.files = k.Files.BeginAll(ctx, p)
+			r.files = k.Files.BeginAll(ctx, p).Copies
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (k *Keeper) planLocked(ctx context.Context, r *request, m *apipb.ApprovalRe
 	req.Evidence = m.Evidence
 	p, err := k.Jobs.PlanAhead(ctx, req, r.evidence.Stages)
 	if r.planned = time.Now(); err == nil && r.files == nil {
-		r.files = k.Files.BeginAll(ctx, p)
+		r.files = k.Files.BeginAll(ctx, p).Copies
 	}
 	return p, err
 }

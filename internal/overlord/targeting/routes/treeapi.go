@@ -134,6 +134,13 @@ func (a TreeAPI) Minions(ctx context.Context, r *apipb.TreeMinionsRequest) (*api
 		Unknown: target.Fold(found.Unknown), Silent: target.Fold(found.Silent), Undecided: target.Fold(found.Undecided),
 		Summary: a.summarize(ctx, s, true),
 	}
+	if r.CheckRights {
+		if out.SeesAll, err = a.seesAll(ctx, cmp.Or(q.GetTarget(), "*")); err != nil {
+			return nil, err
+		}
+		_, hidden := caller.ViewOf(ctx).Split(policy.Facts, names)
+		out.HiddenLabels = target.Fold(hidden)
+	}
 	addRecords := a.prepareRecords(ctx, s, names)
 	for _, name := range names {
 		_, clashes := slices.BinarySearch(found.Conflicts, name)

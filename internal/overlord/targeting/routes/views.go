@@ -3,10 +3,12 @@ package routes
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/targeting/targets"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/policy"
 )
 
@@ -16,6 +18,32 @@ func narrowSurvey(ctx context.Context, s *survey) {
 	s.subs = slices.DeleteFunc(s.subs, func(sub *station) bool {
 		return slices.ContainsFunc(sub.path, func(hop string) bool { return !isVisible(hop) })
 	})
+}
+
+// seesAll reports whether the caller's view has every machine that a target may match, apart from the names that it
+// spells. It judges whole groups and no globs, so that a caller cannot search for hidden names with it.
+func (a TreeAPI) seesAll(ctx context.Context, text string) (bool, error) {
+	view := caller.ViewOf(ctx)
+	e, err := targets.ParseTarget(text, "")
+	switch {
+	case err != nil:
+		return false, err
+	case view.HasAll(policy.Names):
+		return true, nil
+	case e.HasOpenGlob():
+		return false, nil
+	case !e.UsesGroups():
+		return true, nil
+	}
+
+	unlimited := caller.With(ctx, caller.Caller{})
+	groups := &apipb.ResolveRequest{Target: "@" + strings.Join(e.Groups(), ",@")}
+	_, all, err := a.selectInTree(unlimited, groups, surveyOptions{wait: listWait, total: listTotal})
+	if err != nil {
+		return false, err
+	}
+	_, hidden := view.Split(policy.Names, nameset.Sort(slices.Concat(all.Names, all.Undecided, all.Conflicts)))
+	return len(hidden) == 0 && len(all.Silent) == 0, nil
 }
 
 // narrowSummary counts again, within the caller's view. The summary has the overlords in the order of s.subs.
