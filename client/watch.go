@@ -76,7 +76,20 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 
 // Job returns the summary of one job. If the id is unknown, the error has the code NotFound.
 func (c *Conn) Job(ctx context.Context, id call.JobID) (JobInfo, error) {
-	jobs, err := c.jobs(ctx, &apipb.JobsRequest{Job: id.String()})
+	return c.readJob(ctx, id, false)
+}
+
+// FindJobOrRun is FindJob, but a whole id also finds a scheduled run that still waits for machines. Such a run is open
+// and has no audit record. Only Watch with WatchOptions.Now accepts it.
+func (c *Conn) FindJobOrRun(ctx context.Context, word string) (JobInfo, error) {
+	if id, err := call.ParseJobID(word); err == nil {
+		return c.readJob(ctx, id, true)
+	}
+	return c.FindJob(ctx, word)
+}
+
+func (c *Conn) readJob(ctx context.Context, id call.JobID, acceptsOpenRun bool) (JobInfo, error) {
+	jobs, err := c.jobs(ctx, &apipb.JobsRequest{Job: id.String(), Open: acceptsOpenRun})
 	if err == nil && (len(jobs) != 1 || jobs[0].ID != id) {
 		err = call.Errorf(call.NotFound, "job %s not found; list the jobs with: dominion job list", id)
 	}
@@ -107,7 +120,7 @@ type WatchOptions struct {
 // Watch follows an existing job from its first result on, without live output. If there is no such job,
 // the error has the code NotFound. Neither the end of ctx nor Job.Close stops the job itself.
 func (c *Conn) Watch(ctx context.Context, id call.JobID, opt WatchOptions) (*Job, error) {
-	info, err := c.Job(ctx, id)
+	info, err := c.readJob(ctx, id, opt.Now)
 	if err != nil {
 		return nil, err
 	}

@@ -116,6 +116,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	})
 	o.files = files.New(co, o.access)
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files, missed)
+	o.jobs.FindRun = o.schedules.FindOpenRun
 	o.rosters = rosterapprovals.New(co, rosterapprovals.Parts{
 		Access: o.access, Events: o.events, Files: o.files, Jobs: o.jobs,
 		IsScheduleSet: o.schedules.IsSetWith, FindRemoval: o.schedules.FindRemoval,

@@ -80,7 +80,7 @@ func (a *app) viewJob(ctx context.Context, name, word string, view jobview.ViewF
 	defer v.Bar.Clear()
 	find := conn.AwaitJob
 	if opt.Now {
-		find = conn.FindJob
+		find = conn.FindJobOrRun
 	}
 	info, err := find(ctx, word)
 	if err != nil {

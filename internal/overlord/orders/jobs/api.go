@@ -295,6 +295,13 @@ func (jm *Manager) Watch(
 	ctx context.Context, r *apipb.WatchRequest, events *connect.ServerStream[apipb.CallEvent],
 ) error {
 	w := StreamOptions{Seen: int(min(r.Seen, store.MaxGroups)), now: r.Now}
+	switch open, err := jm.findOpenRun(ctx, r.Job); {
+	case err != nil:
+		return err
+	case open != nil && r.Now:
+		return jm.sendOpenRun(ctx, open, w.Seen, events)
+	}
+
 	out, err := jm.guardWatch(ctx, r.Job, &w, events)
 	if err != nil {
 		return err
@@ -356,6 +363,12 @@ func (jm *Manager) readStored(ctx context.Context, id call.JobID, first, last in
 func (jm *Manager) Jobs(ctx context.Context, r *apipb.JobsRequest) (*apipb.JobsResponse, error) {
 	if caller.Header(ctx).Get(frommemory.Header) != "" && r.Before == "" {
 		return &apipb.JobsResponse{Jobs: jm.outlineOpen(ctx, r.Job)}, nil
+	}
+	switch open, err := jm.findOpenRun(ctx, r.Job); {
+	case err != nil:
+		return nil, err
+	case open != nil && r.Open: // Other callers expect a job with an audit record.
+		return jm.describeOpenRun(ctx, open)
 	}
 
 	var rows []store.Job

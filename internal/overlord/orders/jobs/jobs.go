@@ -2,12 +2,14 @@
 package jobs
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
+	"dominion/call"
 	"dominion/internal/overlord/orders/cleanups"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/access"
@@ -27,6 +29,8 @@ type Manager struct {
 	Table    Table
 	Methods  *methods.Catalogue
 	Cleanups *cleanups.Keeper // Cleanups gets the results of steps.
+	// FindRun returns the open scheduled run with an id, or nil. After New it finds none.
+	FindRun func(context.Context, call.JobID) (*OpenRun, error)
 
 	access  *access.Control
 	judge   *recheck.Judge
@@ -68,7 +72,7 @@ func New(
 	f *files.Service, ck *cleanups.Keeper,
 ) *Manager {
 	jm := &Manager{
-		Core: co, access: ac, Methods: m, targets: tr, routes: rt, files: f, Cleanups: ck,
+		Core: co, access: ac, Methods: m, targets: tr, routes: rt, files: f, Cleanups: ck, FindRun: findNoRun,
 		finishing:    semaphore.NewWeighted(maxFinishing),
 		strays:       semaphore.NewWeighted(maxStrays),
 		fetching:     semaphore.NewWeighted(maxFetching),

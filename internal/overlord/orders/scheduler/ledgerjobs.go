@@ -13,6 +13,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/overlord/orders/jobs"
 	"dominion/internal/store"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
@@ -99,31 +100,72 @@ func (e *entry) addJob(ctx context.Context, tx *store.Tx, slot time.Time, result
 	if len(results) == 0 {
 		return nil
 	}
-	for i := range results {
-		e.redactRun(&results[i])
-	}
-	groups, names, counts := foldResults(results)
-	tree, err := call.NewNames(names)
+	j, groups, err := e.buildJob(slot, results, nil)
 	if err != nil {
 		return err
 	}
-	o := e.OrderOf(slot)
-	o.Count, o.Root = tree.Len(), tree.Root()
-	j := store.Job{
-		ID: o.Job, Operator: e.Operator(), Method: steps.Method, Order: o.Marshal(), OperatorCert: e.signed.Cert,
-		Target: e.DescribeTarget(), Names: target.Fold(names), Created: slot, Expires: o.Expiry, Timeout: e.Timeout,
-		Counts: counts,
-	}
 	j.Record, err = tx.AuditNoted(&auditpb.Record{
-		Actor: e.Signer.Identity.String(), Action: "schedule.run", Subject: o.Job.String(), Detail: steps.Method,
+		Actor: e.Signer.Identity.String(), Action: "schedule.run", Subject: j.ID.String(), Detail: steps.Method,
 		Order:     &auditpb.Order{Order: j.Order, OperatorCert: j.OperatorCert, Names: j.Names},
 		Statement: []byte(encode(e.signed.WithoutSteps())),
-	}, audit.NewNote(e.Line, strings.TrimSuffix("schedule "+e.Name+": "+e.Comment, ": ")))
+	}, e.newNote())
 	if err != nil {
 		return err
 	}
 	return cmp.Or(tx.LimitScheduledOutputs(ctx), tx.AddJob(ctx, j), tx.AddResults(ctx, j.ID, groups),
-		tx.CloseJob(ctx, j.ID, time.Now(), counts, ""))
+		tx.CloseJob(ctx, j.ID, time.Now(), j.Counts, ""))
+}
+
+func (e *entry) newNote() audit.Note {
+	return audit.NewNote(e.Line, strings.TrimSuffix("schedule "+e.Name+": "+e.Comment, ": "))
+}
+
+// buildJob returns the job of a run with some results, and their groups.
+func (e *entry) buildJob(slot time.Time, results []schedules.Run, awaited []string) (store.Job, []job.Group, error) {
+	for i := range results {
+		e.redactRun(&results[i])
+	}
+	groups, names, counts := foldResults(results)
+	names = nameset.Sort(append(names, awaited...))
+	tree, err := call.NewNames(names)
+	if err != nil {
+		return store.Job{}, nil, err
+	}
+
+	counts.Targeted = len(names)
+	o := e.OrderOf(slot)
+	o.Count, o.Root = tree.Len(), tree.Root()
+	return store.Job{
+		ID: o.Job, Operator: e.Operator(), Method: steps.Method, Order: o.Marshal(), OperatorCert: e.signed.Cert,
+		Target: e.DescribeTarget(), Names: target.Fold(names), Created: slot, Expires: o.Expiry, Timeout: e.Timeout,
+		Counts: counts,
+	}, groups, nil
+}
+
+// FindOpenRun returns the run that will become the job with an id, or nil.
+func (k *Keeper) FindOpenRun(ctx context.Context, id call.JobID) (*jobs.OpenRun, error) {
+	for _, e := range k.plan.Load().entries {
+		open := e.book.Load().Open
+		at := slices.IndexFunc(open, func(r run) bool { return e.JobOf(r.Slot) == id })
+		if at < 0 {
+			continue
+		}
+
+		r := open[at]
+		results, err := k.Storage.DB.SeenRuns(ctx, e.ID, r.Slot)
+		if err != nil || len(results)+len(r.awaited) == 0 {
+			return nil, err
+		}
+		var reported []string
+		for _, result := range results {
+			reported = append(reported, result.Machine)
+		}
+		awaited := nameset.Subtract(r.awaited, nameset.Sort(reported)) // The store may be ahead of the book.
+		j, groups, err := e.buildJob(r.Slot, results, awaited)
+		j.Note = e.newNote()
+		return &jobs.OpenRun{Job: j, Groups: groups, Awaited: awaited}, err
+	}
+	return nil, nil
 }
 
 func sumOf(r schedules.Run) [sha256.Size]byte {
@@ -152,7 +194,6 @@ func foldResults(results []schedules.Run) (groups []job.Group, names []string, c
 	for i, g := range groups {
 		groups[i].Folded, groups[i].Count = target.Fold(g.Names), len(g.Names)
 	}
-	counts.Targeted = len(names)
 	return groups, names, counts
 }
 
