@@ -163,7 +163,7 @@ func (a *App) CompleteJob(cmd *cobra.Command, words []string, _ string) ([]strin
 // JobProgress returns the state with its counts: "running, 3 of 40, 1 failed".
 func JobProgress(i *client.JobInfo, w phrase.Wording) string {
 	c := i.Counts
-	words := []string{w.State(document.JobState(i))}
+	words := []string{document.DescribeJobState(i, w)}
 	if document.JobState(i) == "open" && time.Now().Before(i.Starts) {
 		words = append(words, "waits until "+phrase.LocalStamp(i.Starts))
 	} else if i.Open() {

@@ -14,6 +14,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/admin"
+	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/rollout"
@@ -186,8 +187,10 @@ func (v *View) answer(ctx context.Context, job *client.Job, stage int) error {
 const maxStagesShown = 50
 
 // StageRows returns a row for each stage of a job, for people.
-func StageRows(r *client.Rollout, w phrase.Wording) (rows [][]string) {
-	rows = append(rows, []string{"stages", r.Rules + ": " + admin.DescribeStage(&r.Now)})
+func StageRows(job *client.JobInfo, w phrase.Wording) (rows [][]string) {
+	r := job.Rollout
+	progress := document.DescribeRollout(job, r.Now.Until.Local().Format(time.TimeOnly))
+	rows = append(rows, []string{"stages", r.Rules + ": " + progress})
 	for i, s := range r.Stages {
 		if i == maxStagesShown {
 			return append(rows, []string{"", fmt.Sprintf("and %d more; see them all with -o json", len(r.Stages)-i)})

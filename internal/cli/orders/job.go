@@ -212,7 +212,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo, canContinue bool) 
 		add("timeout", i.Timeout.String())
 	}
 	if i.Rollout != nil {
-		t = append(t, jobview.StageRows(i.Rollout, a.Wording())...)
+		t = append(t, jobview.StageRows(i, a.Wording())...)
 	}
 	for _, line := range i.DescribeFailedChecks() {
 		add("unhealthy", line)

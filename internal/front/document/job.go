@@ -9,6 +9,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
+	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
 	"dominion/internal/work/schedules"
 	"dominion/rollout"
 	"dominion/target"
@@ -71,6 +73,51 @@ func JobState(i *client.JobInfo) string {
 	}
 	return "incomplete"
 }
+
+// DescribeJobState is JobState in a wording. People also learn that a rollout is paused, if i has its stages.
+func DescribeJobState(i *client.JobInfo, w phrase.Wording) string {
+	isPaused := i.Rollout != nil && i.Rollout.Now.PausedBy != "" && i.Rollout.Now.Stage < i.Rollout.Now.Stages
+	if isPaused && w == phrase.ForPeople && JobState(i) == "open" {
+		return "paused"
+	}
+	return w.State(JobState(i))
+}
+
+// DescribeRollout says how far the stages of a job are, and which machines a finished one has not reached. until is
+// the text for Progress.Until, which ends the result if it is set.
+func DescribeRollout(i *client.JobInfo, until string) string {
+	now := i.Rollout.Now
+	text := phrase.Stage(&now, until)
+	if i.Open() {
+		isPauseTold := now.Step == rollout.Paused || now.Stage == now.Stages
+		if now.PausedBy != "" && !isPauseTold {
+			return "paused by " + now.PausedBy + "; " + text
+		}
+		return text
+	}
+
+	switch {
+	case !i.Cancelled.IsZero():
+		text = fmt.Sprintf("cancelled in stage %d of %d", max(now.Stage, 1), now.Stages)
+	case now.Step == rollout.Stopped:
+		return text
+	case now.Stage < now.Stages:
+		text = fmt.Sprintf("stopped after %d of %d stages", now.Stage, now.Stages)
+	}
+	var skipped []string
+	for _, stage := range i.Rollout.Stages {
+		names, _ := target.Unfold(stage.Skipped) // The connection has validated them.
+		skipped = append(skipped, names...)
+	}
+	if len(skipped) > 0 {
+		text += "; not reached: " + phrase.ReadableNames(nameset.Sort(skipped))
+	}
+	return text
+}
+
+// IsOpenRun reports whether a job is a scheduled run that still waits for machines. It can be read, but neither
+// followed nor cancelled.
+func IsOpenRun(i *client.JobInfo) bool { return i.Open() && schedules.IsRun(i.ID) }
 
 // IsOKRun reports whether a job is a successful run of a schedule. In one machine's list, only that machine counts.
 func IsOKRun(i client.JobInfo) bool {

@@ -41,7 +41,7 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		return Outcome{}, fmt.Errorf("job %s is still running; wait for it with: "+
 			"dominion job watch %[1]s, or stop it with: dominion job cancel %[1]s", info.ID)
 	}
-	if info.Counts.Answered == info.Counts.Targeted && info.LeftOut == "" {
+	if HasSucceeded(&info) {
 		s.Face.Tell("job %s succeeded on every machine; nothing to rerun", info.ID)
 		return Outcome{}, nil
 	}
@@ -98,6 +98,11 @@ func (s *Sender) Rerun(ctx context.Context, word string, r Request, opt RerunOpt
 		return Outcome{}, err
 	}
 	return s.Send(ctx, r)
+}
+
+// HasSucceeded reports whether a job has left no machine for a rerun, not even one in maintenance.
+func HasSucceeded(job *client.JobInfo) bool {
+	return job.Counts.Answered == job.Counts.Targeted && job.LeftOut == ""
 }
 
 // explainEmptyRerun returns an error unless the job is done.

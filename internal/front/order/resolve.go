@@ -91,8 +91,8 @@ func (r *Request) explainNoMatch(err error) error {
 	return err
 }
 
-// preview checks the rights, and lists the machines that an order would reach.
-func (s *Sender) preview(ctx context.Context, p *Prepared) (*document.Preview, error) {
+// Preview checks the rights, and lists the machines that an order would reach.
+func (s *Sender) Preview(ctx context.Context, p *Prepared) (*document.Preview, error) {
 	r, schema, request := p.Resolved, p.Schema, p.Request
 	d := &document.Preview{
 		Method: schema.Name, Effect: string(schema.Effect), Count: len(r.Names),

@@ -143,7 +143,7 @@ func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 func (s *Sender) SendPrepared(ctx context.Context, p *Prepared) (out Outcome, err error) {
 	out = Outcome{Request: p.Request, IsDryRun: p.IsDryRun}
 	if p.Request.DryRun && !p.IsDryRun {
-		out.Preview, err = s.preview(ctx, p)
+		out.Preview, err = s.Preview(ctx, p)
 		return out, err
 	}
 	if p.IsDryRun {
