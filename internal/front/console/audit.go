@@ -6,39 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
-	"dominion/internal/text/input"
 	"dominion/internal/text/phrase"
 )
 
 const recordsPerPage = 50
-
-// readSearchForm returns the search of an address, which may be nil, and its flags.
-func readSearchForm(q query) (*apipb.Search, []string, error) {
-	get := func(key string) string { return strings.TrimSpace(q.Get(key)) }
-	s := &apipb.Search{Machine: get("machine"), Method: get("method"), Operator: get("operator"), Text: get("q")}
-	flags := appendFlags(nil, "--grep", s.Text, "--machine", s.Machine, "--method", s.Method, "--operator", s.Operator,
-		"--since", get("since"))
-	if len(flags) == 0 {
-		return nil, nil, nil
-	}
-	if get("since") != "" {
-		d, err := input.DurationWithUnit(get("since"))
-		if err != nil {
-			return nil, flags, call.Errorf(call.Invalid, "since: %v", err)
-		}
-		s.SinceMs = time.Now().Add(-d).UnixMilli()
-	}
-	return s, flags, nil
-}
 
 // listRecords passes records to take, until that returns false.
 func (c *Console) listRecords(ctx context.Context, ask *apipb.AuditListRequest, take func(document.Record) bool) error {
@@ -59,11 +41,11 @@ func (c *Console) listRecords(ctx context.Context, ask *apipb.AuditListRequest, 
 }
 
 type auditPage struct {
-	Query            query
-	Records          []recordRow
-	Older            string
-	Problem, Command string
-	Verification     *verification
+	searchNotes
+	Query        query
+	Records      []recordRow
+	Older        string
+	Verification *verification
 }
 
 type recordRow struct {
@@ -72,7 +54,23 @@ type recordRow struct {
 	Job  string // It is set if the subject is a job.
 }
 
+// rewordResults gives the results of a record the words that a job's page has for them.
+func rewordResults(d document.Record) *document.ResultGroup {
+	rec, _ := audit.Decode(d.Leaf) // The record has results, so it was decoded before.
+	raw, g := rec.GetResults(), *d.Results
+	code := call.Code(raw.GetCode())
+	status, reason := phrase.ForPeople.Result(call.Status(raw.GetStatus()), code, raw.GetDetail())
+	g.Status, g.Reason = phrase.ForPeople.State(status), reason
+	if phrase.IsOffline(code, raw.GetDetail()) { // The reason begins with the status.
+		g.Status, g.Reason = reason, ""
+	}
+	return &g
+}
+
 func newRecordRow(d document.Record) recordRow {
+	if d.Results != nil {
+		d.Results = rewordResults(d)
+	}
 	row := recordRow{Record: d, Text: ui.Shorten(strings.Join(ui.RecordWords(d), " "), 300)}
 	if d.Removed > 0 {
 		row.Text = "The content of " + phrase.Count(int(d.Removed), "record") + " was redacted; see the later record."
@@ -84,48 +82,89 @@ func newRecordRow(d document.Record) recordRow {
 }
 
 func (c *Console) showAudit(ctx context.Context, r *request) (view, error) {
-	q := r.query
-	search, flags, err := readSearchForm(q)
-	ask := &apipb.AuditListRequest{
-		Newest: true, Fold: true, Search: search, Action: strings.TrimSpace(q.Get("action")), Subject: q.Get("subject"),
+	d := &auditPage{Query: r.query, Verification: c.verification.Load()}
+	v := view{template: "audit", title: "Audit", section: "audit", data: d, every: slowPages}
+	if d.Verification != nil && !d.Verification.Done {
+		v.every = tick
 	}
-	flags = appendFlags(flags, "--action", ask.Action, "--subject", ask.Subject)
-	d := auditPage{Query: q, Command: c.commandLine(append([]string{"audit", "list"}, flags...)...)}
+	err := d.takeProblem(c.searchRecords(ctx, d))
+	if err == nil {
+		d.Sites, err = c.listSites(ctx, r)
+	}
+	return v, err
+}
+
+// listRecordRequests returns a request for each reading of a search, and its flags. The error of a text that fits
+// several jobs comes with the other readings.
+func (c *Console) listRecordRequests(ctx context.Context, q query) (asks []*apipb.AuditListRequest, flags [][]string, _ error) {
+	add := func(r searchReading, subject string) {
+		ask := &apipb.AuditListRequest{
+			Newest: true, Fold: true, Search: r.search, Action: strings.TrimSpace(q.Get("action")), Subject: subject,
+		}
+		asks = append(asks, ask)
+		flags = append(flags, appendFlags(r.flags, "--action", ask.Action, "--subject", ask.Subject))
+	}
+	readings, err := listReadings(q)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	named, idErr := c.findJobOfText(ctx, q)
+	if id, err := call.ParseJobID(strings.TrimSpace(q.Get("q"))); err == nil { // The log outlasts the job.
+		add(searchReading{}, id.String())
+	} else if named != nil {
+		add(searchReading{}, named.ID.String())
+	}
+	for _, r := range readings {
+		add(r, q.Get("subject"))
+	}
+	return asks, flags, idErr
+}
+
+// searchRecords fills a page with the records that any reading of its search finds.
+func (c *Console) searchRecords(ctx context.Context, d *auditPage) error {
+	asks, flags, problem := c.listRecordRequests(ctx, d.Query)
+	for i, ask := range asks {
+		found, err := c.readRecordPage(ctx, ask, d.Query.Get("page"))
+		if err != nil {
+			return err
+		}
+		d.Records = append(d.Records, found...)
+		d.addCommand(c.commandLine(append([]string{"audit", "list"}, flags[i]...)...), len(found) > 0, i == len(asks)-1)
+	}
+	if len(d.Records) == 0 {
+		return problem
+	}
+
+	slices.SortFunc(d.Records, func(a, b recordRow) int { return cmp.Compare(b.Index, a.Index) })
+	d.Records = slices.CompactFunc(d.Records, func(a, b recordRow) bool { return a.Index == b.Index })
+	if len(d.Records) > recordsPerPage {
+		next := d.Records[recordsPerPage]
+		d.Records = d.Records[:recordsPerPage]
+		if next.Time != nil {
+			d.Older = d.Query.With("page", fmt.Sprintf("%d-%d", next.Index+1, next.Time.UnixMilli()))
+		}
+	}
+	return nil
+}
+
+// readRecordPage returns the records of a page, and the next one.
+func (c *Console) readRecordPage(ctx context.Context, ask *apipb.AuditListRequest, page string) (rows []recordRow, _ error) {
 	// The overlord cannot list backwards from an index, so a later page begins at the time of the one before.
 	before, until := uint64(math.MaxUint64), int64(0)
-	if n, _ := fmt.Sscanf(q.Get("page"), "%d-%d", &before, &until); n == 2 && until > 0 {
-		ask.Search = cmp.Or(search, &apipb.Search{})
+	if n, _ := fmt.Sscanf(page, "%d-%d", &before, &until); n == 2 && until > 0 {
+		ask.Search = cmp.Or(ask.Search, &apipb.Search{})
 		ask.Search.UntilMs = until + time.Minute.Milliseconds() // Times are not strictly in order.
 	} else {
 		ask.Limit = recordsPerPage + 1
 	}
-	if err == nil {
-		err = c.listRecords(ctx, ask, func(rec document.Record) bool {
-			if rec.Index < before {
-				d.Records = append(d.Records, newRecordRow(rec))
-			}
-			return len(d.Records) <= recordsPerPage
-		})
-	}
-	if len(d.Records) > recordsPerPage {
-		next, ms := d.Records[recordsPerPage], int64(0)
-		if next.Time != nil {
-			ms = next.Time.UnixMilli()
+	err := c.listRecords(ctx, ask, func(rec document.Record) bool {
+		if rec.Index < before {
+			rows = append(rows, newRecordRow(rec))
 		}
-		d.Records = d.Records[:recordsPerPage]
-		if ms > 0 {
-			d.Older = q.With("page", fmt.Sprintf("%d-%d", next.Index+1, ms))
-		}
-	}
-	v := view{template: "audit", title: "Audit", section: "audit", every: slowPages}
-	if code := call.CodeOf(err); code == call.Invalid || code == call.NotFound {
-		d.Problem, err = describeError(err), nil
-	}
-	if d.Verification = c.verification.Load(); d.Verification != nil && !d.Verification.Done {
-		v.every = tick
-	}
-	v.data = d
-	return v, err
+		return len(rows) <= recordsPerPage
+	})
+	return rows, err
 }
 
 type recordPage struct {

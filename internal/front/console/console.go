@@ -60,7 +60,8 @@ type Console struct {
 	lastSeen     atomic.Int64 // It is the time of the last request or update, in Unix milliseconds.
 	question     atomic.Pointer[Question]
 	verification atomic.Pointer[verification]
-	sent         sentOrders
+	sent         keptForms // sent has the forms of jobs, for a rerun. The overlord keeps no arguments.
+	drafts       keptForms
 
 	fleets   shared[*fleet]
 	jobs     shared[*jobResults]

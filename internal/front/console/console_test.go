@@ -224,7 +224,7 @@ func TestNoActionHappensUnconfirmed(t *testing.T) {
 		"/audit/verify": nil, "/labels": {"target=m01&key=a&value=b", "target=m01&key=a"},
 		"/maintenance": {"target=m01&for=1h"}, "/maintenance/end": {"target=m01"}, "/schedules/{name}/stop": {""},
 		"/schedules/{name}/pause": {""}, "/schedules/{name}/resume": {""},
-		"/requests/{digest}/reject": {""}, "/requests/{digest}/approve": nil, // See TestFleetBrowserApprovesWhatItShows.
+		"/requests/{digest}/reject": {""}, "/requests/{digest}/approve": nil, // See playApproval.
 	}
 	refuse := func(context.Context, Question) error { return errors.New("the operator says no") }
 	for want, opt := range map[string]Options{"the operator says no": {Confirm: refuse}, "--read-only": {ReadOnly: true}} {

@@ -3,10 +3,12 @@ package console
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/front/document"
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/text/phrase"
 )
 
@@ -35,6 +37,20 @@ func listEvents(ctx context.Context, conn *client.Conn, ask *apipb.EventsRequest
 func describeEvent(e document.Event) document.Event {
 	e.Name, e.Text = phrase.ForPeople.Event(e.Name, e.Text)
 	return e
+}
+
+var jobID = lazyregexp.New(`\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b`)
+
+// eventSource has what an event is about besides its machine. Each field may be empty.
+type eventSource struct{ Job, Schedule string }
+
+// findEventSource takes the job from the text, because an event has no field for it.
+func findEventSource(e document.Event) eventSource {
+	source := eventSource{Job: jobID().FindString(e.Text)}
+	if name, found := strings.CutPrefix(e.Name, "schedule-"); found {
+		source.Schedule = name
+	}
+	return source
 }
 
 type eventsPage struct {

@@ -3,11 +3,9 @@ package console
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"dominion/call"
 	"dominion/client"
@@ -20,41 +18,13 @@ import (
 )
 
 const (
-	jobsPerPage    = 50
 	maxStagesShown = 24
 	maxRunning     = 5 // A page shows the last output of this many commands that still run.
 )
 
-type jobsPage struct {
-	Query                   query
-	Jobs                    []client.JobInfo
-	Older, Problem, Command string
+func describeJobState(j client.JobInfo) string {
+	return document.DescribeJobState(&j, phrase.ForPeople)
 }
-
-func (c *Console) showJobs(ctx context.Context, r *request) (view, error) {
-	search, flags, err := readSearchForm(r.query)
-	f := client.JobFilter{Limit: jobsPerPage, Open: r.query.Has("running") || r.query.Has("open"), Search: search}
-	if f.Open {
-		flags = append(flags, "--running")
-	}
-	f.Before, _ = call.ParseJobID(r.query.Get("page")) // Anything else is the first page.
-	d := jobsPage{Query: r.query, Command: c.commandLine(append([]string{"job", "list"}, flags...)...)}
-	if err == nil {
-		d.Jobs, err = c.conn.Jobs(ctx, f)
-	}
-	if len(d.Jobs) == jobsPerPage {
-		d.Older = r.query.With("page", d.Jobs[jobsPerPage-1].ID)
-	}
-	if search.GetMethod() == "" {
-		d.Jobs = withoutGraphJobs(d.Jobs)
-	}
-	if code := call.CodeOf(err); code == call.Invalid || code == call.NotFound {
-		d.Problem, err = describeError(err), nil
-	}
-	return view{template: "jobs", title: "Jobs", section: "jobs", data: d, every: pulseEvery}, err
-}
-
-func describeJobState(j client.JobInfo) string { return phrase.ForPeople.State(document.JobState(&j)) }
 
 // describeCounts returns the counts of a job, such as "1 ok, 2 failed".
 func describeCounts(j client.JobInfo) string {
@@ -77,6 +47,9 @@ type jobPage struct {
 	Progress            string // It says how far the stages are.
 	Stages              []stageRow
 	CanPause, CanResume bool
+	CanCancel           bool
+	HasSucceeded        bool
+	IsOpenRun           bool
 	NextStage           int
 	Answers, Late       []answer
 	Running             [][2]string // Each has a machine and its last output.
@@ -94,7 +67,7 @@ type stageRow struct {
 
 func (c *Console) showJob(ctx context.Context, r *request) (view, error) {
 	v := view{template: "job", section: "jobs"}
-	info, err := c.conn.FindJob(ctx, r.PathValue("id"))
+	info, err := c.conn.FindJobOrRun(ctx, r.PathValue("id"))
 	if isOutage(err) && !r.live { // A live page keeps its last data, and its buttons.
 		return c.showJobOutline(ctx, r, err)
 	}
@@ -107,6 +80,8 @@ func (c *Console) showJob(ctx context.Context, r *request) (view, error) {
 	}
 	d := &jobPage{Info: info, Query: r.query, State: describeJobState(info)}
 	d.Awaited = info.Counts.Targeted - info.Counts.Done()
+	d.HasSucceeded, d.IsOpenRun = order.HasSucceeded(&info), document.IsOpenRun(&info)
+	d.CanCancel = document.JobState(&info) == "open" && !d.IsOpenRun
 	d.describeStages()
 	shown := 0
 	for _, g := range groups {
@@ -161,12 +136,10 @@ func (d *jobPage) describeStages() {
 		return
 	}
 	now := ro.Now
-	d.Progress, d.NextStage = phrase.Stage(&now, ""), now.Stage+1
-	if d.State == "running" {
+	d.Progress, d.NextStage = document.DescribeRollout(&d.Info, ""), now.Stage+1
+	if d.CanCancel {
 		d.CanResume = now.Step == rollout.Ask || now.PausedBy != ""
 		d.CanPause = !d.CanResume && now.Step != rollout.Stopped && now.Stage < now.Stages
-	} else if now.Step != rollout.Stopped && now.Step != rollout.Done {
-		d.Progress, d.Info.Rollout.Now.Until = fmt.Sprintf("ended in stage %d of %d", now.Stage, now.Stages), time.Time{}
 	}
 	count := func(folded string) int {
 		names, _ := target.Unfold(folded) // The overlord has folded them.
@@ -196,7 +169,7 @@ func (d *jobPage) describeStages() {
 func (c *Console) showOutput(ctx context.Context, r *request) (view, error) {
 	name := r.query.Get("machine")
 	v := view{template: "output", title: "Output of " + name, section: "jobs", still: true}
-	info, err := c.conn.FindJob(ctx, r.PathValue("id"))
+	info, err := c.conn.FindJobOrRun(ctx, r.PathValue("id"))
 	if err != nil {
 		return v, err
 	}

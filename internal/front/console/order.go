@@ -3,7 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"html/template"
@@ -15,10 +15,12 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/internal/trust/policy"
+	"dominion/internal/trust/roster"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 )
@@ -68,6 +70,7 @@ type draft struct {
 
 	machines []string
 	request  order.Request
+	prepared *order.Prepared
 	refusal  error  // refusal is set with NeedsForce.
 	asked    string // It is the command line for the confirmation.
 }
@@ -85,6 +88,11 @@ func (c *Console) showOrder(ctx context.Context, r *request) (v view, err error)
 		if form, earlier, err = c.refillForm(ctx, job); err != nil {
 			return v, err
 		}
+	}
+	form.Set("draft", rand.Text())
+	if kept, isKept := c.drafts.recall(r.query.Get("draft")); isKept {
+		form = kept.values
+		kept.tellLacking(&earlier)
 	}
 	d, err := c.readDraft(ctx, r, form, false)
 	if err != nil {
@@ -105,12 +113,12 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 		return nil, err
 	}
 	d, method := &draft{Form: form, Methods: all.Schemas}, form.Get("method")
-	d.Methods = slices.DeleteFunc(d.Methods, func(s module.Schema) bool { // These need a terminal, or a file.
-		return slices.Contains([]string{
-			"terminal.open", "tunnel.connect", "copy.put", "copy.get", client.MethodSteps,
-		}, s.Name)
-	})
+	d.Methods = slices.DeleteFunc(d.Methods, func(s module.Schema) bool { return !hasForm(s.Name) })
 	at := slices.IndexFunc(d.Methods, func(s module.Schema) bool { return s.Name == method })
+	if method == "" {
+		d.Problem = "choose a method"
+		return d, nil
+	}
 	if at < 0 {
 		d.Problem = fmt.Sprintf("unknown method %q; choose one from the list", method)
 		return d, nil
@@ -153,6 +161,11 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	return d, nil
 }
 
+// hasForm reports whether a method needs neither a terminal nor a file.
+func hasForm(method string) bool {
+	return !slices.Contains([]string{"terminal.open", "tunnel.connect", "copy.put", "copy.get", client.MethodSteps}, method)
+}
+
 // versionsOf returns the versions of a method that machines have, the most common first.
 func versionsOf(all client.Catalogue, s module.Schema) (versions []module.Schema) {
 	for _, o := range all.Offered {
@@ -179,6 +192,7 @@ func (c *Console) prepareDraft(ctx context.Context, d *draft, hasArguments bool)
 	if err != nil {
 		return client.Resolved{}, err
 	}
+	d.prepared = p
 	return p.Resolved, nil
 }
 
@@ -230,6 +244,9 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 	if err != nil {
 		return out, err
 	}
+	if key := form.Get("draft"); key != "" {
+		c.drafts.remember(key, form, d.Fields)
+	}
 	out.regions = c.render("arguments", d) + c.render("preview", d) + c.render("dry-run", nil)
 	switch do := form.Get("do"); {
 	case do != "send" && do != "dry-run":
@@ -258,7 +275,7 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 	}
 	defer job.Close()
 	if !d.request.Options.Private {
-		c.sent.remember(job.ID, d.Schema.Name, d.Fields)
+		c.sent.remember(job.ID.String(), form, d.Fields)
 	}
 	return outcome{next: "/jobs/" + job.ID.String()}, nil
 }
@@ -283,6 +300,9 @@ func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) 
 		return nil, err
 	}
 	d.request.Options.Confirmed, d.request.Options.Approval = d.Count, client.LeaveRequest
+	if d.request.DryRun {
+		d.request.Options.Approval = client.AskNobody
+	}
 	s := order.Sender{Conn: c.conn, Face: new(notes), Reconnect: 30 * time.Second}
 	out, err := s.Send(ctx, d.request)
 	if err != nil {
@@ -299,7 +319,7 @@ func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) 
 	return out.Job, err
 }
 
-// runDry sends the dry run of a form, and returns the region with its answers.
+// runDry sends the dry run of a form, and returns the region with its answers. It asks nobody for an approval.
 func (c *Console) runDry(ctx context.Context, r *request) (template.HTML, error) {
 	d, err := c.readDraft(ctx, r, r.PostForm, true)
 	switch {
@@ -310,16 +330,24 @@ func (c *Console) runDry(ctx context.Context, r *request) (template.HTML, error)
 	case !d.HasDryRun:
 		return "", fmt.Errorf("%s has no dry run", d.Schema.Name)
 	}
+
+	s := order.Sender{Conn: c.conn, Face: new(notes)}
+	forecast, err := s.Preview(ctx, d.prepared)
+	if err != nil {
+		return "", err
+	}
+	if len(document.Check{Verdicts: forecast.Verdicts}.ListMachines(roster.AnswerApproval)) > 0 {
+		return c.render("unsent-dry-run", forecast), nil
+	}
+
 	job, err := c.sendDraft(ctx, d)
 	if err != nil {
 		return "", err
 	}
-	defer job.Close()
-	results := jobResults{kept: make(map[[sha256.Size]byte]bool)}
-	if _, err := order.Follow(job, func(e client.Event) error { results.take(e); return nil }); err != nil {
+	groups, err := gatherGroups(job)
+	if err != nil {
 		return "", err
 	}
-	groups := copyGroups(results.folder.Groups())
 	sortAnswers(groups)
 	shown := groups[:min(len(groups), answersPerPage)]
 	return c.render("dry-run", map[string]any{

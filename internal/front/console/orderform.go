@@ -21,6 +21,10 @@ import (
 // argumentPrefix begins the names of a form's fields that are arguments of the method.
 const argumentPrefix = "arg."
 
+// emptyPrefix begins the names of the checkboxes that give a required argument the empty value. An empty field alone
+// does not, because it may have been forgotten.
+const emptyPrefix = "empty."
+
 // formField is the control for one argument.
 type formField struct {
 	module.Field
@@ -29,6 +33,8 @@ type formField struct {
 	Control    string // It is checkbox, select, textarea, password or text.
 	Choices    []string
 	Hint       string
+	MayBeEmpty bool
+	IsEmpty    bool // IsEmpty reports whether the form asks for the empty value.
 }
 
 func takesLines(f module.Field) bool {
@@ -56,6 +62,8 @@ func newFormField(f module.Field, form url.Values) formField {
 	if c.Given = form.Get(c.Key) != ""; !f.Secret {
 		c.Value = form.Get(c.Key)
 	}
+	c.MayBeEmpty = f.Required && f.Type == "bytes" && cmp.Or(f.Min, "0") == "0"
+	c.IsEmpty = c.MayBeEmpty && !c.Given && form.Has(emptyPrefix+f.Name)
 	most, _ := strconv.Atoi(f.Max) // Without a limit a text is taken for a short one.
 	switch {
 	case f.Type == "map[string]string":
@@ -107,7 +115,7 @@ func readArguments(fields []formField, form url.Values) (w argumentWords) {
 			values = strings.Split(values[0], "\n")
 		}
 		for _, value := range values {
-			if value == "" {
+			if value == "" && !f.IsEmpty {
 				continue
 			}
 			exact := f.Name + "=" + value
@@ -119,7 +127,7 @@ func readArguments(fields []formField, form url.Values) (w argumentWords) {
 				asked = f.Name + "=@" + value // The command line would read a file.
 			}
 			page := asked
-			if f.Secret {
+			if f.Secret && !f.IsEmpty {
 				page = f.Name + "=" + key + "@FILE"
 			}
 			if f.Secret && key == "" && mask.IsSecretName(f.Name) {
@@ -135,7 +143,7 @@ func readArguments(fields []formField, form url.Values) (w argumentWords) {
 func parseArguments(versions []module.Schema, words []string, form url.Values) ([]byte, error) {
 	args, err := module.ParseArgsOf(versions, words)
 	for _, f := range versions[0].Fields {
-		if err != nil && f.Required && form.Get(argumentPrefix+f.Name) == "" {
+		if err != nil && f.Required && form.Get(argumentPrefix+f.Name) == "" && !form.Has(emptyPrefix+f.Name) {
 			return nil, fmt.Errorf("fill in the field %s", f.Name)
 		}
 	}

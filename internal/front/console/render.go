@@ -45,7 +45,8 @@ func (c *Console) parseTemplates() (*template.Template, error) {
 		"jobArguments":  func(j client.JobInfo) string { return document.JobSummaryOf(&j).Arguments() },
 		"shortID":       func(id call.JobID) string { return ui.ShortJobID(id.String()) },
 		"state":         stateOf, "words": func(words ...string) []string { return words },
-		"jobCounts": describeCounts, "listOffline": document.ListOffline,
+		"findEventSource": findEventSource,
+		"jobCounts":       describeCounts, "listOffline": document.ListOffline,
 		"module": func(method string) string { name, _, _ := strings.Cut(method, "."); return name },
 		"input": func(form interface{ Get(string) string }, key, label, example string) map[string]string {
 			return map[string]string{"Key": key, "Label": label, "Example": example, "Value": form.Get(key)}

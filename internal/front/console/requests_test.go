@@ -7,17 +7,14 @@ import (
 	"errors"
 	"os"
 	"strings"
-	"testing"
 
 	"dominion/client"
 	"dominion/internal/overlord/overlordtest"
-	"dominion/internal/testing/fleettest"
 	rt "dominion/internal/trust/roster/rostertest"
 )
 
-func TestFleetBrowserApprovesWhatItShows(t *testing.T) {
-	t.Parallel()
-	f, file := fleettest.New(t, 1), t.TempDir()+"/written"
+func playApproval(s orderScene) {
+	t, b, f, file := s.t, s.tab, s.fleet, s.dir+"/written"
 	rt.Must(f.Conn.ProposeRoster(t.Context(), nil,
 		rt.First(f.Pin, "{teams: ops, methods: '*', targets: '*', approvals: 1}")))
 	logIn := func(name string) *client.Conn {
@@ -25,7 +22,7 @@ func TestFleetBrowserApprovesWhatItShows(t *testing.T) {
 		t.Cleanup(func() { conn.Close() })
 		return rt.Must(conn, conn.RememberKey(rt.WriteKey(t.TempDir(), name)))
 	}
-	const form = "target=m01&seen=1&do=send&comment=ticket+123&method=file.write&arg.content=<b>one</b>%0Atwo&arg.path="
+	const form = "target=m1&seen=1&do=send&comment=ticket+123&method=file.write&arg.content=<b>one</b>%0Atwo&arg.path="
 	page, _ := startConsole(t, Options{Conn: logIn("alice")}).post("/order", form+file)
 	bob := logIn("bob")
 	refuse := func(_ context.Context, q Question) error { return errors.New(q.Command) }
@@ -37,11 +34,9 @@ func TestFleetBrowserApprovesWhatItShows(t *testing.T) {
 			t.Errorf("approving gives %s; want %q", body, want)
 		}
 	}
-	b := startBrowser(t)
-	b.failOnErrors()
 	b.enter(startConsole(t, Options{Conn: bob}).NewLink())
 	b.open("/requests")
-	b.await("main", "waiting", "file.write on m01")
+	b.await("main", "waiting", "file.write on m1")
 	b.checkLooks("requests")
 	b.open(page)
 	b.await("main", "<b>one</b>", "ticket 123", file)

@@ -7,56 +7,16 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/order"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/schedules"
 	"dominion/rollout"
 	"dominion/target"
 )
-
-// maxSentOrders limits the forms that the console remembers.
-const maxSentOrders = 100
-
-// sentOrders remembers the arguments of this console's orders, for a rerun. The overlord keeps none.
-type sentOrders struct {
-	mu     sync.Mutex
-	orders []sentOrder
-}
-
-type sentOrder struct {
-	job    call.JobID
-	method string
-	fields []formField
-}
-
-func (s *sentOrders) remember(job call.JobID, method string, fields []formField) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.orders = append(s.orders[max(0, len(s.orders)+1-maxSentOrders):], sentOrder{job, method, fields})
-}
-
-// fillIn sets the method and the arguments of a job in a form, and returns the names of the secret arguments, which it
-// lacks. With the method of the overlord's record, the same arguments could mean something else.
-func (s *sentOrders) fillIn(job call.JobID, form url.Values) (lacking []string, known bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	at := slices.IndexFunc(s.orders, func(o sentOrder) bool { return o.job == job })
-	if at < 0 {
-		return nil, false
-	}
-	form.Set("method", s.orders[at].method)
-	for _, f := range s.orders[at].fields {
-		if form.Set(f.Key, f.Value); f.Given && f.Secret {
-			lacking = append(lacking, f.Name)
-		}
-	}
-	return lacking, true
-}
 
 // fillInStages sets the fields for the flags of a job's stages. The text is the overlord's, so it must set no other
 // field, such as an argument.
@@ -79,7 +39,8 @@ func fillInStages(flags string, form url.Values) {
 	}
 }
 
-// refillForm returns the form that repeats a closed job where it did not succeed, and notes for the operator.
+// refillForm returns the form that repeats a closed job, and notes for the operator. It targets the machines where
+// the job did not succeed, or all if it has succeeded everywhere.
 func (c *Console) refillForm(ctx context.Context, word string) (url.Values, notes, error) {
 	info, err := c.conn.FindJob(ctx, word)
 	if err != nil {
@@ -89,11 +50,19 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 	if err != nil {
 		return nil, nil, err
 	}
-	names, leftOut := left.Names, left.Unknown
 	form := url.Values{
-		"target": {target.Fold(names)}, "method": {info.Method}, "comment": {info.Comment}, "rerun": {info.ID.String()},
+		"target": {target.Fold(left.Names)}, "method": {info.Method}, "comment": {info.Comment}, "rerun": {info.ID.String()},
 		"timeout": {phrase.Duration(info.Timeout)}, "way": {map[bool]string{true: "map", false: "direct"}[info.Delegate]},
 	}
+	told := describeRemainder(left)
+	if order.HasSucceeded(&info) {
+		form.Set("target", info.Names)
+	}
+	if !hasForm(info.Method) {
+		told.Tell("Only the command line can repeat that job. %s", c.suggestRerun(&info, form.Get("target")))
+		return url.Values{"target": form["target"]}, told, nil
+	}
+
 	earlier := order.TermsOf(&info)
 	if earlier.Private {
 		form.Set("private", "on")
@@ -101,28 +70,16 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 	if info.Rollout != nil {
 		fillInStages(info.Rollout.Rules, form)
 	}
-	var told notes
-	lacking, known := []string(nil), false
-	if info.Line != "" { // A redaction has removed it otherwise.
-		lacking, known = c.sent.fillIn(info.ID, form)
-	}
-	if len(leftOut) > 0 {
-		told.Tell("The target excludes %s, where that job may have run. "+
-			"Check there, and add a machine to the target only if the job may run again.", phrase.FoldedNames(leftOut))
-	}
-	if len(left.Ran) > 0 {
-		told.Tell("The target excludes %s, where the call succeeded, but the health check did not. The order is sent "+
-			"only if that check passes now, or if you add them to the target.", phrase.FoldedNames(left.Ran))
-	}
+	sent, isKept := c.sent.recall(info.ID.String())
+	isRedacted := info.Line == ""
 	switch {
-	case len(names)+len(leftOut)+len(left.Ran) == 0:
-		told.Tell("That job succeeded on every machine.")
-	case len(lacking) > 0:
-		told.Tell("The console does not store secrets. Fill in again: %s.", strings.Join(lacking, ", "))
-	case !known && !earlier.IsComplete:
+	case isKept && !isRedacted:
+		sent.copyCall(form)
+		sent.tellLacking(&told)
+	case !earlier.IsComplete:
 		told.Tell("That job does not record all its arguments, such as the user, or whether it was a dry run. "+
 			"Fill them in as in the earlier order: %s", cmp.Or(info.Line, "(removed)"))
-	case !known && len(earlier.Arguments) > 0:
+	case len(earlier.Arguments) > 0:
 		told.Tell("A job does not store its arguments. Fill them in as in the earlier order: %s", info.Line)
 	}
 	if earlier.DryRun {
@@ -133,6 +90,43 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		told.Tell("The first run may still be running on %s.", phrase.FoldedNames(running))
 	}
 	return form, told, err
+}
+
+// describeRemainder says which machines a rerun leaves out, and why.
+func describeRemainder(left *client.Rerun) (told notes) {
+	if len(left.Unknown) > 0 {
+		told.Tell("The target excludes %s, where that job may have run. "+
+			"Check there, and add a machine to the target only if the job may run again.", phrase.FoldedNames(left.Unknown))
+	}
+	if len(left.Held) > 0 {
+		told.Tell("The target excludes %s, because that job may have left a partner down.", phrase.FoldedNames(left.Held))
+	}
+	if len(left.Ran) > 0 {
+		told.Tell("The target excludes %s, where the call succeeded, but the health check failed or was not made. "+
+			"Sending waits until that check is due, and fails unless it passes.", phrase.FoldedNames(left.Ran))
+	}
+	switch {
+	case order.HasSucceeded(&left.Job):
+		told.Tell("That job succeeded on every machine, so the target has all of them.")
+	case len(left.Names)+len(told) == 0:
+		told.Tell("That job has succeeded on the remaining machines meanwhile, so the target is empty.")
+	}
+	return told
+}
+
+// suggestRerun says how the command line repeats a job that has no form.
+func (c *Console) suggestRerun(job *client.JobInfo, machines string) string {
+	words := []string{"job", "rerun", job.ID.String(), "--steps", "FILE"}
+	switch {
+	case job.Method != client.MethodSteps:
+		return "Give its command again, for " + cmp.Or(machines, "the machines that need it") + "."
+	case schedules.IsRun(job.ID):
+		name, _, _ := strings.Cut(strings.TrimPrefix(job.Comment, "schedule "), ":")
+		words = []string{"schedule", "run", cmp.Or(name, "NAME"), cmp.Or(machines, "TARGET")}
+	case order.HasSucceeded(job):
+		words = []string{"steps", "FILE", machines}
+	}
+	return "Run: " + c.commandLine(words...)
 }
 
 // checkRerun refuses the form of a rerun if it lacks arguments of its job. The buttons decide about a dry run.
@@ -157,7 +151,7 @@ func (c *Console) continueJob(ctx context.Context, d *draft) error {
 		return nil
 	}
 	left, err := c.conn.PlanRerun(ctx, d.Form.Get("rerun"), client.RerunOptions{})
-	if err != nil {
+	if err != nil || order.HasSucceeded(&left.Job) {
 		return err
 	}
 	d.request.Options.Continues = left.Job.ID

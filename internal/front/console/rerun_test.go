@@ -6,11 +6,10 @@ import (
 	"path"
 	"strings"
 	"testing"
-	"time"
 
-	"dominion/call"
 	"dominion/client"
 	"dominion/internal/testing/fleettest"
+	"dominion/module"
 )
 
 func TestStagesOfAJobFillOnlyTheirOwnFields(t *testing.T) {
@@ -31,11 +30,11 @@ func TestRerunFormKeepsTheCheckOfHealth(t *testing.T) {
 }
 
 func TestRememberedArgumentsKeepTheirMethod(t *testing.T) {
-	var sent sentOrders
-	job := call.NewJobID(time.Now())
-	sent.remember(job, "file.stat", nil)
+	var sent keptForms
+	sent.remember("job", url.Values{"method": {"file.stat"}}, nil)
+	kept, _ := sent.recall("job")
 	form := url.Values{"method": {"file.remove"}}
-	if sent.fillIn(job, form); form.Get("method") != "file.stat" {
+	if kept.copyCall(form); form.Get("method") != "file.stat" {
 		t.Errorf("the rerun has the method %s of the overlord's record; want file.stat", form.Get("method"))
 	}
 }
@@ -74,5 +73,15 @@ func TestRerunWithoutAnArgumentIsRefused(t *testing.T) {
 		if next, body := v.post("/order", again+more); next == "" {
 			t.Errorf("with %s, the rerun gives %s", more, body)
 		}
+	}
+}
+
+func TestForgottenSecretDoesNotBecomeEmpty(t *testing.T) {
+	form := url.Values{"arg.content": {"hunter2"}, "empty.content": {"on"}}
+	content := newFormField(module.Field{Name: "content", Type: "bytes", Required: true, Secret: true}, form)
+	var sent keptForms
+	sent.remember("job", form, []formField{content})
+	if kept, _ := sent.recall("job"); len(kept.values) > 0 || len(kept.lacking) != 1 {
+		t.Errorf("the console keeps %v, and lacks %q", kept.values, kept.lacking)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
@@ -95,6 +96,10 @@ func (j *jobResults) take(e client.Event) {
 
 // readResults returns the groups of a job's results, and the last output of the commands that still run.
 func (c *Console) readResults(ctx context.Context, info *client.JobInfo) ([]client.Group, map[string][]byte, error) {
+	if document.IsOpenRun(info) {
+		groups, err := c.readOpenRun(ctx, info.ID)
+		return groups, nil, err
+	}
 	j, err := c.jobs.look(c, fmt.Sprint(info.ID, info.Dropped), &jobResults{
 		conn: c.conn, info: *info, caughtUp: make(chan struct{}),
 		kept: make(map[[sha256.Size]byte]bool), recent: make(map[string][]byte),
@@ -110,6 +115,23 @@ func (c *Console) readResults(ctx context.Context, info *client.JobInfo) ([]clie
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return copyGroups(j.folder.Groups()), maps.Clone(j.recent), j.err
+}
+
+// readOpenRun returns the results that a scheduled run has so far.
+func (c *Console) readOpenRun(ctx context.Context, id call.JobID) ([]client.Group, error) {
+	job, err := c.conn.Watch(ctx, id, client.WatchOptions{Now: true, Reconnect: -1})
+	if err != nil {
+		return nil, err
+	}
+	return gatherGroups(job)
+}
+
+// gatherGroups reads a job's events to their end, and closes it.
+func gatherGroups(job *client.Job) ([]client.Group, error) {
+	defer job.Close()
+	results := jobResults{kept: make(map[[sha256.Size]byte]bool)}
+	_, err := order.Follow(job, func(e client.Event) error { results.take(e); return nil })
+	return copyGroups(results.folder.Groups()), err
 }
 
 func copyGroups(groups []*client.Group) []client.Group {

@@ -275,7 +275,7 @@ func playAudit(s story) {
 	s.typeKeys("/ticket 47")
 	s.awaitGone("#records", "enrolled")
 	s.awaitThat("one record is left", func() bool { return len(strings.Fields(s.text("#records tbody th"))) == 1 })
-	s.await("main", "ticket 4711", "--grep 'ticket 47'")
+	s.await("main", "ticket 4711", `--grep 'ticket\W*47'`, "history that is kept at dc[1,2]")
 	s.press(".heading button")
 	s.await("#verification", "records verified; checkpoint of log")
 	s.press("#records tbody a")
