@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,7 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
+	"dominion/internal/wire/enrol"
 	"dominion/internal/trust/seal"
 	"dominion/internal/wire/session"
 )
@@ -286,10 +288,11 @@ func (k *Storage) Minions(ctx context.Context, names []string, facts bool) (map[
 	return out, nil
 }
 
-// PendingCount returns the number of pending enrolment requests.
+// PendingCount returns the number of enrolment requests that wait for a decision.
 func (k *Storage) PendingCount(ctx context.Context) (int, error) {
 	rows, err := k.DB.Pendings(ctx)
-	return len(rows), err
+	waiting := slices.DeleteFunc(rows, func(p enrol.Pending) bool { return p.Rejected })
+	return len(waiting), err
 }
 
 // SetDial stores and audits the address at which the overlord dials a minion.
