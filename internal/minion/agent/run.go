@@ -11,6 +11,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/modules/logs"
+	"dominion/internal/modules/metric"
 	"dominion/internal/modules/textdiff"
 	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/tail"
@@ -129,7 +130,12 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 		if logs.IsEndless(o.Method, w.args) { // Its reader would take the silence for a quiet log.
 			ctx, out.stopCall = context.WithCancelCause(ctx)
 			defer out.stopCall(nil)
-			go a.stopOnDrain(ctx, out.stopCall)
+			go a.stopOnDrain(ctx, out.stopCall, "following the log")
+		} else if o.Method == metric.WatchMethod {
+			var stop context.CancelCauseFunc
+			ctx, stop = context.WithCancelCause(ctx)
+			defer stop(nil)
+			go a.stopOnDrain(ctx, stop, "sampling")
 		}
 	}
 	w.keepRecent(env)
@@ -243,12 +249,13 @@ func (l *liveWriter) stopOnLoss(st *session.Stream) {
 	}
 }
 
-// stopOnDrain ends a followed log when the agent begins to stop. Otherwise Drain would wait for it in vain.
-func (a *Agent) stopOnDrain(ctx context.Context, stop context.CancelCauseFunc) {
+// stopOnDrain ends a call that only feeds its reader when the agent begins to stop. Otherwise Drain would wait for it
+// in vain.
+func (a *Agent) stopOnDrain(ctx context.Context, stop context.CancelCauseFunc, activity string) {
 	select {
 	case <-ctx.Done():
 	case <-a.draining:
-		stop(call.Errorf(call.Failed, "stopped following the log because the agent is stopping; run the command again"))
+		stop(call.Errorf(call.Failed, "stopped %s because the agent is stopping; run the command again", activity))
 	}
 }
 

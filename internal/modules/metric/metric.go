@@ -28,6 +28,9 @@ var Module = module.Module{
 	},
 }
 
+// WatchMethod streams samples. It has no effect without its reader.
+const WatchMethod = "metric.watch"
+
 type readIn struct {
 	Names []string      `json:"names" doc:"the metrics to read; default: all" max:"64" pattern:"cpu|load|memory|swap|processes|uptime|disk(:/.*)?|network(:.+)?"`
 	Over  time.Duration `json:"over" doc:"sampling time for processors and interfaces" default:"1s" min:"100ms" max:"1m"`

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/modules/metric"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
@@ -54,11 +55,13 @@ func (jm *Manager) StopForMaintenance(ctx context.Context, machines []string) (j
 	}))
 }
 
-// describe lists the machines that can still start or run an order. A stream cannot outlive its connection.
+// describe lists the machines that can still start or run an order. A stream cannot outlive its connection, and
+// samples that nobody reads do no harm.
 func (jm *Manager) describe(news []stopNews) (out []*apipb.Unreached) {
 	for _, n := range news {
 		h, machines := jm.stops.headOf(n.stop), jm.Directory.OmitRetired(n.machines())
-		if !h.Kind.Interactive() && !h.isOver(time.Now()) && len(machines) > 0 {
+		isHarmless := h.Kind.Interactive() || h.Method == metric.WatchMethod
+		if !isHarmless && !h.isOver(time.Now()) && len(machines) > 0 {
 			out = append(out, &apipb.Unreached{
 				Job: h.Job, Kind: string(h.Kind), Operator: h.Operator, Method: h.Method,
 				Machines: target.Fold(machines), StartsMs: apipb.Millis(h.Starts), UntilMs: apipb.Millis(h.Until),
