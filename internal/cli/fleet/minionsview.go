@@ -93,16 +93,7 @@ func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(
 		_, err := mistake.CheckTarget(ctx, expr, v.Exclude, mistake.AskTree(conn.Fleet, conn.Tree)...)
 		return req, err
 	}
-	v.opt.OnResolve = func(r client.Resolved) { order.TellFiltered(tell, &v.opt, r) }
-	c, err := conn.Target(expr, v.opt)
-	if err != nil {
-		return nil, err
-	}
-	resolve := c.Resolve
-	if v.opt.Delegate {
-		resolve = c.ResolveTree
-	}
-	r, err := resolve(ctx)
+	r, err := order.ResolveList(ctx, conn, expr, v.opt, tell)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"path"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -112,7 +111,7 @@ func (v *minionsView) listTree(ctx context.Context, conn *client.Conn, req *apip
 	if err != nil {
 		return minionList{}, err
 	}
-	out := minionList{unknown: resp.GetUnknown(), notes: listTreeNotes(resp.GetSummary())}
+	out := minionList{unknown: resp.GetUnknown(), notes: machinelist.DescribeGaps(resp.GetSummary())}
 	silent, _ := target.Unfold(resp.GetSilent()) // The client has validated the answer.
 	undecided, _ := target.Unfold(resp.GetUndecided())
 	switch {
@@ -120,35 +119,11 @@ func (v *minionsView) listTree(ctx context.Context, conn *client.Conn, req *apip
 	case len(undecided) > 0:
 		out.notes = append(out.notes, order.DescribeUndecided(undecided, silent))
 	case len(silent) > 0:
-		out.notes = append(out.notes,
-			phrase.ReadableNames(silent)+" did not report the members of its groups: machines may be missing")
+		out.notes = append(out.notes, order.DescribeSilent(silent))
 	}
 	v.undecided = v.undecided.With(undecided...)
 	out.docs = machinelist.OfTree(resp)
 	return out, nil
-}
-
-// listTreeNotes says what a list of the whole tree lacks.
-func listTreeNotes(s *apipb.TreeSummary) (notes []string) {
-	var unmapped, brief []string
-	for _, o := range s.GetOverlords() {
-		switch {
-		case o.GetProblem() != "" && o.GetMachines() == 0:
-			unmapped = append(unmapped, path.Base(o.GetPath()))
-		case o.GetBrief():
-			brief = append(brief, path.Base(o.GetPath()))
-		}
-	}
-	if len(unmapped) > 0 {
-		notes = append(notes,
-			"no response from "+phrase.ReadableNames(unmapped)+", whose machines are unknown, so machines may be "+
-				"missing")
-	}
-	if len(brief) > 0 {
-		notes = append(notes, "only machine names and states were received from "+phrase.ReadableNames(brief)+
-			": an overlord on the route was restored, or cannot read its store")
-	}
-	return notes
 }
 
 // treeMinionDoc is the JSON form of a machine in the whole tree.

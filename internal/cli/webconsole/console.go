@@ -68,6 +68,7 @@ forwards the console to your own computer.`,
 		case f.Confirm == "terminal" && !f.readOnly && (!a.InTerm || !a.ErrTerm):
 			return cli.Usagef("there is no terminal in which to confirm actions; use --read-only or --confirm page")
 		}
+		time.Local = time.UTC // The pages have one zone, also in the sentences that they share with commands.
 		ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
 		conn, err := a.Dial(ctx)

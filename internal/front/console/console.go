@@ -66,6 +66,8 @@ type Console struct {
 	jobs     shared[*jobResults]
 	samplers shared[*sampler]
 	healths  shared[*healthReader]
+
+	healthSums shared[*healthAdder]
 }
 
 // Listen opens the console's port on loopback. The caller must call Run, which closes it.
@@ -74,6 +76,7 @@ func Listen(opt Options) (*Console, error) {
 	c.actor = admin.Actor{Conn: opt.Conn, Fold: phrase.ReadableNames}
 	c.fleets.linger, c.jobs.linger, c.samplers.linger = 5*time.Minute, 15*time.Second, 10*time.Second
 	c.healths.linger = 10 * time.Second
+	c.healthSums.linger = time.Minute
 	var err error
 	if c.templates, err = c.parseTemplates(); err != nil {
 		return nil, err

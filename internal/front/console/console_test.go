@@ -413,7 +413,7 @@ func TestSearchByConditionAgreesWithTheOverlord(t *testing.T) {
 	for _, condition := range []string{
 		`facts.cpu.count > 0 && name != "m01"`, `"g" in groups`, `size(groups) == 0 && has(facts.os)`, `facts.os == "no"`,
 	} {
-		want, err := v.resolveInTree(t.Context(), &machineList{}, &machinesPage{Target: "*", Where: condition})
+		want, err := v.resolveSearch(t.Context(), &machineList{}, &machinesPage{Target: "*", Where: condition})
 		_, page := v.get("/machines?q=" + url.QueryEscape(condition))
 		var got []string
 		for _, m := range regexp.MustCompile(`data-pick="(\w+)"`).FindAllStringSubmatch(page, -1) {

@@ -59,7 +59,7 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	for _, p := range [][]string{
 		{"steps", "/jobs/" + steps, "1. command.run uname", "running", "not run", "skipped"},
 		{"machines", "/machines", "26 machines", "tokyo-app04", "offline"},
-		{"machine", "/machines/web01", "kernel", "rack", "0 to 100.0%", "the demo's rule", "command.run"},
+		{"machine", "/machines/web01", "kernel", "rack", "100.0%\n0", "the demo's rule", "command.run"},
 		{"metrics", "/metrics?target=@berlin", "4 machines", "berlin-app01", "highest"},
 		{"order", "/order?target=@tokyo", "Targets 4 machines", "Currently offline: tokyo-app04", "--delegate"},
 		{"jobs", "/jobs", "test.fail", "failed"},

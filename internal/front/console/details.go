@@ -100,7 +100,7 @@ func (c *Console) completeRows(
 		return shown, nil
 	}
 
-	q := rowQuestion{foldMachines(shown), facts}
+	q := rowQuestion{listNames(shown).String(), facts}
 	rows, ok := l.shown.find(q)
 	if !ok {
 		if rows, err = l.Describe(ctx, c.conn, q.names, facts); err != nil {

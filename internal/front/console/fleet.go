@@ -14,6 +14,7 @@ import (
 	"dominion/client"
 	"dominion/internal/front/document"
 	"dominion/internal/front/machinelist"
+	"dominion/internal/modules/metric"
 	"dominion/internal/sys/await"
 	"dominion/target"
 )
@@ -22,11 +23,12 @@ const (
 	pulseEvery    = time.Second
 	pulseTimeout  = 5 * time.Second
 	deniedPause   = 10 * time.Second // Each refusal goes on the audit log.
+	longestRest   = time.Minute      // Inventories are asked for at least this often.
 	maxOpenEvents = 1000
 )
 
 // watchMethod gives the samples for graphs. Lists leave its jobs out, since every look at a machine makes one.
-const watchMethod = "metric.watch"
+const watchMethod = metric.WatchMethod
 
 // fleet asks the overlord for what most pages show, once for all of them.
 type fleet struct {
@@ -47,6 +49,9 @@ type pulse struct {
 	lack   error                 // It says why events or jobs are missing.
 	err    error                 // It says why the overlord gives no status.
 	since  time.Time             // It is the time of the first such error.
+
+	// activeAt is when the audit log last grew, or the number of online machines changed.
+	activeAt time.Time
 }
 
 // machineList has the machines of all levels. It does not change once it is stored.
@@ -137,7 +142,19 @@ func (f *fleet) takePulse(ctx context.Context, old *pulse) *pulse {
 	}
 	wg.Wait()
 	p.status = resp
+	p.activeAt = old.activeAt
+	hasChanged := resp.GetLogSize() != old.status.GetLogSize() || resp.GetConnected() != old.status.GetConnected()
+	if hasChanged || old.err != nil {
+		p.activeAt = time.Now()
+	}
 	return p
+}
+
+// isResting reports whether a question about inventories can still wait. It waits for as long as the fleet had been
+// quiet when it was asked. That has a limit, because a machine's own scan does not count as activity.
+func (f *fleet) isResting(asked time.Time) bool {
+	quiet := asked.Sub(f.pulse.Load().activeAt)
+	return time.Since(asked) < min(quiet, longestRest)
 }
 
 // addOpenWork gives a pulse the open events and jobs.
@@ -286,16 +303,21 @@ func (l *machineList) find(name string) []machinelist.Machine {
 	return l.Machines[from:to]
 }
 
-// match resolves a target among some names of the list. It fails for a group that only a site's program knows.
-func (l *machineList) match(expr string, among []string) ([]string, error) {
+// resolve resolves a target among some names of the list. It fails for a group that only a site's program knows.
+func (l *machineList) resolve(expr string, among []string) (target.Result, error) {
 	e, err := target.Parse(expr)
 	if err != nil {
-		return nil, err
+		return target.Result{}, err
 	}
-	found, err := e.Resolve(target.Env{Known: among, Group: func(name string) ([]string, bool) {
+	return e.Resolve(target.Env{Known: among, Group: func(name string) ([]string, bool) {
 		members, ok := l.groups[name]
 		return members, ok
 	}})
+}
+
+// match is resolve for only the names that are known.
+func (l *machineList) match(expr string, among []string) ([]string, error) {
+	found, err := l.resolve(expr, among)
 	return found.Names, err
 }
 

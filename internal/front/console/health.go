@@ -22,6 +22,8 @@ const (
 	maxQueued     = 100 // So many open jobs of a machine are asked for.
 	maxCheckLines = 5
 
+	verdictPending = "checking…"
+
 	localMaintenance = "dominion.maintenance" // Agents give this name to the event of their own maintenance.
 )
 
@@ -55,7 +57,7 @@ func newCheck(level, verdict string, lines ...checkLine) check {
 
 func newUnknown(why error) check {
 	if errors.Is(why, errPending) {
-		return newCheck(levelUnknown, "checking…")
+		return newCheck(levelUnknown, verdictPending)
 	}
 	return newCheck(levelUnknown, "unknown", checkLine{Text: describeError(why)})
 }
@@ -97,7 +99,18 @@ func (h health) Summary() string {
 }
 
 // judge returns the health of the reader's machine by the replies so far.
-func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
+func (h *healthReader) judge(m machinelist.Machine, p *pulse) health {
+	_, hiddenJobs := h.findHidden()
+	if m.Via != "" && hiddenJobs == nil {
+		hiddenJobs = errors.New("jobs started at its sub-overlord are listed only there")
+	}
+	queued := h.checkJobs().withDoubt(hiddenJobs)
+	queued.ID, queued.Title = "queued", "Queued work"
+	return append(h.judgeState(m, p), queued)
+}
+
+// judgeState returns the checks that can need attention.
+func (h *healthReader) judgeState(m machinelist.Machine, p *pulse) (all health) {
 	add := func(id, title string, c check) {
 		c.ID, c.Title = id, title
 		all = append(all, c)
@@ -106,7 +119,7 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	if !m.Connected {
 		offline = errors.New("the machine's state is " + stateOf(m))
 	}
-	hiddenFacts, hiddenJobs := h.findHidden()
+	hiddenFacts, _ := h.findHidden()
 
 	if state := stateOf(m); state != "online" {
 		add("agent", "Agent", newCheck(levelCritical, state, checkLine{Text: m.Problem}))
@@ -122,10 +135,6 @@ func (h *healthReader) judge(m machinelist.Machine, p *pulse) (all health) {
 	add("updates", "Security updates", h.checkUpdates(offline))
 	add("reboot", "Reboot", h.checkReboot(offline))
 	add("maintenance", "Maintenance", checkMaintenance(m, p).withDoubt(cmp.Or(offline, findEventDoubt(p), hiddenFacts)))
-	if m.Via != "" && hiddenJobs == nil {
-		hiddenJobs = errors.New("jobs started at its sub-overlord are listed only there")
-	}
-	add("queued", "Queued work", h.checkJobs().withDoubt(hiddenJobs))
 	return all
 }
 

@@ -50,12 +50,11 @@ func (p *polled[T]) load() (value T, _ error) {
 	return value, errPending
 }
 
+func (p *polled[T]) store(value T, err error) { p.newest.Store(&reply[T]{value: value, err: err}) }
+
 // bind returns a function that asks the question once, and keeps the reply.
 func (p *polled[T]) bind(ask func(context.Context) (T, error)) func(context.Context) {
-	return func(ctx context.Context) {
-		value, err := ask(ctx)
-		p.newest.Store(&reply[T]{value: value, err: err})
-	}
+	return func(ctx context.Context) { p.store(ask(ctx)) }
 }
 
 func (h *healthReader) work(ctx context.Context) error {
@@ -64,6 +63,12 @@ func (h *healthReader) work(ctx context.Context) error {
 		h.updates.bind(h.askSection(inventory.Security)), h.reboot.bind(h.askSection(inventory.Reboot)),
 		h.schedules.bind(h.conn.Schedules), h.nodes.bind(h.askNodes),
 	}
+	keepAsking(ctx, questions, healthEvery, h.asked)
+	return ctx.Err()
+}
+
+// keepAsking repeats each question until ctx ends. It closes asked when each has its first reply.
+func keepAsking(ctx context.Context, questions []func(context.Context), every time.Duration, asked chan<- struct{}) {
 	var first, all sync.WaitGroup
 	first.Add(len(questions))
 	for _, ask := range questions {
@@ -73,7 +78,7 @@ func (h *healthReader) work(ctx context.Context) error {
 				began := time.Now()
 				ask(ctx)
 				replied()
-				if await.Sleep(ctx, max(healthEvery, 5*time.Since(began))) != nil {
+				if await.Sleep(ctx, max(every, 5*time.Since(began))) != nil {
 					return
 				}
 			}
@@ -81,9 +86,8 @@ func (h *healthReader) work(ctx context.Context) error {
 	}
 
 	first.Wait()
-	close(h.asked)
+	close(asked)
 	all.Wait()
-	return ctx.Err()
 }
 
 func (h *healthReader) askRights(ctx context.Context) (*apipb.ShowReadRightsResponse, error) {

@@ -55,6 +55,7 @@ func (c *Console) showInventory(ctx context.Context, r *request) (view, error) {
 	if resp, err := send(ctx, ask); err != nil {
 		d.Problem = describeError(err)
 	} else {
+		v.rests = true
 		d.takeResponse(resp)
 		if inventory.DependsOnLists(d.Section) && !d.History {
 			doc := document.InventoryOf(d.Section, resp)
@@ -87,8 +88,8 @@ func (d *inventoryPage) readForm(tree bool) (_ *apipb.InventoryRequest, words []
 	}
 	if text := d.Query.Get("day"); text != "" && !d.History {
 		var day time.Time
-		day, err = time.ParseInLocation(time.DateOnly, text, time.Local)
-		ask.UntilMs, words = day.UnixMilli(), append(words, "--as-of", text)
+		day, err = time.Parse(time.DateOnly, text)
+		ask.UntilMs, words = day.UnixMilli(), append(words, "--as-of", text+" UTC")
 	}
 	if ask.Outside {
 		words = append(words, "--outside")

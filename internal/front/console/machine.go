@@ -94,12 +94,17 @@ func (c *Console) readHealth(ctx context.Context, r *request, m machinelist.Mach
 	}
 
 	h, _ = c.healths.look(c, m.Via+"/"+m.Name, h) // With too many readers, the checks stay pending until one expires.
+	awaitForATick(ctx, h.asked)
+	return h
+}
+
+// awaitForATick waits until done is closed, but delays an update by at most one tick.
+func awaitForATick(ctx context.Context, done <-chan struct{}) {
 	select {
-	case <-h.asked:
+	case <-done:
 	case <-time.After(tick):
 	case <-ctx.Done():
 	}
-	return h
 }
 
 // groupFacts returns the facts that this program knows, in groups. It leaves out those that repeat another value.

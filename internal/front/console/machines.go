@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net/url"
 	"slices"
@@ -19,13 +18,16 @@ import (
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/machine/label"
-	"dominion/internal/machine/where"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
 	"dominion/target"
 )
 
-const machinesPerPage = 50
+const (
+	machinesPerPage = 50
+	maxLinkedNames  = 4000 // A link or a command line has at most so many bytes of folded names.
+)
 
 type machinesPage struct {
 	Query   query
@@ -40,6 +42,11 @@ type machinesPage struct {
 	Command       string
 	// Mistakes are the likely mistakes in Where.
 	Mistakes []string
+	// Omissions say what the list lacks, in the words of the command.
+	Omissions notes
+	// Undecided has the machines whose sub-overlord did not say whether they match. Nobody can pick them.
+	Undecided nameset.Set
+	HasSites  bool
 }
 
 type column struct {
@@ -66,18 +73,23 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 		return v, err
 	}
 	d := &machinesPage{Query: r.query, Fleet: len(l.Machines), Groups: slices.Sorted(maps.Keys(l.groups))}
+	d.HasSites = l.Tree != nil
 	mistakes := &mistake.Collector{Warn: func(text string) { d.Mistakes = append(d.Mistakes, text) }}
 	found, err := c.searchMachines(mistake.WithCollector(ctx, mistakes), l, d)
 	if err = cmp.Or(err, machinelist.Sort(found, r.query.Get("sort"))); err != nil {
 		d.Problem = describeError(err)
 	}
-	if d.Where != "" {
+	if d.asksOverlord() {
 		v.every = max(slowPages, l.pause())
 	}
 	fields := d.chooseColumns(l)
-	d.Command = c.commandLine(d.commandWords(fields, l.Tree != nil)...)
+	words := d.filterWords(found)
+	if words != nil {
+		d.Command = c.commandLine(append(words, d.layoutWords(fields)...)...)
+	}
 	if r.query.Get("state")+r.query.Get("via") != "" {
-		d.Target, d.Where = foldMachines(found), ""
+		d.Target = listNames(found).Without(d.Undecided).String()
+		d.Where = ""
 	}
 	found, d.Pager = cutPage(r.query, found, machinesPerPage)
 	isFact := func(f machinelist.Field) bool { return strings.HasPrefix(f.Name, "facts.") }
@@ -91,12 +103,12 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 	return v, nil
 }
 
-func foldMachines(machines []machinelist.Machine) string {
+func listNames(machines []machinelist.Machine) nameset.Set {
 	names := make([]string, len(machines))
 	for i, m := range machines {
 		names[i] = m.Name
 	}
-	return target.Fold(names)
+	return nameset.Of(names...)
 }
 
 // readSearch takes what was typed as a condition, as a target, or as parts of names.
@@ -112,52 +124,57 @@ func readSearch(text string) (expr, condition string) {
 	return "*" + strings.Join(strings.Fields(text), "*,*") + "*", ""
 }
 
-// searchMachines returns the machines that fit the address. The overlord evaluates conditions, and groups that the list
-// lacks or that a silent sub-overlord may have changed.
+// searchMachines returns the machines that fit the address.
 func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machinesPage) ([]machinelist.Machine, error) {
 	d.Target, d.Where = readSearch(d.Query.Get("q"))
-	names, err := l.match(d.Target, l.names)
-	isSilent := func(o *apipb.TreeOverlord) bool { return o.GetProblem() != "" }
-	hasSilentSite := slices.ContainsFunc(l.Tree.GetSummary().GetOverlords(), isSilent)
-	mayBeUndecided := hasSilentSite && strings.Contains(d.Target, "@")
-	if d.Where != "" || mayBeUndecided || errors.Is(err, target.ErrGroup) {
-		mistake.Report(ctx, where.FindTextOrderings(d.Where)...)
-		names, err = c.resolveInTree(ctx, l, d)
+	names, err := c.resolveSearch(ctx, l, d)
+	for _, gap := range machinelist.DescribeGaps(l.Tree.GetSummary()) {
+		d.Omissions.Tell("%s", gap)
 	}
+
 	var found []machinelist.Machine
-	state, via, at := phrase.ForPeople.MachineState(d.Query.Get("state")), d.Query.Get("via"), 0
+	state, via, at := d.readState(), d.Query.Get("via"), 0
 	for _, m := range l.Machines {
 		var named bool
 		at, named = target.Seek(names, m.Name, at)
-		if named && (state == "" || state == stateOf(m)) && (via == "" || via == cmp.Or(m.Via, "/")) {
+		hasState := state == "" || state == stateOf(m) || state == "offline" && !m.Connected
+		if named && hasState && (via == "" || via == cmp.Or(m.Via, "/")) {
 			found = append(found, m)
 		}
 	}
 	return found, err
 }
 
-// resolveInTree returns the machines of a search. It names the undecided ones in d.Problem, so nobody can pick them.
-func (c *Console) resolveInTree(ctx context.Context, l *machineList, d *machinesPage) ([]string, error) {
-	resolve := c.conn.Fleet.Resolve
-	if l.Tree != nil {
-		resolve = c.conn.Tree.Resolve
-	}
-	resp, err := resolve(ctx, &apipb.ResolveRequest{Target: d.Target, Where: d.Where})
-	if call.CodeOf(err) == call.NoMatch {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	mistake.Report(ctx, resp.GetWhereMistakes()...)
+// readState returns the state that the address asks for. As for the command, offline includes unknown.
+func (d *machinesPage) readState() string { return phrase.ForPeople.MachineState(d.Query.Get("state")) }
 
-	var found client.Resolved
-	found.Unknown, _ = target.Unfold(resp.GetUnknown()) // The client has validated the answer.
-	found.Unjudged, _ = target.Unfold(resp.GetUnjudged())
-	found.Silent, _ = target.Unfold(resp.GetSilent())
-	if undecided := order.ListUndecided(found); len(undecided) > 0 {
-		d.Problem = "Some machines are " + order.DescribeUndecided(undecided, found.Silent)
+// asksOverlord reports whether the search has a condition, a group or an exclusion. The list only matches names.
+func (d *machinesPage) asksOverlord() bool {
+	return d.Where != "" || strings.ContainsAny(d.Target, "@!")
+}
+
+// resolveSearch returns the sorted names that a search lists, and fills in its omissions.
+func (c *Console) resolveSearch(ctx context.Context, l *machineList, d *machinesPage) ([]string, error) {
+	known, err := l.resolve(d.Target, l.names)
+	found := client.Resolved{Names: known.Names, Unknown: known.Unknown}
+	if d.asksOverlord() {
+		opt := client.Options{Where: d.Where}
+		opt.SetDelegate(l.Tree != nil)
+		found, err = order.ResolveList(ctx, c.conn, d.Target, opt, d.Omissions.Tell)
 	}
-	return target.Unfold(resp.GetNames())
+	if call.CodeOf(err) == call.NoMatch { // The error names the machines that the condition cannot judge.
+		d.Omissions.Tell("%s", describeError(err))
+		return nil, nil
+	}
+
+	d.Undecided = nameset.Of(order.ListUndecided(found)...)
+	if d.Where == "" && d.Undecided.Len() == 0 && len(found.Silent) > 0 {
+		d.Omissions.Tell("%s", order.DescribeSilent(found.Silent))
+	}
+	if missing := order.ListMissing(found); len(missing) > 0 {
+		d.Omissions.Tell("no machine is named %s", target.Fold(missing))
+	}
+	return nameset.Sort(slices.Concat(found.Names, found.Conflicts, d.Undecided.List())), err
 }
 
 // chooseColumns fills in the columns, and returns the fields of those that are shown.
@@ -199,30 +216,41 @@ func newMachineRow(m machinelist.Machine, fields []machinelist.Field) machineRow
 		if n, err := strconv.ParseUint(cell.Text, 10, 63); err == nil && strings.HasSuffix(f.Name, "_bytes") {
 			cell.Text = formatBytes(n)
 		}
+		if f.Name == "groups" { // A cell wraps only at spaces.
+			cell.Text = strings.ReplaceAll(cell.Text, ",", ", ")
+		}
 		row.Cells = append(row.Cells, cell)
 	}
 	return row
 }
 
-func (d *machinesPage) commandWords(fields []machinelist.Field, tree bool) []string {
+// filterWords returns the start of the command that lists the machines found, or nil if there is no such command.
+func (d *machinesPage) filterWords(found []machinelist.Machine) []string {
 	words := []string{"machines"}
+	if d.Query.Get("via") != "" { // The command has no flag for a site.
+		names := listNames(found).String()
+		if names == "" || len(names) > maxLinkedNames {
+			return nil
+		}
+		return append(words, names)
+	}
+
 	if d.Target != "*" {
 		words = append(words, d.Target)
 	}
+	return appendFlags(words, "--where", d.Where, "--state", d.readState())
+}
+
+// layoutWords returns the rest of the command.
+func (d *machinesPage) layoutWords(fields []machinelist.Field) []string {
 	var names []string
-	for _, f := range fields {
-		names = append(names, f.Name)
+	if d.Query.Has("column") {
+		for _, f := range fields {
+			names = append(names, f.Name)
+		}
 	}
-	if !d.Query.Has("column") {
-		names = nil
-	}
-	state := phrase.ForPeople.MachineState(d.Query.Get("state"))
-	if tree && state == "offline" {
-		state = "lost" // The command's offline includes unknown machines.
-	}
-	words = appendFlags(words, "--where", d.Where, "--state", state, "--sort", d.Query.Get("sort"),
-		"--fields", strings.Join(names, ","))
-	if tree {
+	words := appendFlags(nil, "--sort", d.Query.Get("sort"), "--fields", strings.Join(names, ","))
+	if d.HasSites {
 		words = append(words, "--delegate")
 	}
 	return words

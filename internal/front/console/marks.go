@@ -2,13 +2,16 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/internal/front/admin"
 	"dominion/internal/machine/label"
 	"dominion/internal/text/input"
+	"dominion/internal/text/phrase"
 	"dominion/internal/work/maintenance"
 	"dominion/target"
 )
@@ -37,12 +40,13 @@ func (c *Console) beginMaintenance(ctx context.Context, r *request) (outcome, er
 	machines, text, reason := readPicked(r.PostForm), r.PostForm.Get("for"), r.PostForm.Get("reason")
 	length, err := input.DurationWithUnit(text)
 	if err != nil {
-		return outcome{}, err
+		return outcome{}, call.Errorf(call.Invalid, "duration %q: %v", text, err)
 	}
 	words := appendFlags([]string{"maintenance", "set", machines}, "--for", text, "--reason", reason)
 	q := Question{
 		Command: c.commandLine(words...),
-		Summary: "block changes and silence alerts on these machines, and drop their waiting orders",
+		Summary: fmt.Sprintf("put %s into maintenance for %s, which blocks changes, silences alerts and drops waiting "+
+			"orders", target.Readable(machines), phrase.Duration(length)),
 		IsFinal: true,
 	}
 	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
@@ -58,7 +62,7 @@ func (c *Console) endMaintenance(ctx context.Context, r *request) (outcome, erro
 	machines := readPicked(r.PostForm)
 	q := Question{
 		Command: c.commandLine("maintenance", "remove", machines),
-		Summary: "end the maintenance of these machines",
+		Summary: "end the maintenance of " + target.Readable(machines),
 	}
 	maintainer, names, err := c.confirmMaintenance(ctx, q, machines)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/gauge"
+	"dominion/internal/front/machinelist"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/sys/await"
@@ -26,6 +27,7 @@ import (
 const (
 	sampleEvery = 2 * time.Second
 	sampleLife  = 10 * time.Minute // Machines stop by themselves after this time, if the console is killed.
+	sampleStale = 3 * sampleEvery
 	sampleRetry = 30 * time.Second
 	maxSampled  = 200 // A larger group is sampled at random.
 	maxPoints   = 150
@@ -55,6 +57,14 @@ type sampler struct {
 	latest       map[string]timedReading // The key is a machine.
 	means, peaks []reading
 	problem      string
+
+	// The fields below belong to the newest order.
+	ordered  time.Time
+	asked    []string
+	leftOut  notes             // leftOut names the machines of the target that did not get the order.
+	failures map[string]string // failures says, by machine, why its samples have ended.
+	offline  map[string]bool   // offline has the machines that a page has seen offline.
+	stop     func()
 }
 
 type timedReading struct {
@@ -75,7 +85,7 @@ func (c *Console) showMetrics(ctx context.Context, r *request) (view, error) {
 
 // sampleMetrics returns the graphs of a target. Only a page that is visible starts the order.
 func (c *Console) sampleMetrics(r *request, l *machineList, expr string) *metrics {
-	s := &sampler{sender: order.Sender{Conn: c.conn, Face: new(notes)}, latest: make(map[string]timedReading)}
+	s := &sampler{sender: order.Sender{Conn: c.conn}, latest: make(map[string]timedReading)}
 	s.request = order.Request{Target: expr, Method: watchMethod, Arguments: s.encodeArguments}
 	s.request.Options = client.Options{Timeout: -1, Stream: true, Direct: true}
 	words := []string{"watch", expr}
@@ -96,6 +106,7 @@ func (c *Console) sampleMetrics(r *request, l *machineList, expr string) *metric
 	if err = nil; r.live {
 		s, err = c.samplers.look(c, expr, s)
 	}
+	s.renewIfReturned(l)
 	m := s.draw()
 	if m.Command, m.Sampled = c.commandLine(words...), sampled; err != nil {
 		m.Problem = describeError(err)
@@ -140,13 +151,19 @@ func (s *sampler) followOrder(ctx context.Context) error {
 	defer stop()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })()
 	s.request.Options.Approval = client.AskNobody
-	out, err := s.sender.Send(reading, s.request)
+	var leftOut notes
+	s.sender.Face = &leftOut
+	plan, err := s.sender.Prepare(reading, s.request)
+	if err != nil {
+		return err
+	}
+	out, err := s.sender.SendPrepared(reading, plan)
 	if err != nil {
 		return err
 	}
 	defer out.Job.Close()
 	defer context.AfterFunc(ctx, stop)()
-	s.take(gauge.Update{})
+	s.beginOrder(plan.Resolved, leftOut, stop)
 	gauge.Read(out.Job, s.take)
 	if out.Job.Counts().Done() < out.Job.Targeted() {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
@@ -156,19 +173,46 @@ func (s *sampler) followOrder(ctx context.Context) error {
 	return err
 }
 
-// take stores an update. The zero update clears the problem.
+// beginOrder forgets the former order. stop ends the new one.
+func (s *sampler) beginOrder(r client.Resolved, leftOut notes, stop func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ordered = time.Now()
+	s.asked = slices.Concat(r.Names, r.Unknown, r.Conflicts)
+	s.leftOut = leftOut
+	s.stop = stop
+	s.problem = ""
+	s.failures = make(map[string]string)
+	s.offline = make(map[string]bool)
+}
+
+// renewIfReturned ends the order if one of its machines is online again, so that the next order reaches it.
+func (s *sampler) renewIfReturned(l *machineList) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name := range s.failures {
+		isOnline := slices.ContainsFunc(l.find(name), func(m machinelist.Machine) bool { return m.Connected })
+		if !isOnline {
+			s.offline[name] = true
+		} else if s.offline[name] && time.Since(s.ordered) > sampleRetry {
+			s.stop()
+		}
+	}
+}
+
+// take stores an update.
 func (s *sampler) take(u gauge.Update) bool {
 	var sample map[string]any
 	_ = json.Unmarshal(u.Sample, &sample) // Anything but an object is no sample.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
+	case errors.Is(u.Err, context.Canceled): // The sampler has stopped the order itself.
 	case u.Err != nil:
 		s.problem = describeError(u.Err)
 	case u.Failed != "":
-		s.problem = u.Machine + ": " + ui.Shorten(u.Failed, 300)
-	case u.Machine == "":
-		s.problem = ""
+		s.failures[u.Machine] = ui.Shorten(u.Failed, 300)
+		delete(s.latest, u.Machine)
 	case sample != nil:
 		r := timedReading{at: time.Now()}
 		for i, g := range s.gauges {
@@ -184,7 +228,7 @@ func (s *sampler) take(u gauge.Update) bool {
 
 // summarise returns the mean and the highest value of the machines that still send. The caller holds mu.
 func (s *sampler) summarise() (mean, peak reading) {
-	maps.DeleteFunc(s.latest, func(_ string, r timedReading) bool { return time.Since(r.at) > 3*sampleEvery })
+	maps.DeleteFunc(s.latest, func(_ string, r timedReading) bool { return time.Since(r.at) > sampleStale })
 	for i := range graphs {
 		n := 0.0
 		for _, r := range s.latest {

@@ -24,6 +24,7 @@ type overview struct {
 	Problems, Advice ui.Table
 	Offline          []machinelist.Machine // Offline has the first machines of Status.AwayNames.
 	Lack             error
+	Health           healthSum
 	Fleet            block
 	Blocks           []block
 	MoreGroups       int
@@ -54,6 +55,7 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 		d.MoreGroups = max(0, len(d.Blocks)-maxBlocks)
 		d.Blocks = d.Blocks[:len(d.Blocks)-d.MoreGroups]
 		drawBlocks(d.Blocks)
+		d.Health = c.readHealthSum(ctx, r, l)
 	}
 	d.Problems, d.Advice = ui.StatusProblems(d.Status), ui.NoticeRows(d.Status, false)
 	if l != nil {

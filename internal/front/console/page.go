@@ -45,6 +45,7 @@ type view struct {
 	data           any
 	every          time.Duration // It is the time between two updates, and at least tick.
 	still          bool          // The page gets no updates.
+	rests          bool          // rests makes updates rarer while the fleet is quiet.
 }
 
 // frame is the data of layout.html.
@@ -188,7 +189,8 @@ func (c *Console) streamPage(ctx context.Context, w http.ResponseWriter, raw *ht
 func (c *Console) rebuildView(ctx context.Context, raw *http.Request, show page, views chan<- view) {
 	for {
 		began := time.Now()
-		v, err := c.buildView(ctx, show, c.newRequest(ctx, raw))
+		r := c.newRequest(ctx, raw)
+		v, err := c.buildView(ctx, show, r)
 		pause := max(tick, v.every, 5*time.Since(began)) // A costly page takes at most a sixth of the time.
 		if isOutage(err) {
 			pause = tick
@@ -200,6 +202,11 @@ func (c *Console) rebuildView(ctx context.Context, raw *http.Request, show page,
 		}
 		if v.still || await.Sleep(ctx, pause) != nil {
 			return
+		}
+		for v.rests && r.fleet.isResting(began) {
+			if await.Sleep(ctx, pulseEvery) != nil {
+				return
+			}
 		}
 	}
 }

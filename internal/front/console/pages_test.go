@@ -105,8 +105,8 @@ func TestPagesStaySmallWithAHundredThousandMachines(t *testing.T) {
 		want string
 	}{
 		"/": {c.showOverview, "500 unknown"}, "/machines?page=2002": {c.showMachines, "m099999"},
-		"/machines?q=m07&state=offline": {c.showMachines, "9 of 100,100 machines"},
-		"/machines?q=m07&state=away":    {c.showMachines, "9 of 100,100 machines"}, "/map": {c.showMap, "✕ silent"},
+		"/machines?q=m07&state=offline": {c.showMachines, "1,009 of 100,100 machines"},
+		"/machines?q=m07&state=away":    {c.showMachines, "1,009 of 100,100 machines"}, "/map": {c.showMap, "✕ no response"},
 		"/map?at=dc077": {c.showMap, "List 1,000 machines"},
 	} {
 		if text := showWith(t, c, test.show, address, tree); len(text) > 290_000 || !strings.Contains(text, test.want) {

@@ -98,9 +98,10 @@ func playKeys(s story) {
 	s.typeKeys(kb.Escape + "jx")
 	s.typeKeys(`/name == "m4"`)
 	s.await("main", "1 of 6 machines", "--where")
-	s.typeKeys(kb.Escape + "jx")
-	s.await("main", "2 selected")
-	s.do(chromedp.Reload())
+	s.await("main", "Nothing selected")
+	s.typeKeys(kb.Escape + "/m[1,4]")
+	s.await("main", "2 of 6 machines")
+	s.typeKeys(kb.Escape + "jxjx")
 	s.await("main", "2 selected: m1, m4")
 	s.typeKeys("n")
 	s.await("#preview", "Targets 2 machines", "m[1,4]")
@@ -111,7 +112,11 @@ func playKeys(s story) {
 	send(s.tab, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kolkata"})
 	s.do(chromedp.Reload())
 	utc, _ := time.Parse(time.RFC3339, evaluate[string](s.tab, `document.querySelector("time").dateTime`))
-	s.await("main time", utc.Add(330*time.Minute).Format(":04"))
+	s.await("main time", utc.Format("15:04"), "UTC")
+	if tooltip := evaluate[string](s.tab, `document.querySelector("time").title`); !strings.Contains(tooltip,
+		utc.Add(330*time.Minute).Format(":04:05")) {
+		s.t.Errorf("the tooltip of %s is %q; want the browser's time", utc, tooltip)
+	}
 	s.typeKeys("?")
 	s.await("dialog[open]", "Select the machine in this row")
 	s.checkAccess("the list of keys")
@@ -334,7 +339,7 @@ func playSilentBranch(s story) {
 	s.open("/map")
 	s.await("#wide", "dc1", "dc2")
 	s.tree.Node("dc2").Kill()
-	s.await("#wide a:has(.box.cut)", "dc2", "silent", "2 machines")
+	s.await("#wide a:has(.box.cut)", "dc2", "no response", "2 machines")
 	s.checkLooks("silent")
 	s.awaitThat("map show --svg draws the same overlords", func() bool {
 		var file struct {

@@ -35,10 +35,10 @@ func TestSearchNamesAnUndecidedMachineAndDoesNotOfferIt(t *testing.T) {
 	d := &machinesPage{Query: query{Values: url.Values{"q": {"*!@prod"}}}}
 
 	found, err := c.searchMachines(t.Context(), l, d)
-	if got := foldMachines(found); err != nil || got != "web2" {
-		t.Errorf("the search finds %q, %v; want web2", got, err)
+	if got := listNames(found).Without(d.Undecided).String(); err != nil || got != "web2" {
+		t.Errorf("the search offers %q, %v; want web2", got, err)
 	}
-	if !strings.Contains(d.Problem, "east did not say whether the target includes them: web1") {
-		t.Errorf("the page says %q; want the site and its machine", d.Problem)
+	if !strings.Contains(strings.Join(d.Omissions, "\n"), "east did not say whether the target includes them: web1") {
+		t.Errorf("the page says %q; want the site and its machine", d.Omissions)
 	}
 }

@@ -3,6 +3,7 @@ package gauge
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 
 	"dominion/call"
 	"dominion/client"
@@ -50,6 +51,9 @@ func Read(job *client.Job, tell func(Update) bool) {
 				why = e.Code.String()
 				if e.Detail != "" {
 					why = e.Detail
+				}
+				if e.Code == call.NoSession { // The wire keeps the released word.
+					why = strings.Replace(why, "away since ", "offline since ", 1)
 				}
 			}
 			for _, m := range e.Names {

@@ -8,6 +8,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/delegation"
+	"dominion/internal/text/phrase"
 )
 
 // Survey has the machines of every level that an overlord can list.
@@ -33,6 +34,29 @@ func Take(ctx context.Context, conn *client.Conn, status *apipb.StatusResponse, 
 	}
 	s := Survey{Machines: Of(resp)}
 	return s, AddGroups(ctx, conn, s.Machines)
+}
+
+// DescribeGaps says what a list of the whole tree lacks.
+func DescribeGaps(s *apipb.TreeSummary) (notes []string) {
+	var unmapped, brief []string
+	for _, o := range s.GetOverlords() {
+		switch {
+		case o.GetProblem() != "" && o.GetMachines() == 0:
+			unmapped = append(unmapped, path.Base(o.GetPath()))
+		case o.GetBrief():
+			brief = append(brief, path.Base(o.GetPath()))
+		}
+	}
+	if len(unmapped) > 0 {
+		notes = append(notes,
+			"no response from "+phrase.ReadableNames(unmapped)+", whose machines are unknown, so machines may be "+
+				"missing")
+	}
+	if len(brief) > 0 {
+		notes = append(notes, "only machine names and states were received from "+phrase.ReadableNames(brief)+
+			": an overlord on the route was restored, or cannot read its store")
+	}
+	return notes
 }
 
 // Map arranges the machines as a tree below an overlord of the given name. A machine is silent if it is away, and

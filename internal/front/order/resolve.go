@@ -38,14 +38,29 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 	}
 }
 
+// ResolveList resolves a target for a list of machines, and tells what the list leaves out. With o.Delegate it covers
+// the whole tree, whatever the map says.
+func ResolveList(
+	ctx context.Context, conn *client.Conn, target string, o client.Options, tell func(format string, args ...any),
+) (client.Resolved, error) {
+	o.OnResolve = func(r client.Resolved) { TellFiltered(tell, &o, r) }
+	c, err := conn.Target(target, o)
+	if err != nil {
+		return client.Resolved{}, err
+	}
+	if o.Delegate {
+		return c.ResolveTree(ctx)
+	}
+	return c.Resolve(ctx)
+}
+
 // TellMissed warns of machines that an order will miss, before it is sent.
 func (s *Sender) TellMissed(r client.Resolved, o *client.Options) {
 	for _, hint := range r.Hints {
 		s.Face.Tell("%s", hint)
 	}
 	if len(r.Silent) > 0 && len(ListUndecided(r)) == 0 {
-		s.Face.Tell("%s did not report the members of its groups: machines may be missing",
-			phrase.ReadableNames(r.Silent))
+		s.Face.Tell("%s", DescribeSilent(r.Silent))
 	}
 	if len(r.Conflicts) > 0 {
 		s.Face.Tell("not reached, because machines with different keys share the name: %s; see: dominion map show",

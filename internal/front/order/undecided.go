@@ -27,6 +27,11 @@ func DescribeUndecided(machines, silent []string) string {
 		sites, phrase.ReadableNames(machines))
 }
 
+// DescribeSilent names the sub-overlords whose groups are unknown.
+func DescribeSilent(silent []string) string {
+	return phrase.ReadableNames(silent) + " did not report the members of its groups: machines may be missing"
+}
+
 // TellUndecided names the undecided machines of a target, if it has any.
 func TellUndecided(tell func(format string, args ...any), r client.Resolved) {
 	if undecided := ListUndecided(r); len(undecided) > 0 {

@@ -84,11 +84,11 @@ func (b *branch) isSilent() bool { return !b.cutOff && b.Life == delegation.Sile
 func (b *branch) describeTrouble() string {
 	switch {
 	case b.isSilent():
-		return "✕ silent"
+		return "✕ no response"
 	case b.cutOff:
 		return "unknown"
-	case b.silent > 0:
-		return "✕ " + phrase.Number(b.silent) + " silent"
+	case b.silent > 0 && b.unreachable > 0:
+		return phrase.Number(b.unreachable) + " unknown"
 	case b.away > 0:
 		return phrase.Number(b.away) + " offline"
 	}
@@ -169,7 +169,7 @@ func (d *drawing) placeCard(b *branch, at string, x, y int) {
 	}
 	c.Title = fmt.Sprintf("%s: %s, %d offline, %d unknown", name, c.Count, b.away, b.unreachable)
 	if c.Silent {
-		c.Title += "; silent: " + ui.Shorten(ui.EscapeLine(b.Problem), 200)
+		c.Title += "; not responding: " + ui.Shorten(ui.EscapeLine(b.Problem), 200)
 	}
 	if missing := b.away + b.unreachable; missing > 0 {
 		c.Missing = max(4, barWidth*missing/b.all) // One machine of 100,000 stays visible.

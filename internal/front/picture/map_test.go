@@ -62,7 +62,7 @@ func TestSilentBranchComesFirstAmongAHundred(t *testing.T) {
 		t.Errorf("%d cards take %d by %d pixels", len(m.Cards), m.Width, m.Height)
 	}
 	for at, want := range map[int]string{
-		0: "top 100,100 machines ✕ 1 silent", 1: "top-77 1,000 machines ✕ silent", 2: "top-0 1,000 machines",
+		0: "top 100,100 machines 1,000 unknown", 1: "top-77 1,000 machines ✕ no response", 2: "top-0 1,000 machines",
 		5: "top-3 1,000 machines 1 offline",
 	} {
 		if got := strings.Join(m.Cards[at].Texts, " "); got != want {

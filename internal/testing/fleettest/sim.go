@@ -54,6 +54,8 @@ type Simulation struct {
 	Facts bool
 	// Inventory gives each machine 900 packages.
 	Inventory bool
+	// Items has the items of the inventory by section. They replace those of Inventory, unless Items is nil.
+	Items map[string]map[string]string
 	// Roster is the digest of the version that each machine waits for. It may be empty.
 	Roster string
 }
@@ -132,8 +134,8 @@ func (s Simulation) Run(ctx context.Context) error {
 			opt.Journal = j
 		}
 		opt.Parts = []agent.Part{gatherer.Part("", nil)} // It never runs, so it gathers nothing.
-		if s.Inventory {
-			inventory := newSimulatedInventory(i)
+		if s.Inventory || s.Items != nil {
+			inventory := newSimulatedInventory(i, s.Items)
 			opt.Parts = append(opt.Parts, agent.Part{
 				Features: observer.Part(observer.PartOptions{}).Features,
 				Open:     func(*agent.Agent) (agent.Hooks, error) { return observer.NewHooks(inventory), nil },

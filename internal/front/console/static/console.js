@@ -9,7 +9,6 @@ let updates;
 let preview;
 let typing = 0;
 let silence = 0;
-const picked = new Set(sessionStorage.getItem("picked")?.split(",").filter(Boolean));
 
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
 
@@ -48,8 +47,9 @@ function followPage() {
 function readForm(form, button) {
   const values = new URLSearchParams();
   for (const [key, value] of new FormData(form, button)) values.append(key, String(value));
-  if (form.hasAttribute("data-picks") && picked.size > 0) {
-    values.set("picked", [...picked].join(","));
+  const picked = listPicked();
+  if (form.hasAttribute("data-picks") && picked.length > 0) {
+    values.set("picked", picked.join(","));
     values.delete("where");
     values.delete("target");
   }
@@ -80,6 +80,7 @@ function addressOf(form, button) {
 /** @param {HTMLFormElement} form */
 function search(form) {
   history.replaceState(null, "", addressOf(form));
+  pickAll(false);
   followPage();
 }
 
@@ -116,10 +117,8 @@ async function postForm(form, button, signal) {
     }
     const html = await response.text();
     const next = response.headers.get("Dominion-Next");
-    if (next) {
-      sessionStorage.removeItem("picked");
-      location.assign(next);
-    } else replaceRegions(html);
+    if (next) location.assign(next);
+    else replaceRegions(html);
     return Boolean(next);
   } catch {
     if (!signal?.aborted) showEnd(true);
@@ -153,25 +152,25 @@ function listPickBoxes() {
   return /** @type {NodeListOf<HTMLInputElement>} */ (document.querySelectorAll("[data-pick]"));
 }
 
-// Picks last until the tab sends an order, so that machines of several searches and pages can get it.
+// The ticked boxes are the whole selection, so a button never acts on a machine that the page does not show.
+function listPicked() {
+  return [...listPickBoxes()].filter((box) => box.checked).map((box) => box.dataset.pick ?? "");
+}
+
 function showPicks() {
-  const boxes = [...listPickBoxes()];
-  for (const box of boxes) box.checked = picked.has(box.dataset.pick ?? "");
+  const picked = listPicked();
   const all = document.querySelector("[data-pick-all]");
-  if (all instanceof HTMLInputElement) all.checked = boxes.every((box) => box.checked);
-  document.body.classList.toggle("has-picks", picked.size > 0);
+  if (all instanceof HTMLInputElement) all.checked = picked.length > 0 && picked.length === listPickBoxes().length;
+  document.body.classList.toggle("has-picks", picked.length > 0);
   const count = document.getElementById("picked-count");
-  const names = [...picked].slice(0, 5).join(", ") + (picked.size > 5 ? ", …" : "");
-  const text = picked.size > 0 ? `${picked.size} selected: ${names}` : "Nothing selected: actions apply to all matching machines.";
+  const names = picked.slice(0, 5).join(", ") + (picked.length > 5 ? ", …" : "");
+  const text = picked.length > 0 ? `${picked.length} selected: ${names}` : "Nothing selected: actions apply to all matching machines.";
   if (count && count.textContent !== text) count.textContent = text;
 }
 
-/** @param {HTMLInputElement} box */
-function pickMachines(box) {
-  for (const one of box.hasAttribute("data-pick-all") ? listPickBoxes() : [box]) {
-    picked[box.checked ? "add" : "delete"](one.dataset.pick ?? "");
-  }
-  sessionStorage.setItem("picked", [...picked].join(","));
+/** @param {boolean} isPicked */
+function pickAll(isPicked) {
+  for (const box of listPickBoxes()) box.checked = isPicked;
   showPicks();
 }
 
@@ -192,7 +191,8 @@ async function copyText(button) {
 document.addEventListener("input", ({ target }) => {
   if (!(target instanceof Element)) return;
   const form = target.closest("form");
-  if (target instanceof HTMLInputElement && target.matches("[data-pick], [data-pick-all]")) pickMachines(target);
+  if (target instanceof HTMLInputElement && target.matches("[data-pick-all]")) pickAll(target.checked);
+  else if (target.matches("[data-pick]")) showPicks();
   target.closest(".menu")?.setAttribute("data-touched", "");
   clearTimeout(typing);
   if (form?.matches('[data-search][action="/machines"]')) search(form);
@@ -218,15 +218,11 @@ document.addEventListener("click", ({ target }) => {
   if (button?.id === "theme") switchTheme();
   if (button?.hasAttribute("data-copy")) void copyText(button);
   if (button?.hasAttribute("data-close")) byID("result").replaceChildren();
-  if (button?.hasAttribute("data-unpick")) {
-    picked.clear();
-    sessionStorage.removeItem("picked");
-    showPicks();
-  }
+  if (button?.hasAttribute("data-unpick")) pickAll(false);
 });
 
 document.addEventListener("DOMContentLoaded", () => {
-  localiseTimes(document);
+  shortenTimes(document);
   showPicks();
 });
 window.addEventListener("pageshow", () => {

@@ -6,21 +6,21 @@
 // @ts-expect-error Not every browser has Trusted Types.
 const htmlPolicy = window.trustedTypes?.createPolicy("console", { createHTML: (/** @type {string} */ text) => text });
 
-const clockFormat = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
-const dayFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
-const fullFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "full", timeStyle: "long" });
+const localFormat = new Intl.DateTimeFormat(undefined, { dateStyle: "full", timeStyle: "long" });
 
 /**
- * Writes all times in the reader's zone.
+ * Drops the date from today's times, and the seconds from others. They stay in UTC, as do the times within the
+ * overlord's sentences. The reader's own time is a tooltip.
  * @param {ParentNode} root
  */
-function localiseTimes(root) {
-  const today = new Date().toDateString();
+function shortenTimes(root) {
+  const today = new Date().toISOString().slice(0, 10);
   for (const element of root.querySelectorAll("time")) {
     const time = new Date(element.dateTime);
     if (!Number.isNaN(time.getTime())) {
-      element.textContent = (time.toDateString() === today ? clockFormat : dayFormat).format(time);
-      element.title = fullFormat.format(time);
+      const [day, clock = ""] = element.dateTime.split(/[TZ]/);
+      element.textContent = day === today ? `${clock} UTC` : `${day} ${clock.slice(0, 5)} UTC`;
+      element.title = localFormat.format(time);
     }
   }
 }
@@ -33,7 +33,7 @@ function localiseTimes(root) {
 function replaceRegions(html) {
   const template = document.createElement("template");
   template.innerHTML = htmlPolicy?.createHTML(html) ?? html;
-  localiseTimes(template.content);
+  shortenTimes(template.content);
   const focused = document.activeElement;
   for (const fresh of Array.from(template.content.children)) {
     const old = document.getElementById(fresh.id);
