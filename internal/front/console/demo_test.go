@@ -37,6 +37,8 @@ func TestFleetDemoFillsEveryPage(t *testing.T) {
 	b.do(chromedp.Navigate("file://" + dir + "/page.html"))
 	b.await("main", "@berlin", "@tokyo", "1 offline", "the demo's rule", "a rollout in three stages", "three steps as")
 	b.await("#problems", "tokyo-app04 since", "Show all")
+	b.await("#check-agent", "tokyo-app04")
+	b.awaitGone("#health", "Checking")
 	if os.Getenv("UPDATE_MANUAL") != "" {
 		b.do(chromedp.EmulateViewport(1280, 900))
 		b.saveScreenshot("../../../docs/daily/console.png", chromedp.CaptureScreenshot())

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apipb"
+	"dominion/call"
 	"dominion/internal/front/document"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/sys/await"
@@ -169,6 +170,9 @@ func (a *healthAdder) probeServices(ctx context.Context) {
 				one := healthReader{conn: a.all.conn, name: m.Name, isBelow: m.Via != ""}
 				p := probeReply{at: time.Now()}
 				p.value, p.err = one.askServices(ctx)
+				if p.err != nil && call.CodeOf(p.err) != call.Denied { // The next round asks again.
+					p.at = time.Time{}
+				}
 				a.probes.Store(m.Name, p)
 				return nil
 			})
