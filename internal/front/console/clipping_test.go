@@ -25,8 +25,7 @@ func (b *tab) checkTables(name string) {
 	}
 }
 
-func TestFleetBrowserClipsNoTableWithLongNames(t *testing.T) {
-	t.Parallel()
+func checkTablesWithLongNames(t *testing.T) {
 	const name = "mail01.production.frankfurt1.datacentre.example.org"
 	f := fleettest.Start(t, newConfigWithoutHooks(t))
 	f.Enrol(name, minion.Config{Inventory: new(true), InventorySkip: []string{"ports", "updates"}})

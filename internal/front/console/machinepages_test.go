@@ -37,6 +37,7 @@ func (v visit) run(args ...string) string { return runProgram(v.t, v.fleet.State
 func TestFleetPagesAboutMachines(t *testing.T) {
 	t.Parallel()
 	t.Run("Random", compareRandomFleets)
+	t.Run("LongNames", checkTablesWithLongNames)
 
 	b := startBrowser(t)
 	b.failOnErrors()
