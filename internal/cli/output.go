@@ -5,13 +5,16 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"dominion/client"
 	"dominion/internal/front/admin"
+	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
 	"dominion/target"
@@ -42,11 +45,35 @@ func (a *App) Document(v any) error {
 	if a.CSV {
 		return ui.WriteCSV(a.Stdout, v, nil)
 	}
+	if rest, key, entries := document.SplitList(v); key != "" && a.Output == OutJSON {
+		return a.writeLongDocument(rest, key, entries)
+	}
 	b, err := Marshal(v, a.Output == OutJSON)
 	if err != nil {
 		return err
 	}
 	return a.Write(b)
+}
+
+// writeLongDocument writes rest with entries in its empty list key. It encodes one entry at a time.
+func (a *App) writeLongDocument(rest any, key string, entries iter.Seq[any]) error {
+	b, err := Marshal(rest, true)
+	if err != nil {
+		return err
+	}
+	opening := "\n  \"" + key + "\": [" // No string contains a line end, and deeper keys are indented further.
+	before, after, _ := bytes.Cut(b, []byte(opening))
+	separator := string(before) + opening
+	for entry := range entries {
+		if b, err = marshalIndented(entry, "    ", "  "); err != nil {
+			return err
+		}
+		if err := a.Write(slices.Concat([]byte(separator+"\n    "), bytes.TrimSpace(b))); err != nil {
+			return err
+		}
+		separator = ","
+	}
+	return a.Write(append([]byte("\n  "), after...))
 }
 
 // JSONLine writes v as one line of JSON.
@@ -81,12 +108,17 @@ func (a *App) Text(format string, args ...any) error {
 
 // Marshal returns JSON with a line end, safe for terminals.
 func Marshal(v any, indent bool) ([]byte, error) {
+	if indent {
+		return marshalIndented(v, "", "  ")
+	}
+	return marshalIndented(v, "", "")
+}
+
+func marshalIndented(v any, prefix, indent string) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
-	if indent {
-		enc.SetIndent("", "  ")
-	}
+	enc.SetIndent(prefix, indent)
 	if err := enc.Encode(v); err != nil {
 		return nil, fmt.Errorf("write JSON: %w", err)
 	}

@@ -3,6 +3,7 @@ package fleet
 import (
 	"cmp"
 	"context"
+	"reflect"
 	"slices"
 	"strconv"
 
@@ -13,6 +14,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/guess"
 	"dominion/internal/front/document"
+	"dominion/internal/front/ui"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/text/phrase"
 )
@@ -73,7 +75,7 @@ SECTION is one of the following; the default is packages:
 			if err != nil {
 				return none, err
 			}
-			doc := document.InventoryOf(words[1], resp)
+			doc := document.FoldedInventoryOf(words[1], resp)
 			doubts := doc.AskLists(ctx, conn.Inventory, r)
 			err = a.showInventory(doc)
 			for _, line := range doubts {
@@ -90,8 +92,15 @@ SECTION is one of the following; the default is packages:
 
 func (a *app) showInventory(doc document.Inventory) error {
 	switch {
-	case a.CSV || a.Output == cli.OutJSONL:
-		return cli.List(a.App, "", doc.Rows(), nil, nil)
+	case a.CSV:
+		return a.writeInventoryCSV(doc)
+	case a.Output == cli.OutJSONL:
+		for row := range doc.Rows() {
+			if err := a.JSONLine(row); err != nil {
+				return err
+			}
+		}
+		return nil
 	case a.Output != cli.OutText:
 		return a.Document(doc)
 	}
@@ -100,7 +109,21 @@ func (a *app) showInventory(doc document.Inventory) error {
 		head[1] = "VERSION"
 	}
 	return cli.List(a.App, "", doc.Items, head, func(i document.InventoryItem) []string {
-		return []string{i.Name, i.Value, strconv.Itoa(len(i.Machines)), a.Fold(i.Machines)}
+		machines := i.ListMachines()
+		return []string{i.Name, i.Value, strconv.Itoa(len(machines)), a.Fold(machines)}
+	})
+}
+
+// writeInventoryCSV skips the way through JSON, because a fleet has millions of rows.
+func (a *app) writeInventoryCSV(doc document.Inventory) error {
+	return ui.WriteTextCSV(a.Stdout, ui.ColumnsOf(reflect.TypeFor[document.InventoryRow]()), func(yield func([]string) bool) {
+		var cells []string
+		for row := range doc.Rows() {
+			cells = row.AppendCells(cells[:0])
+			if !yield(cells) {
+				return
+			}
+		}
 	})
 }
 

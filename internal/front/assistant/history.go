@@ -96,13 +96,13 @@ func (c *session) fillInventory(
 		return err
 	}
 
-	doc := document.InventoryOf(ask.Sections[0], resp)
+	doc := document.FoldedInventoryOf(ask.Sections[0], resp)
 	for _, doubt := range doc.AskLists(ctx, c.conn.Inventory, ask) {
 		c.Tell("%s", doubt)
 	}
 	c.addGaps(answer, doc.InventoryGaps)
 	return answer.fill(answer, offset, len(doc.Items), func(i int) any {
-		return inventoryRow{doc.Items[i].Name, doc.Items[i].Value, foldNames(doc.Items[i].Machines)}
+		return inventoryRow{doc.Items[i].Name, doc.Items[i].Value, foldNames(doc.Items[i].ListMachines())}
 	})
 }
 

@@ -2,6 +2,8 @@ package document
 
 import (
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -24,7 +26,28 @@ type Inventory struct {
 type InventoryItem struct {
 	Name     string   `json:"name"`
 	Value    string   `json:"value"`
-	Machines []string `json:"machines"`
+	Machines []string `json:"machines"` // Machines is nil in an item of FoldedInventoryOf.
+
+	folded string
+}
+
+// ListMachines returns the machines of an item, even if that is folded.
+func (i InventoryItem) ListMachines() []string {
+	if i.Machines != nil {
+		return i.Machines
+	}
+	return unfoldMachines(i.folded)
+}
+
+func unfoldItems(items []InventoryItem) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		for _, item := range items {
+			item.Machines = item.ListMachines()
+			if !yield(item) {
+				return
+			}
+		}
+	}
 }
 
 // InventoryRow is one item of one machine, for formats that have only rows.
@@ -34,6 +57,15 @@ type InventoryRow struct {
 	Value   string     `json:"value"`
 	Stale   *time.Time `json:"stale"`   // It is the time of the last report of a machine that is away.
 	Unknown string     `json:"unknown"` // It says why the machine has no other row.
+}
+
+// AppendCells appends the row's fields in their order, with the text that they have in JSON.
+func (r InventoryRow) AppendCells(cells []string) []string {
+	stale := ""
+	if r.Stale != nil {
+		stale = r.Stale.Format(time.RFC3339Nano)
+	}
+	return append(cells, r.Machine, r.Name, r.Value, stale, r.Unknown)
 }
 
 // Changes is the JSON form of what has changed on some machines.
@@ -130,27 +162,50 @@ func splitTimes(byMachine map[string]time.Time) (machines []string, sorted []tim
 	return machines, sorted
 }
 
-// InventoryOf converts the answer of InventoryService.Inventory.
+// InventoryOf converts the answer of InventoryService.Inventory. It needs memory for each item of each machine.
 func InventoryOf(section string, r *apipb.InventoryResponse) Inventory {
-	doc := Inventory{Section: section, Items: []InventoryItem{}, InventoryGaps: gapsOf(r)}
-	for _, item := range r.GetItems() {
-		doc.Items = append(doc.Items, InventoryItem{item.GetName(), item.GetValue(), unfoldMachines(item.GetMachines())})
+	doc := FoldedInventoryOf(section, r)
+	for i, item := range doc.Items {
+		doc.Items[i].Machines = item.ListMachines()
 	}
 	return doc
 }
 
-// Rows returns the items by machine. An unknown machine has a row too, so that a spreadsheet cannot pass it for clean.
-func (d Inventory) Rows() (rows []InventoryRow) {
-	for _, item := range d.Items {
-		for _, machine := range item.Machines {
-			rows = append(rows, InventoryRow{machine, item.Name, item.Value, Time(d.Stale[machine]), ""})
+// FoldedInventoryOf is InventoryOf for a large answer. ListMachines, Rows and SplitList unfold one item at a time.
+func FoldedInventoryOf(section string, r *apipb.InventoryResponse) Inventory {
+	doc := Inventory{Section: section, Items: []InventoryItem{}, InventoryGaps: gapsOf(r)}
+	for _, item := range r.GetItems() {
+		doc.Items = append(doc.Items, InventoryItem{Name: item.GetName(), Value: item.GetValue(), folded: item.GetMachines()})
+	}
+	return doc
+}
+
+// Rows yields the items by machine. An unknown machine has a row too, so that a spreadsheet cannot pass it for clean.
+func (d Inventory) Rows() iter.Seq[InventoryRow] {
+	positions := make(map[string][]int32) // These are positions in d.Items, by machine.
+	for machine := range d.Unknown {
+		positions[machine] = nil
+	}
+	for i, item := range d.Items {
+		for _, machine := range item.ListMachines() {
+			positions[machine] = append(positions[machine], int32(i))
 		}
 	}
-	for machine, reason := range d.Unknown {
-		rows = append(rows, InventoryRow{Machine: machine, Unknown: reason})
+
+	return func(yield func(InventoryRow) bool) {
+		for _, machine := range slices.Sorted(maps.Keys(positions)) {
+			stale := Time(d.Stale[machine])
+			for _, i := range positions[machine] {
+				if !yield(InventoryRow{Machine: machine, Name: d.Items[i].Name, Value: d.Items[i].Value, Stale: stale}) {
+					return
+				}
+			}
+			reason, isUnknown := d.Unknown[machine]
+			if isUnknown && !yield(InventoryRow{Machine: machine, Unknown: reason}) {
+				return
+			}
+		}
 	}
-	slices.SortStableFunc(rows, func(a, b InventoryRow) int { return strings.Compare(a.Machine, b.Machine) })
-	return rows
 }
 
 // ChangesOf converts the answer of InventoryService.Changes.

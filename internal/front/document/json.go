@@ -2,6 +2,8 @@ package document
 
 import (
 	"encoding/json"
+	"iter"
+	"reflect"
 	"strings"
 	"time"
 )
@@ -15,6 +17,40 @@ func Marshal(v any) ([]byte, error) {
 		return nil, err
 	}
 	return []byte(strings.TrimSuffix(b.String(), "\n")), nil
+}
+
+// SplitList separates the list that grows with the fleet from a document, so that a writer can expand one entry at a
+// time. In rest, that list is empty; key is its name, or "" if the document is the list. If there is no such list, or
+// it has no entries, rest is the document and entries is nil.
+func SplitList(doc any) (rest any, key string, entries iter.Seq[any]) {
+	switch d := doc.(type) {
+	case JobResults:
+		if results := d.Results; len(results) > 0 {
+			d.Results = []Result{}
+			return d, "results", listEntries(reflect.ValueOf(results))
+		}
+	case Inventory:
+		if items := d.Items; len(items) > 0 {
+			d.Items = []InventoryItem{}
+			return d, "items", unfoldItems(items)
+		}
+	case json.Marshaler:
+	default:
+		if list := reflect.ValueOf(doc); list.Kind() == reflect.Slice && list.Len() > 0 {
+			return []any{}, "", listEntries(list)
+		}
+	}
+	return doc, "", nil
+}
+
+func listEntries(list reflect.Value) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		for _, entry := range list.Seq2() {
+			if !yield(entry.Addr().Interface()) {
+				return
+			}
+		}
+	}
 }
 
 // Raw returns a machine's output as JSON: null if it is empty, a string if it is not valid JSON.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"reflect"
 	"slices"
 	"strings"
@@ -22,8 +23,8 @@ const maxCSVColumns = 1024
 // sheet is a table whose columns are the keys of JSON objects, nested ones joined by dots.
 type sheet struct {
 	columns []string
-	rows    []map[string]string
-	omitted []string // These keys get no column.
+	omitted []string          // These keys get no column.
+	row     map[string]string // row has the cells of the current row, by column.
 }
 
 // ColumnsOf returns the JSON keys of a row's flat fields, so the header does not depend on the data. A field
@@ -48,52 +49,100 @@ func ColumnsOf(t reflect.Type) (columns []string) {
 	return columns
 }
 
-// WriteCSV writes a list, the results of a job, or any other document as CSV (RFC 4180).
+// WriteCSV writes a list, the results of a job, or any other document as CSV (RFC 4180). It reads the document twice,
+// first for the columns, so that it need not keep the rows.
 func WriteCSV(out io.Writer, doc any, columns []string) error {
-	b, err := document.Marshal(doc)
-	if err != nil {
+	s := sheet{columns: columns, row: make(map[string]string)}
+	if err := s.visitRows(doc, func() {}); err != nil {
 		return err
-	}
-	v, err := parseValue(b)
-	if err != nil {
-		return err
-	}
-	// The facts describe one machine, although some of them are lists.
-	split := v.member("method").scalar != "facts.all"
-	s := sheet{columns: columns, omitted: listCodeColumns(v)}
-	if results := v.member("results"); results.list {
-		v = results
-	} else if v.keys != nil && v.items[0].objects() {
-		v = v.items[0]
-	}
-	if v.list {
-		for _, row := range v.items {
-			if split {
-				s.add(row, row.member("result"), "result")
-			} else {
-				s.add(row, value{}, "")
-			}
-		}
-	} else {
-		s.add(v, v, "")
 	}
 	if len(s.columns) > maxCSVColumns {
 		return fmt.Errorf("the table has more than %d columns; use -o jsonl", maxCSVColumns)
 	}
 	s.moveOptionalColumns(reflect.TypeOf(doc))
-	w, cells := csv.NewWriter(out), make([]string, len(s.columns))
-	for i, c := range s.columns {
-		cells[i] = EscapeCSVCell(c)
-	}
-	err = w.Write(cells)
-	for _, row := range s.rows {
+
+	w := csv.NewWriter(out)
+	cells := escapeCells(slices.Clone(s.columns))
+	_ = w.Write(cells) // The writer keeps its first error.
+	err := s.visitRows(doc, func() {
 		for i, c := range s.columns {
-			cells[i] = row[c]
+			cells[i] = s.row[c]
 		}
-		err = cmp.Or(err, w.Write(cells))
-	}
+		_ = w.Write(cells)
+	})
 	w.Flush()
 	return cmp.Or(err, w.Error())
+}
+
+// WriteTextCSV writes rows of text as CSV. It escapes their cells in place.
+func WriteTextCSV(out io.Writer, columns []string, rows iter.Seq[[]string]) error {
+	w := csv.NewWriter(out)
+	_ = w.Write(escapeCells(slices.Clone(columns))) // The writer keeps its first error.
+	for cells := range rows {
+		if err := w.Write(escapeCells(cells)); err != nil {
+			return err
+		}
+	}
+	w.Flush()
+	return w.Error()
+}
+
+func escapeCells(cells []string) []string {
+	for i, cell := range cells {
+		cells[i] = EscapeCSVCell(cell)
+	}
+	return cells
+}
+
+// visitRows puts each row of a document into s.row, and calls visit.
+func (s *sheet) visitRows(doc any, visit func()) error {
+	rest, _, entries := document.SplitList(doc)
+	v, err := convertToValue(rest)
+	if err != nil {
+		return err
+	}
+	s.omitted = listCodeColumns(v)
+	// The facts describe one machine, although some of them are lists.
+	split := v.member("method").scalar != "facts.all"
+	visitEntry := func(entry value) {
+		if split {
+			s.expand(entry, entry.member("result"), "result", visit)
+		} else {
+			s.expand(entry, value{}, "", visit)
+		}
+	}
+
+	if entries != nil {
+		for entry := range entries {
+			if v, err = convertToValue(entry); err != nil {
+				return err
+			}
+			visitEntry(v)
+		}
+		return nil
+	}
+
+	if results := v.member("results"); results.list {
+		v = results
+	} else if v.keys != nil && v.items[0].objects() {
+		v = v.items[0]
+	}
+	if !v.list {
+		s.expand(v, v, "", visit)
+		return nil
+	}
+	for _, entry := range v.items {
+		visitEntry(entry)
+	}
+	return nil
+}
+
+func convertToValue(doc any) (value, error) {
+	b, err := document.Marshal(doc)
+	if err != nil {
+		return value{}, err
+	}
+	return parseValue(b)
 }
 
 // moveOptionalColumns puts the columns of a document's fields with the tag csv:"optional" last, so that they move no
@@ -133,18 +182,18 @@ func listCodeColumns(doc value) []string {
 	return columns
 }
 
-// add appends a row for object. If part holds a list of objects, each of those gets its own row.
-func (s *sheet) add(object, part value, prefix string) {
+// expand visits a row for object. If part holds a list of objects, each of those gets its own row.
+func (s *sheet) expand(object, part value, prefix string, visit func()) {
 	each := []value{{empty: true}}
 	if at := slices.IndexFunc(part.items, value.objects); at >= 0 && !part.list {
 		each, prefix = part.items[at].items, cmp.Or(prefix, part.keys[at])
 		part.items[at] = value{empty: true}
 	}
 	for _, item := range each {
-		row := make(map[string]string)
-		s.fill(row, "", object)
-		s.fill(row, prefix, item)
-		s.rows = append(s.rows, row)
+		clear(s.row)
+		s.fill(s.row, "", object)
+		s.fill(s.row, prefix, item)
+		visit()
 	}
 }
 

@@ -11,7 +11,12 @@ const hexDigits = "0123456789abcdef"
 // EscapeText makes untrusted text safe to show. Control characters, terminal escapes, characters that
 // reorder or hide text, and invalid UTF-8 become visible escapes (\x1b, \u202e, \xff). Line ends and tabs
 // stay.
-func EscapeText(s string) string { return string(AppendEscaped(nil, []byte(s), "\n\t")) }
+func EscapeText(s string) string {
+	if countPlain(s) == len(s) {
+		return s
+	}
+	return string(AppendEscaped(nil, []byte(s), "\n\t"))
+}
 
 // EscapeLine is EscapeText for text that must stay on one line: it also escapes line ends and tabs.
 func EscapeLine(s string) string { return string(AppendEscaped(nil, []byte(s), "")) }
@@ -51,7 +56,7 @@ func AppendEscaped(dst, b []byte, keep string) []byte {
 }
 
 // countPlain returns how many bytes of printable ASCII b begins with.
-func countPlain(b []byte) (n int) {
+func countPlain[T string | []byte](b T) (n int) {
 	for n < len(b) && b[n] >= ' ' && b[n] <= '~' {
 		n++
 	}
