@@ -155,6 +155,19 @@ func (s Items) Apply(patch Items) Items {
 	return Items(b.String())
 }
 
+// Then returns one patch with the effect of the patch s, followed by next.
+func (s Items) Then(next Items) Items {
+	var b strings.Builder
+	joinItems(s, next, func(name, value, later string, isInNext bool) bool {
+		if isInNext {
+			value = later
+		}
+		writeItem(&b, name, value)
+		return true
+	})
+	return Items(b.String())
+}
+
 // Digest returns the SHA-256 of the text, in base64.
 func (s Items) Digest() string {
 	sum := sha256.Sum256([]byte(s))

@@ -17,19 +17,31 @@ import (
 
 // Limits of one answer.
 const (
-	maxItems    = 100_000
-	maxMentions = 2_000_000 // It counts each machine once for each of its items.
-	maxReason   = 500
+	maxItems  = 100_000
+	maxBytes  = 60 << 20 // maxBytes counts the items with their folded machines. A client reads 64 MiB.
+	maxReason = 500
+
+	// A mention is one machine of one item. Its limit bounds the time that a sub-overlord's short response can take.
+	maxMentions        = 2_000_000
+	mentionsPerMachine = 4000 // Each machine of the question adds so many to maxMentions.
 )
 
 // Answer joins what several overlords say to one question. It is not safe for concurrent use.
 type Answer struct {
 	question *Question
-	items    map[[2]string][]string // It has machines by name and value.
-	mentions int
+	items    map[itemKey][]string // items has the folded machines that each overlord has named.
+	machines []string             // machines has all that the items may name.
+	size     answerSize
 	changes  []*apipb.InventoryChange
 	more     bool
 	notes    map[note][]string
+}
+
+type itemKey struct{ name, value string }
+
+type answerSize struct {
+	bytes, mentions int
+	noted           int // noted counts the machines in the notes of sub-overlords, which are kept unfolded.
 }
 
 type note struct {
@@ -39,15 +51,23 @@ type note struct {
 
 // NewAnswer returns an empty answer.
 func NewAnswer(q *Question) *Answer {
-	return &Answer{question: q, items: make(map[[2]string][]string), notes: make(map[note][]string)}
+	return &Answer{question: q, items: make(map[itemKey][]string), notes: make(map[note][]string)}
 }
 
-func (a *Answer) addItem(name, value string, machines ...string) {
-	key := [2]string{name, value}
-	a.items[key], a.mentions = append(a.items[key], machines...), a.mentions+len(machines)
+func (a *Answer) addItem(key itemKey, folded string, machines int) {
+	if a.items[key] == nil {
+		a.size.bytes += len(key.name) + len(key.value)
+	}
+	a.items[key] = append(a.items[key], folded)
+	a.size.bytes += len(folded)
+	a.size.mentions += machines
 }
 
-func (a *Answer) isTooLarge() bool { return len(a.items) > maxItems || a.mentions > maxMentions }
+func (a *Answer) isTooLarge() bool {
+	takesTooLong := a.size.mentions > maxMentions+mentionsPerMachine*len(a.machines)
+	needsTooMuchMemory := len(a.items) > maxItems || a.size.bytes > maxBytes || a.size.noted > maxMentions
+	return takesTooLong || needsTooMuchMemory
+}
 
 func (a *Answer) addNote(n note, machines ...string) {
 	if n.reason = truncate.Line(n.reason, maxReason); len(machines) > 0 {
@@ -69,12 +89,18 @@ func (a *Answer) Merge(encoded []byte, asked []string) error {
 		return errMalformed
 	}
 	part := NewAnswer(a.question)
-	part.mentions = a.mentions
+	part.size = a.size
+	part.machines = slices.Concat(a.machines, asked)
 	if err := part.takeResponse(&r, asked); err != nil {
 		return err
 	}
-	for key, machines := range part.items {
-		a.addItem(key[0], key[1], machines...)
+	a.machines = part.machines
+	a.size.mentions = part.size.mentions
+	a.size.noted = part.size.noted
+	for key, lists := range part.items {
+		for _, folded := range lists {
+			a.addItem(key, folded, 0)
+		}
 	}
 	for n, machines := range part.notes {
 		a.addNote(n, machines...)
@@ -84,30 +110,32 @@ func (a *Answer) Merge(encoded []byte, asked []string) error {
 	return nil
 }
 
-func (a *Answer) takeResponse(r *apipb.InventoryResponse, asked []string) (err error) {
+func (a *Answer) takeResponse(r *apipb.InventoryResponse, asked []string) error {
 	isForeign := func(machine string) bool { _, own := slices.BinarySearch(asked, machine); return !own }
 	latest := time.Now().AddDate(1, 0, 0).UnixMilli()
 	isOdd := func(ms int64) bool { return ms < 0 || ms > latest }
-	unfold := func(folded string) []string {
-		if err != nil {
-			return nil
-		}
-		machines, bad := target.Unfold(folded)
-		if bad != nil || len(machines) == 0 || slices.ContainsFunc(machines, isForeign) {
-			err = errMalformed
-		} else if a.isTooLarge() {
-			err = ErrTooLarge
-		}
-		return machines
-	}
+
+	list := newNameList(asked)
 	for _, item := range r.Items {
-		a.addItem(item.Name, item.Value, unfold(item.Machines)...)
-	}
-	for _, n := range r.Notes {
-		machines := unfold(n.Machines)
-		if a.mentions += len(machines); isOdd(n.TimeMs) {
+		at, foreign, err := list.roster.Find(item.Machines)
+		if err != nil || len(at) == 0 || len(foreign) > 0 {
 			return errMalformed
 		}
+		if a.isTooLarge() {
+			return ErrTooLarge
+		}
+		a.addItem(itemKey{name: item.Name, value: item.Value}, list.fold(at), len(at))
+	}
+	for _, n := range r.Notes {
+		machines, err := target.Unfold(n.Machines)
+		isUnreadable := err != nil || len(machines) == 0
+		if isUnreadable || slices.ContainsFunc(machines, isForeign) || isOdd(n.TimeMs) {
+			return errMalformed
+		}
+		if a.isTooLarge() {
+			return ErrTooLarge
+		}
+		a.size.noted += len(machines)
 		a.addNote(note{n.Kind, n.Reason, n.TimeMs}, machines...)
 	}
 	for _, c := range r.Changes {
@@ -115,7 +143,7 @@ func (a *Answer) takeResponse(r *apipb.InventoryResponse, asked []string) (err e
 			return errMalformed
 		}
 	}
-	return err
+	return nil
 }
 
 // trimChanges sorts the changes, and keeps the newest.
@@ -136,13 +164,16 @@ func (a *Answer) Response() *apipb.InventoryResponse {
 		slices.Sort(machines)
 		return target.Fold(slices.Compact(machines))
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(a.items), func(x, y [2]string) int {
-		if x[0] != y[0] {
-			return cmp.Compare(x[0], y[0])
+	slices.Sort(a.machines)
+	a.machines = slices.Compact(a.machines)
+	all := newNameList(a.machines)
+	for _, key := range slices.SortedFunc(maps.Keys(a.items), func(x, y itemKey) int {
+		if x.name != y.name {
+			return cmp.Compare(x.name, y.name)
 		}
-		return cmp.Or(inventory.Deb.Compare(x[1], y[1]), cmp.Compare(x[1], y[1]))
+		return cmp.Or(inventory.Deb.Compare(x.value, y.value), cmp.Compare(x.value, y.value))
 	}) {
-		out.Items = append(out.Items, &apipb.InventoryItem{Name: key[0], Value: key[1], Machines: fold(a.items[key])})
+		out.Items = append(out.Items, &apipb.InventoryItem{Name: key.name, Value: key.value, Machines: all.join(a.items[key])})
 	}
 	for _, n := range slices.SortedFunc(maps.Keys(a.notes), func(x, y note) int {
 		return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.timeMs, y.timeMs), cmp.Compare(x.reason, y.reason))

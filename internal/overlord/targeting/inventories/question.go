@@ -73,26 +73,14 @@ func (k *Keeper) Ask(ctx context.Context, a *Answer, machines []string) error {
 		return cmp.Or(k.noteGaps(ctx, a, machines), k.findChanges(ctx, a, machines))
 	}
 	section := q.sections[0]
-	states, err := k.Read(ctx, machines, section, q.match, q.Request.UntilMs)
+	states, err := k.readPatches(ctx, machines, section, q.match, q.Request.UntilMs)
 	if err != nil {
 		return err
 	}
 	for machine, s := range states {
 		k.noteState(a, machine, s)
-		for name, value := range s.Items.All() {
-			if !inventory.HasVersions(section) {
-				a.addItem(name, value, machine)
-				continue
-			}
-			for version := range strings.FieldsSeq(value) {
-				a.addItem(name, version, machine)
-			}
-		}
-		if a.isTooLarge() {
-			return ErrTooLarge
-		}
 	}
-	return nil
+	return a.addStates(states, inventory.HasVersions(section))
 }
 
 func (k *Keeper) noteState(a *Answer, machine string, s *State) {
@@ -116,8 +104,12 @@ func isOutdated(reported, connected time.Time, restore *store.Restore) bool {
 // only if the question names it.
 func (k *Keeper) noteGaps(ctx context.Context, a *Answer, machines []string) error {
 	asked, firstMs := a.question.Request, make(map[string]int64)
+	reports, err := k.readReports(ctx, machines, 0)
+	if err != nil {
+		return err
+	}
 	for _, section := range a.question.sections {
-		states, err := k.readRows(ctx, machines, section, 0)
+		states, err := k.addSection(ctx, reports, machines, section, 0)
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"dominion/internal/machine/inventory"
 	"dominion/internal/store"
@@ -15,6 +16,9 @@ type State struct {
 	Unknown string          // It says why the section is not known. Items is empty then.
 	Items   inventory.Items // They are those that the question asks for.
 	Scheme  inventory.Scheme
+
+	// base and patch give Items. Only Read applies the patch, because that costs time and memory for each item.
+	base, patch inventory.Items
 
 	seenMs int64
 	row    store.InventorySection
@@ -33,21 +37,44 @@ const (
 func (k *Keeper) readRows(
 	ctx context.Context, machines []string, section string, atMs int64,
 ) (map[string]*State, error) {
-	reports, err := k.Storage.DB.Inventories(ctx, machines)
+	reports, err := k.readReports(ctx, machines, atMs)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := k.Storage.DB.InventorySections(ctx, section, machines)
-	states := make(map[string]*State, len(machines))
-	for _, name := range machines {
-		states[name] = new(State)
+	return k.addSection(ctx, reports, machines, section, atMs)
+}
+
+// readReports returns the part of each machine's state that all sections share, in the order of the machines.
+func (k *Keeper) readReports(ctx context.Context, machines []string, atMs int64) ([]State, error) {
+	rows, err := k.Storage.DB.Inventories(ctx, machines)
+	byMachine := make(map[string]store.Inventory, len(rows))
+	for _, r := range rows {
+		byMachine[r.Machine] = r
 	}
-	for _, r := range reports {
-		if s := states[r.Machine]; s != nil {
-			if s.seenMs, s.Scheme = r.SeenMs, inventory.Scheme(r.Scheme); r.Stopped && (atMs == 0 || atMs > r.SeenMs) {
-				s.Unknown = whyNoInventory
-			}
+
+	reports := make([]State, len(machines))
+	for i, name := range machines {
+		r := byMachine[name]
+		reports[i] = State{seenMs: r.SeenMs, Scheme: inventory.Scheme(r.Scheme)}
+		switch {
+		case atMs == 0 && k.Fleet.CloneText(name) != "":
+			reports[i].Unknown = whyCloned
+		case r.Stopped && (atMs == 0 || atMs > r.SeenMs):
+			reports[i].Unknown = whyNoInventory
 		}
+	}
+	return reports, err
+}
+
+// addSection returns a copy of the result of readReports, with the rows of one section.
+func (k *Keeper) addSection(
+	ctx context.Context, reports []State, machines []string, section string, atMs int64,
+) (map[string]*State, error) {
+	rows, err := k.Storage.DB.InventorySections(ctx, section, machines)
+	reports = slices.Clone(reports)
+	states := make(map[string]*State, len(machines))
+	for i, name := range machines {
+		states[name] = &reports[i]
 	}
 	for _, row := range rows {
 		if s := states[row.Machine]; s != nil {
@@ -55,9 +82,7 @@ func (k *Keeper) readRows(
 		}
 	}
 	for name, s := range states {
-		if atMs == 0 && k.Fleet.CloneText(name) != "" {
-			s.Unknown = whyCloned
-		} else if s.Unknown == "" {
+		if s.Unknown == "" {
 			s.Unknown = k.explainUnknown(name, s, atMs)
 		}
 	}
@@ -84,10 +109,29 @@ func (k *Keeper) explainUnknown(machine string, s *State, atMs int64) string {
 // Read returns the state of each machine with the items whose names match. atMs is zero for the present.
 func (k *Keeper) Read(
 	ctx context.Context, machines []string, section string, match func(name string) bool, atMs int64,
+) (map[string]*State, error) {
+	states, err := k.readPatches(ctx, machines, section, match, atMs)
+	if err != nil {
+		return nil, err
+	}
+	size := 0
+	for _, s := range states {
+		s.Items = s.base.Apply(s.patch)
+		size += len(s.Items)
+		if size > maxReadBytes {
+			return nil, ErrTooLarge
+		}
+	}
+	return states, nil
+}
+
+// readPatches is Read, but leaves the items of each state as a shared base and a patch.
+func (k *Keeper) readPatches(
+	ctx context.Context, machines []string, section string, match func(name string) bool, atMs int64,
 ) (states map[string]*State, err error) {
 	for range 3 { // A report may delete a base between the two queries.
 		if states, err = k.readRows(ctx, machines, section, atMs); err == nil {
-			err = k.fillItems(ctx, states, match)
+			err = k.fillPatches(ctx, states, match)
 		}
 		if !errors.Is(err, store.ErrNotFound) {
 			break
@@ -102,8 +146,11 @@ func (k *Keeper) Read(
 		}
 		if s := states[c.Machine]; s != nil && s.Unknown == "" {
 			undo := c.Old.Select(match)
-			if s.Items = s.Items.Apply(undo); undo != "" && c.KnownMs != 0 && atMs > c.KnownMs {
-				s.Unknown, s.Items = whyGap, ""
+			s.patch = s.patch.Then(undo)
+			if undo != "" && c.KnownMs != 0 && atMs > c.KnownMs {
+				s.Unknown = whyGap
+				s.base = ""
+				s.patch = ""
 			}
 		}
 	}
@@ -113,7 +160,7 @@ func (k *Keeper) Read(
 // maxReadBytes bounds the items that one question holds in memory.
 const maxReadBytes = 64 << 20
 
-func (k *Keeper) fillItems(ctx context.Context, states map[string]*State, match func(string) bool) error {
+func (k *Keeper) fillPatches(ctx context.Context, states map[string]*State, match func(string) bool) error {
 	selected, size := make(map[string]inventory.Items), 0
 	for _, s := range states {
 		if s.Unknown != "" {
@@ -125,9 +172,12 @@ func (k *Keeper) fillItems(ctx context.Context, states map[string]*State, match 
 				return err
 			}
 			selected[s.row.Base] = b.items.Select(match)
+			size += len(selected[s.row.Base])
 		}
-		s.Items = selected[s.row.Base].Apply(s.row.Patch.Select(match))
-		if size += len(s.Items); size > maxReadBytes {
+		s.base = selected[s.row.Base]
+		s.patch = s.row.Patch.Select(match)
+		size += len(s.patch)
+		if size > maxReadBytes {
 			return ErrTooLarge
 		}
 	}
