@@ -125,7 +125,27 @@ func (c *Conn) Schemas(ctx context.Context) ([]module.Schema, error) {
 	return slices.SortedFunc(maps.Values(c.schemas), func(a, b module.Schema) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
 
-// loadSchemas fetches the schemas of a module once; an empty name means all modules. Parsing all of them would
+// SchemasOf is Schemas for some modules or methods. It fetches only those, and skips the ones that do not exist.
+func (c *Conn) SchemasOf(ctx context.Context, names ...string) ([]module.Schema, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, name := range names {
+		if err := c.loadSchemas(ctx, name); err != nil {
+			return nil, err
+		}
+	}
+
+	var schemas []module.Schema
+	for _, method := range slices.Sorted(maps.Keys(c.schemas)) {
+		mod, _, _ := strings.Cut(method, ".")
+		if slices.Contains(names, method) || slices.Contains(names, mod) {
+			schemas = append(schemas, c.schemas[method])
+		}
+	}
+	return schemas, nil
+}
+
+// loadSchemas fetches the schemas of a module or method once; an empty name means all. Parsing all of them would
 // take half of a command's CPU time. The caller holds c.mu.
 func (c *Conn) loadSchemas(ctx context.Context, name string) error {
 	if c.learnt[""] || c.learnt[name] {

@@ -74,6 +74,8 @@ type Name struct {
 	Words func(root *cobra.Command, words []string) []string
 	// Inner marks a program that no administrator calls, so dominion links leaves it out.
 	Inner bool
+	// RunsInLoops marks a program that scripts call for each order. It collects garbage as rarely as [Part.Orders].
+	RunsInLoops bool
 }
 
 // named returns the entry of a name, or the zero value.
@@ -92,7 +94,7 @@ func (p *Program) Run(ctx context.Context, name string, words []string) int {
 		return n.Main(ctx, name, words)
 	}
 	// An order to one machine would spend a sixth of its CPU on its only collection. An agent must stay small instead.
-	if p.findOrder(words) != nil {
+	if p.findOrder(words) != nil || p.named(name).RunsInLoops {
 		var tuner sync.WaitGroup
 		defer tuner.Wait()
 		tuned, stop := context.WithCancel(ctx)

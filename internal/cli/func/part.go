@@ -37,10 +37,10 @@ func buildCommands(base *cli.App) []*cobra.Command {
 // listNames returns the programs of Func.
 func listNames() []cli.Name {
 	return []cli.Name{
-		{Name: funcName, Root: wrapRoot((*app).funcLineRoot), Words: funcWords},
+		{Name: funcName, Root: wrapRoot((*app).funcLineRoot), Words: funcWords, RunsInLoops: true},
 		{Name: funcdName, Root: wrapRoot((*app).funcdRoot)},
 		{Name: funcBuildMap, Root: wrapRoot((*app).funcRoot)},
-		{Name: funcTransmit, Root: wrapRoot((*app).transmitRoot)},
+		{Name: funcTransmit, Root: wrapRoot((*app).transmitRoot), RunsInLoops: true},
 		{Name: funcInventory, Root: wrapRoot((*app).inventoryRoot)},
 		{Name: funcCreateModule, Root: wrapRoot((*app).funcCreateRoot)},
 		{Name: funcGrep, Root: wrapRoot((*app).funcGrepRoot)},

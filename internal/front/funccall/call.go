@@ -63,12 +63,9 @@ func Call(ctx context.Context, conn *client.Conn, target string, opt Options, me
 // Start is Call without the waiting. Its errors are those of client.Client.Call, except that an unknown
 // method is reported as each machine's value.
 func Start(ctx context.Context, conn *client.Conn, target string, opt Options, method string, args ...any) (*Job, error) {
-	schemas, err := conn.Schemas(ctx)
+	schemas, err := fetchSchemas(ctx, conn, method, opt.Plain)
 	if err != nil {
 		return nil, err
-	}
-	if opt.Plain {
-		schemas = slices.DeleteFunc(schemas, func(s module.Schema) bool { return s.Name != method })
 	}
 	if err := input.CheckStrings(map[string]any{"arguments": args}); err != nil {
 		return nil, call.Errorf(call.Invalid, "%s: %v", method, err)
@@ -99,6 +96,32 @@ func Start(ctx context.Context, conn *client.Conn, target string, opt Options, m
 	}
 	job.results = append(job.results, failed...)
 	return job, nil
+}
+
+// fetchSchemas returns the schemas that decide what a name of Func means. Only an unknown name needs all.
+func fetchSchemas(ctx context.Context, conn *client.Conn, method string, isPlain bool) ([]module.Schema, error) {
+	if isPlain {
+		if call.CheckMethod(method) != nil {
+			return nil, nil
+		}
+		return conn.SchemasOf(ctx, method)
+	}
+
+	order, modules := funcd.ListSources(method)
+	if order != "" {
+		if schemas, err := conn.SchemasOf(ctx, order); err != nil || len(schemas) > 0 {
+			return schemas, err
+		}
+	}
+	schemas, err := conn.SchemasOf(ctx, modules...)
+	if err != nil {
+		return nil, err
+	}
+	// The method may be found although it rejects this empty list of arguments.
+	if found, _, _ := funcd.Ask(schemas, method, nil, nil); found != "" && found != funcd.AboutName {
+		return schemas, nil
+	}
+	return conn.Schemas(ctx)
 }
 
 // send gives one order.

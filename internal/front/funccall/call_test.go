@@ -2,11 +2,14 @@ package funccall_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"dominion/api/apipb"
+	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/funccall"
@@ -66,6 +69,42 @@ func TestCall(t *testing.T) {
 	}
 	if _, err := funccall.Call(t.Context(), f.Conn, "nobody*", funccall.Options{}, "test.ping"); call.CodeOf(err) != call.NoMatch {
 		t.Errorf("a target without machines: %v; want the code NoMatch", err)
+	}
+}
+
+// countingFleet adds up the bytes of the schemas that a connection fetches.
+type countingFleet struct {
+	apipbconnect.FleetServiceClient
+	bytes int
+}
+
+func (c *countingFleet) Modules(ctx context.Context, r *apipb.ModulesRequest) (*apipb.ModulesResponse, error) {
+	resp, err := c.FleetServiceClient.Modules(ctx, r)
+	c.bytes += len(resp.GetModules())
+	return resp, err
+}
+
+func TestCallFetchesOnlyTheSchemasThatItUses(t *testing.T) {
+	f := fleettest.New(t, 1)
+	counter := &countingFleet{FleetServiceClient: f.Conn.Fleet}
+	f.Conn.Fleet = counter
+	for _, c := range []struct {
+		method string
+		args   []any
+		most   int
+	}{
+		{"test.ping", nil, 1000},
+		{"system.listMethods", nil, 1000},
+		{"file.stat", []any{"/etc"}, 60_000},
+	} {
+		counter.bytes = 0
+		values, err := funccall.Call(t.Context(), f.Conn, "m01", funccall.Options{}, c.method, c.args...)
+		if err != nil || funccall.IsError(values["m01"]) {
+			t.Fatalf("%s: %v, %v", c.method, values, err)
+		}
+		if counter.bytes == 0 || counter.bytes > c.most {
+			t.Errorf("%s fetches %d bytes of schemas; want some, and at most %d", c.method, counter.bytes, c.most)
+		}
 	}
 }
 

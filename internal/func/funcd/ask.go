@@ -29,9 +29,7 @@ func Ask(schemas []module.Schema, name string, facts any, args []any) (method st
 	find := func(method string) int {
 		return slices.IndexFunc(schemas, func(s module.Schema) bool { return s.Name == method })
 	}
-	if old, ok := strings.CutPrefix(name, "system.list"); ok && (old == "Methods" || old == "Modules") {
-		name = "system.list_" + old // they have two names
-	}
+	name = replaceSecondName(name)
 	if method = OrderName(name); find(method) >= 0 {
 		doc, err = listArgs(facts, args)
 		return method, doc, err
@@ -62,6 +60,29 @@ func Ask(schemas []module.Schema, name string, facts any, args []any) (method st
 	}
 	doc, err = listArgs(facts, append([]any{mod, base}, args...))
 	return AboutName, doc, err
+}
+
+// replaceSecondName returns the usual name of the two methods that have two.
+func replaceSecondName(name string) string {
+	if old, ok := strings.CutPrefix(name, "system.list"); ok && (old == "Methods" || old == "Modules") {
+		return "system.list_" + old
+	}
+	return name
+}
+
+// ListSources says which schemas Ask needs for a name: only that of order if it exists, and otherwise those of some
+// modules. If Ask finds no method among those, or only AboutName, it needs all. An invalid order is empty.
+func ListSources(name string) (order string, modules []string) {
+	if order = OrderName(replaceSecondName(name)); call.CheckMethod(order) != nil {
+		order = ""
+	}
+	mod, base, _ := split(name)
+	for _, method := range append(hostedNames(mod, base), name, twinOf(name)) {
+		if call.CheckMethod(method) == nil {
+			modules = append(modules, method[:strings.IndexByte(method, '.')])
+		}
+	}
+	return order, modules
 }
 
 // listArgs encodes the arguments for a method that Orders created.
