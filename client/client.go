@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -440,6 +441,9 @@ func encodeArgs(args any) ([]byte, error) {
 		var err error
 		if raw, err = callargs.Encode(args); err != nil {
 			return nil, err
+		}
+		if string(raw) == "null" && reflect.TypeOf(args).Kind() == reflect.Map {
+			return []byte("{}"), nil
 		}
 	}
 	if len(raw) > call.MaxArgs {

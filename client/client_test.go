@@ -74,6 +74,14 @@ func checkOrder(t *testing.T, r *apipb.CallRequest, job *client.Job, names []str
 	}
 }
 
+func TestNilMapIsNoArguments(t *testing.T) {
+	c := newClient(t, newFake(t, "web1"), "web1", client.Options{})
+	plan, err := c.Prepare(t.Context(), "test.ping", map[string]any(nil))
+	if err != nil || string(plan.Args) != "{}" {
+		t.Errorf("Prepare with a nil map = %+v, %v; want the arguments {}", plan, err)
+	}
+}
+
 func TestTimeout(t *testing.T) {
 	f := newFake(t, "web1")
 	for _, tt := range []struct {
