@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -150,21 +151,22 @@ func (r *receiver) checkUnchanged() error {
 		folder := path.Dir(r.name(name))
 		byFolder[folder] = append(byFolder[folder], name)
 	}
-	for folder, names := range byFolder {
-		if name := r.findChanged(folder, names); name != "" {
+	r.commitReady() // A folder that is still open may have been replaced.
+	for _, folder := range slices.Sorted(maps.Keys(byFolder)) {
+		if name := r.findChanged(folder, byFolder[folder]); name != "" {
 			return fmt.Errorf("%s was changed locally during the fetch", r.name(name))
 		}
 	}
 	return nil
 }
 
-// findChanged returns one of a folder's files whose stamp has changed, or "". It walks the folder's path only once.
+// findChanged returns one of a folder's files whose stamp has changed, or "".
 func (r *receiver) findChanged(folder string, names []string) string {
-	dir, err := r.root.OpenRoot(folder + "/.") // With "/." a FIFO cannot block us.
+	r.holdParent(folder)
+	dir, err := r.holdFolder(folder)
 	if err != nil {
 		return names[0]
 	}
-	defer dir.Close()
 	for _, name := range names {
 		info, err := dir.Lstat(path.Base(r.name(name)))
 		if err != nil || stampOf(info) != r.local.stamps[name] {

@@ -53,7 +53,7 @@ type receiver struct {
 	at     int64
 	sum    hash.Hash
 
-	inheritances map[string]place.Inheritance // inheritances has those of the open folders, by their names.
+	inheritances map[string]place.Inheritance // inheritances has those of the folders of openFolder, by name.
 
 	folders map[string]*os.Root // They stay open until commitReady.
 	changed map[string]bool     // changed has the folders with new names or modes, until syncChanged.
@@ -62,7 +62,10 @@ type receiver struct {
 }
 
 func newReceiver(dir, machine, asked string) *receiver {
-	return &receiver{dir: filepath.Join(dir, machine), path: asked, changed: make(map[string]bool)}
+	return &receiver{
+		dir: filepath.Join(dir, machine), path: asked, changed: make(map[string]bool),
+		folders: make(map[string]*os.Root), inheritances: make(map[string]place.Inheritance),
+	}
 }
 
 func (r *receiver) fail(err error) {
@@ -254,7 +257,7 @@ func (r *receiver) open(name string) (err error) {
 	if r.countWaiting() >= maxWaiting() || r.frame.Size >= minResume {
 		r.commitReady() // A note for resuming says that all earlier files are in place.
 	}
-	if r.folder, err = r.openFolder(path.Dir(name)); err != nil {
+	if r.folder, _, err = r.openFolder(path.Dir(name)); err != nil {
 		return err
 	}
 	r.part, r.noted = path.Base(partOf(name)), false

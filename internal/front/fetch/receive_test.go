@@ -187,3 +187,26 @@ func TestOverlappingFetchLeavesThePartOfTheFirstAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestLocalLinksAreFollowedOnlyWithinTheMachinesDirectory(t *testing.T) {
+	dir := t.TempDir()
+	for _, err := range []error{
+		os.MkdirAll(dir+"/m1/t/a", 0o755), os.Mkdir(dir+"/m1/real", 0o755), os.Mkdir(dir+"/outside", 0o755),
+		os.Symlink("../../real", dir+"/m1/t/a/in"), os.Symlink("../../../outside", dir+"/m1/t/a/out"),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	sent := framed(nil, copy.Frame{Path: "a", Type: blob.Dir, Mode: 0o755}, nil)
+	for _, name := range []string{"a/in", "a/out"} {
+		sent = framed(sent, copy.Frame{Path: name, Type: blob.Dir, Mode: 0o755}, nil)
+		sent = framed(sent, copy.Frame{Path: name + "/f", Type: blob.File, Mode: 0o644, Size: 1}, []byte("x"))
+	}
+	r := in(t, dir, "/t", append(sent, end...))
+
+	want := []string{"m1/real/f", "m1/t/a/in", "m1/t/a/out"}
+	if got := everything(t, dir); !slices.Equal(got, want) || r.unwritten != 2 || len(r.folders) > 0 {
+		t.Errorf("the files are %q, with %d open folders and the problem %q; want %q", got, len(r.folders), r.Problem(), want)
+	}
+}

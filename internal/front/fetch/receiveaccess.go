@@ -36,30 +36,27 @@ func (r *receiver) makeDir(name string, f *copy.Frame) error {
 	if name == "." || name == "" {
 		return nil
 	}
-	old, err := r.root.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = r.createFolder(name)
-	}
+	r.holdParent(name)
+	dir, isNew, err := r.openFolder(name)
 	if err != nil {
 		return err
+	}
+	now, err := dir.Stat(".")
+	if err != nil {
+		return err
+	}
+	old := now
+	if isNew {
+		old = nil
 	}
 
-	dir, err := r.root.OpenRoot(name)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	inherited, err := place.ReadInheritance(dir) // A new directory has that of its parent.
-	if err != nil {
-		return err
-	}
-
+	inherited := r.inheritances[name] // A new directory has that of its parent.
 	mode := chooseMode(f, inherited, old) | 0o700 | inherited.Setgid
 	if f.Sticky || mode&0o002 != 0 {
 		mode |= fs.ModeSticky
 	}
 	// A needless chmod would clear setgid, unless the user is in the group.
-	if now, err := dir.Stat("."); err == nil && now.Mode() == mode|fs.ModeDir {
+	if now.Mode() == mode|fs.ModeDir {
 		return nil
 	}
 	r.changed[name] = true

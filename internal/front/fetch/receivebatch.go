@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dominion/internal/sys/fileop"
-	"dominion/internal/sys/place"
 )
 
 // maxWaiting limits the files and folders that stay open to be synced together: those of one machine, and again those
@@ -21,33 +20,6 @@ type readyFile struct {
 	file       *os.File
 	folder     *os.Root
 	part, path string
-}
-
-// openFolder creates and opens a folder below the machine's directory.
-func (r *receiver) openFolder(name string) (*os.Root, error) {
-	if folder := r.folders[name]; folder != nil {
-		return folder, nil
-	}
-	if err := r.createFolder(name); err != nil {
-		return nil, err
-	}
-	folder, err := r.root.OpenRoot(name)
-	if err != nil {
-		return nil, err
-	}
-	inherited, err := place.ReadInheritance(folder)
-	if err != nil {
-		folder.Close()
-		return nil, err
-	}
-
-	if r.folders == nil {
-		r.inheritances = make(map[string]place.Inheritance)
-		r.folders = make(map[string]*os.Root)
-	}
-	r.folders[name] = folder
-	r.inheritances[name] = inherited
-	return folder, nil
 }
 
 // addReady sets the mode and time of the current file, and lets it wait for commitReady.
@@ -83,13 +55,7 @@ func (r *receiver) commitReady() {
 		f.file.Close()
 	}
 	r.ready = nil
-	for name, folder := range r.folders {
-		if r.file == nil || folder != r.folder {
-			folder.Close()
-			delete(r.folders, name)
-			delete(r.inheritances, name)
-		}
-	}
+	r.closeFolders()
 }
 
 // retryWithRoom repeats a step that has found the disk full, after the ready files have replaced their older versions.

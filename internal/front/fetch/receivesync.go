@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"dominion/internal/sys/fileop"
 )
@@ -32,24 +33,19 @@ func createLocalDir(name string) error {
 	return syncDirs(os.Open, parents)
 }
 
-// createFolder creates a folder below the machine's directory.
-func (r *receiver) createFolder(name string) error {
-	parents := listMissingParents(r.root.Stat, name)
-	if len(parents) == 0 {
-		return nil
-	}
-	for _, parent := range parents {
-		r.changed[parent] = true
-	}
-	return r.root.MkdirAll(name, 0o755)
-}
-
 // syncChanged puts the new names below the machine's directory on the disk.
 func (r *receiver) syncChanged() {
-	if err := syncDirs(r.root.Open, slices.Collect(maps.Keys(r.changed))); err != nil {
+	open := func(name string) (*os.File, error) {
+		r.holdParent(name)
+		return openFromParent(r, name, func(dir *os.Root, name string) (*os.File, error) {
+			return dir.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // The flag saves package os four calls of fcntl.
+		})
+	}
+	if err := syncDirs(open, slices.Sorted(maps.Keys(r.changed))); err != nil {
 		r.countUnwritten(".", err)
 	}
 	clear(r.changed)
+	r.closeFolders()
 }
 
 // syncDirs returns the first error. It skips a directory that the user may write to, but not read.

@@ -222,7 +222,7 @@ func (g *getter) dir(dir *place.Folder, path string, info fs.FileInfo, depth int
 			return err
 		}
 	}
-	names, err := list(dir.Root)
+	names, err := list(dir)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
@@ -296,13 +296,8 @@ func (g *getter) selects(path string, info fs.FileInfo) bool {
 }
 
 // list returns the names in a directory, sorted.
-func list(dir *os.Root) ([]string, error) {
-	d, err := dir.Open(".")
-	if err != nil {
-		return nil, err
-	}
-	defer d.Close()
-	names, err := d.Readdirnames(maxInDir + 1)
+func list(dir *place.Folder) ([]string, error) {
+	names, err := dir.File().Readdirnames(maxInDir + 1)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}

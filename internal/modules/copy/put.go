@@ -287,13 +287,13 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		return err
 	}
 	if old != nil {
-		if l.inheritance, err = place.ReadInheritance(l.root.Root); err != nil {
+		if l.inheritance, err = l.root.ReadInheritance(); err != nil {
 			l.root.Close()
 			return fmt.Errorf("read the default ACL of %s: %w", p.pathOf(e), err)
 		}
 	}
 	if old != nil && p.writes() {
-		download.RemoveLeftovers(l.root.Root)
+		download.RemoveLeftoversOf(l.root)
 	}
 	if old != nil && e.Path == "." {
 		p.stack = append(p.stack, l)
@@ -325,11 +325,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 
 // setDirMetadata sets a directory's owner, mode and mtime.
 func (p *putter) setDirMetadata(l *level) error {
-	f, err := l.root.Open(".")
-	if err != nil {
-		return fmt.Errorf("open %s: %w", p.pathOf(l.entry), err)
-	}
-	defer f.Close()
+	f := l.root.File()
 	info, err := f.Stat()
 	if err == nil {
 		err = l.set.apply(f, accessOf(info), l.entry.Mtime, p.hasDefaultAccess(l.entry))

@@ -43,6 +43,10 @@ func (p *putter) checkRoom(top *place.Place, m *blob.Manifest) error {
 		r := roomIn[path.Dir(e.Path)]
 		size := e.Size
 		if e.Type == blob.Dir {
+			if r != nil && r.free >= plenty && disks.isOn(r, folders.findPlace(e.Path)) {
+				roomIn[e.Path] = r
+				continue
+			}
 			if dir := folders.enter(e.Path); dir != nil {
 				roomIn[e.Path] = disks.findRoom(dir.Root)
 				continue
@@ -101,6 +105,15 @@ func (r *room) roundToBlocks(size int64) int64 {
 }
 
 type roomByDevice map[uint64]*room
+
+// isOn reports whether a place is a directory on the file system of r, without opening it. at may be nil.
+func (known roomByDevice) isOn(r *room, at *place.Place) bool {
+	if at == nil {
+		return false
+	}
+	info, err := at.Lstat()
+	return err == nil && info.IsDir() && known[uint64(info.Sys().(*syscall.Stat_t).Dev)] == r
+}
 
 // findRoom returns nil if the file system of a directory does not tell its room.
 func (known roomByDevice) findRoom(dir *os.Root) *room {

@@ -63,7 +63,7 @@ func (v *visitor) visit(ctx context.Context, at *place.Place, name string) {
 		return
 	}
 	defer dir.Close()
-	names, _ := list(dir.Root)
+	names, _ := list(dir)
 	for _, base := range names {
 		if below, err := dir.In(base); err == nil && !strings.HasPrefix(base, place.DraftPrefix) {
 			v.visit(ctx, below, path.Join(name, base))

@@ -27,14 +27,20 @@ var (
 // no copy.
 func RemoveLeftovers(dir *os.Root) { removeLeftovers(dir, time.Now()) }
 
+// RemoveLeftoversOf is RemoveLeftovers for a folder whose names have not been read.
+func RemoveLeftoversOf(dir *place.Folder) { removeListed(dir.Root, dir.File(), time.Now()) }
+
 func removeLeftovers(dir *os.Root, now time.Time) {
 	list, err := dir.Open(".")
 	if err != nil {
 		return
 	}
 	defer list.Close()
+	removeListed(dir, list, now)
+}
 
-	for err == nil {
+func removeListed(dir *os.Root, list *os.File, now time.Time) {
+	for err := error(nil); err == nil; {
 		var names []string
 		names, err = list.Readdirnames(1024)
 		for _, name := range names {

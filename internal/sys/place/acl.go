@@ -40,12 +40,18 @@ type Inheritance struct {
 
 // ReadInheritance returns what a directory passes on.
 func ReadInheritance(dir *os.Root) (Inheritance, error) {
-	f, err := dir.Open(".")
+	f, err := openAsFile(dir)
 	if err != nil {
 		return Inheritance{}, err
 	}
 	defer f.Close()
+	return readInheritance(f)
+}
 
+// ReadInheritance returns what the folder passes on.
+func (f *Folder) ReadInheritance() (Inheritance, error) { return readInheritance(f.file) }
+
+func readInheritance(f *os.File) (Inheritance, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return Inheritance{}, err

@@ -77,7 +77,7 @@ func (p *Place) dirfd(do func(fd int) error) error {
 	if p.held != nil {
 		return do(int(p.held.Fd()))
 	}
-	d, err := p.Dir.Open(".")
+	d, err := openAsFile(p.Dir)
 	if err != nil {
 		return err
 	}

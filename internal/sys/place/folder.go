@@ -3,6 +3,7 @@ package place
 import (
 	"io/fs"
 	"os"
+	"syscall"
 
 	"dominion/internal/sys/fileop"
 )
@@ -19,13 +20,21 @@ func (p *Place) OpenFolder() (*Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, err := root.Open(".")
+	file, err := openAsFile(root)
 	if err != nil {
 		root.Close()
 		return nil, p.fault("open", err)
 	}
 	return &Folder{Root: root, file: file}, nil
 }
+
+// openAsFile opens a directory again.
+func openAsFile(dir *os.Root) (*os.File, error) {
+	return dir.OpenFile(".", os.O_RDONLY|syscall.O_NONBLOCK, 0) // The flag saves package os four calls of fcntl.
+}
+
+// File returns the open directory. The caller must not close it, and can read its names only once.
+func (f *Folder) File() *os.File { return f.file }
 
 // In is like the function In. The place is valid until the folder is closed.
 func (f *Folder) In(name string) (*Place, error) {

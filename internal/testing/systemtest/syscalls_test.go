@@ -90,6 +90,32 @@ func (s *site) checkCostOfSmallFiles(t *testing.T, agent *daemon) {
 	check("the agent's calls for an unchanged fetch", countCalls(fetch), 16)
 }
 
+// checkCostOfDirectories counts the opens for each directory of a tree with one file in each, at two depths.
+func (s *site) checkCostOfDirectories(t *testing.T, agent *daemon) {
+	const dirs = 200
+	sh := s.root.shell()
+	for _, tree := range []string{"shallow", "d/e/e/p/e/r/t/r/e/e"} {
+		const build = `for i in $(seq $1); do mkdir -p $0/$i && echo $i >$0/$i/f; done`
+		sh.run("-c", build, tree, strconv.Itoa(dirs)).exits(0)
+		check := func(what, trace string, most float64) {
+			t.Helper()
+			each := float64(strings.Count(trace, " openat(")) / dirs
+			t.Logf("%s of %s: %.2f opens for each directory", what, tree, each)
+			if each > most || each == 0 {
+				t.Errorf("%s of %s: %.2f opens for each directory; want some, and at most %g", what, tree, each, most)
+			}
+		}
+
+		copyTree := func() { sh.run("-c", "dominion copy $0 m01:$PWD/$0.copy", tree).exits(0) }
+		check("the agent's new copy", s.trace(agent, copyTree), 7)
+		check("the agent's unchanged copy", s.trace(agent, copyTree), 6)
+
+		const fetch = "strace --follow-forks --output=own --trace=openat dominion fetch m01:$PWD/$0 dirs"
+		check("the agent's fetch", s.trace(agent, func() { sh.run("-c", fetch, tree).exits(0) }), 6)
+		check("the command's fetch", string(readFile(t, filepath.Join(s.dir, "own"))), 9)
+	}
+}
+
 // traceOrders returns the fewest system calls, and syncs, that the agent m01 makes for `run -- true`. Other orders cost
 // more if a neighbouring test has opened a port meanwhile, because the inventory saves that change.
 func (s *site) traceOrders(agent *daemon, orders int) (calls, syncs int) {
@@ -138,6 +164,7 @@ func TestFleetOrdersAndSmallFilesCostFewSystemCalls(t *testing.T) {
 		t.Errorf("an order costs %d syncs; want one for its start and one for its result", syncs)
 	}
 	s.checkCostOfSmallFiles(t, agent)
+	s.checkCostOfDirectories(t, agent)
 	s.checkFetchSyncsDirectories(t)
 
 	var root unix.Statfs_t
