@@ -181,7 +181,7 @@ func (o *Overlord) repeatTask(ctx context.Context, task core.Task, feedsNotices 
 
 	for failed := false; ; {
 		select {
-		case <-time.After(task.Pause):
+		case <-time.After(o.AlignPause(task.Pause)):
 		case <-wake:
 		case <-ctx.Done():
 		}

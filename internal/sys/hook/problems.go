@@ -1,20 +1,34 @@
 package hook
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"dominion/internal/sys/process"
 )
 
 // Problems describes the programs that look like hooks of these points, and would not run.
 func (r *Runner) Problems(points ...string) (out []string) {
+	checkAbove := sync.OnceValue(func() error {
+		_, err := r.safe(r.dir)
+		return err
+	})
+	checkPoint := func(dir string) (there bool, _ error) {
+		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) { // All missing points have the same answer.
+			return false, checkAbove()
+		}
+		return r.safe(dir)
+	}
+
 	for _, point := range points {
 		dir := filepath.Join(r.dir, point)
-		if there, err := r.safe(dir); err != nil {
+		if there, err := checkPoint(dir); err != nil {
 			out = append(out, "hooks cannot run: "+err.Error())
 			continue
 		} else if !there {

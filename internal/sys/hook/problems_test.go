@@ -39,3 +39,27 @@ func TestProblemsNameHooksThatWouldNotRun(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingPointsShareOneCheckOfTheDirectoriesAbove(t *testing.T) {
+	count := func(depth int, points ...string) float64 {
+		dir := t.TempDir() + strings.Repeat("/d", depth)
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		r := hook.New(dir, nil)
+		return testing.AllocsPerRun(5, func() { r.Problems(points...) })
+	}
+	for _, depth := range []int{2, 20} {
+		if more := count(depth, "a", "b", "c", "d") - count(depth, "a"); more > 30 {
+			t.Errorf("at depth %d, three more points take %.0f allocations; want at most 30", depth, more)
+		}
+	}
+
+	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o777); err != nil {
+		t.Fatal(err)
+	}
+	if got := hook.New(dir, nil).Problems("a", "b"); len(got) != 1 || !strings.Contains(got[0], "hooks cannot run") {
+		t.Errorf("Problems of an insecure directory without points = %q", got)
+	}
+}

@@ -12,8 +12,8 @@ import (
 
 const (
 	quietTime  = 5 * time.Second
-	quietBytes = 4 << 20  // A process that allocates less in quietTime is idle.
-	burstBytes = 64 << 20 // The garbage of less work than this is not worth a collection.
+	quietBytes = 4 << 20 // A process that allocates less in quietTime is idle.
+	burstBytes = 8 << 20 // The garbage of less work than this is not worth a collection.
 )
 
 // ReturnIdleMemory gives memory back to the system when a burst of work is over, until ctx ends. Go alone would keep

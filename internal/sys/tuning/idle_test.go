@@ -9,7 +9,7 @@ import (
 
 func TestMemoryIsReturnedOnceAfterEachBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		megabytes := []uint64{10, 0, 100, 100, 1, 0, 0, 10, 0, 100, 0, 0}
+		megabytes := []uint64{6, 0, 100, 100, 1, 0, 0, 6, 0, 100, 0, 0, 3, 3, 3, 0}
 		ctx, stop := context.WithCancel(t.Context())
 		var step int
 		var sum uint64
@@ -21,7 +21,7 @@ func TestMemoryIsReturnedOnceAfterEachBurst(t *testing.T) {
 			}
 			return sum
 		}, func() { freed = append(freed, step-1) })
-		if want := []int{4, 10}; !slices.Equal(freed, want) {
+		if want := []int{4, 10, 14}; !slices.Equal(freed, want) {
 			t.Errorf("memory was returned at the steps %v; want %v", freed, want)
 		}
 	})

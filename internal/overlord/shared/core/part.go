@@ -70,9 +70,20 @@ type Part struct {
 
 // Task is work that is repeated, on a goroutine of its own.
 type Task struct {
-	Pause time.Duration // Pause precedes each run.
+	Pause time.Duration // Pause precedes each run, as AlignPause rounds it.
 	What  string        // What names the work in the log, which gets the first of a series of failures.
 	Do    func(context.Context) error
+}
+
+// AlignPause rounds a pause so that it ends together with those of other tasks. Waking the process costs more than
+// most tasks do, and unaligned tasks would drift apart.
+func (co *Core) AlignPause(pause time.Duration) time.Duration {
+	const tick = time.Second / 2
+	if pause < tick {
+		return pause
+	}
+	sinceTick := time.Since(co.Started) % tick
+	return (sinceTick + pause).Round(tick) - sinceTick
 }
 
 // Every returns a Task.

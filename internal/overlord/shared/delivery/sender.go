@@ -109,7 +109,7 @@ func (d *Sender) isHeld() bool { return !d.kind.DuringHold && d.co.Storage.Held(
 // workOneSecond looks for changes once, and then handles answers as they come.
 func (d *Sender) workOneSecond(ctx context.Context) error {
 	_, err := d.sendChanges(ctx)
-	for over := time.After(time.Second); ; {
+	for over := time.After(d.co.AlignPause(time.Second)); ; {
 		select {
 		case <-d.wake:
 			d.sending.Lock()

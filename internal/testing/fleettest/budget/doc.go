@@ -18,12 +18,14 @@
 //
 //   - allocations before main: TestPackagesAllocateLittleBeforeMain
 //   - requests and bytes of a command: TestCallAsksOnce
+//   - bytes of schemas for a call of Func: TestCallFetchesOnlyTheSchemasThatItUses
+//   - heap for each row of CSV and JSON: TestLongOutputHoldsNoExpandedRows
 //   - allocations of an order: TestOrderToOneAgentAllocatesLittle
 //   - allocations, heap and goroutines for each machine: TestEachFurtherMachineCostsTheOverlordLittle
 //   - bytes that the top reads in a delegated order: TestTopReadsLittleForEachMachineBelowASubOverlord
 //   - round trips of map build: TestBuildAsksManySubOverlordsAtOnce
 //   - syncs of an agent's journal: TestJobCostsTwoSyncs
-//   - system calls and syncs of an order, and of a small file: TestFleetOrdersAndSmallFilesCostFewSystemCalls
+//   - system calls and syncs of an order, a small file and a directory: TestFleetOrdersAndSmallFilesCostFewSystemCalls
 //   - writes for a job's results: TestResultsAreStoredInFewWritesAndWatchersHearOfEach
 //   - statements in such a write: TestManyResultsNeedNoMoreStatementsThanOne
 //   - simulated time between two stages: TestNextStageBeginsAtTheLastResult, TestQuickStagesDoNotWait
@@ -55,6 +57,9 @@
 //   - bytes of a copy over each hop: TestFleetOnlyChangedFilesOfATreeTravel
 //   - reports of an idle agent: TestIdleMachineReportsOnceAnHour
 //   - stored inventories of similar machines: TestSimilarMachinesShareOneBase
+//   - allocated bytes for each machine of an inventory: TestQuestionsCostLittleForEachMachine
+//   - wakings of an idle overlord: TestTasksWakeTheProcessTogether
+//   - allocations for a missing hook point: TestMissingPointsShareOneCheckOfTheDirectoriesAbove
 //   - bytes of the console's pages: TestPagesStaySmallWithAHundredThousandMachines
 //   - allocations of confd's reply: TestAnswerAllocations
 //   - confd's heap, beside its file: TestParsedClusterIsSmallBesideItsFile
