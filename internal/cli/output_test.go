@@ -43,7 +43,8 @@ func newLongDocuments(machines int) (document.JobResults, *apipb.InventoryRespon
 		{Kind: apipb.InventoryUnknown, Machines: "a1,m001", Reason: "no, \"never\""},
 	}}
 	for i := range 200 {
-		item := &apipb.InventoryItem{Name: fmt.Sprint("p", i), Value: "=1\x1b", Machines: fmt.Sprintf("m[001-%03d]", machines)}
+		names := fmt.Sprintf("m[001-%03d]", machines)
+		item := &apipb.InventoryItem{Name: fmt.Sprint("p", i), Value: "=1\x1b", Machines: names}
 		inventory.Items = append(inventory.Items, item)
 	}
 	return job, inventory

@@ -116,7 +116,8 @@ func (a *app) showInventory(doc document.Inventory) error {
 
 // writeInventoryCSV skips the way through JSON, because a fleet has millions of rows.
 func (a *app) writeInventoryCSV(doc document.Inventory) error {
-	return ui.WriteTextCSV(a.Stdout, ui.ColumnsOf(reflect.TypeFor[document.InventoryRow]()), func(yield func([]string) bool) {
+	columns := ui.ColumnsOf(reflect.TypeFor[document.InventoryRow]())
+	return ui.WriteTextCSV(a.Stdout, columns, func(yield func([]string) bool) {
 		var cells []string
 		for row := range doc.Rows() {
 			cells = row.AppendCells(cells[:0])

@@ -173,7 +173,8 @@ func (a *Answer) Response() *apipb.InventoryResponse {
 		}
 		return cmp.Or(inventory.Deb.Compare(x.value, y.value), cmp.Compare(x.value, y.value))
 	}) {
-		out.Items = append(out.Items, &apipb.InventoryItem{Name: key.name, Value: key.value, Machines: all.join(a.items[key])})
+		machines := all.join(a.items[key])
+		out.Items = append(out.Items, &apipb.InventoryItem{Name: key.name, Value: key.value, Machines: machines})
 	}
 	for _, n := range slices.SortedFunc(maps.Keys(a.notes), func(x, y note) int {
 		return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.timeMs, y.timeMs), cmp.Compare(x.reason, y.reason))

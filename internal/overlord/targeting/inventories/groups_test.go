@@ -45,7 +45,9 @@ func storeFleet(t *testing.T, format string, machines, packages int) (k *Keeper,
 			for _, p := range slices.Compact([]int{random.IntN(packages), packages - 1, packages}) {
 				patch += inventory.Items(fmt.Sprintf("p%04d\t%s\n", p, []string{"", "1 2", "9"}[random.IntN(3)]))
 			}
-			row := store.InventorySection{Section: inventory.Packages, Machine: name, Base: base.Digest(), Patch: patch, Digest: "d"}
+			row := store.InventorySection{
+				Section: inventory.Packages, Machine: name, Base: base.Digest(), Patch: patch, Digest: "d",
+			}
 			err = errors.Join(err, tx.PutInventorySection(ctx, row, base, ""),
 				tx.PutInventory(ctx, store.Inventory{Machine: name, SeenMs: time.Now().UnixMilli(), Scheme: "deb"}))
 		}
