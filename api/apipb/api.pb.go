@@ -3166,9 +3166,10 @@ type JobsRequest struct {
 	// return only the job with this id; if empty, return all jobs that match the other fields
 	Job string `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	// for paging: the id of the last job on the previous page; if empty, begin with the newest job
-	Before        string  `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
-	Limit         uint64  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`      // the maximum number of jobs, at most 1,000; 0 means 100
-	Open          bool    `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`        // only jobs that are not closed yet
+	Before string `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
+	Limit  uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // the maximum number of jobs, at most 1,000; 0 means 100
+	// only jobs that are not closed yet. With job: also find a scheduled run that still waits for machines
+	Open          bool    `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`
 	Operator      string  `protobuf:"bytes,5,opt,name=operator,proto3" json:"operator,omitempty"` // only the jobs of this operator; empty means all operators
 	Search        *Search `protobuf:"bytes,6,opt,name=search,proto3" json:"search,omitempty"`     // only jobs whose audit record matches this search
 	unknownFields protoimpl.UnknownFields

@@ -162,6 +162,8 @@ func (r *rerun) uploadOwnFiles(ctx context.Context, o *jobview.Ordering, list *c
 	}
 
 	again := order.Request{Target: target.Fold(left.Names), Method: client.MethodSteps, Options: o.Request.Options}
+	again.Options.Continues = r.job.ID
+	again.Options.Private = again.Options.Private || order.TermsOf(r.job).Private
 	if !again.Options.IsReachDecided() {
 		again.Options.SetDelegate(r.job.Delegate)
 	}

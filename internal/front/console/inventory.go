@@ -110,13 +110,19 @@ func (d *inventoryPage) takeResponse(r *apipb.InventoryResponse) {
 		d.Changes, d.Pager = cutPage(d.Query, doc.Changes, itemsPerPage)
 		return
 	}
-	doc, holders := document.InventoryOf(d.Section, r), make(map[string]int)
-	for _, item := range doc.Items {
-		holders[item.Name] += len(item.Machines)
-	}
+	doc := document.FoldedInventoryOf(d.Section, r)
 	d.Gaps = doc.Describe()
-	doc.Items, d.Pager = cutPage(d.Query, doc.Items, itemsPerPage)
+	var shown []document.InventoryItem
+	shown, d.Pager = cutPage(d.Query, doc.Items, itemsPerPage)
+
+	holders := make(map[string]int)
 	for _, item := range doc.Items {
+		if slices.ContainsFunc(shown, func(other document.InventoryItem) bool { return other.Name == item.Name }) {
+			holders[item.Name] += len(item.ListMachines())
+		}
+	}
+	for _, item := range shown {
+		item.Machines = item.ListMachines()
 		share := 1000 * len(item.Machines) / max(holders[item.Name], 1)
 		d.Items = append(d.Items, inventoryRow{item, target.Fold(item.Machines), share})
 	}

@@ -171,19 +171,6 @@ func (s *Sender) Upload(ctx context.Context, path string, opt client.SendOptions
 	return s.Conn.Send(ctx, path, opt)
 }
 
-// UploadEach is Upload for files that differ between the machines of a request.
-func (s *Sender) UploadEach(
-	ctx context.Context, r Request, path string, each client.Each, opt client.SendOptions,
-) (*client.Sent, error) {
-	c, err := s.NewClient(ctx, &r)
-	if err != nil {
-		return nil, err
-	}
-	opt.Reconnect = s.Reconnect
-	s.Face.BeginUpload(&opt)
-	return c.SendEach(ctx, path, each, opt)
-}
-
 // HeldMachines returns the folded machines that get a timed order only at its start, so that the overlord must run
 // then. It returns "" if there are none, or if the overlord does not say.
 func (s *Sender) HeldMachines(ctx context.Context, job *client.Job) string {

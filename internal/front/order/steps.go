@@ -10,8 +10,6 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/text/lazyregexp"
-	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
@@ -23,20 +21,6 @@ func (s *Sender) UploadSteps(ctx context.Context, list *client.Steps) ([]byte, e
 	opt := client.SendOptions{Reconnect: s.Reconnect}
 	s.Face.BeginUpload(&opt)
 	return s.Conn.SendSteps(ctx, list, opt)
-}
-
-// UploadOwnFiles makes and sends the files of a list that differ between the machines of a request.
-func (s *Sender) UploadOwnFiles(ctx context.Context, r Request, list *client.Steps) error {
-	if !list.HasOwnFiles() {
-		return nil
-	}
-	c, err := s.NewClient(ctx, &r)
-	if err != nil {
-		return err
-	}
-	opt := client.SendOptions{Reconnect: s.Reconnect}
-	s.Face.BeginUpload(&opt)
-	return r.explainNoMatch(c.SendOwnFiles(ctx, list, opt))
 }
 
 // StartAtFailures lets each machine begin at the step that failed in a closed job. o has the options of the
@@ -104,23 +88,6 @@ func (s *Sender) reportUndoneSteps(ctx context.Context, job *client.JobInfo, sch
 		}
 	}
 	return err
-}
-
-// variableArgument matches the arguments of a line that record the variables of a template.
-var variableArgument = lazyregexp.New(` (vars_file|vars\.[^ =]+)=`)
-
-// reportLostVariables reports the rerun of a list whose templates lack variables of the job.
-func reportLostVariables(ctx context.Context, job *client.JobInfo, line string) {
-	var lost []string
-	for _, found := range variableArgument().FindAllStringSubmatch(job.Line, -1) {
-		if !strings.Contains(line, found[0]) {
-			lost = append(lost, strings.NewReplacer("vars_file", "--vars", "vars.", "--var ").Replace(found[1]))
-		}
-	}
-	if len(lost) > 0 {
-		const text = "job %s also had %s; specify that again"
-		mistake.Report(ctx, fmt.Sprintf(text, job.ID, strings.Join(nameset.Sort(lost), ", ")))
-	}
 }
 
 // CanContinue reports whether a closed job has steps that are done, which --from-failed would safely leave out. It is

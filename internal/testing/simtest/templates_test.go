@@ -159,3 +159,23 @@ func TestStepsWithTemplatesGoOnFromTheFailedStep(t *testing.T) {
 		s.wantFile("second/own", "m01 1")
 	})
 }
+
+func TestRerunOfAPrivateTemplateKeepsItsVariablesAndItsMode(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(1)
+		noError(t, os.Chmod(s.write("own", "{{ .vars.v | default 0 }}"), 0o644))
+		to := s.path("later/copied")
+		s.write("steps.yaml", "- {copy: own, to: "+to+", template: true}")
+		job := s.root.do("steps steps.yaml m01 --var v=1 --private --async").word()
+		s.root.ends(3, "job watch "+job)
+
+		s.makeDir("later")
+		s.root.ends(2, "job rerun "+job+" --steps steps.yaml").tells("may have had --var")
+		s.root.ends(2, "copy own m01:"+to+" --template --rerun "+job).tells("may have had --var")
+		s.root.do("job rerun " + job + " --steps steps.yaml --var v=1")
+		s.wantFile("later/copied", "1")
+		if info, err := os.Stat(to); err != nil || info.Mode() != 0o600 {
+			t.Errorf("the file is %v, %v; want the mode 0600", info, err)
+		}
+	})
+}

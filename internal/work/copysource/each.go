@@ -183,9 +183,9 @@ func (e *Each) walk(set *templates.Set, v *Variant) error {
 	v.Tree.Exclude = e.Exclude
 	v.Tree.Unreadable = func(_ string, err error) error { return err }
 	err := v.Tree.Walk(func(local string, entry blob.Entry, info fs.FileInfo) error {
-		isRelativeLink := entry.Type == blob.Link && !path.IsAbs(entry.Target)
-		if e.PerMachine && isRelativeLink && !filepath.IsLocal(path.Join(path.Dir(entry.Path), entry.Target)) {
-			return call.Errorf(call.Invalid, "%s is a link that leads out of %s, so it would be broken on the "+
+		leadsOut := path.IsAbs(entry.Target) || !filepath.IsLocal(path.Join(path.Dir(entry.Path), entry.Target))
+		if e.PerMachine && entry.Type == blob.Link && leadsOut {
+			return call.Errorf(call.Invalid, "%s is a link that leads out of %s, so its file would not reach the "+
 				"machine; put the file in its place, as cp -rL does", filepath.Join(typed, entry.Path), typed)
 		}
 		if e.PerMachine { // Machines with equal files then share a manifest.

@@ -21,6 +21,7 @@ func listInternalFunctions() template.FuncMap {
 		"lookup" + optionalSuffix: func(v any, path string) (any, error) { return dropMissing(lookUpPath(v, path)) },
 		"index" + optionalSuffix:  func(v any, keys ...any) (any, error) { return dropMissing(lookUpKeys(v, keys...)) },
 		"condition":               readCondition,
+		"whole":                   checkWhole,
 		"write":                   formatOutput,
 	}
 }
@@ -55,6 +56,7 @@ func (r *rewriter) rewriteList(list *parse.ListNode) {
 			n.Pipe.Cmds = append(n.Pipe.Cmds, newCommand(n.Pos, "condition"))
 		case *parse.RangeNode:
 			r.rewriteBranch(&n.BranchNode)
+			n.Pipe.Cmds = append(n.Pipe.Cmds, newCommand(n.Pos, "whole"))
 		case *parse.TemplateNode:
 			r.rewritePipe(n.Pipe)
 		}

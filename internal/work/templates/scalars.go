@@ -55,6 +55,14 @@ func readCondition(v any) (any, error) {
 	return checkUsable(v)
 }
 
+func isBool(v any) bool {
+	if s, isSpelled := v.(spelled); isSpelled {
+		return !strings.Contains(string(s), ".")
+	}
+	_, is := v.(bool)
+	return is
+}
+
 func isNumber(v any) bool {
 	switch v.(type) {
 	case int, float64:
@@ -70,10 +78,8 @@ func isEqual(a, b any) (bool, error) {
 		return false, err
 	}
 
-	_, aIsBool := a.(bool)
-	_, bIsBool := b.(bool)
 	switch {
-	case aIsBool || bIsBool:
+	case isBool(a) || isBool(b):
 		x, errX := input.Bool(words[0])
 		y, errY := input.Bool(words[1])
 		return errX == nil && errY == nil && x == y, nil
@@ -160,6 +166,11 @@ func (o operand) Format(out fmt.State, verb rune) {
 		value, err = input.Whole(o.text)
 	case 'f', 'e', 'g':
 		value, err = input.Number(o.text)
+	case 't':
+		value, err = input.Bool(o.text)
+	}
+	if verb == 'o' && strings.HasPrefix(o.text, "0") { // A mode such as 0644 is octal already.
+		value, err = strconv.ParseInt(o.text, 0, 64)
 	}
 	*o.err = cmp.Or(*o.err, err)
 	fmt.Fprintf(out, fmt.FormatString(out, verb), value)

@@ -132,6 +132,7 @@ var goodTemplates = map[string]string{
 	`{{eq .vars.tls false}} {{eq .vars.typed.b 1}} {{eq .vars.version "1.1"}} {{ne .vars.port "8080"}}`:       "true true false false",
 	`{{printf "%.1f %s %03d" .vars.typed.b .vars.port "08"}} {{b64enc .vars.pin}} {{hasKey .facts.site "x"}}`: "1.0 8080 008 MTIzNDU2 false",
 
+	`{{eq .vars.typed.a "off"}} {{printf "%t %04o %o" .vars.typed.a .vars.mode 8}}`: "true false 0644 10",
 	`{{define "x"}}{{.name}}{{end}}{{$f := .facts}}{{template "x" .}} {{$f.ip}} {{(first (machines "@db")).name}}`: "web010 " +
 		"10.0.1.1 db2",
 	"${#a[@]} {%d} {{`{% if %}`}}\r\n": "${#a[@]} {%d} {% if %}\r\n",
@@ -211,7 +212,10 @@ func TestNoDefaultHidesAFactWhoseProgramFailed(t *testing.T) {
 	for _, site := range []string{``, `"site":{"size":1},`} {
 		fleet := newFleet()
 		fleet.machines[0].Facts = []byte(`{` + site + `"os":"debian","problems":["colour: exit 1"]}`)
-		for _, text := range []string{`{{.facts.site.colour | default "none"}}`, `{{hasKey .facts.site "colour"}}`} {
+		for _, text := range []string{
+			`{{.facts.site.colour | default "none"}}`, `{{hasKey .facts.site "colour"}}`,
+			`{{range .facts.site}}{{end}}`, `{{toJson .facts.site}}`,
+		} {
 			_, err := render(t.Context(), fleet, "all:", []string{"db10"}, text)
 			if err == nil || !strings.Contains(err.Error(), "could not gather all facts") {
 				t.Errorf("%s gives %v; want an unknown value", text, err)

@@ -15,6 +15,19 @@ import (
 // partialFacts is a mapping of facts from a machine that could not gather all. A key that it lacks is unknown.
 type partialFacts map[string]any
 
+var errPartial = refuse("the machine could not gather all facts, so they cannot be used as a whole; see its facts.problems")
+
+// MarshalText refuses to encode facts of which some are lacking.
+func (partialFacts) MarshalText() ([]byte, error) { return nil, errPartial }
+
+// checkWhole refuses to list facts of which some are lacking.
+func checkWhole(v any) (any, error) {
+	if _, isPartial := v.(partialFacts); isPartial {
+		return nil, errPartial
+	}
+	return v, nil
+}
+
 // valueError says why a value cannot be used. It also stands in the place of such a value.
 type valueError struct {
 	text      string

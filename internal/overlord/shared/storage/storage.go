@@ -28,8 +28,8 @@ import (
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
-	"dominion/internal/wire/enrol"
 	"dominion/internal/trust/seal"
+	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
 )
 
