@@ -9,6 +9,7 @@ import (
 	"hash"
 	"io"
 	"os"
+	"sync"
 	"time"
 
 	"dominion/call"
@@ -19,6 +20,9 @@ const (
 	uploadLife   = 24 * time.Hour // an idle upload is removed after this time
 	uploadIdle   = time.Minute    // or after this one, if space runs out
 )
+
+// pieces has the buffers of uploads. A batch may have thousands of small files.
+var pieces = sync.Pool{New: func() any { return new([piece]byte) }}
 
 // UploadID names a file during its upload, before its digest is known.
 type UploadID [16]byte
@@ -75,12 +79,13 @@ func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offs
 	if err := f.Truncate(u.have); err != nil { // drops the remains of a failed write
 		return u.have, fmt.Errorf("save the uploaded data: %w", err)
 	}
-	buf := make([]byte, piece)
-	if err := u.summed(f, buf); err != nil {
+	if err := u.summed(f); err != nil {
 		return u.have, err
 	}
+	buf, _ := pieces.Get().(*[piece]byte)
+	defer pieces.Put(buf)
 	for ctx.Err() == nil {
-		n, err := from.Read(buf)
+		n, err := from.Read(buf[:])
 		if n > 0 {
 			if err := s.append(f, u, buf[:n]); err != nil {
 				s.forget(id, u)
@@ -125,12 +130,12 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 }
 
 // summed hashes the bytes that an earlier process received, if sum is nil.
-func (u *upload) summed(f *os.File, buf []byte) error {
+func (u *upload) summed(f *os.File) error {
 	if u.sum != nil {
 		return nil
 	}
 	sum := sha256.New()
-	if n, err := io.CopyBuffer(sum, io.NewSectionReader(f, 0, u.have), buf); err != nil || n != u.have {
+	if n, err := io.CopyBuffer(sum, io.NewSectionReader(f, 0, u.have), make([]byte, piece)); err != nil || n != u.have {
 		return fmt.Errorf("read the data already uploaded: got %d of %d bytes: %w", n, u.have, err)
 	}
 	u.sum = sum
@@ -150,7 +155,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 		return fmt.Errorf("save the uploaded file: %w", err)
 	}
 	defer f.Close()
-	if err := u.summed(f, make([]byte, piece)); err != nil {
+	if err := u.summed(f); err != nil {
 		return err
 	}
 	if got := Digest(u.sum.Sum(nil)); u.have != size || got != d && !isPack(f, size, d) {

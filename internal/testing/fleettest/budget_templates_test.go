@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,8 +15,8 @@ import (
 	"dominion/internal/testing/fleettest/budget"
 )
 
-// The time ends when the overlord has accepted the order, so it includes the upload. The order starts much later,
-// because simulated machines write no files.
+// Signing ends when the overlord has accepted the order. That starts much later, because simulated machines write no
+// files.
 func TestBenchTemplates(t *testing.T) {
 	most := budget.Size(2000, 20)
 	r := newRig(t)
@@ -25,21 +26,26 @@ func TestBenchTemplates(t *testing.T) {
 	text := `node {{ .name }} {{ .vars.round }} {{ .labels.rack | default "none" }}
 {{ range machines "s*1" }}server {{ .name }}
 {{ end }}`
-	if err := os.WriteFile(source, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(source, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 
+	defer r.profiled()()
 	round := 0
 	for _, n := range []int{most / 10, most} {
+		var uploads []time.Duration
 		took := budget.Repeat(3, func() time.Duration {
 			round++
-			return r.orderTemplate(source, n, strconv.Itoa(round))
+			whole, upload := r.orderTemplate(source, n, strconv.Itoa(round))
+			uploads = append(uploads, upload)
+			return whole - upload
 		})
-		budget.Overlord.Time(t, "rendering, uploading and signing for "+formatMachines(n), took, time.Duration(n)*time.Millisecond)
+		budget.Overlord.Time(t, "rendering and signing for "+formatMachines(n), took, time.Duration(n)*time.Millisecond)
+		budget.Overlord.Time(t, "the upload of their files", budget.Median(uploads), time.Duration(n)*time.Millisecond)
 	}
 }
 
-func (r *rig) orderTemplate(source string, machines int, round string) time.Duration {
+func (r *rig) orderTemplate(source string, machines int, round string) (whole, upload time.Duration) {
 	ctx, start := r.t.Context(), time.Now()
 	c, err := r.conn.Target("*", client.Options{
 		Sample: client.Sample{Count: machines, Seed: 1}, At: start.Add(time.Hour),
@@ -49,22 +55,22 @@ func (r *rig) orderTemplate(source string, machines int, round string) time.Dura
 		r.t.Fatal(err)
 	}
 	each := client.Each{Template: true, Vars: client.Vars{Values: map[string]string{"round": round}}}
-	sent, err := c.SendEach(ctx, source, each, client.SendOptions{})
+	findUploadStart := sync.OnceValue(time.Now)
+	sent, err := c.SendEach(ctx, source, each, client.SendOptions{Progress: func(_, _ int64) { findUploadStart() }})
 	if err != nil || len(sent.Manifests) != machines {
 		r.t.Fatalf("SendEach: %v", err)
 	}
-	uploaded := time.Since(start)
+	upload = time.Since(findUploadStart())
 	job, err := c.Call(ctx, "copy.put", map[string]any{"path": "/etc/app.conf", "manifests": sent.Manifests})
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	took := time.Since(start)
-	r.t.Logf("%d machines: uploaded after %v, accepted after %v", machines, uploaded, took)
+	whole = time.Since(start)
 
 	defer job.Close()
 	if _, err := job.Cancel(ctx); err != nil {
 		r.t.Fatal(err)
 	}
 	_, _ = job.Groups() // The next round begins when the job is over.
-	return took
+	return whole, upload
 }

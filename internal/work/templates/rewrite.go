@@ -21,6 +21,7 @@ func listInternalFunctions() template.FuncMap {
 		"lookup" + optionalSuffix: func(v any, path string) (any, error) { return dropMissing(lookUpPath(v, path)) },
 		"index" + optionalSuffix:  func(v any, keys ...any) (any, error) { return dropMissing(lookUpKeys(v, keys...)) },
 		"condition":               readCondition,
+		"writePath":               formatPath,
 		"whole":                   checkWhole,
 		"write":                   formatOutput,
 	}
@@ -43,11 +44,7 @@ func (r *rewriter) rewriteList(list *parse.ListNode) {
 				r.jinjaAt = int(n.Pos) + at[0]
 			}
 		case *parse.ActionNode:
-			source := n.Pipe.String()
-			r.rewritePipe(n.Pipe)
-			if len(n.Pipe.Decl) == 0 {
-				n.Pipe.Cmds = append(n.Pipe.Cmds, newCommand(n.Pos, "write", newString(n.Pos, source)))
-			}
+			r.rewriteAction(n.Pipe)
 		case *parse.IfNode:
 			r.rewriteBranch(&n.BranchNode)
 			n.Pipe.Cmds = append(n.Pipe.Cmds, newCommand(n.Pos, "condition"))
@@ -61,6 +58,23 @@ func (r *rewriter) rewriteList(list *parse.ListNode) {
 			r.rewritePipe(n.Pipe)
 		}
 	}
+}
+
+func (r *rewriter) rewriteAction(pipe *parse.PipeNode) {
+	source := pipe.String()
+	r.rewritePipe(pipe)
+	if len(pipe.Decl) > 0 {
+		return
+	}
+
+	// Most actions only print a value. Each call of a function is reflection, so they get one in place of two.
+	inner, isPipe := pipe.Cmds[0].Args[0].(*parse.PipeNode)
+	isAlone := isPipe && len(pipe.Cmds) == 1 && len(pipe.Cmds[0].Args) == 1
+	if isAlone && findFunction(inner.Cmds[0]) == "lookup" {
+		pipe.Cmds[0] = newCommand(pipe.Pos, "writePath", inner.Cmds[0].Args[1:]...)
+		return
+	}
+	pipe.Cmds = append(pipe.Cmds, newCommand(pipe.Pos, "write", newString(pipe.Pos, source)))
 }
 
 func (r *rewriter) rewriteBranch(n *parse.BranchNode) {

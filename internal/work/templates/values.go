@@ -67,7 +67,10 @@ func lookUpPath(from any, path string) (any, error) {
 		key, keys, hasKey = strings.Cut(keys, ".")
 		v, err = lookUpKey(v, key)
 	}
-	return v, explainLookUp(err, from, path)
+	if err != nil {
+		return nil, explainLookUp(err, from, path)
+	}
+	return v, nil
 }
 
 // lookUpKeys is the function index.
@@ -145,6 +148,15 @@ func lookUpKey(v, key any) (any, error) {
 // formatOutput returns the text of an action. source is the action as it was written.
 func formatOutput(source string, v any) (string, error) {
 	return formatValue(v, source)
+}
+
+// formatPath is formatOutput for the result of lookUpPath.
+func formatPath(from any, path string) (string, error) {
+	v, err := lookUpPath(from, path)
+	if err != nil {
+		return "", err
+	}
+	return formatValue(v, cmp.Or(path, "the dot"))
 }
 
 // formatValue returns the text of a single value. what names the value in an error, and may be empty.
