@@ -182,7 +182,8 @@ class Client:
         variables: Variables = None,
     ) -> list[str]:
         """Write the files that copy would send to directory/MACHINE/path, and return the machines."""
-        flags = program.flags(template=template or not per_machine, per_machine=per_machine, render=os.fspath(directory))
+        flags = program.flags(template=template or not per_machine, per_machine=per_machine)
+        flags += program.flags(render=os.fspath(directory))
         with _name_variables(variables) as named:
             return list(self._ask(["copy", *flags, *named], os.fspath(source), f"{target}:{path}")["machines"])
 
