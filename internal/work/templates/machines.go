@@ -60,7 +60,8 @@ func (e *fleetError) Unwrap() error { return e.error }
 
 // Load asks for those values of an order's machines that the parsed templates may use.
 func (s *Set) Load(ctx context.Context, names []string) error {
-	if s.words["groups"] || s.words["vars"] && len(s.vars.groups) > 0 {
+	readsVarsOfGroups := s.words["vars"] && len(s.vars.groups) > 0
+	if s.words["groups"] || readsVarsOfGroups {
 		if err := s.loadGroups(ctx); err != nil {
 			return err
 		}

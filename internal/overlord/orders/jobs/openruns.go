@@ -36,7 +36,8 @@ func (jm *Manager) findOpenRun(ctx context.Context, text string) (*OpenRun, erro
 		return nil, err
 	}
 	view := jm.findView(ctx, run.Job)
-	if jm.isHidden(ctx, run.Job) || view != nil && view.mixed {
+	isPartlyHidden := view != nil && view.mixed
+	if jm.isHidden(ctx, run.Job) || isPartlyHidden {
 		return nil, nil
 	}
 	return run, nil
