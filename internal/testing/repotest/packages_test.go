@@ -17,7 +17,7 @@ var (
 		`|front|cli|testing|sys/(process|bus)|wire/session)(/|$)`)
 	// clientLibrary matches the libraries that the client may bring into a user's program.
 	clientLibrary = regexp.MustCompile(`^(cel\.dev/cel-go|connectrpc\.com/connect|github\.com/netresearch/go-cron` +
-		`|github\.com/klauspost/compress` +
+		`|github\.com/klauspost/compress|github\.com/go-sprout/sprout` +
 		`|go\.yaml\.in/yaml|golang\.org/x/(crypto|mod|sync|sys|text)|google\.golang\.org/protobuf|mvdan\.cc/sh)(/|$)`)
 )
 

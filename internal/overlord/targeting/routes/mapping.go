@@ -92,11 +92,12 @@ func (rt *Router) countPending(ctx context.Context) *uint32 {
 	ctx, stop := context.WithTimeout(ctx, pendingWait)
 	defer stop()
 
-	n, err := rt.Storage.PendingCount(ctx)
+	// The rejected requests count too, because cert pending lists them, and names a site by this number.
+	requests, err := rt.Storage.DB.Pendings(ctx)
 	if err != nil {
 		return nil
 	}
-	return new(uint32(n))
+	return new(uint32(len(requests)))
 }
 
 // describeOwn returns the machines of a page.

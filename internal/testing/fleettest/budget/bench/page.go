@@ -70,8 +70,6 @@ var pageTables = map[string][]pageTable{
 			"`copy` of 5,000 new files.*`rsync -a`",
 			"the same with nothing changed",
 			"`fetch` of that tree",
-			"`copy --template`.* a change",
-			"`copy --template`.* no change",
 			"`forward` of 256 MiB from",
 			"confd's reply to a role query.*`ganeti-confd`",
 		}},
