@@ -275,7 +275,7 @@ func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, 
 		j, err := jm.Storage.DB.Job(ctx, id)
 		switch {
 		case errors.Is(err, store.ErrNotFound):
-			return nil, j, jm.noJob(id)
+			return nil, j, jm.noJob(ctx, id)
 		case err != nil || !j.Closed.IsZero():
 			return nil, j, err
 		case jm.isHeld(id) && jm.Storage.Held():
@@ -429,7 +429,7 @@ func (jm *Manager) oneJob(ctx context.Context, text string) (store.Job, error) {
 	}
 	row, err := jm.Storage.DB.Job(ctx, id)
 	if errors.Is(err, store.ErrNotFound) || err == nil && jm.isHidden(ctx, row) {
-		err = jm.noJob(id)
+		err = jm.noJob(ctx, id)
 	}
 	return row, err
 }
@@ -481,8 +481,12 @@ func (jm *Manager) jobPB(j store.Job) *apipb.Job {
 	return out
 }
 
-// noJob returns the error for a job that is not in the store.
-func (jm *Manager) noJob(id call.JobID) error {
+// noJob returns the error for a job that is not in the store, or is hidden. It must not tell which of the two.
+func (jm *Manager) noJob(ctx context.Context, id call.JobID) error {
+	if !caller.ViewOf(ctx).HasAll(policy.Jobs) {
+		return call.Errorf(call.NotFound, "no job %s is visible to you; the jobs of other operators need the right "+
+			"\"read: jobs\"; see: dominion whoami", id)
+	}
 	if schedules.IsRun(id) && time.Since(id.Time()) < call.MaxLife {
 		return call.Errorf(call.NotFound, "no job %s yet; a scheduled run becomes a job once its machines have "+
 			"reported or timed out; until then, it can be cancelled only by removing the schedule; see: dominion "+

@@ -15,6 +15,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/modules/metric"
 	"dominion/internal/overlord/orders/files"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
@@ -436,10 +437,16 @@ func (r *Running) forget() {
 	}
 }
 
-// busy reports whether the process should wait for the job before it ends. Terminals and tunnels are cut.
+// busy reports whether the process should wait for the job before it ends. Terminals, tunnels and samples are cut.
 func (r *Running) busy() bool {
-	return !stream.Opens(r.Run.Plan.Order.Method) && r.Run.Busy(func(machine string) bool { return r.jm.Fleet.Session(machine) != nil })
+	if stream.Opens(r.Run.Plan.Order.Method) || r.streamsSamples() {
+		return false
+	}
+	return r.Run.Busy(func(machine string) bool { return r.jm.Fleet.Session(machine) != nil })
 }
+
+// streamsSamples reports whether the job only feeds the graphs of its watcher.
+func (r *Running) streamsSamples() bool { return r.Run.Plan.Order.Method == metric.WatchMethod }
 
 // FilesOf returns the files that the open jobs of an order let a peer read.
 func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Copy) {

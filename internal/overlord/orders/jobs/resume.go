@@ -84,6 +84,9 @@ func (jm *Manager) start(loaded []*Running) {
 		r.refuseAgain()
 		r.review()
 		jm.Background.Go(func() { jm.carryOut(r) })
+		if r.streamsSamples() && !r.Run.Plan.Part { // Nobody can read them any more. A parent cancels its own order.
+			jm.Background.Go(func() { jm.Withdraw(r, jm.Config.Name) })
+		}
 	}
 	jm.keepStops()
 }
