@@ -3,6 +3,11 @@
 package console
 
 import (
+	"fmt"
+	"html/template"
+	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,5 +51,27 @@ func checkTablesWithLongNames(t *testing.T) {
 		b.open(path)
 		b.await("main", text)
 		b.checkTables(path)
+	}
+
+	// The table has room for these values, so they stay on one line.
+	tree := &apipb.TreeMinionsResponse{Summary: &apipb.TreeSummary{}, Minions: []*apipb.TreeMinion{
+		{Via: "berlin/potsdam", Minion: &apipb.Minion{Name: "app01", AgentVersion: "0.6.0+237.gff105a87"}},
+	}}
+	c := startConsole(t, Options{Conn: f.Conn}).Console
+	page := c.render("layout", frame{Still: true, Body: template.HTML(showWith(t, c, c.showMachines, "/machines", tree))})
+	server := http.NewServeMux()
+	server.Handle("/static/console.css", http.FileServerFS(files))
+	server.HandleFunc("/{$}", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, page) })
+	site := httptest.NewServer(server)
+	defer site.Close()
+	b.do(chromedp.Navigate(site.URL))
+	b.await("#machines", "berlin/potsdam", "0.6.0+237.gff105a87")
+	lines := evaluate[[]int](b, `[...document.querySelectorAll("td.via, td.version")].map(cell => {
+		const text = new Range()
+		text.selectNodeContents(cell)
+		return new Set([...text.getClientRects()].filter(r => r.width > 0).map(r => r.top)).size
+	})`)
+	if !slices.Equal(lines, []int{1, 1}) {
+		t.Errorf("the version and the path have %v lines; want one each", lines)
 	}
 }

@@ -57,11 +57,13 @@ type Console struct {
 	// spawn starts work that outlasts its request. Run sets it, and waits for that work.
 	spawn func(work func(context.Context))
 
-	lastSeen     atomic.Int64 // It is the time of the last request or update, in Unix milliseconds.
-	question     atomic.Pointer[Question]
-	verification atomic.Pointer[verification]
-	sent         keptForms // sent has the forms of jobs, for a rerun. The overlord keeps no arguments.
-	drafts       keptForms
+	lastSeen atomic.Int64 // It is the time of the last request or update, in Unix milliseconds.
+	question atomic.Pointer[Question]
+
+	isViewLimited atomic.Bool // isViewLimited is that of the newest pulse, for the templates.
+	verification  atomic.Pointer[verification]
+	sent          keptForms // sent has the forms of jobs, for a rerun. The overlord keeps no arguments.
+	drafts        keptForms
 
 	fleets   shared[*fleet]
 	jobs     shared[*jobResults]

@@ -27,7 +27,7 @@ const (
 	maxOpenEvents = 1000
 )
 
-// watchMethod gives the samples for graphs. Lists leave its jobs out, since every look at a machine makes one.
+// watchMethod gives the samples for graphs. Lists fold or omit its jobs, since every look at a machine makes one.
 const watchMethod = metric.WatchMethod
 
 // fleet asks the overlord for what most pages show, once for all of them.
@@ -49,6 +49,8 @@ type pulse struct {
 	lack   error                 // It says why events or jobs are missing.
 	err    error                 // It says why the overlord gives no status.
 	since  time.Time             // It is the time of the first such error.
+
+	isViewLimited bool // isViewLimited reports whether the operator's rights may hide entries of a list.
 
 	// activeAt is when the audit log last grew, or the number of online machines changed.
 	activeAt time.Time
@@ -157,16 +159,18 @@ func (f *fleet) isResting(asked time.Time) bool {
 	return time.Since(asked) < min(quiet, longestRest)
 }
 
-// addOpenWork gives a pulse the open events and jobs.
+// addOpenWork gives a pulse the open events and jobs, and says whether these may be incomplete.
 func (f *fleet) addOpenWork(ctx context.Context, p *pulse) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		p.events, p.lack = listEvents(ctx, f.conn, &apipb.EventsRequest{Open: true, Limit: maxOpenEvents + 1})
 		slices.SortStableFunc(p.events, func(a, b document.Event) int { return cmp.Compare(b.Level, a.Level) })
 	})
+	var rightsErr error
+	wg.Go(func() { p.isViewLimited, rightsErr = askIsViewLimited(ctx, f.conn) })
 	jobs, err := f.conn.Jobs(ctx, client.JobFilter{Open: true})
 	wg.Wait()
-	p.jobs, p.lack = withoutGraphJobs(jobs), cmp.Or(p.lack, err)
+	p.jobs, p.lack = withoutGraphJobs(jobs), cmp.Or(p.lack, err, rightsErr)
 }
 
 func withoutGraphJobs(jobs []client.JobInfo) []client.JobInfo {

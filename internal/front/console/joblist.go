@@ -14,10 +14,11 @@ const jobsPerPage = 50
 
 type jobsPage struct {
 	searchNotes
-	Query query
-	Jobs  []client.JobInfo
-	Runs  foldedRuns
-	Older string
+	Query  query
+	Jobs   []client.JobInfo
+	Runs   foldedRuns
+	Graphs foldedRuns
+	Older  string
 }
 
 func (c *Console) showJobs(ctx context.Context, r *request) (view, error) {
@@ -60,7 +61,7 @@ func (c *Console) searchJobs(ctx context.Context, d *jobsPage, isLive bool) erro
 	if hasMore {
 		d.Older = d.Query.With("page", f.Before)
 	}
-	if len(d.Jobs)+d.Runs.Count == 0 {
+	if len(d.Jobs)+d.Runs.Count+d.Graphs.Count == 0 {
 		return idErr // It may say that the text fits several ids.
 	}
 	c.addStages(ctx, d.Jobs)
@@ -94,15 +95,17 @@ func (c *Console) readJobPage(
 	return page[:min(len(page), f.Limit)], nil
 }
 
-// takeJobs lists, folds or hides jobs until the page is full, and returns their number.
+// takeJobs lists or folds jobs until the page is full, and returns their number.
 func (d *jobsPage) takeJobs(jobs []client.JobInfo) int {
-	showsGraphs := d.Query.Get("method") != "" || d.Query.Get("q") == watchMethod
+	showsGraphs := d.Query.Has("graphs") || d.Query.Get("method") != "" || d.Query.Get("q") == watchMethod
 	for i, job := range jobs {
 		isListed := slices.ContainsFunc(d.Jobs, func(j client.JobInfo) bool { return j.ID == job.ID })
 		switch {
 		case len(d.Jobs) == jobsPerPage:
 			return i
-		case isListed, job.Method == watchMethod && !showsGraphs:
+		case isListed:
+		case job.Method == watchMethod && !showsGraphs:
+			d.Graphs.add(job)
 		case document.IsOKRun(job) && !d.Query.Has("runs"):
 			d.Runs.add(job)
 		default:

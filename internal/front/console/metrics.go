@@ -74,12 +74,16 @@ type timedReading struct {
 
 func (c *Console) showMetrics(ctx context.Context, r *request) (view, error) {
 	expr := cmp.Or(readPicked(r.query.Values), "*")
-	v := view{template: "metrics", title: "Metrics for " + ui.Shorten(expr, 60), section: "machines", every: pulseEvery}
+	subject := expr
+	if expr == "*" {
+		subject = "all machines"
+	}
+	v := view{template: "metrics", title: "Metrics for " + ui.Shorten(subject, 60), section: "machines", every: pulseEvery}
 	l, err := r.listMachines(ctx)
 	if err != nil {
 		return v, err
 	}
-	v.data = map[string]any{"Target": expr, "Metrics": c.sampleMetrics(r, l, expr)}
+	v.data = map[string]any{"Target": expr, "Subject": subject, "Metrics": c.sampleMetrics(r, l, expr)}
 	return v, nil
 }
 

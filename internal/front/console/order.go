@@ -23,6 +23,7 @@ import (
 	"dominion/internal/trust/roster"
 	"dominion/internal/work/mistake"
 	"dominion/module"
+	"dominion/target"
 )
 
 const defaultMethod = "command.shell"
@@ -56,6 +57,8 @@ type draft struct {
 
 	Problem        string // It says why the order cannot be sent.
 	Notes          notes
+	Denials        notes // Denials say where the policy or the roster denies the order, and why.
+	IsRefused      bool  // IsRefused reports whether a denial keeps the order from all machines.
 	Mistakes       notes
 	NeedsForce     bool // NeedsForce reports whether the order is refused unless the operator insists.
 	Count          int
@@ -149,6 +152,9 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	if err := cmp.Or(optErr, c.resolveDraft(ctx, l, d, argsErr == nil), argsErr); err != nil {
 		d.Problem = ui.Shorten(describeError(err), 1500)
 	}
+	if !dryRun && d.prepared != nil && d.Count > 0 {
+		c.forecastDenials(ctx, d)
+	}
 	if !dryRun && d.weighMistakes(ctx) {
 		flags = append(flags, "--force")
 	}
@@ -159,6 +165,21 @@ func (c *Console) readDraft(ctx context.Context, r *request, form url.Values, dr
 	d.Command = ui.Shorten(c.commandLine(slices.Concat(head, words.page, flags)...), 20000)
 	d.asked = c.commandLine(slices.Concat(head, words.asked, flags)...)
 	return d, nil
+}
+
+// forecastDenials fills in what --dry-run says of the operator's rights. Only the overlord refuses an order.
+func (c *Console) forecastDenials(ctx context.Context, d *draft) {
+	check, err := d.prepared.CheckRights(ctx, c.conn)
+	if err != nil {
+		d.Notes.Tell("Your rights could not be checked: %s", describeError(err))
+		return
+	}
+	d.IsRefused = check.IsRefused
+	for _, v := range check.Verdicts {
+		if v.Answer == roster.AnswerDenied {
+			d.Denials.Tell("%s: %s", ui.Shorten(target.Readable(v.Machines), 300), v.Reason)
+		}
+	}
 }
 
 // hasForm reports whether a method needs neither a terminal nor a file.

@@ -72,6 +72,18 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 	return view{template: "overview", title: "Overview", section: "overview", data: d, every: pulseEvery}, nil
 }
 
+// scheduleAdvice is a notice without the command that shows its schedule.
+type scheduleAdvice struct{ Text, Schedule string }
+
+// findScheduleAdvice returns nil unless a notice ends with that command. A notice has no field for its schedule.
+func findScheduleAdvice(notice string) *scheduleAdvice {
+	text, name, found := strings.Cut(notice, "; see: dominion schedule show ")
+	if !found || strings.Contains(name, " ") {
+		return nil
+	}
+	return &scheduleAdvice{Text: text, Schedule: name}
+}
+
 // findOffline returns the first few machines of a folded list that are not connected.
 func (l *machineList) findOffline(folded string) (found []machinelist.Machine) {
 	names, _ := target.Unfold(folded) // Without names, the page shows the text of the status.

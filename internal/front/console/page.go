@@ -64,6 +64,9 @@ type frame struct {
 func (c *Console) newRequest(ctx context.Context, r *http.Request) *request {
 	c.noteVisit()
 	f, p := c.lookAtFleet(ctx)
+	if p.err == nil {
+		c.isViewLimited.Store(p.isViewLimited)
+	}
 	live := r.Header.Get("Accept") == "text/event-stream"
 	return &request{Request: r, query: query{r.URL.Path, r.URL.Query()}, fleet: f, pulse: p, live: live}
 }

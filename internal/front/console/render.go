@@ -45,13 +45,22 @@ func (c *Console) parseTemplates() (*template.Template, error) {
 		"jobArguments":  func(j client.JobInfo) string { return document.JobSummaryOf(&j).Arguments() },
 		"shortID":       func(id call.JobID) string { return ui.ShortJobID(id.String()) },
 		"state":         stateOf, "words": func(words ...string) []string { return words },
-		"findEventSource": findEventSource,
-		"jobCounts":       describeCounts, "listOffline": document.ListOffline,
+		"isViewLimited": c.isViewLimited.Load, "none": c.describeNone, "splitAtBreaks": splitAtBreaks,
+		"findEventSource": findEventSource, "findScheduleAdvice": findScheduleAdvice,
+		"jobCounts": describeCounts, "listOffline": document.ListOffline,
 		"module": func(method string) string { name, _, _ := strings.Cut(method, "."); return name },
 		"input": func(form interface{ Get(string) string }, key, label, example string) map[string]string {
 			return map[string]string{"Key": key, "Label": label, "Example": example, "Value": form.Get(key)}
 		},
 	}).ParseFS(files, "pages/*.html")
+}
+
+// splitAtBreaks divides a path or a version at the places where a line may end.
+func splitAtBreaks(text string) (parts []string) {
+	for part := range strings.SplitAfterSeq(text, "/") {
+		parts = append(parts, strings.SplitAfter(part, "+")...)
+	}
+	return parts
 }
 
 func formatBytes(n uint64) string { return phrase.BytesText(int64(n)) }

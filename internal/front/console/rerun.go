@@ -80,7 +80,7 @@ func (c *Console) refillForm(ctx context.Context, word string) (url.Values, note
 		told.Tell("That job does not record all its arguments, such as the user, or whether it was a dry run. "+
 			"Fill them in as in the earlier order: %s", cmp.Or(info.Line, "(removed)"))
 	case len(earlier.Arguments) > 0:
-		told.Tell("A job does not store its arguments. Fill them in as in the earlier order: %s", info.Line)
+		told.Tell("The form cannot fill in the arguments of that job. Copy them from its order: %s", info.Line)
 	}
 	if earlier.DryRun {
 		told.Tell("That job was a dry run. \"Dry run\" repeats it; \"Send the order\" makes the changes.")

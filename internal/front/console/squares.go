@@ -75,6 +75,9 @@ func (b *block) add(m *machinelist.Machine, hasEvent bool) {
 // Online counts the machines that are connected, with or without an event.
 func (b block) Online() int { return b.Connected + b.Events }
 
+// NotOnline counts the machines that the list of offline machines has.
+func (b block) NotOnline() int { return b.Away + b.Unreachable }
+
 // IsLarge reports whether the block takes the whole width.
 func (b block) IsLarge() bool { return b.All > largeBlock }
 

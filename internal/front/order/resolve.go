@@ -123,7 +123,7 @@ func (s *Sender) Preview(ctx context.Context, p *Prepared) (*document.Preview, e
 		Stages: document.StagesOf(p.Rollout),
 	}
 	if d.Count > 0 {
-		check, err := checkOwnOrder(ctx, s.Conn, schema.Name, p.Args, r.Names, request.PreviewAt)
+		check, err := p.CheckRights(ctx, s.Conn)
 		if err != nil {
 			return nil, err
 		}
@@ -145,4 +145,9 @@ func (s *Sender) Preview(ctx context.Context, p *Prepared) (*document.Preview, e
 		return nil, err
 	}
 	return d, nil
+}
+
+// CheckRights returns what the policy and the roster would answer to the order. It needs at least one machine.
+func (p *Prepared) CheckRights(ctx context.Context, conn *client.Conn) (document.Check, error) {
+	return checkOwnOrder(ctx, conn, p.Schema.Name, p.Args, p.Resolved.Names, p.Request.PreviewAt)
 }
