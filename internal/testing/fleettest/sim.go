@@ -141,6 +141,9 @@ func (s Simulation) Run(ctx context.Context) error {
 				Open:     func(*agent.Agent) (agent.Hooks, error) { return observer.NewHooks(inventory), nil },
 			})
 			wg.Go(func() { inventory.Run(ctx) })
+			if s.Items != nil { // Run would take up to a minute for its first look.
+				inventory.LookNow(ctx)
+			}
 		}
 		one, err := newSimulated(opt, ca)
 		if err != nil {
