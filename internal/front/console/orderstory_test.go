@@ -33,7 +33,8 @@ type orderScene struct {
 	dir   string // A machine's nginx has failed while this directory has the file broken-MACHINE.
 }
 
-func TestFleetBrowserGivesAndFindsOrders(t *testing.T) {
+// The names of the test and its subtests are a part of the overlord's socket, so they are short.
+func TestFleetBrowserOrders(t *testing.T) {
 	t.Parallel()
 	b := startBrowser(t)
 	b.failOnErrors()
