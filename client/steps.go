@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -25,11 +26,10 @@ const MethodSteps = steps.Method
 type Steps struct {
 	// DryRun makes each step show what it would change, as far as its method can.
 	DryRun bool
-	// Vars has the variables for the steps with template: true.
-	Vars Vars
 
 	file       *steps.File
-	hasSentOwn bool // hasSentOwn reports whether SendOwnFiles has completed the steps.
+	vars       *Vars // vars is nil until SetVars.
+	hasSentOwn bool  // hasSentOwn reports whether SendOwnFiles has completed the steps.
 }
 
 // StepsResult is one machine's output for a list of steps.
@@ -180,6 +180,12 @@ func (s *Steps) HasOwnFiles() bool {
 	return slices.ContainsFunc(s.file.Uploads, func(u steps.Upload) bool { return u.Kind.IsOn() })
 }
 
+// SetVars sets the variables for the steps with template: true.
+func (s *Steps) SetVars(vars Vars) { s.vars = &vars }
+
+// Vars returns what SetVars has set.
+func (s *Steps) Vars() Vars { return *cmp.Or(s.vars, new(Vars)) }
+
 // HasTemplate reports whether a step reads Vars.
 func (s *Steps) HasTemplate() bool {
 	return slices.ContainsFunc(s.file.Uploads, func(u steps.Upload) bool { return u.Kind.Template })
@@ -202,7 +208,7 @@ func (c *Client) SendOwnFiles(ctx context.Context, s *Steps, opt SendOptions) er
 	if len(sources) == 0 {
 		return nil
 	}
-	if _, err := c.readEach(ctx, callargs.MethodPut, s.Vars, sources...); err != nil {
+	if _, err := c.readEach(ctx, callargs.MethodPut, s.Vars(), sources...); err != nil {
 		return err
 	}
 
@@ -213,7 +219,7 @@ func (c *Client) SendOwnFiles(ctx context.Context, s *Steps, opt SendOptions) er
 		}
 		var note callargs.VarsNote
 		if source.Template {
-			note = s.Vars.makeNote()
+			note = s.Vars().makeNote()
 		}
 		s.file.SetManifests(uploads[i].Step, sent.Manifests, note)
 	}
@@ -224,7 +230,7 @@ func (c *Client) SendOwnFiles(ctx context.Context, s *Steps, opt SendOptions) er
 // RenderSteps is RenderEach for the steps with template or per_machine.
 func (c *Client) RenderSteps(ctx context.Context, s *Steps, dir string) ([]string, error) {
 	uploads, sources := s.listOwnFiles()
-	machines, err := c.readEach(ctx, "", s.Vars, sources...)
+	machines, err := c.readEach(ctx, "", s.Vars(), sources...)
 	for i := 0; err == nil && i < len(sources); i++ {
 		err = sources[i].WriteBelow(dir, uploads[i].To)
 	}

@@ -61,6 +61,12 @@ func (f *templateFlags) readVars(cmd *cobra.Command, hasTemplate bool) (vars cli
 	return vars, nil
 }
 
+func (f *templateFlags) setVars(cmd *cobra.Command, list *client.Steps) error {
+	vars, err := f.readVars(cmd, list.HasTemplate())
+	list.SetVars(vars)
+	return err
+}
+
 // renderLocally carries out --render. write gets the client for the order's target, and returns the machines.
 func (f *templateFlags) renderLocally(
 	ctx context.Context, o *jobview.Ordering, write func(*client.Client) ([]string, error),

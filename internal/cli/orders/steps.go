@@ -77,7 +77,7 @@ func (a *app) stepsCmd() *cobra.Command {
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 			list, err := a.readSteps(ctx, o.Sender.Conn, words[0])
 			if err == nil {
-				list.Vars, err = own.readVars(cmd, list.HasTemplate())
+				err = own.setVars(cmd, list)
 			}
 			if err != nil {
 				return order.Outcome{}, err
@@ -136,7 +136,7 @@ func (r *rerun) prepareSteps(ctx context.Context, o *jobview.Ordering) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
-	if list.Vars, err = r.templates.readVars(r.cmd, list.HasTemplate()); err != nil {
+	if err := r.templates.setVars(r.cmd, list); err != nil {
 		return nil, err
 	}
 	if err := r.uploadOwnFiles(ctx, o, list); err != nil {

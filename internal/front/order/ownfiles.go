@@ -34,7 +34,7 @@ func (s *Sender) UploadOwnFiles(ctx context.Context, r Request, list *client.Ste
 	}
 	c, err := s.NewClient(ctx, &r)
 	if err == nil && list.HasTemplate() {
-		err = s.reportHiddenVariables(ctx, &r.Options, list.Vars)
+		err = s.reportHiddenVariables(ctx, &r.Options, list.Vars())
 	}
 	if err != nil {
 		return err
