@@ -76,10 +76,10 @@ type Task struct {
 }
 
 // AlignPause rounds a pause so that it ends together with those of other tasks. Waking the process costs more than
-// most tasks do, and unaligned tasks would drift apart.
+// most tasks do, and unaligned tasks would drift apart. A long pause wakes the process too rarely to matter.
 func (co *Core) AlignPause(pause time.Duration) time.Duration {
 	const tick = time.Second / 2
-	if pause < tick {
+	if pause < tick || pause >= time.Minute {
 		return pause
 	}
 	sinceTick := time.Since(co.Started) % tick
