@@ -137,8 +137,10 @@ func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machine
 	for _, m := range l.Machines {
 		var named bool
 		at, named = target.Seek(names, m.Name, at)
-		hasState := state == "" || state == stateOf(m) || state == "offline" && !m.Connected
-		if named && hasState && (via == "" || via == cmp.Or(m.Via, "/")) {
+		countsAsOffline := state == "offline" && !m.Connected
+		hasState := state == "" || state == stateOf(m) || countsAsOffline
+		isAtSite := via == "" || via == cmp.Or(m.Via, "/")
+		if named && hasState && isAtSite {
 			found = append(found, m)
 		}
 	}

@@ -143,7 +143,8 @@ func readArguments(fields []formField, form url.Values) (w argumentWords) {
 func parseArguments(versions []module.Schema, words []string, form url.Values) ([]byte, error) {
 	args, err := module.ParseArgsOf(versions, words)
 	for _, f := range versions[0].Fields {
-		if err != nil && f.Required && form.Get(argumentPrefix+f.Name) == "" && !form.Has(emptyPrefix+f.Name) {
+		isUnfilled := form.Get(argumentPrefix+f.Name) == "" && !form.Has(emptyPrefix+f.Name)
+		if err != nil && f.Required && isUnfilled {
 			return nil, fmt.Errorf("fill in the field %s", f.Name)
 		}
 	}

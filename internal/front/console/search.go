@@ -130,7 +130,8 @@ type searchNotes struct {
 
 // addCommand adds the command of a reading that has found something. If none has, it adds that of the last one.
 func (n *searchNotes) addCommand(command string, hasFound, isLast bool) {
-	isNeeded := hasFound || isLast && len(n.Commands) == 0
+	isLastResort := isLast && len(n.Commands) == 0
+	isNeeded := hasFound || isLastResort
 	if isNeeded && !slices.Contains(n.Commands, command) {
 		n.Commands = append(n.Commands, command)
 	}
