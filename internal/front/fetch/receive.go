@@ -55,10 +55,11 @@ type receiver struct {
 
 	inheritances map[string]place.Inheritance // inheritances has those of the folders of openFolder, by name.
 
-	folders map[string]*os.Root // They stay open until commitReady.
-	changed map[string]bool     // changed has the folders with new names or modes, until syncChanged.
-	ready   []readyFile
-	files   int // It counts the files that have arrived.
+	folders  map[string]*os.Root // They stay open until commitReady.
+	changed  map[string]bool     // changed has the folders with new names or modes, until syncChanged.
+	ready    []readyFile
+	underWay *commit
+	files    int // It counts the files that have arrived.
 }
 
 func newReceiver(dir, machine, asked string) *receiver {
@@ -254,9 +255,10 @@ func (r *receiver) open(name string) (err error) {
 		r.file.Close()
 		r.file = nil
 	}
-	if r.countWaiting() >= maxWaiting() || r.frame.Size >= minResume {
+	if r.frame.Size >= minResume {
 		r.commitReady() // A note for resuming says that all earlier files are in place.
 	}
+	r.commitIfFull()
 	if r.folder, _, err = r.openFolder(path.Dir(name)); err != nil {
 		return err
 	}

@@ -38,9 +38,7 @@ func (r *receiver) holdFolder(name string) (*os.Root, error) {
 
 // holdParent prepares the way to a folder and its siblings. It may close all other folders.
 func (r *receiver) holdParent(name string) {
-	if r.countWaiting() >= maxWaiting() {
-		r.commitReady()
-	}
+	r.commitIfFull()
 	_, _ = r.holdFolder(path.Dir(name)) // The whole path serves instead, and explains any error.
 }
 
@@ -85,13 +83,14 @@ func (r *receiver) createFolder(name string) (isNew bool, _ error) {
 	return true, r.root.MkdirAll(name, 0o755)
 }
 
-// closeFolders closes all folders, except that of a file that is still being written.
-func (r *receiver) closeFolders() {
+// releaseFolders gives up all folders, except that of a file that is still being written. The caller closes them.
+func (r *receiver) releaseFolders() (released []*os.Root) {
 	for name, folder := range r.folders {
 		if r.file == nil || folder != r.folder {
-			folder.Close()
+			released = append(released, folder)
 			delete(r.folders, name)
 			delete(r.inheritances, name)
 		}
 	}
+	return released
 }

@@ -45,7 +45,7 @@ func (r *receiver) syncChanged() {
 		r.countUnwritten(".", err)
 	}
 	clear(r.changed)
-	r.closeFolders()
+	r.commitReady() // It closes the folders.
 }
 
 // syncDirs returns the first error. It skips a directory that the user may write to, but not read.

@@ -1,6 +1,7 @@
 package copy
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -30,6 +31,7 @@ type batch struct {
 
 type waitingFile struct {
 	at        *place.Place
+	as        place.As
 	isWritten bool
 	change
 }
@@ -54,37 +56,42 @@ func (p *putter) writeBatch(unfinished int) error {
 	if p.batch == nil {
 		return nil
 	}
-	err := p.startCommit()
+	p.startCommit()
+	var err error
 	for err == nil && len(p.underWay) > unfinished {
 		err = p.finishOldestBatch(nil)
 	}
 	return err
 }
 
-// startCommit writes the drafts of the waiting files, and puts them in place while the walk goes on.
-func (p *putter) startCommit() error {
+// startCommit writes the waiting files while the walk goes on.
+func (p *putter) startCommit() {
 	b := p.batch
+	for i := range b.files {
+		f := &b.files[i]
+		f.as = p.draftAs(f.entry, p.wantedNow(f.at, f.change))
+	}
+	b.commit.Go(func() { b.writeFiles(p.ctx) })
+	p.underWay = append(p.underWay, b)
+	p.batch = &batch{mostOpen: b.mostOpen}
+}
+
+func (b *batch) writeFiles(ctx context.Context) {
 	var drafts place.Batch
 	var added []*waitingFile
 	for i, f := range b.files {
-		if p.ctx.Err() != nil {
+		if ctx.Err() != nil {
 			drafts.Discard()
-			return context.Cause(p.ctx)
+			return
 		}
 		write := func(draft *os.File) error { return download.WriteAt(draft, f.verified, 0, f.entry.Sparse) }
-		if drafts.Add(f.at, p.draftAs(f.entry, p.wantedNow(f.at, f.change)), write) == nil {
+		if drafts.Add(f.at, f.as, write) == nil {
 			added = append(added, &b.files[i])
 		}
 	}
-
-	b.commit.Go(func() {
-		for i, err := range drafts.Commit() {
-			added[i].isWritten = err == nil
-		}
-	})
-	p.underWay = append(p.underWay, b)
-	p.batch = &batch{mostOpen: b.mostOpen}
-	return nil
+	for i, err := range drafts.Commit() {
+		added[i].isWritten = err == nil
+	}
 }
 
 // finishOldestBatch records the files of a batch. It writes those that have failed singly, unless an error has ended
@@ -97,7 +104,7 @@ func (p *putter) finishOldestBatch(ending error) error {
 			p.recordWritten(f.change)
 			continue
 		}
-		if ending != nil {
+		if ending = cmp.Or(ending, context.Cause(p.ctx)); ending != nil {
 			continue
 		}
 		switch err := p.write(f.at, f.change); { // This way works on every file system, and explains its errors.

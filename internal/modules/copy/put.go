@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/download"
 	"dominion/internal/modules/guarded"
+	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/internal/work/callargs"
 	"dominion/module"
@@ -56,10 +57,7 @@ type putter struct {
 	opened     []string // opened has the private directories that the order's mode opens to all users.
 
 	hasClosedFile bool
-	judged        struct { // judged is the last directory of isInClosedDirectory.
-		path     string
-		isClosed bool
-	}
+	isBelowClosed bool // isBelowClosed reports whether some user cannot enter a directory above top.
 
 	have   int64 // bytes of the finished files and of the current one
 	walked int   // It counts the regular files that the walk has passed.
@@ -73,6 +71,8 @@ type level struct {
 	set     *access       // applied with the mtime after its last entry; nil: no change
 	pending *change       // recorded when set has been applied
 	failed  bool          // its entries are skipped
+
+	isClosed bool // isClosed reports whether some user cannot enter the directory at present.
 
 	inheritance place.Inheritance // inheritance is what the directory passes on.
 }
@@ -116,6 +116,7 @@ func (p *putter) put() (err error) {
 	}
 	defer at.Close()
 	p.top = at.Path()
+	p.isBelowClosed = closedfile.IsClosed(path.Dir(p.top))
 	if err := p.prepareDeletion(at, m); err != nil {
 		return err
 	}
@@ -293,6 +294,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		return err
 	}
 	if old != nil {
+		l.isClosed = closedfile.HasClosedMode(old.Mode())
 		if l.inheritance, err = l.root.ReadInheritance(); err != nil {
 			l.root.Close()
 			return fmt.Errorf("read the default ACL of %s: %w", p.pathOf(e), err)
@@ -318,6 +320,8 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 			l.root.Close()
 			return errors.Join(err, at.Dir.Remove(at.Base))
 		}
+		made, err := l.root.File().Stat()
+		l.isClosed = err != nil || closedfile.HasClosedMode(made.Mode())
 	}
 	switch {
 	case old == nil, !p.writes() && !c.settled():

@@ -142,21 +142,14 @@ func (p *putter) noteClosedPlace(e *blob.Entry, old fs.FileInfo) {
 func (p *putter) isClosed(c change) bool {
 	wasClosed := c.old != nil && closedfile.HasClosedMode(c.old.Mode())
 	hasClosedMode := closedfile.HasClosedMode(fs.FileMode(c.entry.Mode & c.to.mode))
-	return wasClosed || hasClosedMode || p.isInClosedDirectory(c.entry)
+	return wasClosed || hasClosedMode || p.isInClosedDirectory()
 }
 
-func (p *putter) isInClosedDirectory(e *blob.Entry) bool {
-	isClosedInSource := func(l *level) bool { return closedfile.HasClosedMode(fs.FileMode(l.entry.Mode) | fs.ModeDir) }
-	if slices.ContainsFunc(p.stack, isClosedInSource) {
-		return true
-	}
-
-	dir := path.Dir(path.Join(p.top, e.Path))
-	if dir != p.judged.path { // The files of a directory come one after the other.
-		p.judged.path = dir
-		p.judged.isClosed = closedfile.IsClosed(dir)
-	}
-	return p.judged.isClosed
+// isInClosedDirectory judges the directories that the walk is in, and those above them.
+func (p *putter) isInClosedDirectory() bool {
+	return p.isBelowClosed || slices.ContainsFunc(p.stack, func(l *level) bool {
+		return l.isClosed || closedfile.HasClosedMode(fs.FileMode(l.entry.Mode)|fs.ModeDir)
+	})
 }
 
 // compare adds the diff to the change of a file, if the order asks for it. It uses at only

@@ -108,7 +108,11 @@ func (s *site) checkCostOfDirectories(t *testing.T, agent *daemon) {
 
 		copyTree := func() { sh.run("-c", "dominion copy $0 m01:$PWD/$0.copy", tree).exits(0) }
 		check("the agent's new copy", s.trace(agent, copyTree), 7)
-		check("the agent's unchanged copy", s.trace(agent, copyTree), 6)
+		unchanged := s.trace(agent, copyTree)
+		check("the agent's unchanged copy", unchanged, 6)
+		if each := strings.Count(unchanged, " newfstatat(") / dirs; each > 6 {
+			t.Errorf("the unchanged copy of %s looks %d times at each directory; want at most 6", tree, each)
+		}
 
 		const fetch = "strace --follow-forks --output=own --trace=openat dominion fetch m01:$PWD/$0 dirs"
 		check("the agent's fetch", s.trace(agent, func() { sh.run("-c", fetch, tree).exits(0) }), 6)
