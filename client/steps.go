@@ -53,11 +53,11 @@ func (c *Conn) ReadSteps(ctx context.Context, path string) (*Steps, error) {
 
 // ParseSteps is ReadSteps for YAML or JSON from a reader. Errors name path, and local files are relative to it.
 func (c *Conn) ParseSteps(ctx context.Context, path string, text io.Reader) (*Steps, error) {
-	methods, err := c.listVersions(ctx)
-	if err != nil {
-		return nil, err
+	methods := c.newMethodFinder(ctx)
+	f, err := steps.ReadFile(path, text, methods.Methods)
+	if methods.err != nil {
+		return nil, methods.err
 	}
-	f, err := steps.ReadFile(path, text, methods)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
@@ -97,14 +97,32 @@ func (c *Conn) OneStep(ctx context.Context, method string, args any, timeout tim
 	return &Steps{file: &steps.File{Plan: plan}}, nil
 }
 
-// listVersions returns every version of every method.
-func (c *Conn) listVersions(ctx context.Context) (map[string][]module.Schema, error) {
-	schemas, err := c.Schemas(ctx)
-	methods := make(map[string][]module.Schema, len(schemas))
-	for i := 0; err == nil && i < len(schemas); i++ {
-		methods[schemas[i].Name], err = c.Versions(ctx, schemas[i].Name)
+// A methodFinder fetches only the modules that steps use.
+type methodFinder struct {
+	steps.Methods
+	err error // err is the first failure to fetch one.
+}
+
+func (c *Conn) newMethodFinder(ctx context.Context) *methodFinder {
+	f := new(methodFinder)
+	f.Find = func(method string) []module.Schema {
+		if f.err != nil || call.CheckMethod(method) != nil {
+			return nil
+		}
+		versions, err := c.Versions(ctx, method)
+		if call.CodeOf(err) != call.NotFound {
+			f.err = err
+		}
+		return versions
 	}
-	return methods, err
+	f.List = func() (names []string) {
+		schemas, _ := c.Schemas(ctx) // The mistake is reported without a suggestion then.
+		for _, s := range schemas {
+			names = append(names, s.Name)
+		}
+		return names
+	}
+	return f
 }
 
 func (c *Conn) planSteps(ctx context.Context, args []byte) (*steps.Plan, error) {
@@ -112,12 +130,10 @@ func (c *Conn) planSteps(ctx context.Context, args []byte) (*steps.Plan, error) 
 	if err != nil {
 		return nil, err
 	}
-	methods, err := c.listVersions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	plan := steps.NewPlan(list, func(method string) []module.Schema { return methods[method] })
-	return plan, plan.Check()
+	methods := c.newMethodFinder(ctx)
+	plan := steps.NewPlan(list, methods.Find)
+	err = plan.Check()
+	return plan, cmp.Or(methods.err, err)
 }
 
 // describeCall returns the schema of one call, and the method by which a maintenance judges it. For steps, both

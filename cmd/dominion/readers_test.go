@@ -48,7 +48,7 @@ func listYAMLReaders(t *testing.T) map[string]yamlReader {
 	}
 
 	readSteps := func(text string) error {
-		f, err := steps.ReadFile("file.yaml", strings.NewReader(text), methods)
+		f, err := steps.ReadFile("file.yaml", strings.NewReader(text), steps.MethodsIn(methods))
 		if err == nil && f.Mistakes != nil {
 			return errors.New(f.Mistakes[0])
 		}

@@ -212,7 +212,7 @@ func (c *session) encodeSteps(ctx context.Context, list []step) ([]byte, time.Du
 	for _, m := range c.access.methods {
 		versions[m.Name], _ = c.conn.Versions(ctx, m.Name) // The connection has all schemas already.
 	}
-	parsed, err := steps.ReadFile("step", &file, versions)
+	parsed, err := steps.ReadFile("step", &file, steps.MethodsIn(versions))
 	if err != nil {
 		return nil, 0, advise(err, "Correct that step; the \"methods\" tool shows a method's arguments.")
 	}

@@ -153,3 +153,20 @@ func TestFormat(t *testing.T) {
 		t.Errorf("IsError = %v", got)
 	}
 }
+
+func TestStepsFetchOnlyTheModulesThatTheyCall(t *testing.T) {
+	f := fleettest.New(t, 0)
+	counter := &countingFleet{FleetServiceClient: f.Conn.Fleet}
+	f.Conn.Fleet = counter
+	if _, err := f.Conn.ParseSteps(t.Context(), "s.yaml", strings.NewReader("- call: test.ping\n- run: [id]")); err != nil {
+		t.Fatal(err)
+	}
+	if counter.bytes == 0 || counter.bytes > 30_000 {
+		t.Errorf("two steps fetch %d bytes of schemas; want some, and at most 30,000", counter.bytes)
+	}
+
+	_, err := f.Conn.ParseSteps(t.Context(), "s.yaml", strings.NewReader("- call: servise.restart"))
+	if err == nil || !strings.Contains(err.Error(), "did you mean service.restart?") {
+		t.Errorf("a misspelt module gives %v; want a suggestion", err)
+	}
+}

@@ -51,7 +51,7 @@ func (r *fileReader) readKind(s *Step, kind string, m mapping) (words, error) {
 // readArguments joins the key with, which may be nil, to the implied arguments.
 func (r *fileReader) readArguments(step, with *yaml.Node, method string, implied words) ([]byte, error) {
 	fields, known := make(map[string]module.Field), []string{}
-	for _, v := range r.methods[method] {
+	for _, v := range r.methods.Find(method) {
 		for _, f := range v.Fields {
 			isOpen := implied[f.Name] == nil || f.Name == "interpreter" || f.Name == "checksum"
 			if _, seen := fields[f.Name]; !seen && isOpen {
@@ -77,7 +77,7 @@ func (r *fileReader) readArguments(step, with *yaml.Node, method string, implied
 			typed = append(typed, name+"="+word)
 		}
 	}
-	args, err := module.ParseArgsOf(r.methods[method], typed)
+	args, err := module.ParseArgsOf(r.methods.Find(method), typed)
 	if err == nil {
 		args, err = callargs.AddDefaults(method, args)
 	}

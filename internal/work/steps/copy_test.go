@@ -34,7 +34,7 @@ func TestCopyMeansTheSameFromEveryDirectory(t *testing.T) {
 			t.Chdir(top + way[0])
 			text := strings.NewReader("- {copy: " + step + ", with: {delete: true}}")
 			var got string
-			if f, err := steps.ReadFile(way[1]+"s.yaml", text, builtIn()); err != nil {
+			if f, err := steps.ReadFile(way[1]+"s.yaml", text, steps.MethodsIn(builtIn())); err != nil {
 				got = err.Error()
 			} else {
 				got = string(f.Steps[0].With)

@@ -37,7 +37,7 @@ type fileReader struct {
 	path    string
 	dir     string
 	tree    *config.Tree
-	methods map[string][]module.Schema
+	methods Methods
 	list    List
 	uploads []Upload
 	size    int // It counts the bytes of the arguments and small files so far.
@@ -46,9 +46,22 @@ type fileReader struct {
 // mapping holds the values of a YAML mapping by their keys.
 type mapping map[string]*yaml.Node
 
-// ReadFile reads steps in YAML. Scripts and copies are relative to path. methods has all versions of all methods.
-// The error is a *config.Error.
-func ReadFile(path string, content io.Reader, methods map[string][]module.Schema) (*File, error) {
+// Methods are those that steps can call.
+type Methods struct {
+	Find Catalogue
+	List func() []string // List returns all names, sorted. It is called only to correct a mistake.
+}
+
+// MethodsIn returns the methods of a map that has all versions of each.
+func MethodsIn(versions map[string][]module.Schema) Methods {
+	return Methods{
+		Find: func(method string) []module.Schema { return versions[method] },
+		List: func() []string { return slices.Sorted(maps.Keys(versions)) },
+	}
+}
+
+// ReadFile reads steps in YAML. Scripts and copies are relative to path. The error is a *config.Error.
+func ReadFile(path string, content io.Reader, methods Methods) (*File, error) {
 	r := &fileReader{path: path, dir: filepath.Dir(path), methods: methods, list: List{Files: map[string][]byte{}}}
 	if dir, err := filepath.EvalSymlinks(r.dir); err == nil { // ../site is the same, whichever way leads to the file.
 		r.dir = dir
@@ -90,7 +103,7 @@ func (r *fileReader) read(content io.Reader) (*File, error) {
 			return nil, err
 		}
 	}
-	p := NewPlan(&r.list, func(method string) []module.Schema { return r.methods[method] })
+	p := NewPlan(&r.list, r.methods.Find)
 	f := &File{Plan: p, Uploads: r.uploads}
 	for i, n := range doc.Content {
 		if key, err := p.checkStep(i); err != nil {
@@ -270,10 +283,10 @@ func (r *fileReader) findMethod(name string) error {
 	if slices.Contains(unfit, name) {
 		return fmt.Errorf("%s cannot be a step; run it as a separate order", name)
 	}
-	if len(r.methods[name]) > 0 {
+	if len(r.methods.Find(name)) > 0 {
 		return nil
 	}
-	if near := input.Nearest(name, slices.Sorted(maps.Keys(r.methods))); len(near) > 0 {
+	if near := input.Nearest(name, r.methods.List()); len(near) > 0 {
 		return fmt.Errorf("method %.80q not found; did you mean %s?", name, near[0])
 	}
 	return fmt.Errorf("method %.80q not found; list the methods with: dominion modules", name)

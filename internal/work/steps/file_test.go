@@ -27,7 +27,7 @@ var builtIn = sync.OnceValue(func() map[string][]module.Schema {
 
 func read(t *testing.T, text string) *steps.File {
 	t.Helper()
-	f, err := steps.ReadFile("s.yaml", strings.NewReader(text), builtIn())
+	f, err := steps.ReadFile("s.yaml", strings.NewReader(text), steps.MethodsIn(builtIn()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 		"{copy: list.go, to: etc}":                     "begin with a slash",
 		"{script: missing.sh}":                         "no such file",
 	} {
-		_, err := steps.ReadFile("s.yaml", strings.NewReader("- {id: up, call: package.upgrade}\n- "+step), builtIn())
+		_, err := steps.ReadFile("s.yaml", strings.NewReader("- {id: up, call: package.upgrade}\n- "+step), steps.MethodsIn(builtIn()))
 		if err == nil || !strings.HasPrefix(err.Error(), "s.yaml:2") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v; want %q", step, err, want)
 		}
@@ -89,7 +89,7 @@ func TestFileBeyondALimitIsRefused(t *testing.T) {
 		"larger than 1024 KiB": strings.Repeat("#\n", 1<<20),
 		"limit is 512 KiB":     "- run: [&a " + strings.Repeat("x", 1e5) + strings.Repeat(", *a", 1e4) + "]",
 	} {
-		_, err := steps.ReadFile("s.yaml", strings.NewReader(text), builtIn())
+		_, err := steps.ReadFile("s.yaml", strings.NewReader(text), steps.MethodsIn(builtIn()))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.200v; want %q", err, want)
 		}
@@ -104,7 +104,7 @@ func TestExamplesAreValid(t *testing.T) {
 	}
 	for _, name := range examples {
 		text, _ := os.ReadFile(name)
-		if _, err := steps.ReadFile(dir+"/"+filepath.Base(name), bytes.NewReader(text), builtIn()); err != nil {
+		if _, err := steps.ReadFile(dir+"/"+filepath.Base(name), bytes.NewReader(text), steps.MethodsIn(builtIn())); err != nil {
 			t.Error(err)
 		}
 	}
@@ -120,7 +120,7 @@ func FuzzMachineAcceptsWhatTheReaderDoes(f *testing.F) {
 		if strings.Contains(text, "copy") || strings.Contains(text, "script") { // They would read this machine's files.
 			return
 		}
-		file, err := steps.ReadFile("s.yaml", strings.NewReader(text), builtIn())
+		file, err := steps.ReadFile("s.yaml", strings.NewReader(text), steps.MethodsIn(builtIn()))
 		if err != nil {
 			return
 		}
