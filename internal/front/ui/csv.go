@@ -203,7 +203,10 @@ func (s *sheet) fill(row map[string]string, column string, v value) {
 		return
 	case v.keys != nil:
 		for i, key := range v.keys {
-			s.fill(row, strings.TrimPrefix(column+"."+key, "."), v.items[i])
+			if column != "" {
+				key = column + "." + key
+			}
+			s.fill(row, key, v.items[i])
 		}
 		return
 	case v.objects():

@@ -1,11 +1,7 @@
 package ui
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"dominion/internal/front/document"
@@ -41,53 +37,6 @@ type value struct {
 	list   bool
 	empty  bool // an empty list or object
 	text   bool // scalar is a string
-}
-
-const maxDepth = 64 // an answer with deeper nesting is shown as JSON text
-
-func parseValue(b []byte) (value, error) {
-	dec := json.NewDecoder(bytes.NewReader(b))
-	dec.UseNumber()
-	return readValue(dec, 0)
-}
-
-func readValue(dec *json.Decoder, depth int) (value, error) {
-	if depth > maxDepth {
-		return value{}, fmt.Errorf("the value is nested more than %d levels deep", maxDepth)
-	}
-	t, err := dec.Token()
-	if err != nil {
-		return value{}, err
-	}
-	switch t := t.(type) {
-	case json.Delim:
-		v := value{list: t == '['}
-		for dec.More() {
-			if !v.list {
-				k, err := dec.Token()
-				if err != nil {
-					return value{}, err
-				}
-				v.keys = append(v.keys, fmt.Sprint(k))
-			}
-			item, err := readValue(dec, depth+1)
-			if err != nil {
-				return value{}, err
-			}
-			v.items = append(v.items, item)
-		}
-		v.empty = len(v.items) == 0
-		_, err := dec.Token() // the closing bracket
-		return v, err
-	case string:
-		return value{scalar: t, text: true}, nil
-	case json.Number:
-		return value{scalar: t.String()}, nil
-	case bool:
-		return value{scalar: strconv.FormatBool(t)}, nil
-	default:
-		return value{scalar: "null"}, nil
-	}
 }
 
 func (v value) lines() []string { return v.linesWithin(0) }
