@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -50,34 +51,44 @@ func NewRoster(names []string) *Roster {
 
 // Fold is the function Fold for the names at the given positions, which must be ascending.
 func (r *Roster) Fold(at []int32) string {
-	rows := make([][]number, len(r.families)) // of those with several columns
-	spans := make([][]span, len(r.families))  // of the others
-	for _, i := range at {
-		f := r.family[i]
-		columns := r.families[f].columns
-		numbers := r.numbers[r.row[i] : int(r.row[i])+columns]
-		switch last := len(spans[f]) - 1; {
-		case columns != 1:
-			rows[f] = append(rows[f], numbers...)
-			spans[f] = append(spans[f][:0], span{})
-		case last >= 0 && spans[f][last].hi+1 == numbers[0]:
-			spans[f][last].hi++
-		default:
-			spans[f] = append(spans[f], span{numbers[0], numbers[0]})
-		}
+	at = slices.Clone(at)
+	byFamily := func(a, b int32) int { return cmp.Compare(r.family[a], r.family[b]) }
+	if !slices.IsSortedFunc(at, byFamily) {
+		slices.SortStableFunc(at, byFamily)
 	}
+
 	var b []byte
-	for i, f := range r.families {
-		switch {
-		case len(spans[i]) == 0:
-		case f.columns == 1:
-			b = f.appendSpans(b, spans[i])
-		default:
-			f.rows = rows[i]
-			b = f.append(b)
+	for len(at) > 0 {
+		n := 1
+		for n < len(at) && r.family[at[n]] == r.family[at[0]] {
+			n++
 		}
+		b = r.appendFamily(b, at[:n])
+		at = at[n:]
 	}
 	return string(b)
+}
+
+// appendFamily writes names of one family.
+func (r *Roster) appendFamily(b []byte, at []int32) []byte {
+	f := r.families[r.family[at[0]]]
+	if f.columns != 1 {
+		for _, i := range at {
+			f.rows = append(f.rows, r.numbers[r.row[i]:int(r.row[i])+f.columns]...)
+		}
+		return f.append(b)
+	}
+
+	var spans []span
+	for _, i := range at {
+		n := r.numbers[r.row[i]]
+		if last := len(spans) - 1; last >= 0 && spans[last].hi+1 == n {
+			spans[last].hi++
+		} else {
+			spans = append(spans, span{n, n})
+		}
+	}
+	return f.appendSpans(b, spans)
 }
 
 // Find expands a folded text. It returns the ascending positions of the names that the roster has, and the

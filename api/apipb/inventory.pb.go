@@ -36,6 +36,7 @@ type InventoryRequest struct {
 	SinceMs       int64  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // only for Changes: return only changes that were found since this time
 	Outside       bool   `protobuf:"varint,6,opt,name=outside,proto3" json:"outside,omitempty"`                // only for Changes: return only changes that are attributed to no job (drift)
 	Limit         uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                    // only for Changes: the maximum number of changes, at most 10,000; 0 means 1,000
+	Grouped       bool   `protobuf:"varint,8,opt,name=grouped,proto3" json:"grouped,omitempty"`                // only for Inventory: items may refer to groups, which large fleets need
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -119,6 +120,13 @@ func (x *InventoryRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *InventoryRequest) GetGrouped() bool {
+	if x != nil {
+		return x.Grouped
+	}
+	return false
+}
+
 type InventoryResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Items   []*InventoryItem       `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"` // sorted by name, then by version
@@ -126,7 +134,8 @@ type InventoryResponse struct {
 	More    bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // older changes were left out
 	Notes   []*InventoryNote       `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
 	// sub-overlords that did not answer, so that their machines may be missing (folded, as in web[1-3])
-	Silent        string `protobuf:"bytes,5,opt,name=silent,proto3" json:"silent,omitempty"`
+	Silent        string   `protobuf:"bytes,5,opt,name=silent,proto3" json:"silent,omitempty"`
+	Groups        []string `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"` // machines with nearly the same items (folded)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -196,11 +205,20 @@ func (x *InventoryResponse) GetSilent() string {
 	return ""
 }
 
+func (x *InventoryResponse) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 type InventoryItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`       // each installed version of a package is an item
-	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"` // machine names (folded, as in web[1-3])
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`           // each installed version of a package is an item
+	Machines      string                 `protobuf:"bytes,3,opt,name=machines,proto3" json:"machines,omitempty"`     // machine names (folded, as in web[1-3])
+	Groups        []uint32               `protobuf:"varint,4,rep,packed,name=groups,proto3" json:"groups,omitempty"` // the machines of these groups, counted from 0, have the item too
+	Except        string                 `protobuf:"bytes,5,opt,name=except,proto3" json:"except,omitempty"`         // but not these machines of the groups (folded)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +270,20 @@ func (x *InventoryItem) GetValue() string {
 func (x *InventoryItem) GetMachines() string {
 	if x != nil {
 		return x.Machines
+	}
+	return ""
+}
+
+func (x *InventoryItem) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *InventoryItem) GetExcept() string {
+	if x != nil {
+		return x.Except
 	}
 	return ""
 }
@@ -491,7 +523,7 @@ var File_apipb_inventory_proto protoreflect.FileDescriptor
 
 const file_apipb_inventory_proto_rawDesc = "" +
 	"\n" +
-	"\x15apipb/inventory.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"\xe7\x01\n" +
+	"\x15apipb/inventory.proto\x12\vdominion.v1\x1a\x0fapipb/api.proto\"\x81\x02\n" +
 	"\x10InventoryRequest\x127\n" +
 	"\bmachines\x18\x01 \x01(\v2\x1b.dominion.v1.ResolveRequestR\bmachines\x12\x1a\n" +
 	"\bsections\x18\x02 \x03(\tR\bsections\x12\x18\n" +
@@ -499,17 +531,21 @@ const file_apipb_inventory_proto_rawDesc = "" +
 	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12\x19\n" +
 	"\bsince_ms\x18\x05 \x01(\x03R\asinceMs\x12\x18\n" +
 	"\aoutside\x18\x06 \x01(\bR\aoutside\x12\x14\n" +
-	"\x05limit\x18\a \x01(\rR\x05limit\"\xdb\x01\n" +
+	"\x05limit\x18\a \x01(\rR\x05limit\x12\x18\n" +
+	"\agrouped\x18\b \x01(\bR\agrouped\"\xf3\x01\n" +
 	"\x11InventoryResponse\x120\n" +
 	"\x05items\x18\x01 \x03(\v2\x1a.dominion.v1.InventoryItemR\x05items\x126\n" +
 	"\achanges\x18\x02 \x03(\v2\x1c.dominion.v1.InventoryChangeR\achanges\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x120\n" +
 	"\x05notes\x18\x04 \x03(\v2\x1a.dominion.v1.InventoryNoteR\x05notes\x12\x16\n" +
-	"\x06silent\x18\x05 \x01(\tR\x06silent\"U\n" +
+	"\x06silent\x18\x05 \x01(\tR\x06silent\x12\x16\n" +
+	"\x06groups\x18\x06 \x03(\tR\x06groups\"\x85\x01\n" +
 	"\rInventoryItem\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x1a\n" +
-	"\bmachines\x18\x03 \x01(\tR\bmachines\"\xe0\x01\n" +
+	"\bmachines\x18\x03 \x01(\tR\bmachines\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\rR\x06groups\x12\x16\n" +
+	"\x06except\x18\x05 \x01(\tR\x06except\"\xe0\x01\n" +
 	"\x0fInventoryChange\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x18\n" +
 	"\asection\x18\x02 \x01(\tR\asection\x12\x12\n" +

@@ -43,6 +43,10 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
 			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")
 		joins := r.URL.Path == standbyhosts.PathKeys && serving.Bearer(r) != ""
+		isPolled := serving.IsProbe(r) || r.URL.Path == "/metrics"
+		if !isPolled && r.URL.Path != apipbconnect.FleetServiceAwaitChangeProcedure {
+			o.Activity.Wake()
+		}
 		switch held := o.Storage.CheckNotHeld(); {
 		case serving.IsProbe(r):
 			probe.ServeHTTP(w, r)

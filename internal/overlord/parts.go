@@ -163,6 +163,8 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 // startParts starts the background work of all parts.
 func (o *Overlord) startParts(ctx context.Context, g *errgroup.Group) {
 	o.activeSince = time.Now()
+	o.Activity.NoteChange()
+	g.Go(func() error { o.Activity.Watch(ctx, o.IsBusy); return nil })
 	for _, part := range o.AllParts {
 		if part.Run != nil {
 			g.Go(func() error { part.Run(ctx); return nil })
@@ -182,7 +184,7 @@ func (o *Overlord) repeatTask(ctx context.Context, task core.Task, feedsNotices 
 
 	for failed := false; ; {
 		select {
-		case <-time.After(o.AlignPause(task.Pause)):
+		case <-o.Activity.After(task.Pause):
 		case <-wake:
 		case <-ctx.Done():
 		}
@@ -198,6 +200,9 @@ func (o *Overlord) repeatTask(ctx context.Context, task core.Task, feedsNotices 
 			o.Log.Warn("a background task failed; retrying", "what", task.What, "error", err)
 		}
 		failed = err != nil
+		if failed {
+			o.Activity.Wake()
+		}
 	}
 }
 

@@ -59,6 +59,7 @@ func (o *Overlord) sessionReady(s *session.Session) {
 		s.Close(call.Revoked, "the certificate was revoked: "+reason)
 		return
 	}
+	o.Activity.NoteChange()
 	if old != nil {
 		o.Background.Go(func() { o.presence.RetireSession(old, s) })
 	}
@@ -142,6 +143,7 @@ func (h handler) Open(s *session.Session, st *session.Stream) { h.o.jobs.OpenStr
 // Closed implements session.Handler.
 func (h handler) Closed(s *session.Session, err error) {
 	o := h.o
+	defer o.Activity.NoteChange()
 	o.jobs.SessionEnded(s)
 	reason := "disconnected"
 	if err != nil {

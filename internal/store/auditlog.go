@@ -196,6 +196,25 @@ func (r *Reader) hashes(ctx context.Context) audit.Hashes {
 	}
 }
 
+// A consistencyProof leads from the log of some size to a checkpoint.
+type consistencyProof struct {
+	from   int64
+	to     audit.Checkpoint
+	hashes [][]byte
+}
+
+// proveConsistency remembers its last proof, because most machines of a fleet ask for the same.
+func (db *DB) proveConsistency(ctx context.Context, from int64, to audit.Checkpoint) ([][]byte, error) {
+	if last := db.lastProof.Load(); last != nil && last.from == from && last.to == to {
+		return last.hashes, nil
+	}
+	hashes, err := audit.ProveConsistency(from, to.Size, db.hashes(ctx))
+	if err == nil {
+		db.lastProof.Store(&consistencyProof{from: from, to: to, hashes: hashes})
+	}
+	return hashes, err
+}
+
 // HeadFor returns the newest checkpoint for a minion that remembers an earlier one (nil: none). It adds a
 // consistency proof and the root's recovery statements since that checkpoint's epoch. The caller adds the
 // log key's certificate. If nothing can be proved or the log is damaged, the head lacks a proof or a
@@ -227,7 +246,7 @@ func (db *DB) HeadFor(ctx context.Context, remembered []byte) (*fleetpb.LogHead,
 	if from > c.Size {
 		return head, nil
 	}
-	head.Proof, err = audit.ProveConsistency(from, c.Size, db.hashes(ctx))
+	head.Proof, err = db.proveConsistency(ctx, from, c)
 	if errors.Is(err, audit.ErrTree) || errors.Is(err, ErrNotFound) {
 		return head, nil // the log is damaged
 	}

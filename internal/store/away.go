@@ -85,6 +85,7 @@ func (w *writer) beginOutage(ctx context.Context, err error, ops []*op, tx *Tx, 
 	w.away = a
 	w.db.report(func(p *problems) { p.away = time.Now() })
 	w.reportOutage(err)
+	w.db.noteChange()
 	w.db.running.Go(func() { reconnectLoop(ctx, e, a.look) })
 }
 

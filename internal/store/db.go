@@ -45,6 +45,9 @@ type Options struct {
 	OnCommit func(note []byte)
 	// OnRecord is like OnCommit for each audit record. Checkpoint covers the record by then.
 	OnRecord func(Appended)
+	// OnChange is called after each write that is not routine, also a failed one, and when the database is lost. It
+	// must be quick. May be nil.
+	OnChange func()
 	// MayCreate is asked before Open makes a new store in a missing file or an empty database. Its error is Open's. Nil:
 	// Open makes one.
 	MayCreate func() error
@@ -128,6 +131,8 @@ type DB struct {
 	sealKey seal.Key // of the arguments of open jobs
 
 	injector Injector // This is nil outside of tests.
+
+	lastProof atomic.Pointer[consistencyProof]
 }
 
 // problems are faults that an operator must hear of. An empty text means none.

@@ -1,9 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"dominion/internal/machine/inventory"
@@ -109,6 +111,19 @@ func (r *Reader) Inventories(ctx context.Context, machines []string) ([]Inventor
 func (r *Reader) InventorySections(ctx context.Context, section string, machines []string) ([]InventorySection, error) {
 	query := sectionColumns.Selection() + " FROM inventory_sections WHERE section = $1"
 	return readOfMachines(ctx, r.q, sectionColumns.Scan, machines, query, section)
+}
+
+// ListIrregularInventories returns the machines that lack a section, or of which a section has a problem or lacks the
+// history since a time. Zero asks for all history that was ever there. It may return other machines than those named.
+func (r *Reader) ListIrregularInventories(ctx context.Context, machines []string, sinceMs int64) ([]string, error) {
+	troubled, err := readOfMachines(ctx, r.q, scan.Text, machines, "SELECT machine FROM inventory_sections WHERE "+
+		"(problem <> '' OR digest = '' OR trimmed <> 0 OR first_ms > $1)", cmp.Or(sinceMs, math.MaxInt64))
+	if err != nil {
+		return nil, err
+	}
+	lacking, err := readOfMachines(ctx, r.q, scan.Text, machines, "SELECT machine FROM inventories i WHERE "+
+		"(SELECT count(*) FROM inventory_sections s WHERE s.machine = i.machine) < $1", len(inventory.Sections()))
+	return append(troubled, lacking...), err
 }
 
 // InventorySectionsOf returns all sections of a machine.

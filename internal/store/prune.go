@@ -89,6 +89,9 @@ func (p *Pruner) steps(ctx context.Context, step func(tx *Tx) (did int64, more b
 		o := &op{deletes: true, done: make(chan struct{})}
 		o.fn = func(tx *Tx) (err error) {
 			did, more, err = step(tx)
+			if did == 0 {
+				tx.MarkRoutine()
+			}
 			return err
 		}
 		if err := p.db.update(ctx, o); err != nil {

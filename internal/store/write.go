@@ -30,6 +30,8 @@ type op struct {
 	lost    int         // how often the connection was lost during this op
 	err     error
 	done    chan struct{}
+
+	isRoutine bool // See Tx.MarkRoutine.
 }
 
 // Update runs fn in a transaction and returns when its writes are durable. If fn returns an error, its
@@ -47,6 +49,11 @@ func (db *DB) update(ctx context.Context, o *op) error {
 	if db.injector != nil && db.injector.Watches() {
 		o.fn = injectInto(o.fn, db.injector)
 	}
+	defer func() {
+		if !o.isRoutine || o.err != nil {
+			db.noteChange()
+		}
+	}()
 	if err := db.enqueue(ctx, o); err != nil {
 		return err
 	}
@@ -61,6 +68,15 @@ func (db *DB) update(ctx context.Context, o *op) error {
 	<-o.done
 	return o.err
 }
+
+func (db *DB) noteChange() {
+	if db.opt.OnChange != nil {
+		db.opt.OnChange()
+	}
+}
+
+// MarkRoutine declares that this write changes nothing that a reader or a task waits for, such as a time stamp.
+func (tx *Tx) MarkRoutine() { tx.op.isRoutine = true }
 
 func (db *DB) enqueue(ctx context.Context, o *op) error {
 	db.closing.RLock()
@@ -122,6 +138,10 @@ func (w *writer) run(ctx context.Context) {
 		if w.away != nil && !w.away.tried {
 			queue = nil // hold writes back: the first reconnection may succeed
 		}
+		var chores <-chan time.Time
+		if w.hasChores() {
+			chores = idle.C
+		}
 		select {
 		case first, ok := <-queue:
 			if !ok {
@@ -143,7 +163,7 @@ func (w *writer) run(ctx context.Context) {
 			w.handleReconnect(ctx, a)
 		case <-w.away.left(ctx):
 			w.leave()
-		case <-idle.C:
+		case <-chores:
 			if ctx.Err() == nil { // see Leave
 				w.sendHeartbeat(ctx)
 				w.wipeLog(ctx)
@@ -151,6 +171,13 @@ func (w *writer) run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// hasChores reports whether the writer has something to do between writes.
+func (w *writer) hasChores() bool {
+	_, needsHeartbeat := w.link.(heartbeater)
+	lacksReserve := !w.reserved && w.reservePath() != ""
+	return needsHeartbeat || lacksReserve || !w.wiped
 }
 
 // askWriter sends a request to the writer's goroutine, and returns its answer.
@@ -324,6 +351,8 @@ func (w *writer) transact(ctx context.Context, ops []*op, again bool) (*Tx, []by
 	}
 	tx := w.newTx()
 	for _, o := range ops {
+		tx.op = o
+		o.isRoutine = false
 		tx.refused, tx.mayOwe = damaged, o.urgency != ordinary
 		if o.recover {
 			tx.refused = ""
@@ -461,6 +490,7 @@ type Tx struct {
 	tree    *audit.Tree // before leaves
 	epoch   uint64
 	nextJob int64
+	op      *op    // op is the write that runs now.
 	refused string // why no leaf may be appended; empty: it may
 	mayOwe  bool   // the write is urgent, so a refused record waits; see owe
 

@@ -52,6 +52,9 @@ const (
 	EnrolServiceRequestProcedure = "/dominion.v1.EnrolService/Request"
 	// FleetServiceStatusProcedure is the fully-qualified name of the FleetService's Status RPC.
 	FleetServiceStatusProcedure = "/dominion.v1.FleetService/Status"
+	// FleetServiceAwaitChangeProcedure is the fully-qualified name of the FleetService's AwaitChange
+	// RPC.
+	FleetServiceAwaitChangeProcedure = "/dominion.v1.FleetService/AwaitChange"
 	// FleetServiceResolveProcedure is the fully-qualified name of the FleetService's Resolve RPC.
 	FleetServiceResolveProcedure = "/dominion.v1.FleetService/Resolve"
 	// FleetServiceMinionsProcedure is the fully-qualified name of the FleetService's Minions RPC.
@@ -244,6 +247,8 @@ func (UnimplementedEnrolServiceHandler) Request(context.Context, *apipb.EnrolReq
 type FleetServiceClient interface {
 	// Status reports the overlord's health, its counts and its notices.
 	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
+	// AwaitChange waits for up to 10 s while the overlord's state has the given version.
+	AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error)
 	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions lists the machines that a target matches, with the state of their connections.
@@ -290,6 +295,13 @@ func NewFleetServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+FleetServiceStatusProcedure,
 			connect.WithSchema(fleetServiceMethods.ByName("Status")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		awaitChange: connect.NewClient[apipb.AwaitChangeRequest, apipb.AwaitChangeResponse](
+			httpClient,
+			baseURL+FleetServiceAwaitChangeProcedure,
+			connect.WithSchema(fleetServiceMethods.ByName("AwaitChange")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
@@ -389,6 +401,7 @@ func NewFleetServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 // fleetServiceClient implements FleetServiceClient.
 type fleetServiceClient struct {
 	status      *connect.Client[apipb.StatusRequest, apipb.StatusResponse]
+	awaitChange *connect.Client[apipb.AwaitChangeRequest, apipb.AwaitChangeResponse]
 	resolve     *connect.Client[apipb.ResolveRequest, apipb.ResolveResponse]
 	minions     *connect.Client[apipb.MinionsRequest, apipb.MinionsResponse]
 	setMinion   *connect.Client[apipb.SetMinionRequest, apipb.SetMinionResponse]
@@ -408,6 +421,15 @@ type fleetServiceClient struct {
 // Status calls dominion.v1.FleetService.Status.
 func (c *fleetServiceClient) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb.StatusResponse, error) {
 	response, err := c.status.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AwaitChange calls dominion.v1.FleetService.AwaitChange.
+func (c *fleetServiceClient) AwaitChange(ctx context.Context, req *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error) {
+	response, err := c.awaitChange.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -528,6 +550,8 @@ func (c *fleetServiceClient) DeleteGroup(ctx context.Context, req *apipb.DeleteG
 type FleetServiceHandler interface {
 	// Status reports the overlord's health, its counts and its notices.
 	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
+	// AwaitChange waits for up to 10 s while the overlord's state has the given version.
+	AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error)
 	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions lists the machines that a target matches, with the state of their connections.
@@ -570,6 +594,13 @@ func NewFleetServiceHandler(svc FleetServiceHandler, opts ...connect.HandlerOpti
 		FleetServiceStatusProcedure,
 		svc.Status,
 		connect.WithSchema(fleetServiceMethods.ByName("Status")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	fleetServiceAwaitChangeHandler := connect.NewUnaryHandlerSimple(
+		FleetServiceAwaitChangeProcedure,
+		svc.AwaitChange,
+		connect.WithSchema(fleetServiceMethods.ByName("AwaitChange")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -667,6 +698,8 @@ func NewFleetServiceHandler(svc FleetServiceHandler, opts ...connect.HandlerOpti
 		switch r.URL.Path {
 		case FleetServiceStatusProcedure:
 			fleetServiceStatusHandler.ServeHTTP(w, r)
+		case FleetServiceAwaitChangeProcedure:
+			fleetServiceAwaitChangeHandler.ServeHTTP(w, r)
 		case FleetServiceResolveProcedure:
 			fleetServiceResolveHandler.ServeHTTP(w, r)
 		case FleetServiceMinionsProcedure:
@@ -706,6 +739,10 @@ type UnimplementedFleetServiceHandler struct{}
 
 func (UnimplementedFleetServiceHandler) Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.Status is not implemented"))
+}
+
+func (UnimplementedFleetServiceHandler) AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.AwaitChange is not implemented"))
 }
 
 func (UnimplementedFleetServiceHandler) Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {

@@ -68,7 +68,7 @@ SECTION is one of the following; the default is packages:
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		words = append(words, inventory.Packages)[:max(2, len(words))]
-		r := new(apipb.InventoryRequest)
+		r := &apipb.InventoryRequest{Grouped: true}
 		return a.askInventory(ctx, cmd, &which, words, r, func(conn *client.Conn) (none document.InventoryGaps, _ error) {
 			r.UntilMs = apipb.Millis(which.AsOfTime)
 			resp, err := conn.Inventory.Inventory(ctx, r)
@@ -109,8 +109,11 @@ func (a *app) showInventory(doc document.Inventory) error {
 		head[1] = "VERSION"
 	}
 	return cli.List(a.App, "", doc.Items, head, func(i document.InventoryItem) []string {
-		machines := i.ListMachines()
-		return []string{i.Name, i.Value, strconv.Itoa(len(machines)), a.Fold(machines)}
+		folded, count := i.FoldMachines()
+		if a.OutTerm {
+			folded = a.Fold(i.ListMachines())
+		}
+		return []string{i.Name, i.Value, strconv.Itoa(count), folded}
 	})
 }
 

@@ -91,6 +91,7 @@ func buildInventoryRequest(in historyArguments) (*apipb.InventoryRequest, error)
 func (c *session) fillInventory(
 	ctx context.Context, answer *historyAnswer, ask *apipb.InventoryRequest, offset int,
 ) error {
+	ask.Grouped = true
 	resp, err := c.conn.Inventory.Inventory(ctx, ask)
 	if err != nil {
 		return err

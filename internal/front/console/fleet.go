@@ -23,7 +23,8 @@ const (
 	pulseEvery    = time.Second
 	pulseTimeout  = 5 * time.Second
 	deniedPause   = 10 * time.Second // Each refusal goes on the audit log.
-	longestRest   = time.Minute      // Inventories are asked for at least this often.
+	longestRest   = time.Minute      // What depends on the clock is asked for at least this often.
+	changeTimeout = 15 * time.Second // The overlord waits for a change for 10 s.
 	maxOpenEvents = 1000
 )
 
@@ -54,6 +55,12 @@ type pulse struct {
 
 	// activeAt is when the audit log last grew, or the number of online machines changed.
 	activeAt time.Time
+
+	recent      reply[[]client.JobInfo] // recent is set when a page first needs it.
+	askedRecent sync.Once
+
+	version  uint64        // version is that of the overlord's state, or 0 if the state can change at any time.
+	replaced chan struct{} // replaced is closed when the next pulse is stored.
 }
 
 // machineList has the machines of all levels. It does not change once it is stored.
@@ -103,19 +110,64 @@ func (r *request) listMachines(ctx context.Context) (*machineList, error) {
 
 func (f *fleet) work(ctx context.Context) error {
 	var wg sync.WaitGroup
+	defer wg.Wait()
 	wg.Go(func() { f.keepListing(ctx) })
-	f.pulse.Store(f.takePulse(ctx, &pulse{}))
-	close(f.pulsed)
-	for {
-		p, pause := f.pulse.Load(), pulseEvery
+
+	p := &pulse{replaced: f.pulsed}
+	for version := uint64(0); ; version = f.awaitChange(ctx, p) {
+		old := p
+		p = f.takePulse(ctx, old)
+		p.version = version
+		p.replaced = make(chan struct{})
+		f.pulse.Store(p)
+		close(old.replaced)
+
+		pause := pulseEvery
 		if p.err != nil && !isOutage(p.err) || call.CodeOf(p.lack) == call.Denied {
 			pause = deniedPause
 		}
-		if await.Sleep(ctx, pause) != nil {
-			wg.Wait()
-			return ctx.Err()
+		if err := await.Sleep(ctx, pause); err != nil {
+			return err
 		}
-		f.pulse.Store(f.takePulse(ctx, p))
+	}
+}
+
+// awaitChange waits until a pulse may be out of date, and returns the version for the next one.
+func (f *fleet) awaitChange(ctx context.Context, p *pulse) (version uint64) {
+	if p.err != nil || p.lack != nil {
+		return 0
+	}
+
+	for began := time.Now(); ; {
+		limited, stop := context.WithTimeout(ctx, changeTimeout)
+		resp, _ := f.conn.Fleet.AwaitChange(limited, &apipb.AwaitChangeRequest{Version: p.version}) // Status tells why.
+		stop()
+		version = resp.GetVersion()
+		if version == 0 || version != p.version || time.Since(began) >= longestRest {
+			return version
+		}
+	}
+}
+
+// listRecentJobs returns the newest jobs. The caller must not change them.
+func (p *pulse) listRecentJobs(ctx context.Context, conn *client.Conn) ([]client.JobInfo, error) {
+	p.askedRecent.Do(func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pulseTimeout) // Other pages get the reply too.
+		defer cancel()
+		p.recent.value, p.recent.err = conn.Jobs(ctx, client.JobFilter{Limit: 50})
+	})
+	return p.recent.value, p.recent.err
+}
+
+// awaitNext waits for the next pulse, unless the state can change at any time.
+func (p *pulse) awaitNext(ctx context.Context, orElse <-chan struct{}) {
+	if p == nil || p.version == 0 {
+		return
+	}
+	select {
+	case <-p.replaced:
+	case <-orElse:
+	case <-ctx.Done():
 	}
 }
 
@@ -152,11 +204,14 @@ func (f *fleet) takePulse(ctx context.Context, old *pulse) *pulse {
 	return p
 }
 
-// isResting reports whether a question about inventories can still wait. It waits for as long as the fleet had been
-// quiet when it was asked. That has a limit, because a machine's own scan does not count as activity.
-func (f *fleet) isResting(asked time.Time) bool {
-	quiet := asked.Sub(f.pulse.Load().activeAt)
-	return time.Since(asked) < min(quiet, longestRest)
+// isResting reports whether a question about inventories, which was asked at some pulse, can still wait. Without a
+// version it waits for as long as the fleet had been quiet. That has a limit, because a scan is no activity.
+func (f *fleet) isResting(asked time.Time, at *pulse) bool {
+	now := f.pulse.Load()
+	if now.version != 0 {
+		return now.version == at.version && time.Since(asked) < time.Hour
+	}
+	return time.Since(asked) < min(asked.Sub(now.activeAt), longestRest)
 }
 
 // addOpenWork gives a pulse the open events and jobs, and says whether these may be incomplete.
@@ -182,12 +237,16 @@ func (f *fleet) keepListing(ctx context.Context) {
 	l := f.takeList(ctx, &machineList{})
 	f.list.Store(l)
 	close(f.listed)
-	for ctx.Err() == nil {
+	for at := (*pulse)(nil); ctx.Err() == nil; {
 		select {
 		case <-time.After(l.pause()):
+			if l.err == nil {
+				at.awaitNext(ctx, f.needed)
+			}
 		case <-f.needed:
 		case <-ctx.Done(): // The last list has an error, so no page waits for another.
 		}
+		at = f.pulse.Load()
 		old := l
 		l = f.takeList(ctx, old)
 		f.list.Store(l)

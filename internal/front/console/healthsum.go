@@ -122,7 +122,7 @@ func (c *Console) readHealthSum(ctx context.Context, r *request, l *machineList)
 func (a *healthAdder) work(ctx context.Context) error {
 	h := &a.all
 	questions := []func(context.Context){
-		h.rights.bind(h.askRights), a.probeServices,
+		a.askWhenActive(h.rights.bind(h.askRights)), a.probeServices,
 		a.askWhenActive(h.updates.bind(h.askSection(inventory.Security))),
 		a.askWhenActive(h.reboot.bind(h.askSection(inventory.Reboot))),
 	}
@@ -145,9 +145,11 @@ func (a *healthAdder) work(ctx context.Context) error {
 // askWhenActive returns a question that is repeated less often while the fleet is quiet.
 func (a *healthAdder) askWhenActive(ask func(context.Context)) func(context.Context) {
 	var asked time.Time
+	at := new(pulse)
 	return func(ctx context.Context) {
-		if !a.fleet.isResting(asked) {
+		if !a.fleet.isResting(asked, at) {
 			asked = time.Now()
+			at = a.fleet.pulse.Load()
 			ask(ctx)
 		}
 	}

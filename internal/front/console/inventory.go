@@ -58,7 +58,7 @@ func (c *Console) showInventory(ctx context.Context, r *request) (view, error) {
 		v.rests = true
 		d.takeResponse(resp)
 		if inventory.DependsOnLists(d.Section) && !d.History {
-			doc := document.InventoryOf(d.Section, resp)
+			doc := document.FoldedInventoryOf(d.Section, resp)
 			d.Gaps = append(doc.AskLists(ctx, c.conn.Inventory, ask), d.Gaps...)
 		}
 	}
@@ -70,6 +70,7 @@ func (d *inventoryPage) readForm(tree bool) (_ *apipb.InventoryRequest, words []
 	ask := &apipb.InventoryRequest{
 		Machines: &apipb.ResolveRequest{Target: cmp.Or(strings.TrimSpace(d.Query.Get("target")), "*"), Delegate: tree},
 		Pattern:  strings.TrimSpace(d.Query.Get("q")), Outside: d.History && d.Query.Has("outside"),
+		Grouped: true,
 	}
 	words, d.Section = []string{"changes", ask.Machines.Target}, d.Query.Get("section")
 	if !d.History {
@@ -116,8 +117,11 @@ func (d *inventoryPage) takeResponse(r *apipb.InventoryResponse) {
 	shown, d.Pager = cutPage(d.Query, doc.Items, itemsPerPage)
 
 	holders := make(map[string]int)
+	for _, item := range shown {
+		holders[item.Name] = 0
+	}
 	for _, item := range doc.Items {
-		if slices.ContainsFunc(shown, func(other document.InventoryItem) bool { return other.Name == item.Name }) {
+		if _, isShown := holders[item.Name]; isShown {
 			holders[item.Name] += len(item.ListMachines())
 		}
 	}

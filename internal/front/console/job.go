@@ -66,7 +66,7 @@ type stageRow struct {
 }
 
 func (c *Console) showJob(ctx context.Context, r *request) (view, error) {
-	v := view{template: "job", section: "jobs"}
+	v := view{template: "job", section: "jobs", isLive: true}
 	info, err := c.conn.FindJobOrRun(ctx, r.PathValue("id"))
 	if isOutage(err) && !r.live { // A live page keeps its last data, and its buttons.
 		return c.showJobOutline(ctx, r, err)

@@ -50,7 +50,7 @@ type fact struct {
 
 func (c *Console) showMachine(ctx context.Context, r *request) (view, error) {
 	name := strings.ToLower(r.PathValue("name"))
-	v := view{template: "machine", title: name, section: "machines", every: slowPages}
+	v := view{template: "machine", title: name, section: "machines", every: slowPages, isLive: true}
 	l, err := r.listMachines(ctx)
 	if err != nil {
 		return v, err

@@ -78,7 +78,10 @@ func (c *Console) showMetrics(ctx context.Context, r *request) (view, error) {
 	if expr == "*" {
 		subject = "all machines"
 	}
-	v := view{template: "metrics", title: "Metrics for " + ui.Shorten(subject, 60), section: "machines", every: pulseEvery}
+	v := view{
+		template: "metrics", title: "Metrics for " + ui.Shorten(subject, 60), section: "machines", every: pulseEvery,
+		isLive: true,
+	}
 	l, err := r.listMachines(ctx)
 	if err != nil {
 		return v, err

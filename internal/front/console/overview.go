@@ -45,7 +45,7 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 		recent    []client.JobInfo
 		recentErr error
 	)
-	asking.Go(func() { recent, recentErr = c.conn.Jobs(ctx, client.JobFilter{Limit: 50}) })
+	asking.Go(func() { recent, recentErr = p.listRecentJobs(ctx, c.conn) })
 
 	// The status may say why the rest cannot be had, so it is shown in any case.
 	l, err := r.listMachines(ctx)
@@ -64,12 +64,14 @@ func (c *Console) showOverview(ctx context.Context, r *request) (view, error) {
 	}
 
 	asking.Wait()
-	recent = slices.DeleteFunc(withoutGraphJobs(recent), func(j client.JobInfo) bool {
+	recent = slices.DeleteFunc(withoutGraphJobs(slices.Clone(recent)), func(j client.JobInfo) bool {
 		return slices.ContainsFunc(p.jobs, func(open client.JobInfo) bool { return open.ID == j.ID })
 	})
 	d.Jobs = slices.Concat(p.jobs, recent)
 	d.Jobs, d.Lack = d.Jobs[:min(len(d.Jobs), maxRecents)], cmp.Or(err, p.lack, recentErr)
-	return view{template: "overview", title: "Overview", section: "overview", data: d, every: pulseEvery}, nil
+	return view{
+		template: "overview", title: "Overview", section: "overview", data: d, every: pulseEvery, isLive: true,
+	}, nil
 }
 
 // scheduleAdvice is a notice without the command that shows its schedule.

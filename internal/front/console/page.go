@@ -45,6 +45,7 @@ type view struct {
 	data           any
 	every          time.Duration // It is the time between two updates, and at least tick.
 	still          bool          // The page gets no updates.
+	isLive         bool          // The page shows what machines answer, so it changes although the overlord does not.
 	rests          bool          // rests makes updates rarer while the fleet is quiet.
 }
 
@@ -193,6 +194,10 @@ func (c *Console) rebuildView(ctx context.Context, raw *http.Request, show page,
 	for {
 		began := time.Now()
 		r := c.newRequest(ctx, raw)
+		var listed <-chan struct{} = r.fleet.listed
+		if l := r.fleet.list.Load(); l != nil {
+			listed = l.replaced
+		}
 		v, err := c.buildView(ctx, show, r)
 		pause := max(tick, v.every, 5*time.Since(began)) // A costly page takes at most a sixth of the time.
 		if isOutage(err) {
@@ -206,7 +211,10 @@ func (c *Console) rebuildView(ctx context.Context, raw *http.Request, show page,
 		if v.still || await.Sleep(ctx, pause) != nil {
 			return
 		}
-		for v.rests && r.fleet.isResting(began) {
+		if err == nil && !v.isLive {
+			r.pulse.awaitNext(ctx, listed)
+		}
+		for v.rests && r.fleet.isResting(began, r.pulse) {
 			if await.Sleep(ctx, pulseEvery) != nil {
 				return
 			}

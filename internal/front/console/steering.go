@@ -40,7 +40,7 @@ func (c *Console) askAboutJob(ctx context.Context, r *request, verb string, flag
 // showJobOutline shows an open job without the overlord's store, so that it can still be cancelled. outage is the
 // reason why the job's page cannot be shown.
 func (c *Console) showJobOutline(ctx context.Context, r *request, outage error) (view, error) {
-	v := view{template: "job-outline", title: "Job", section: "jobs"}
+	v := view{template: "job-outline", title: "Job", section: "jobs", isLive: true}
 	info, err := order.FindToStop(ctx, c.conn, r.PathValue("id"))
 	v.data = struct {
 		Info   client.JobInfo

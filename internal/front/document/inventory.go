@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/inventory"
+	"dominion/internal/machine/inventory/holders"
 	"dominion/internal/text/phrase"
 	"dominion/target"
 )
@@ -28,15 +29,24 @@ type InventoryItem struct {
 	Value    string   `json:"value"`
 	Machines []string `json:"machines"` // Machines is nil in an item of FoldedInventoryOf.
 
-	folded string
+	folded *apipb.InventoryItem
+	groups *holders.Groups
 }
 
 // ListMachines returns the machines of an item, even if that is folded.
 func (i InventoryItem) ListMachines() []string {
-	if i.Machines != nil {
+	if i.folded == nil {
 		return i.Machines
 	}
-	return unfoldMachines(i.folded)
+	return i.groups.List(i.folded)
+}
+
+// FoldMachines is target.Fold of ListMachines, and also returns their number.
+func (i InventoryItem) FoldMachines() (folded string, count int) {
+	if i.folded == nil {
+		return target.Fold(i.Machines), len(i.Machines)
+	}
+	return i.groups.Fold(i.folded)
 }
 
 func unfoldItems(items []InventoryItem) iter.Seq[any] {
@@ -166,16 +176,21 @@ func splitTimes(byMachine map[string]time.Time) (machines []string, sorted []tim
 func InventoryOf(section string, r *apipb.InventoryResponse) Inventory {
 	doc := FoldedInventoryOf(section, r)
 	for i, item := range doc.Items {
-		doc.Items[i].Machines = item.ListMachines()
+		doc.Items[i] = InventoryItem{Name: item.Name, Value: item.Value, Machines: item.ListMachines()}
 	}
 	return doc
 }
 
 // FoldedInventoryOf is InventoryOf for a large answer. ListMachines, Rows and SplitList unfold one item at a time.
 func FoldedInventoryOf(section string, r *apipb.InventoryResponse) Inventory {
-	doc := Inventory{Section: section, Items: []InventoryItem{}, InventoryGaps: gapsOf(r)}
+	doc := Inventory{Section: section, Items: make([]InventoryItem, 0, len(r.GetItems())), InventoryGaps: gapsOf(r)}
+	groups, err := holders.NewGroups(r.GetGroups())
+	if err != nil {
+		doc.Unknown["*"] = err.Error()
+		return doc
+	}
 	for _, item := range r.GetItems() {
-		doc.Items = append(doc.Items, InventoryItem{Name: item.GetName(), Value: item.GetValue(), folded: item.GetMachines()})
+		doc.Items = append(doc.Items, InventoryItem{Name: item.Name, Value: item.Value, folded: item, groups: groups})
 	}
 	return doc
 }

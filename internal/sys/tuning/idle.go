@@ -12,8 +12,9 @@ import (
 
 const (
 	quietTime  = 5 * time.Second
-	quietBytes = 4 << 20 // A process that allocates less in quietTime is idle.
-	burstBytes = 8 << 20 // The garbage of less work than this is not worth a collection.
+	lookEvery  = 20 * time.Second // The process looks so rarely until there is something to return.
+	quietBytes = 4 << 20          // A process that allocates less in quietTime is idle.
+	burstBytes = 8 << 20          // The garbage of less work than this is not worth a collection.
 )
 
 // ReturnIdleMemory gives memory back to the system when a burst of work is over, until ctx ends. Go alone would keep
@@ -27,12 +28,17 @@ func ReturnIdleMemory(ctx context.Context) {
 
 func watchAllocations(ctx context.Context, allocated func() uint64, free func()) {
 	var before, atFree uint64
-	for await.Sleep(ctx, quietTime) == nil {
+	for pause := quietTime; await.Sleep(ctx, pause) == nil; {
 		now := allocated()
 		// The cost of a collection grows with the live heap, so the work between two must grow too.
-		if now-before < quietBytes && now-atFree > max(burstBytes, live()/2) {
+		hasGarbage := now-atFree > max(burstBytes, live()/2)
+		pause = lookEvery
+		switch {
+		case hasGarbage && now-before < quietBytes:
 			free()
 			atFree = now
+		case hasGarbage:
+			pause = quietTime
 		}
 		before = now
 	}

@@ -544,11 +544,13 @@ func declareFields() map[string]fields {
 			"items":   rows,
 			"changes": rows,
 			"silent":  folded,
+			"groups":  folded,
 		},
 		"InventoryItem": {
 			"name":     text,
 			"value":    text,
 			"machines": omittable(folded),
+			"except":   folded,
 		},
 		"InventoryChange": {
 			"machine": name,

@@ -22,16 +22,21 @@ const (
 )
 
 // Clock sends the heartbeats of all sessions of a process from one goroutine. An overlord sends each session a PING
-// per interval. The first comes after a random delay, so that the sessions of a restarted overlord do not
-// ping together. A machine pings only if the overlord's PING is late. A session that receives no frame for the dead
-// time is ended.
+// per interval. Sessions ping in batches, each at a random time of the interval: waking up costs more than a PING,
+// but a large fleet must not ping at once. A machine pings only if the overlord's PING is late. A session that
+// receives no frame for the dead time is ended.
 type Clock struct {
 	interval, dead time.Duration
 
 	mu   sync.Mutex
 	heap []*beat // ordered by due time
 	wake chan struct{}
+
+	added    int       // added counts the sessions so far.
+	batchDue time.Time // batchDue is a time at which the newest batch pings.
 }
+
+const batchSize = 50
 
 // beat is a session's entry in the clock.
 type beat struct {
@@ -56,11 +61,10 @@ func (c *Clock) Run(ctx context.Context) error {
 		wait := time.Hour
 		now := time.Now()
 		for b := c.pop(now); b != nil; b = c.pop(now) {
-			c.visit(b)
+			c.visit(b, now)
 		}
 		c.mu.Lock()
 		if len(c.heap) > 0 {
-			// Waking up costs more than a PING, so a large fleet is pinged in batches.
 			wait = max(time.Until(c.heap[0].due), c.interval/100, time.Millisecond)
 		}
 		c.mu.Unlock()
@@ -75,8 +79,9 @@ func (c *Clock) Run(ctx context.Context) error {
 }
 
 // visit pings a session, or ends it. If the visit is late, the delay does not count as the peer's silence:
-// this process or its machine was suspended and has not yet read the frames that arrived.
-func (c *Clock) visit(b *beat) {
+// this process or its machine was suspended and has not yet read the frames that arrived. The sessions of one
+// round get the same next time, and so stay together.
+func (c *Clock) visit(b *beat, round time.Time) {
 	now := time.Now()
 	silent := now.Sub(b.s.LastHeard()) - max(0, now.Sub(b.due))
 	if silent >= c.dead {
@@ -87,7 +92,7 @@ func (c *Clock) visit(b *beat) {
 	next := b.s.untilOwnPing(now, c.interval)
 	if next <= 0 {
 		b.s.ping()
-		next = c.interval
+		next = c.interval - now.Sub(round)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,7 +118,14 @@ func (c *Clock) add(b *beat) {
 	}
 	c.mu.Lock()
 	b.in = true
-	b.due = time.Now().Add(time.Duration(rand.Int64N(int64(c.interval))))
+	if c.added%batchSize == 0 {
+		c.batchDue = time.Now().Add(rand.N(c.interval))
+	}
+	c.added++
+	b.due = c.batchDue
+	if past := time.Since(b.due); past > 0 {
+		b.due = b.due.Add(past.Truncate(c.interval) + c.interval)
+	}
 	c.push(b)
 	first := c.heap[0] == b
 	c.mu.Unlock()

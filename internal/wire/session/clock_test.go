@@ -205,3 +205,23 @@ func TestPendingAndDrain(t *testing.T) {
 		t.Errorf("after the answer Pending() = %d, %d; want 0, 0", ours, theirs)
 	}
 }
+
+func TestSessionsPingInBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewClock(0, 0)
+		phases := make(map[time.Duration]bool)
+		start := time.Now()
+		for range 20 * batchSize {
+			b := new(beat)
+			c.add(b)
+			if wait := time.Until(b.due); wait < 0 || wait > PingEvery {
+				t.Fatalf("a new session pings after %s", wait)
+			}
+			phases[b.due.Sub(start)%PingEvery] = true
+			time.Sleep(time.Second)
+		}
+		if len(phases) != 20 {
+			t.Errorf("20 batches ping at %d times of the interval", len(phases))
+		}
+	})
+}

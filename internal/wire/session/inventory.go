@@ -13,4 +13,5 @@ type InventoriesArgs struct {
 	Machines string   `json:"machines"`          // They are folded.
 	Changes  bool     `json:"changes,omitempty"` // It asks for changes instead of items.
 	Request  []byte   `json:"request"`           // It is an encoded apipb.InventoryRequest.
+	Grouped  bool     `json:"grouped,omitempty"` // Grouped replaces that field of Request.
 }

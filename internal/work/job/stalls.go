@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"dominion/internal/sys/await"
 )
 
 const (
@@ -13,18 +11,22 @@ const (
 	// notice, and then waits up to 30 s. A fleet of 19,000 machines is back after 82 s.
 	returnTime = 90 * time.Second
 
-	lookEvery = time.Second             // The process looks at the clock so often.
-	minStall  = 1500 * time.Millisecond // A longer time between two looks is a stall.
+	lookEvery = time.Second     // The process looks at the clock so often, unless it is idle.
+	mostLate  = time.Second / 2 // A look that is later has followed a stall.
 )
 
 // Stalls notices when this process has not run, as on a host that swaps or in a paused virtual machine. Afterwards
 // answers lie unread and machines have dropped their sessions, and no deadline may hold that against them.
 type Stalls struct {
 	mu      sync.Mutex
-	started time.Time // started is when Watch began.
-	looked  time.Time // looked is zero until Watch begins.
+	started time.Time     // started is when Watch began.
+	looked  time.Time     // looked is zero until Watch begins.
+	pause   time.Duration // pause is the longest time that Watch means to wait for its next look.
 	latest  stall
 }
+
+// A Pacer is time.After for a process that may sleep longer while it is idle. It also returns the longest wait.
+type Pacer func(pause time.Duration) (over <-chan time.Time, longest time.Duration)
 
 // stall is a time in which the process did not run.
 type stall struct {
@@ -33,13 +35,23 @@ type stall struct {
 }
 
 // Watch looks at the clock until ctx ends. Call it when the overlord begins to accept sessions.
-func (s *Stalls) Watch(ctx context.Context) {
+func (s *Stalls) Watch(ctx context.Context, pace Pacer) {
 	s.mu.Lock()
-	s.started, s.looked = time.Now(), time.Now()
+	s.started, s.looked, s.pause = time.Now(), time.Now(), lookEvery
 	s.mu.Unlock()
 
-	for await.Sleep(ctx, lookEvery) == nil {
-		s.findLatest()
+	for {
+		over, longest := pace(lookEvery)
+		s.mu.Lock()
+		s.pause = longest
+		s.mu.Unlock()
+
+		select {
+		case <-over:
+			s.findLatest()
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 
@@ -49,16 +61,16 @@ func (s *Stalls) findLatest() (_ stall, started time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now := time.Now(); !s.looked.IsZero() {
-		s.latest, s.looked = noteLook(s.latest, s.looked, now), now
+		s.latest, s.looked = noteLook(s.latest, s.looked, now, s.pause), now
 	}
 	return s.latest, s.started
 }
 
 // noteLook returns the latest stall after a look at the clock. Machines need about as long to return as the stall has
 // lasted, and get twice that.
-func noteLook(latest stall, looked, now time.Time) stall {
+func noteLook(latest stall, looked, now time.Time, pause time.Duration) stall {
 	gap := now.Sub(looked)
-	if gap <= minStall {
+	if gap <= pause+mostLate {
 		return latest
 	}
 	return stall{woke: now, graceEnd: later(latest.graceEnd, now.Add(min(2*gap, returnTime)))}

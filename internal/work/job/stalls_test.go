@@ -69,7 +69,7 @@ func TestMachinesGetTimeAfterAStall(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				shared := new(job.Shared)
-				go shared.Stalls.Watch(t.Context())
+				go shared.Stalls.Watch(t.Context(), paceEvenly)
 				s := newSharedScript(t, shared, tt.request(t))
 				time.AfterFunc(4*second, func() { shared.Stalls.PretendStall(time.Minute) })
 				tt.script(s)
@@ -82,7 +82,7 @@ func TestMachinesGetTimeAfterAStall(t *testing.T) {
 func TestNextStageWaitsForItsMachinesAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := new(job.Shared)
-		go shared.Stalls.Watch(t.Context())
+		go shared.Stalls.Watch(t.Context(), paceEvenly)
 		s := newSharedScript(t, shared, inStages(request(t, 5*time.Second, nil, "a", "b"), 0, "a", "b"))
 		time.AfterFunc(time.Second, func() { shared.Stalls.PretendStall(time.Minute) })
 		s.answer(2*time.Second, "a")
@@ -124,7 +124,7 @@ func TestOrderFromBeforeTheStartWaitsForReturningMachines(t *testing.T) {
 				if tt.isOlder {
 					time.Sleep(time.Minute)
 				}
-				go shared.Stalls.Watch(t.Context())
+				go shared.Stalls.Watch(t.Context(), paceEvenly)
 				synctest.Wait()
 
 				s := newSharedScript(t, shared, req)
@@ -143,7 +143,7 @@ func TestOrderFromBeforeTheStartWaitsForAReturningSubOverlord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared, req := new(job.Shared), mapped(request(t, time.Minute, nil, "m"), "", hop("dc1", "m"))
 		time.Sleep(time.Minute)
-		go shared.Stalls.Watch(t.Context())
+		go shared.Stalls.Watch(t.Context(), paceEvenly)
 		synctest.Wait()
 
 		s := newSharedScript(t, shared, req)
@@ -161,4 +161,8 @@ func TestStageDoesNotWaitForAnOfflineMachineThatWasRefused(t *testing.T) {
 		s.answer(time.Second, "b")
 		s.play(t, "0s send b, 1s end")
 	})
+}
+
+func paceEvenly(pause time.Duration) (<-chan time.Time, time.Duration) {
+	return time.After(pause), pause
 }

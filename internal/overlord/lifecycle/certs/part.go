@@ -37,7 +37,6 @@ const relistEvery = 10 * time.Minute
 func (cm *Manager) watchCertificates(ctx context.Context) {
 	renew := time.Tick(keyring.RenewEvery)
 	relist := time.Tick(relistEvery)
-	look := time.Tick(keyring.ClockEvery)
 
 	cm.ScheduleRelist() // The clock may have been wrong under an earlier process.
 	cm.CheckClock(ctx)
@@ -55,7 +54,7 @@ func (cm *Manager) watchCertificates(ctx context.Context) {
 			cm.syncReturns(ctx)
 		case <-relist:
 			cm.Relist(ctx)
-		case <-look:
+		case <-cm.Activity.After(keyring.ClockEvery):
 			cm.CheckClock(ctx)
 		}
 	}

@@ -72,6 +72,13 @@ func (c *clocks) advance(now time.Time, isListening bool, offline []sighting) ma
 	return counted
 }
 
+// isCounting reports whether a machine was offline at the last look.
+func (c *clocks) isCounting() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.offline) > 0
+}
+
 func (c *clocks) isSettledLocked() bool { return c.listening >= returnTime }
 
 // A phase says how much the overlord can know of its machines.

@@ -60,6 +60,7 @@ func (k *Keeper) Part() core.Part {
 			return k.loadOutages(ctx)
 		},
 		Admit:   k.admit,
+		IsBusy:  k.clocks.isCounting,
 		Notices: k.listNotices,
 		Tasks: []core.Task{
 			core.Every(time.Second, "retire ephemeral machines", k.tend),

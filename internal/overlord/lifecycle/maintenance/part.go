@@ -42,6 +42,7 @@ func (s *Service) Part() core.Part {
 	return core.Part{
 		Life:    directory.Hooks{directory.Succeeded: s.dropMaintenance, directory.Removed: s.dropMaintenance},
 		Notices: s.Notices,
+		IsBusy:  func() bool { return s.Storage.Maintenance().IsDueWithin(2 * core.IdlePause) },
 		Tasks: []core.Task{
 			core.Every(time.Second, "start and finish maintenance periods", s.AdvanceMaintenance),
 		},

@@ -27,7 +27,9 @@ const (
 func (w *Watcher) Raise(ctx context.Context) error {
 	now := time.Now()
 	due, told := w.closeReturned(now)
-	due = slices.Concat(due, awayEvents(w.withoutEvent(told, now), now, w.after), w.Fleet.CloneEvents(w.open, now, w.after))
+	absent := w.withoutEvent(told, now)
+	w.awaitsAbsent.Store(len(absent) > 0)
+	due = slices.Concat(due, awayEvents(absent, now, w.after), w.Fleet.CloneEvents(w.open, now, w.after))
 	if len(due) == 0 {
 		return nil
 	}

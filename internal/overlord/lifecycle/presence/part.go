@@ -19,6 +19,7 @@ func (w *Watcher) Part() core.Part {
 				w.AskAgain(s)
 			}
 		},
+		IsBusy:  w.awaitsAbsent.Load,
 		Notices: w.listUnsupportedNotices,
 		Collect: w.collectMetrics,
 		Tasks: []core.Task{

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -22,7 +23,8 @@ import (
 // metaAlive holds the time of the overlord's last heartbeat, in Unix milliseconds.
 var metaAlive = meta.NewKey[int64]("alive_ms", meta.Decimal, meta.Warn)
 
-const aliveEvery = 20 * time.Second // bounds the error of "last seen" after the overlord was killed
+// aliveEvery bounds the error of "last seen" after the overlord was killed. Each round of an idle overlord is due.
+const aliveEvery = core.IdlePause - time.Second
 
 // Watcher stores when and why sessions end. It raises events about machines that are away, are
 // cloned, or refuse orders.
@@ -35,6 +37,8 @@ type Watcher struct {
 	after time.Duration
 	began time.Time     // when machines could first connect
 	open  []store.Event // about machines that are away or cloned; owned by Raise
+
+	awaitsAbsent atomic.Bool // awaitsAbsent reports whether an offline machine will get an event unless it returns.
 
 	asksRefusing sync.Mutex         // held while CheckRefusals runs
 	showing      singleflight.Group // by session: see checkMachine
@@ -98,6 +102,9 @@ func (w *Watcher) write(ctx context.Context) error {
 	w.unsaved, w.alive = nil, now
 	w.mu.Unlock()
 	err := w.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		if len(names) == 0 {
+			tx.MarkRoutine()
+		}
 		for _, name := range names {
 			if m, ok := w.Fleet.State(name); ok && m.Session == nil {
 				if err := w.storeUnsupported(ctx, tx, name, m); err != nil {

@@ -92,8 +92,6 @@ func (s *Service) Run(ctx context.Context) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	workers.Go(func() { s.watchStore(ctx) })
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for failed := false; ctx.Err() == nil; {
 		last, newer := s.events.Newest()
 		s.rescan() // This follows Newest, so that a file gets all events that came after it.
@@ -107,7 +105,7 @@ func (s *Service) Run(ctx context.Context) {
 		}
 		select {
 		case <-newer:
-		case <-tick.C:
+		case <-s.Activity.After(time.Second):
 		case <-ctx.Done():
 		}
 	}

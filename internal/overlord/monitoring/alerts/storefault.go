@@ -85,7 +85,7 @@ func (s *Service) repeatUntilSent(ctx context.Context, l *lane, a notify.Alert) 
 
 func (s *Service) watchStore(ctx context.Context) {
 	var fault storeFault
-	for await.Sleep(ctx, time.Second) == nil {
+	for s.Activity.Sleep(ctx, time.Second) {
 		if a, due := fault.observe(s.Storage.Problem(), time.Now()); due {
 			s.tellAll(a)
 		}

@@ -261,6 +261,7 @@ func (ek *Keeper) Prune(ctx context.Context) {
 	sources, err := db.EventSources(ctx, mostEventsOf)
 	if err == nil {
 		err = db.Update(ctx, func(tx *store.Tx) error {
+			tx.MarkRoutine()
 			for _, s := range sources {
 				most := int64(mostEventsOf)
 				if st, ok := ek.Fleet.State(s); ok && st.Sub || s == OwnSource {

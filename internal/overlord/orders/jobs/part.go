@@ -30,6 +30,7 @@ func (jm *Manager) Part() core.Part {
 			core.Every(time.Second, "track the restarts of nodes", jm.followRestarts),
 			core.Every(time.Second, "store the extended deadlines", jm.storeWaited),
 		},
+		IsBusy:       jm.hasOpenWork,
 		ReviewWork:   jm.reviewFor,
 		FromMachines: []session.Route{},
 		FromParent: []session.Route{
@@ -42,4 +43,9 @@ func (jm *Manager) Part() core.Part {
 			mux.Handle(apipbconnect.NewHistoryServiceHandler(jm, options))
 		},
 	}
+}
+
+// hasOpenWork reports whether a job is open, or a machine has not confirmed a cancellation.
+func (jm *Manager) hasOpenWork() bool {
+	return jm.Table.Count() > 0 || len(jm.stops.unconfirmed(func(*stop, string) bool { return true })) > 0
 }

@@ -19,6 +19,7 @@ func (k *Keeper) Part() core.Part {
 		Roster:         k,
 		Life:           directory.Hooks{directory.Retired: k.forgetPeers, directory.Removed: k.forgetPeers},
 		Notices:        k.Notices,
+		IsBusy:         k.requests.hasOpen.Load,
 		RestoreEffects: k.listRestoreEffects,
 		Tasks:          []core.Task{core.Every(time.Second, "maintain the roster and its approval requests", k.Tend)},
 		FromMachines: []session.Route{

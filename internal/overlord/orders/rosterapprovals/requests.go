@@ -42,6 +42,7 @@ type requests struct {
 	forkAt atomic.Int64 // A fork was last reported at this Unix time.
 	// created has the CreatedMs of each request by its id, for callers that may hold mu.
 	created sync.Map
+	hasOpen atomic.Bool // hasOpen reports whether a request was open at the last Tend. Such a one can expire.
 
 	mu       sync.Mutex
 	all      map[string]*request
@@ -237,9 +238,12 @@ func (k *Keeper) Tend(ctx context.Context) error {
 
 	k.requests.mu.Lock()
 	defer k.requests.mu.Unlock()
+	hasOpen := false
+	defer func() { k.requests.hasOpen.Store(hasOpen) }()
 	for id, r := range k.requests.all {
 		switch {
 		case r.isOpen():
+			hasOpen = true
 			k.reviewLocked(ctx, r)
 		case !r.isSaved:
 			r.isSaved = k.saveRequest(store.Urgent(ctx), id, r.stored, nil) == nil

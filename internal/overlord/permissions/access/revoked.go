@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dominion/internal/store"
-	"dominion/internal/sys/await"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -118,7 +117,7 @@ func (ac *Control) notListed(unsigned *pki.RevocationList) []pki.Revoked {
 
 // RelistUnlisted requests a new signed list whenever a revocation is missing from it, until ctx ends.
 func (ac *Control) RelistUnlisted(ctx context.Context) {
-	for range await.Ticks(ctx, relistEvery) {
+	for ac.Activity.Sleep(ctx, relistEvery) {
 		if len(ac.notListed(ac.unsigned.Load())) == 0 {
 			continue
 		}

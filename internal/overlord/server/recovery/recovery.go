@@ -80,13 +80,11 @@ func New(co *core.Core, parts Parts) *Service {
 // Run stores what is learnt about a restore, until ctx ends. It returns ErrRestored if a hold begins while work
 // is open: a new start is the one way to stop every kind of work at once.
 func (sv *Service) Run(ctx context.Context) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-sv.Activity.After(time.Second):
 		case <-sv.Storage.RestoreChanged():
 		}
 		restart := sv.MustRestart() // first, so that the hold which asks for it gets stored

@@ -94,7 +94,7 @@ func (sv *Service) WitnessChanges(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-sv.Storage.Changes.Added():
-		case <-time.After(time.Second): // Witnesses come and go.
+		case <-sv.Activity.After(time.Second): // Witnesses come and go.
 		}
 		sv.callWitnesses(sv.Storage.Changes.Count())
 	}
@@ -102,7 +102,7 @@ func (sv *Service) WitnessChanges(ctx context.Context) {
 
 func (sv *Service) showChangesToAll(ctx context.Context) {
 	var shown uint64
-	for pause := time.Second; await.Sleep(ctx, pause) == nil; {
+	for pause := time.Second; sv.Activity.Sleep(ctx, pause); {
 		pause = time.Second
 		if count := sv.Storage.Changes.ForAll.Load(); count != shown && !sv.Storage.Held() {
 			shown = count

@@ -70,7 +70,7 @@ func (c *Cleaner) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(checkDiskEvery):
+		case <-c.Activity.After(checkDiskEvery):
 		case <-next.C:
 			if db.Problem() == "" { // A problem is reported already.
 				c.logFailure(ctx, c.prune(ctx))

@@ -294,7 +294,7 @@ func newSub(t *testing.T) *sub {
 	co.AllParts = core.PartList{p.Rosters.Part()}
 
 	check(t, p.Hosts.LoadKeys())
-	co.Storage = must(storage.Open(store.WithInjector(t.Context(), &s.faults), co.Config, co.Dir, co.Keys, log, nil))
+	co.Storage = must(storage.Open(store.WithInjector(t.Context(), &s.faults), co.Config, co.Dir, co.Keys, log, nil, nil))
 	t.Cleanup(func() {
 		co.Background.Wait()
 		if co.Parent != nil && co.Parent.Agent != nil {

@@ -36,7 +36,10 @@ func (co *Core) TrustedTime() (now time.Time, sure bool) { return co.Clock.Look(
 // MarkClock stores the state of the clock for the next process.
 func (co *Core) MarkClock(ctx context.Context) {
 	mark := co.Clock.Mark()
-	err := co.Storage.DB.Update(ctx, func(tx *store.Tx) error { return metaClock.Set(ctx, tx, mark) })
+	err := co.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		tx.MarkRoutine()
+		return metaClock.Set(ctx, tx, mark)
+	})
 	if err != nil && ctx.Err() == nil {
 		co.Log.Debug("cannot store the state of the clock; trying again", "error", err)
 	}

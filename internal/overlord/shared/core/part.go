@@ -22,6 +22,9 @@ type Part struct {
 	Run func(context.Context)
 	// Tasks are repeated while the daemon serves.
 	Tasks []Task
+	// IsBusy keeps the tasks of all parts awake. A part needs it if work becomes due by the clock alone, and cannot
+	// wait for IdlePause. A write to the store, a request and the start or end of a session wake the tasks anyway.
+	IsBusy func() bool
 
 	// Mount adds services of the API, each with the given options. Only operators reach them.
 	Mount func(mux *http.ServeMux, options connect.HandlerOption)
@@ -36,9 +39,9 @@ type Part struct {
 	// Life says what the part does when a machine at any level arrives, is renamed, leaves or has a successor.
 	Life directory.Hooks
 
-	// Notices returns the lines for dominion status; a problem also opens an event. It is called every second, so
-	// it answers from memory or from a small file. After a start it may lack a problem until each of the Tasks has
-	// run, and for a minute after the machines have connected: the event stays open until Core.IsSettled.
+	// Notices returns the lines for dominion status; a problem also opens an event. It is called as often as a
+	// task, so it answers from memory or from a small file. After a start it may lack a problem until each of the Tasks
+	// has run, and for a minute after the machines have connected: the event stays open until Core.IsSettled.
 	Notices func() []*apipb.Notice
 	// Collect adds the part's gauges to a request for /metrics. It takes no lock that is held while the store is used,
 	// and returns when its context ends.
@@ -70,20 +73,9 @@ type Part struct {
 
 // Task is work that is repeated, on a goroutine of its own.
 type Task struct {
-	Pause time.Duration // Pause precedes each run, as AlignPause rounds it.
+	Pause time.Duration // Pause precedes each run, as Activity.After measures it.
 	What  string        // What names the work in the log, which gets the first of a series of failures.
 	Do    func(context.Context) error
-}
-
-// AlignPause rounds a pause so that it ends together with those of other tasks. Waking the process costs more than
-// most tasks do, and unaligned tasks would drift apart. A long pause wakes the process too rarely to matter.
-func (co *Core) AlignPause(pause time.Duration) time.Duration {
-	const tick = time.Second / 2
-	if pause < tick || pause >= time.Minute {
-		return pause
-	}
-	sinceTick := time.Since(co.Started) % tick
-	return (sinceTick + pause).Round(tick) - sinceTick
 }
 
 // Every returns a Task.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -40,6 +41,7 @@ type Sender struct {
 	peers        map[*session.Session]*peer
 	unsettled    map[*peer]bool     // unsettled has the only peers that a second without changes looks at.
 	withheld     map[*peer]*Message // withheld has the confirmations that wait for other sessions of the same name.
+	isUnsettled  atomic.Bool        // isUnsettled reports whether unsettled had a peer after the last look.
 
 	mu      sync.Mutex // mu is never held for long, so parts and the readers of sessions can take it.
 	answers []answer
@@ -59,6 +61,9 @@ func New(co *core.Core, kind Kind) *Sender {
 func (d *Sender) AddTo(part core.Part) core.Part {
 	part.Tasks = append(part.Tasks, core.Task{What: "send " + d.kind.Subject, Do: d.workOneSecond})
 
+	isOwnBusy := part.IsBusy
+	part.IsBusy = func() bool { return d.isUnsettled.Load() || isOwnBusy != nil && isOwnBusy() }
+
 	listOwn := part.Notices
 	part.Notices = func() (own []*apipb.Notice) {
 		if listOwn != nil {
@@ -74,12 +79,15 @@ func (d *Sender) AddTo(part core.Part) core.Part {
 // Await sends a change now, and waits until every session has confirmed or refused it, or ctx ends. The calls outlive
 // ctx. The caller must hold no lock that the functions of the Kind take.
 func (d *Sender) Await(ctx context.Context) error {
+	defer d.publishNotice()
 	for {
+		began := time.Now()
 		isDone, err := d.sendChanges(ctx)
 		if isDone || err != nil {
 			return err
 		}
-		if err := await.Sleep(ctx, awaitEvery); err != nil {
+		// A look at a large fleet must leave time for its answers.
+		if err := await.Sleep(ctx, max(awaitEvery, min(time.Since(began), time.Second/5))); err != nil {
 			return err
 		}
 	}
@@ -109,7 +117,8 @@ func (d *Sender) isHeld() bool { return !d.kind.DuringHold && d.co.Storage.Held(
 // workOneSecond looks for changes once, and then handles answers as they come.
 func (d *Sender) workOneSecond(ctx context.Context) error {
 	_, err := d.sendChanges(ctx)
-	for over := time.After(d.co.AlignPause(time.Second)); ; {
+	d.publishNotice()
+	for over := d.co.Activity.After(time.Second); ; {
 		select {
 		case <-d.wake:
 			d.sending.Lock()
@@ -129,7 +138,7 @@ func (d *Sender) workOneSecond(ctx context.Context) error {
 func (d *Sender) sendChanges(ctx context.Context) (isDone bool, _ error) {
 	d.sending.Lock()
 	defer d.sending.Unlock()
-	defer d.publishNoticeLocked()
+	defer func() { d.isUnsettled.Store(d.compose != nil && len(d.unsettled) > 0) }()
 
 	d.takeAnswersLocked()
 	if err := d.refreshLocked(ctx); err != nil || d.compose == nil {
@@ -205,8 +214,10 @@ func (d *Sender) trackSessionsLocked() {
 	maps.DeleteFunc(d.unsettled, func(p *peer, _ bool) bool { return peers[p.session] == nil })
 }
 
-// publishNoticeLocked names the peers with a lasting problem, and gives the reason of the first.
-func (d *Sender) publishNoticeLocked() {
+// publishNotice names the peers with a lasting problem, and gives the reason of the first.
+func (d *Sender) publishNotice() {
+	d.sending.Lock()
+	defer d.sending.Unlock()
 	reasons := make(map[string]string)
 	for p := range d.unsettled {
 		if why := p.describeProblem(); why != "" {

@@ -102,6 +102,15 @@ func (k *Storage) Maintenance() *Maintenance { return k.maintenance.now.Load() }
 // IsEmpty reports whether there is no period, not even a planned one.
 func (m *Maintenance) IsEmpty() bool { return len(m.periods) == 0 }
 
+// IsDueWithin reports whether a period begins or ends within some time.
+func (m *Maintenance) IsDueWithin(d time.Duration) bool {
+	soon := time.Now().Add(d)
+	isDue := func(_ string, p maintenance.Period) bool {
+		return p.Until.Before(soon) || p.IsPlanned && p.Since.Before(soon)
+	}
+	return len(m.periods.Select(isDue)) > 0
+}
+
 // SelectOpen returns the periods whose time is not over.
 func (m *Maintenance) SelectOpen() maintenance.Table {
 	now := time.Now()

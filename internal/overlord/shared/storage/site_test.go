@@ -54,7 +54,7 @@ func newSite(t *testing.T) *site {
 func (s *site) start() (err error) {
 	s.stop()
 	ctx, log := store.WithInjector(s.t.Context(), &s.faults), slog.New(slog.NewTextHandler(s.log, nil))
-	s.Storage, err = storage.Open(ctx, s.cfg, s.dir, s.keys, log, nil)
+	s.Storage, err = storage.Open(ctx, s.cfg, s.dir, s.keys, log, nil, nil)
 	return err
 }
 

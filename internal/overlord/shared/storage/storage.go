@@ -109,8 +109,11 @@ type Storage struct {
 }
 
 // Open opens the store and certifies the log key. While another host holds the store, Open waits and
-// passes the reason to standby. If standby is nil, it fails instead.
-func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.Keys, log *slog.Logger, standby func(why string)) (*Storage, error) {
+// passes the reason to standby. If standby is nil, it fails instead. onChange is store.Options.OnChange.
+func Open(
+	ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.Keys, log *slog.Logger,
+	standby func(why string), onChange func(),
+) (*Storage, error) {
 	k := &Storage{dir: dir, root: keys.Root, log: log, seen: witnesses{}, late: witnesses{}, isShared: cfg.Store != ""}
 	k.restores.changed = make(chan struct{}, 1)
 	k.Changes.added = make(chan struct{}, 1)
@@ -125,6 +128,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 		OnCheckpoint: func(note []byte) error { return dir.ReplaceFile(statedir.Checkpoint, note) },
 		OnCommit:     k.mark.write,
 		OnRecord:     k.noteRecord,
+		OnChange:     onChange,
 		MayCreate:    func() error { return checkMayCreate(dir) },
 		Standby:      standby,
 		Reserve:      storeReserve,

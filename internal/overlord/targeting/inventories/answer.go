@@ -5,19 +5,21 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/apipb"
 	"dominion/internal/machine/inventory"
+	"dominion/internal/machine/inventory/holders"
 	"dominion/internal/text/truncate"
 	"dominion/target"
 )
 
 // Limits of one answer.
 const (
-	maxItems  = 100_000
+	maxItems  = 500_000
 	maxBytes  = 60 << 20 // maxBytes counts the items with their folded machines. A client reads 64 MiB.
 	maxReason = 500
 
@@ -29,8 +31,8 @@ const (
 // Answer joins what several overlords say to one question. It is not safe for concurrent use.
 type Answer struct {
 	question *Question
-	items    map[itemKey][]string // items has the folded machines that each overlord has named.
-	machines []string             // machines has all that the items may name.
+	items    []*apipb.InventoryItem // items has those of all overlords, so that one can occur several times.
+	groups   []string
 	size     answerSize
 	changes  []*apipb.InventoryChange
 	more     bool
@@ -40,8 +42,9 @@ type Answer struct {
 type itemKey struct{ name, value string }
 
 type answerSize struct {
-	bytes, mentions int
-	noted           int // noted counts the machines in the notes of sub-overlords, which are kept unfolded.
+	items, bytes, machines, mentions int
+
+	noted int // noted counts the machines in the notes of sub-overlords, which are kept unfolded.
 }
 
 type note struct {
@@ -51,21 +54,33 @@ type note struct {
 
 // NewAnswer returns an empty answer.
 func NewAnswer(q *Question) *Answer {
-	return &Answer{question: q, items: make(map[itemKey][]string), notes: make(map[note][]string)}
+	return &Answer{question: q, notes: make(map[note][]string)}
 }
 
-func (a *Answer) addItem(key itemKey, folded string, machines int) {
-	if a.items[key] == nil {
-		a.size.bytes += len(key.name) + len(key.value)
+func (s *answerSize) addItems(r *apipb.InventoryResponse) {
+	s.items += len(r.Items)
+	for _, group := range r.Groups {
+		s.bytes += len(group)
 	}
-	a.items[key] = append(a.items[key], folded)
-	a.size.bytes += len(folded)
-	a.size.mentions += machines
+	for _, item := range r.Items {
+		s.bytes += len(item.Name) + len(item.Value) + len(item.Machines) + len(item.Except) + 3*len(item.Groups)
+	}
 }
 
-func (a *Answer) isTooLarge() bool {
-	takesTooLong := a.size.mentions > maxMentions+mentionsPerMachine*len(a.machines)
-	needsTooMuchMemory := len(a.items) > maxItems || a.size.bytes > maxBytes || a.size.noted > maxMentions
+// takeItems takes over the items and groups of other machines than those that the answer has.
+func (a *Answer) takeItems(r *apipb.InventoryResponse) {
+	for _, item := range r.Items {
+		for i := range item.Groups {
+			item.Groups[i] += uint32(len(a.groups))
+		}
+	}
+	a.items = append(a.items, r.Items...)
+	a.groups = append(a.groups, r.Groups...)
+}
+
+func (s *answerSize) isTooLarge() bool {
+	takesTooLong := s.mentions > maxMentions+mentionsPerMachine*s.machines
+	needsTooMuchMemory := s.items > maxItems || s.bytes > maxBytes || s.noted > maxMentions
 	return takesTooLong || needsTooMuchMemory
 }
 
@@ -90,18 +105,15 @@ func (a *Answer) Merge(encoded []byte, asked []string) error {
 	}
 	part := NewAnswer(a.question)
 	part.size = a.size
-	part.machines = slices.Concat(a.machines, asked)
-	if err := part.takeResponse(&r, asked); err != nil {
+	part.size.machines += len(asked)
+	if err := part.checkItems(&r, asked); err != nil {
 		return err
 	}
-	a.machines = part.machines
-	a.size.mentions = part.size.mentions
-	a.size.noted = part.size.noted
-	for key, lists := range part.items {
-		for _, folded := range lists {
-			a.addItem(key, folded, 0)
-		}
+	if err := part.takeNotes(&r, asked); err != nil {
+		return err
 	}
+	a.size = part.size
+	a.takeItems(&r)
 	for n, machines := range part.notes {
 		a.addNote(n, machines...)
 	}
@@ -110,29 +122,73 @@ func (a *Answer) Merge(encoded []byte, asked []string) error {
 	return nil
 }
 
-func (a *Answer) takeResponse(r *apipb.InventoryResponse, asked []string) error {
+// checkItems counts the items and groups of a sub-overlord, which may name only the machines that it was asked about.
+func (a *Answer) checkItems(r *apipb.InventoryResponse, asked []string) error {
+	roster := target.NewRoster(asked)
+	var failure error
+	count := func(folded string) int {
+		if folded == "" || failure != nil {
+			return 0
+		}
+		at, foreign, err := roster.Find(folded)
+		a.size.mentions += len(at)
+		if err != nil || len(foreign) > 0 {
+			failure = errMalformed
+		} else if a.size.isTooLarge() {
+			failure = ErrTooLarge
+		}
+		return len(at)
+	}
+
+	a.size.addItems(r)
+	sizes, grouped := make([]int, len(r.Groups)), 0
+	for i, group := range r.Groups {
+		sizes[i] = count(group)
+		grouped += sizes[i]
+	}
+	if grouped > len(asked) {
+		return errMalformed
+	}
+	seen := make(map[itemKey]bool) // joinItems would take long for many repeats of one item.
+	for _, item := range r.Items {
+		key := itemKey{name: item.Name, value: item.Value}
+		if seen[key] {
+			return errMalformed
+		}
+		seen[key] = true
+
+		count(item.Except)
+		holding := count(item.Machines)
+		for _, group := range item.Groups {
+			if int64(group) >= int64(len(sizes)) {
+				return errMalformed
+			}
+			holding += sizes[group]
+			a.size.mentions += sizes[group]
+		}
+		if holding == 0 {
+			return cmp.Or(failure, errMalformed)
+		}
+	}
+	if failure == nil && a.size.isTooLarge() {
+		return ErrTooLarge
+	}
+	return failure
+}
+
+// takeNotes takes the notes of a sub-overlord, and checks its changes.
+func (a *Answer) takeNotes(r *apipb.InventoryResponse, asked []string) error {
 	isForeign := func(machine string) bool { _, own := slices.BinarySearch(asked, machine); return !own }
 	latest := time.Now().AddDate(1, 0, 0).UnixMilli()
 	isOdd := func(ms int64) bool { return ms < 0 || ms > latest }
 
-	list := newNameList(asked)
-	for _, item := range r.Items {
-		at, foreign, err := list.roster.Find(item.Machines)
-		if err != nil || len(at) == 0 || len(foreign) > 0 {
-			return errMalformed
-		}
-		if a.isTooLarge() {
-			return ErrTooLarge
-		}
-		a.addItem(itemKey{name: item.Name, value: item.Value}, list.fold(at), len(at))
-	}
 	for _, n := range r.Notes {
 		machines, err := target.Unfold(n.Machines)
 		isUnreadable := err != nil || len(machines) == 0
 		if isUnreadable || slices.ContainsFunc(machines, isForeign) || isOdd(n.TimeMs) {
 			return errMalformed
 		}
-		if a.isTooLarge() {
+		if a.size.isTooLarge() {
 			return ErrTooLarge
 		}
 		a.size.noted += len(machines)
@@ -157,24 +213,12 @@ func (a *Answer) trimChanges() {
 }
 
 // Response returns the answer, sorted and folded.
-func (a *Answer) Response() *apipb.InventoryResponse {
+func (a *Answer) Response() (*apipb.InventoryResponse, error) {
 	a.trimChanges()
-	out := &apipb.InventoryResponse{Changes: a.changes, More: a.more}
+	out := &apipb.InventoryResponse{Items: joinItems(a.items), Groups: a.groups, Changes: a.changes, More: a.more}
 	fold := func(machines []string) string {
 		slices.Sort(machines)
 		return target.Fold(slices.Compact(machines))
-	}
-	slices.Sort(a.machines)
-	a.machines = slices.Compact(a.machines)
-	all := newNameList(a.machines)
-	for _, key := range slices.SortedFunc(maps.Keys(a.items), func(x, y itemKey) int {
-		if x.name != y.name {
-			return cmp.Compare(x.name, y.name)
-		}
-		return cmp.Or(inventory.Deb.Compare(x.value, y.value), cmp.Compare(x.value, y.value))
-	}) {
-		machines := all.join(a.items[key])
-		out.Items = append(out.Items, &apipb.InventoryItem{Name: key.name, Value: key.value, Machines: machines})
 	}
 	for _, n := range slices.SortedFunc(maps.Keys(a.notes), func(x, y note) int {
 		return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.timeMs, y.timeMs), cmp.Compare(x.reason, y.reason))
@@ -183,5 +227,69 @@ func (a *Answer) Response() *apipb.InventoryResponse {
 			Kind: n.kind, Reason: n.reason, TimeMs: n.timeMs, Machines: fold(a.notes[n]),
 		})
 	}
-	return out
+	if a.question.Request.Grouped {
+		return out, nil
+	}
+	return out, dissolveGroups(out)
+}
+
+// joinItems sorts items by name and version, and makes one of those that are equal.
+func joinItems(items []*apipb.InventoryItem) (joined []*apipb.InventoryItem) {
+	ranks := make(map[string]int) // Comparing versions is slow, and many items have the same.
+	for _, item := range items {
+		ranks[item.Value] = 0
+	}
+	for rank, value := range slices.SortedFunc(maps.Keys(ranks), func(x, y string) int {
+		return cmp.Or(inventory.Deb.Compare(x, y), cmp.Compare(x, y))
+	}) {
+		ranks[value] = rank
+	}
+
+	type rankedItem struct {
+		rank int
+		item *apipb.InventoryItem
+	}
+	byName := make(map[string][]rankedItem)
+	for _, item := range items {
+		byName[item.Name] = append(byName[item.Name], rankedItem{rank: ranks[item.Value], item: item})
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		ranked := byName[name]
+		slices.SortFunc(ranked, func(x, y rankedItem) int { return cmp.Compare(x.rank, y.rank) })
+		for i, r := range ranked {
+			if i == 0 || r.rank != ranked[i-1].rank {
+				joined = append(joined, r.item)
+				continue
+			}
+			last := joined[len(joined)-1]
+			last.Groups = append(last.Groups, r.item.Groups...)
+			last.Machines = joinFolded(last.Machines, r.item.Machines)
+			last.Except = joinFolded(last.Except, r.item.Except)
+		}
+	}
+	return joined
+}
+
+func joinFolded(a, b string) string { return strings.Trim(a+","+b, ",") }
+
+// dissolveGroups makes each item name all its machines.
+func dissolveGroups(r *apipb.InventoryResponse) error {
+	groups, err := holders.NewGroups(r.Groups)
+	if err != nil {
+		return err
+	}
+
+	r.Groups = nil
+	size := 0
+	for _, item := range r.Items {
+		item.Machines, _ = groups.Fold(item)
+		item.Groups = nil
+		item.Except = ""
+		size += len(item.Name) + len(item.Value) + len(item.Machines)
+		if size > maxBytes {
+			return ErrTooLarge
+		}
+	}
+	r.Items = slices.DeleteFunc(r.Items, func(item *apipb.InventoryItem) bool { return item.Machines == "" })
+	return nil
 }

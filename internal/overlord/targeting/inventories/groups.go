@@ -2,125 +2,77 @@ package inventories
 
 import (
 	"iter"
-	"math/bits"
 	"slices"
 	"strings"
 
-	"dominion/internal/machine/inventory"
+	"dominion/api/apipb"
 	"dominion/target"
 )
 
-// A nameList folds subsets of some sorted machines. A subset is a list of ascending positions.
-type nameList struct {
-	names  []string
-	roster *target.Roster
-}
-
-func newNameList(names []string) nameList {
-	return nameList{names: names, roster: target.NewRoster(names)}
-}
-
-func (l nameList) fold(at []int32) string {
-	const smallShare = 16 // The roster visits each family of names, which a small subset does not repay.
-	if len(at)*smallShare >= len(l.names) {
-		return l.roster.Fold(at)
-	}
-	names := make([]string, len(at))
-	for i, position := range at {
-		names[i] = l.names[position]
-	}
-	return target.Fold(names)
-}
-
-// join returns the union of some results of fold.
-func (l nameList) join(lists []string) string {
-	if len(lists) == 1 {
-		return lists[0]
-	}
-	var union []int32
-	for _, folded := range lists {
-		at, _, _ := l.roster.Find(folded) // Find reads all that fold writes.
-		union = append(union, at...)
-	}
-	slices.Sort(union)
-	return l.fold(slices.Compact(union))
-}
-
-// A group is the machines that share a base.
-type group struct {
-	base    inventory.Items
-	members []int32
-}
-
-// holders are the machines that have an item: the members of some groups, without removed, and with added.
-type holders struct {
-	groups         []*group
+// holding says which machines have an item: the members of some groups, without removed, and with added. A group is
+// the machines that share a base. Machines are ascending positions.
+type holding struct {
+	itemKey
+	groups         []uint32
 	removed, added []int32
 }
 
-// appendPositions appends the machines in ascending order. set has a bit for each machine, and is left empty.
-func (h *holders) appendPositions(at []int32, set []uint64) []int32 {
-	for _, g := range h.groups {
-		for _, i := range g.members {
-			set[i>>6] |= 1 << (i & 63)
-		}
-	}
-	for _, i := range h.removed {
-		set[i>>6] &^= 1 << (i & 63)
-	}
-	for _, i := range h.added {
-		set[i>>6] |= 1 << (i & 63)
-	}
-
-	for i, word := range set {
-		for ; word != 0; word &= word - 1 {
-			at = append(at, int32(i<<6+bits.TrailingZeros64(word)))
-		}
-	}
-	clear(set)
-	return at
-}
-
-// holderTable finds the holders of all items. It reads each base once, and of a machine only its patch.
-type holderTable struct {
+// holdingTable finds the holders of all items. It reads each base once, and of a machine only its patch.
+type holdingTable struct {
 	hasVersions bool
-	groups      map[string]*group // The key is the digest of the base.
-	items       map[itemKey]*holders
+	groupOf     map[string]uint32 // The key is the digest of the base.
+	members     [][]int32
+	inBase      []map[string][]*holding // inBase has the holdings of each group's base, by name.
+	items       map[itemKey]*holding
+	all         []*holding // all has the values of items. Reading them in this order spares the processor's cache.
 }
 
-func (t *holderTable) addMachine(position int32, s *State) {
-	g := t.groups[s.row.Base]
-	if g == nil {
-		g = &group{base: s.base}
-		t.groups[s.row.Base] = g
-		for name, value := range g.base.All() {
-			for h := range t.findHolders(name, value) {
-				h.groups = append(h.groups, g)
+func (t *holdingTable) addMachine(position int32, s *State) {
+	group, isKnown := t.groupOf[s.row.Base]
+	if !isKnown {
+		group = uint32(len(t.members))
+		t.groupOf[s.row.Base] = group
+		t.members = append(t.members, nil)
+		t.inBase = append(t.inBase, make(map[string][]*holding))
+		for name, value := range s.base.All() {
+			for h := range t.findHoldings(name, value) {
+				h.groups = appendOnce(h.groups, group)
+				t.inBase[group][name] = append(t.inBase[group][name], h)
 			}
 		}
 	}
-	g.members = append(g.members, position)
+	t.members[group] = append(t.members[group], position)
 
 	for name, value := range s.patch.All() {
-		inBase, _ := g.base.Find(name)
-		for h := range t.findHolders(name, inBase) {
-			h.removed = append(h.removed, position)
+		for _, h := range t.inBase[group][name] {
+			h.removed = appendOnce(h.removed, position)
 		}
-		for h := range t.findHolders(name, value) {
-			h.added = append(h.added, position)
+		for h := range t.findHoldings(name, value) {
+			h.added = appendOnce(h.added, position)
 		}
 	}
 }
 
-// findHolders yields the holders of a value, or of each version in it. An empty value has none.
-func (t *holderTable) findHolders(name, value string) iter.Seq[*holders] {
-	return func(yield func(*holders) bool) {
-		find := func(value string) *holders {
+// appendOnce keeps an ascending list free of repeats, as a value can name a version twice.
+func appendOnce[T comparable](list []T, next T) []T {
+	if len(list) > 0 && list[len(list)-1] == next {
+		return list
+	}
+	return append(list, next)
+}
+
+// findHoldings yields the holding of a value, or of each version in it. An empty value has none.
+func (t *holdingTable) findHoldings(name, value string) iter.Seq[*holding] {
+	return func(yield func(*holding) bool) {
+		find := func(value string) *holding {
 			key := itemKey{name: name, value: value}
-			if t.items[key] == nil {
-				t.items[key] = new(holders)
+			h := t.items[key]
+			if h == nil {
+				h = &holding{itemKey: key}
+				t.all = append(t.all, h)
+				t.items[key] = h
 			}
-			return t.items[key]
+			return h
 		}
 		if value != "" && !t.hasVersions {
 			yield(find(value))
@@ -134,6 +86,14 @@ func (t *holderTable) findHolders(name, value string) iter.Seq[*holders] {
 	}
 }
 
+func (t *holdingTable) countMachines(h *holding) int {
+	count := len(h.added) - len(h.removed)
+	for _, group := range h.groups {
+		count += len(t.members[group])
+	}
+	return count
+}
+
 // addStates adds the items of the known machines among the results of readPatches.
 func (a *Answer) addStates(states map[string]*State, hasVersions bool) error {
 	var names []string
@@ -143,9 +103,8 @@ func (a *Answer) addStates(states map[string]*State, hasVersions bool) error {
 		}
 	}
 	slices.Sort(names)
-	a.machines = append(a.machines, names...)
 
-	t := holderTable{hasVersions: hasVersions, groups: make(map[string]*group), items: make(map[itemKey]*holders)}
+	t := holdingTable{hasVersions: hasVersions, groupOf: make(map[string]uint32), items: make(map[itemKey]*holding)}
 	for i, name := range names {
 		t.addMachine(int32(i), states[name])
 		if len(t.items) > 2*maxItems { // The patches may have replaced some of them on all machines.
@@ -153,17 +112,34 @@ func (a *Answer) addStates(states map[string]*State, hasVersions bool) error {
 		}
 	}
 
-	list := newNameList(names)
-	set := make([]uint64, len(names)>>6+1)
-	var at []int32
-	for key, h := range t.items {
-		at = h.appendPositions(at[:0], set)
-		if len(at) > 0 {
-			a.addItem(key, list.fold(at), len(at))
+	roster := target.NewRoster(names)
+	fold := func(at []int32) string {
+		switch len(at) {
+		case 0:
+			return ""
+		case 1:
+			return names[at[0]]
 		}
-		if a.isTooLarge() {
-			return ErrTooLarge
+		return roster.Fold(at)
+	}
+	part := new(apipb.InventoryResponse)
+	for _, members := range t.members {
+		part.Groups = append(part.Groups, fold(members))
+	}
+	for _, h := range t.all {
+		if count := t.countMachines(h); count > 0 {
+			a.size.mentions += count
+			part.Items = append(part.Items, &apipb.InventoryItem{
+				Name: h.name, Value: h.value, Groups: h.groups, Except: fold(h.removed), Machines: fold(h.added),
+			})
 		}
 	}
+
+	a.size.machines += len(names)
+	a.size.addItems(part)
+	if a.size.isTooLarge() {
+		return ErrTooLarge
+	}
+	a.takeItems(part)
 	return nil
 }

@@ -43,6 +43,9 @@ func (k *Keeper) Prune(ctx context.Context, now time.Time) (err error) {
 		var found bool
 		err = k.Storage.DB.Update(ctx, func(tx *store.Tx) (err error) {
 			found, err = tx.PruneInventoryChanges(ctx, now.Add(-keep).UnixMilli())
+			if !found {
+				tx.MarkRoutine()
+			}
 			return err
 		})
 		more = err == nil && found

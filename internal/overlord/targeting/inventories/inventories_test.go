@@ -89,7 +89,14 @@ func ask(t *testing.T, k *Keeper, r *apipb.InventoryRequest, forChanges bool, ma
 	must(t, err)
 	a := NewAnswer(q)
 	must(t, k.Ask(t.Context(), a, machines))
-	return a.Response()
+	return respond(t, a)
+}
+
+func respond(t *testing.T, a *Answer) *apipb.InventoryResponse {
+	t.Helper()
+	r, err := a.Response()
+	must(t, err)
+	return r
 }
 
 // expectHistory compares the versions that m1 has got. A question mark follows one whose cause is not known.
@@ -213,6 +220,9 @@ func FuzzSubOverlordSpeaksOnlyOfItsMachines(f *testing.F) {
 		{Changes: []*apipb.InventoryChange{{Machine: "m2"}}},
 		{Notes: []*apipb.InventoryNote{{Machines: "m2"}}},
 		{Items: []*apipb.InventoryItem{{Name: "a", Machines: "m1"}}},
+		{Items: []*apipb.InventoryItem{{Name: "a", Groups: []uint32{0}}}, Groups: []string{"m[1-2]"}},
+		{Items: []*apipb.InventoryItem{{Name: "a", Groups: []uint32{1}}}, Groups: []string{"m1"}},
+		{Items: []*apipb.InventoryItem{{Name: "a", Groups: []uint32{0}, Except: "m1"}}, Groups: []string{"m1"}},
 	} {
 		b, _ := proto.Marshal(r)
 		f.Add(b)
@@ -220,7 +230,7 @@ func FuzzSubOverlordSpeaksOnlyOfItsMachines(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		q, _ := NewQuestion(new(apipb.InventoryRequest), true)
 		a := NewAnswer(q)
-		err, r := a.Merge(b, []string{"m1"}), a.Response()
+		err, r := a.Merge(b, []string{"m1"}), respond(t, a)
 		if err != nil && proto.Size(r) > 0 ||
 			slices.ContainsFunc(r.Items, func(i *apipb.InventoryItem) bool { return i.Machines != "m1" }) ||
 			slices.ContainsFunc(r.Notes, func(n *apipb.InventoryNote) bool { return n.Machines != "m1" }) ||

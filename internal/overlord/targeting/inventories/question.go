@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/machine/inventory"
 	"dominion/internal/store"
+	"dominion/internal/text/nameset"
 )
 
 const (
@@ -108,6 +109,11 @@ func (k *Keeper) noteGaps(ctx context.Context, a *Answer, machines []string) err
 	if err != nil {
 		return err
 	}
+	if len(a.question.sections) > 1 {
+		if machines, reports, err = k.noteRegular(ctx, a, machines, reports); err != nil {
+			return err
+		}
+	}
 	for _, section := range a.question.sections {
 		states, err := k.addSection(ctx, reports, machines, section, 0)
 		if err != nil {
@@ -128,6 +134,23 @@ func (k *Keeper) noteGaps(ctx context.Context, a *Answer, machines []string) err
 		}
 	}
 	return nil
+}
+
+// noteRegular is noteGaps for the machines whose sections are all complete, as most are. It returns the others.
+func (k *Keeper) noteRegular(
+	ctx context.Context, a *Answer, machines []string, reports []State,
+) (others []string, otherReports []State, _ error) {
+	listed, err := k.Storage.DB.ListIrregularInventories(ctx, machines, a.question.Request.SinceMs)
+	irregular := nameset.Of(listed...)
+	for i, machine := range machines {
+		if report := &reports[i]; report.seenMs == 0 || irregular.Has(machine) {
+			others = append(others, machine)
+			otherReports = append(otherReports, *report)
+		} else {
+			k.noteState(a, machine, report)
+		}
+	}
+	return others, otherReports, err
 }
 
 func (k *Keeper) findChanges(ctx context.Context, a *Answer, machines []string) error {

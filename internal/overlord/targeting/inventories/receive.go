@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"dominion/call"
@@ -154,7 +155,17 @@ func (in *intake) takeReport(ctx context.Context) error {
 	if in.isRepackaged() {
 		in.tx.NoteMachine(in.row.Machine)
 	}
+	if !in.hasNews() {
+		in.tx.MarkRoutine()
+	}
 	return in.tx.PutInventory(ctx, in.row)
+}
+
+// hasNews reports whether the report changes the answer to any question.
+func (in *intake) hasNews() bool {
+	wasStale := in.stored.SeenMs < in.nowMs-staleAfter.Milliseconds()
+	hasChanged := slices.ContainsFunc(inventory.Sections(), func(name string) bool { return in.sections[name].isChanged() })
+	return wasStale || hasChanged || in.isRepackaged()
 }
 
 // isRepackaged reports whether the machine's packages may have changed, or have become known or unknown.

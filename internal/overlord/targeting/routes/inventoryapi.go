@@ -84,7 +84,10 @@ func (a InventoryAPI) answer(
 		return nil, err
 	}
 	a.askStations(ctx, q, answer, found.below)
-	out := answer.Response()
+	out, err := answer.Response()
+	if err != nil {
+		return nil, err
+	}
 	out.Silent = target.Fold(found.silent)
 	return out, nil
 }
@@ -138,7 +141,7 @@ func (rt *Router) askStations(
 		var response []byte
 		if at.report != nil {
 			response, err = rt.inventoriesFrom(ctx, session.InventoriesArgs{
-				Path: at.path, Machines: target.Fold(machines), Changes: q.ForChanges, Request: request,
+				Path: at.path, Machines: target.Fold(machines), Changes: q.ForChanges, Request: request, Grouped: true,
 			})
 		}
 		mu.Lock()
@@ -176,6 +179,7 @@ func (rt *Router) InventoriesBelow(ctx context.Context, args []byte) ([]byte, er
 	if len(in.Path) > 0 {
 		return subquery.Relay(ctx, in.Path[0], in, rt.inventoriesFrom)
 	}
+	request.Grouped = in.Grouped // The overlord that asks has to read the groups, whatever its client can.
 	machines, malformed := target.Unfold(in.Machines)
 	q, err := inventories.NewQuestion(&request, in.Changes)
 	if err := cmp.Or(rt.Storage.CheckNotHeld(), malformed, err); err != nil {
@@ -185,7 +189,11 @@ func (rt *Router) InventoriesBelow(ctx context.Context, args []byte) ([]byte, er
 	if err := rt.targets.Inventories.Ask(ctx, answer, machines); err != nil {
 		return nil, err
 	}
-	response, err := proto.Marshal(answer.Response())
+	out, err := answer.Response()
+	if err != nil {
+		return nil, err
+	}
+	response, err := proto.Marshal(out)
 	if len(response) > maxInventoryAnswer {
 		return nil, inventories.ErrTooLarge
 	}
