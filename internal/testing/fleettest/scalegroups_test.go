@@ -60,7 +60,7 @@ func (r *scaleRig) measureBesideHeartbeats() {
 
 	r.useConsole(func(browser *http.Client, home string, _ int) {
 		fetchPage(t, browser, home)
-		cost := r.measureCPU(func() { followPage(t, browser, home, period) })
+		cost := r.measureCPU(func() { followPage(t, browser, home, "g0", period) })
 		budget.Groups.Time(t, "CPU of 30 s with an open console; the goal is 5 % of a core more", cost, idle+period/20)
 	})
 }
@@ -72,7 +72,7 @@ func (r *scaleRig) measureCPU(work func()) time.Duration {
 }
 
 // followPage reads the updates of a page, as an open tab does.
-func followPage(t *testing.T, browser *http.Client, address string, duration time.Duration) {
+func followPage(t *testing.T, browser *http.Client, address, want string, duration time.Duration) {
 	t.Helper()
 	ctx, stop := context.WithTimeout(t.Context(), duration)
 	defer stop()
@@ -84,8 +84,8 @@ func followPage(t *testing.T, browser *http.Client, address string, duration tim
 	}
 	defer resp.Body.Close()
 
-	if updates, _ := io.ReadAll(resp.Body); ctx.Err() == nil || !strings.Contains(string(updates), "g0") {
-		t.Errorf("the page has stopped, or lacks the groups: %.2000s", updates)
+	if updates, _ := io.ReadAll(resp.Body); ctx.Err() == nil || !strings.Contains(string(updates), want) {
+		t.Errorf("the page has stopped, or lacks %q: %.2000s", want, updates)
 	}
 }
 

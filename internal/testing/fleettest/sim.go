@@ -54,6 +54,9 @@ type Simulation struct {
 	Facts bool
 	// Inventory gives each machine 900 packages.
 	Inventory bool
+	// Pretends makes each machine confirm schedules and rules that it does not keep, and claim an inventory that it
+	// never reports. The test writes that into the store.
+	Pretends bool
 	// Items has the items of the inventory by section. They replace those of Inventory, unless Items is nil.
 	Items map[string]map[string]string
 	// Roster is the digest of the version that each machine waits for. It may be empty.
@@ -134,6 +137,9 @@ func (s Simulation) Run(ctx context.Context) error {
 			opt.Journal = j
 		}
 		opt.Parts = []agent.Part{gatherer.Part("", nil)} // It never runs, so it gathers nothing.
+		if s.Pretends {
+			opt.Parts = append(opt.Parts, newPretender())
+		}
 		if s.Inventory || s.Items != nil {
 			inventory := newSimulatedInventory(i, s.Items)
 			opt.Parts = append(opt.Parts, agent.Part{
@@ -164,6 +170,17 @@ func (s Simulation) Run(ctx context.Context) error {
 	}
 	wg.Wait()
 	return nil
+}
+
+func newPretender() agent.Part {
+	confirm := func(context.Context, *session.Session, []byte) (struct{}, error) { return struct{}{}, nil }
+	routes := []session.Route{
+		session.Handle(session.MethodSchedules, confirm), session.Handle(session.MethodRules, confirm),
+	}
+	return agent.Part{
+		Features: observer.Part(observer.PartOptions{}).Features,
+		Open:     func(*agent.Agent) (agent.Hooks, error) { return agent.Hooks{Routes: routes}, nil },
+	}
 }
 
 // standIn replaces command.run with a no-op that declares the same effect.

@@ -223,6 +223,26 @@ func compareWithRsync(t *testing.T, files int) {
 	budget.Peers.Compare(t, "`fetch` of that tree", took[0], "`rsync -a`", took[1], 2)
 }
 
+// Source trees have few files in each directory.
+func TestBenchDirectoriesBesideRsync(t *testing.T) {
+	dirs := budget.Size(5000, 20)
+	p := startPeers(t, 1)
+	makeTree := fmt.Sprintf(`python3 -c 'import os
+for i in range(%d):
+    os.makedirs(f"treeROUND/{i // 70}/{i}")
+    open(f"treeROUND/{i // 70}/{i}/f", "wb").write(os.urandom(600))'`, dirs)
+	took := p.compare(comparison{rounds: 5, prepare: makeTree, check: "diff -r treeROUND TO", ways: []string{
+		"dominion copy treeROUND m01:TO", warmRsync + "-a treeROUND/ m01:TO",
+	}})
+	work := "`copy` of " + budget.FormatCount(dirs) + " directories with one file each"
+	budget.Peers.Compare(t, work, took[0], "`rsync -a`", took[1], 1.5)
+
+	took = p.compare(comparison{rounds: 5, check: "diff -r treeROUND TO.back/m01$PWD/treeROUND", ways: []string{
+		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",
+	}})
+	budget.Peers.Compare(t, "`fetch` of those directories", took[0], "`rsync -a`", took[1], 1.5)
+}
+
 // measureCPU returns the processor time that a shell line costs, with that of the daemons and of what they start.
 func (p peers) measureCPU(line string) time.Duration {
 	const runs = 5 // The kernel reports the time of other processes in coarse ticks.

@@ -10,6 +10,8 @@
 // table. Keep its text short: the row must fit 120 columns. internal/testing/fleettest/delay is a link with a delay
 // and a rate, which counts round trips and bytes.
 //
+// TestBenchEverything times each line of internal/testing/fleettest/testdata/timed.txt, which must list every command.
+//
 // A run fails if a result is wrong, or if a benchmark is skipped or reports no row.
 //
 // # Budgets
@@ -19,6 +21,8 @@
 //   - allocations before main: TestPackagesAllocateLittleBeforeMain
 //   - requests and bytes of a command: TestCallAsksOnce
 //   - bytes of schemas for a call of Func: TestCallFetchesOnlyTheSchemasThatItUses
+//   - bytes of schemas for steps: TestStepsFetchOnlyTheModulesThatTheyCall
+//   - allocations for the members of an answer: TestValueCostsNoAllocationForAPlainMember
 //   - heap for each row of CSV and JSON: TestLongOutputHoldsNoExpandedRows
 //   - allocations of an order: TestOrderToOneAgentAllocatesLittle
 //   - allocations, heap and goroutines for each machine: TestEachFurtherMachineCostsTheOverlordLittle
@@ -58,7 +62,9 @@
 //   - reports of an idle agent: TestIdleMachineReportsOnceAnHour
 //   - stored inventories of similar machines: TestSimilarMachinesShareOneBase
 //   - allocated bytes for each machine of an inventory: TestQuestionsCostLittleForEachMachine
-//   - wakings of an idle overlord: TestTasksWakeTheProcessTogether
+//   - wakings of an idle overlord: TestTasksWakeTheProcessTogether, TestSessionsPingInBatches
+//   - statements of its tasks: TestIdleOverlordLetsItsTasksSleep
+//   - requests of an open page: TestOpenPagesAskNothingCostlyUntilTheFleetChanges
 //   - allocations for a missing hook point: TestMissingPointsShareOneCheckOfTheDirectoriesAbove
 //   - bytes of the console's pages: TestPagesStaySmallWithAHundredThousandMachines
 //   - allocations of confd's reply: TestAnswerAllocations

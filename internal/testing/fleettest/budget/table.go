@@ -10,7 +10,7 @@ import (
 // A Table is one table of a performance page. Its value is the key of the attributes that have its rows.
 type Table string
 
-// These are the tables. A row of the first two comes from [Table.Compare], and one of the last four from [Table.Row].
+// These are the tables. A row of the first two comes from [Table.Compare], and one of the last five from [Table.Row].
 const (
 	Peers        Table = "peers"
 	Itself       Table = "itself"
@@ -24,6 +24,7 @@ const (
 	Traffic      Table = "traffic"
 	LargeFleet   Table = "large-fleet"
 	LargeTree    Table = "large-tree"
+	Costs        Table = "costs"
 )
 
 // NoGoal is the goal of a row that has none. Every other goal is an upper limit.

@@ -42,6 +42,10 @@ var layouts = []layout{
 		budget.LargeTree, "95,000 machines below five sub-overlords",
 		"work | time | the top's CPU | its memory | CPU of the five | largest of them",
 	},
+	{
+		budget.Costs, "Everything with 19,000 machines, by CPU for each MB of the answer",
+		"work | answer | time | CPU: client; overlord | for each MB | memory | for each MB | growth: CPU; memory",
+	},
 }
 
 // A page leaves out what only contributors compare: goals, the last release, and costs inside the program.
@@ -70,10 +74,17 @@ var pageTables = map[string][]pageTable{
 			"`copy` of 5,000 new files.*`rsync -a`",
 			"the same with nothing changed",
 			"`fetch` of that tree",
+			"`copy` of 5,000 directories",
+			"`fetch` of those directories",
+			"`copy --validate",
+			"`copy --template`.* a change",
+			"`copy --template`.* no change",
 			"`forward` of 256 MiB from",
 			"confd's reply to a role query.*`ganeti-confd`",
 		}},
-		{table: budget.Overlord, rows: []string{"signed and stored", "order that", "a standby host takes over"}},
+		{table: budget.Overlord, rows: []string{
+			"signed and stored", "order that", "a standby host takes over", "an idle minute", "its private memory then",
+		}},
 		{table: budget.Agent, rows: []string{"private memory when idle"}},
 	},
 	"TestDistant": {
