@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"dominion/call"
+	"dominion/internal/sys/framelog"
 )
 
 // FileLogOptions are the limits of a FileLog.
@@ -28,11 +28,11 @@ type FileLogOptions struct {
 // Each file is named after the index of its first leaf, in 20 digits. It begins with the tree of all
 // earlier leaves, so older files can be removed. See filelog_file.go for the format.
 type FileLog struct {
-	opt  FileLogOptions
-	dir  *os.Root
-	turn chan struct{} // the write lock; capacity 1
+	opt    FileLogOptions
+	dir    *os.Root
+	writer *framelog.Writer[batch]
 
-	// Guarded by turn.
+	// Guarded by the writer's lock.
 	file   *os.File
 	offset int64  // in file, after the last synced frame
 	tail   []byte // the unsynced frame that the file has at offset; nil: none
@@ -41,10 +41,8 @@ type FileLog struct {
 	id       string
 	tree     *Tree
 	files    []segment // oldest first
-	next     *batch    // waits to be written; nil: none
-	unsynced batch     // the leaves after tree; changed by the holder of turn
+	unsynced batch     // the leaves after tree; changed by the holder of the writer's lock
 	carried  []byte    // the result of Unsynced; it lacks the leaves of a sync that is under way
-	broken   error     // set after data loss; blocks all writes until restart
 	notes    []string
 }
 
@@ -57,9 +55,7 @@ type segment struct {
 type batch struct {
 	payload []byte
 	hashes  []Hash
-	first   int64 // index of the first leaf, set before done is closed
-	err     error
-	done    chan struct{}
+	first   int64 // index of the first leaf, set when the batch is written
 }
 
 // OpenFileLog opens or creates the log in the directory path, which it creates with mode 0700. It cuts off
@@ -82,7 +78,8 @@ func OpenFileLog(path string, opt FileLogOptions) (*FileLog, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open audit log: %w", err)
 	}
-	l := &FileLog{opt: opt, dir: dir, turn: make(chan struct{}, 1)}
+	l := &FileLog{opt: opt, dir: dir}
+	l.writer = framelog.NewWriter(framelog.Options[batch]{Name: "audit log", Log: opt.Log, Commit: l.write})
 	err = l.load()
 	if damage, ok := errors.AsType[*DamageError](err); ok && opt.SetAside {
 		err = l.setAside(damage)
@@ -102,59 +99,28 @@ func (l *FileLog) Append(r *MinionRecord) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("append to audit log: %w", err)
 	}
-	for {
-		l.mu.Lock()
-		if l.broken != nil {
-			l.mu.Unlock()
-			return 0, l.broken
-		}
-		if l.next == nil {
-			l.next = &batch{done: make(chan struct{})}
-		}
-		b, n := l.next, len(l.next.hashes)
-		full := n > 0 && len(b.payload)+len(leaf)+4 > maxPayload
-		if !full {
+	var place int
+	b, err := l.writer.Append(func(b *batch) bool {
+		place = len(b.hashes)
+		fits := place == 0 || len(b.payload)+len(leaf)+4 <= maxPayload
+		if fits {
 			b.add(leaf)
 		}
-		l.mu.Unlock()
-
-		l.wait(b)
-		if full {
-			continue
-		}
-		if b.err != nil {
-			return 0, fmt.Errorf("append to audit log: %w", b.err)
-		}
-		return b.first + int64(n), nil
+		return fits
+	})
+	if err != nil {
+		return 0, fmt.Errorf("append to audit log: %w", err)
 	}
+	return b.first + int64(place), nil
 }
 
-// wait blocks until b is written. It writes b itself if no other goroutine has.
-func (l *FileLog) wait(b *batch) {
-	select {
-	case <-b.done:
-		return
-	case l.turn <- struct{}{}:
-	}
-	l.mu.Lock()
-	take := l.next
-	l.next = nil
-	l.mu.Unlock()
-	if take != nil {
-		take.err = l.write(take)
-		close(take.done)
-	}
-	<-l.turn
-	<-b.done // either we or an earlier holder of turn wrote b
-}
-
-// write makes a batch durable, and with it the unsynced leaves; the caller holds turn.
+// write makes a batch durable, and with it the unsynced leaves; the caller holds the lock.
 func (l *FileLog) write(b *batch) error {
 	if err := l.extendTail(b); err != nil {
 		return err
 	}
-	if err := l.file.Sync(); err != nil {
-		return l.markBroken(err)
+	if err := l.writer.CheckSync(l.file.Sync()); err != nil {
+		return err
 	}
 	l.offset, l.tail = l.offset+int64(len(l.tail)), nil
 
@@ -170,14 +136,14 @@ func (l *FileLog) write(b *batch) error {
 }
 
 // extendTail writes the unsynced frame again, with the leaves of b at its end. So a crash can tear only the last frame
-// of the file. After an error the file is as it was. The caller holds turn.
+// of the file. After an error the file is as it was. The caller holds the lock.
 func (l *FileLog) extendTail(b *batch) error {
-	l.mu.Lock()
-	tree, broken := l.tree.Clone(), l.broken
-	l.mu.Unlock()
-	if broken != nil {
-		return broken
+	if err := l.writer.Broken(); err != nil {
+		return err
 	}
+	l.mu.Lock()
+	tree := l.tree.Clone()
+	l.mu.Unlock()
 	if l.offset >= l.opt.Segment && l.tail == nil {
 		if err := l.rotate(tree); err != nil {
 			return err
@@ -187,12 +153,8 @@ func (l *FileLog) extendTail(b *batch) error {
 	b.first = tree.Size() + int64(len(l.unsynced.hashes))
 	payload := slices.Concat(l.unsynced.payload, b.payload)
 	frame := frameOf(tree.Size(), payload)
-	if _, err := l.file.WriteAt(frame, l.offset); err != nil {
-		_, again := l.file.WriteAt(l.tail, l.offset)
-		if again = errors.Join(again, l.file.Truncate(l.offset+int64(len(l.tail)))); again != nil {
-			return l.markBroken(again)
-		}
-		return call.Errorf(call.Unavailable, "write to the audit log of this machine: %v", err)
+	if err := l.writer.WriteFrame(l.file, l.offset, frame, l.tail); err != nil {
+		return err
 	}
 	l.tail = frame
 
@@ -200,15 +162,6 @@ func (l *FileLog) extendTail(b *batch) error {
 	defer l.mu.Unlock()
 	l.unsynced = batch{payload: payload, hashes: append(l.unsynced.hashes, b.hashes...)}
 	return nil
-}
-
-func (l *FileLog) markBroken(cause error) error {
-	err := call.Errorf(call.Unavailable, "the disk with this machine's audit log lost data (%v); repair the disk, then restart the agent", cause)
-	l.opt.Log.Error("the audit log stopped accepting records", "error", cause)
-	l.mu.Lock()
-	l.broken = err
-	l.mu.Unlock()
-	return err
 }
 
 // Size returns the number of leaves ever appended.
@@ -242,15 +195,10 @@ func (l *FileLog) Checkpoint() Checkpoint {
 
 // Close waits for the batch being written, syncs what is unsynced, and closes the files. Later Appends fail.
 func (l *FileLog) Close() error {
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	err := l.syncTail()
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.broken == nil {
-		l.broken = call.Errorf(call.Unavailable, "the audit log is closed")
-	}
+	l.writer.Close()
 	return errors.Join(err, l.file.Close(), l.dir.Close())
 }
 

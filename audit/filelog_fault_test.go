@@ -69,15 +69,15 @@ func TestFileLogDamage(t *testing.T) {
 	}{
 		{
 			"a byte in the middle of the newest file",
-			func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+25) }, true, 5, "valid data follows",
+			func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+25) }, true, 5, "more data follows",
 		},
 		{
 			"a length in the middle of the newest file",
-			func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+4) }, true, 5, "valid data follows",
+			func(t *testing.T, dir string, frames []int64) { flip(t, dir, 4, frames[1]+4) }, true, 5, "more data follows",
 		},
 		{
 			"the header of the newest file",
-			func(t *testing.T, dir string, _ []int64) { flip(t, dir, 4, 20) }, true, 4, "valid data follows",
+			func(t *testing.T, dir string, _ []int64) { flip(t, dir, 4, 20) }, true, 4, "more data follows",
 		},
 		{"a byte of an older file", func(t *testing.T, dir string, _ []int64) { flip(t, dir, 2, 130) }, false, 2, "malformed"},
 		{"the header of an older file", func(t *testing.T, dir string, _ []int64) { flip(t, dir, 2, 20) }, false, 2, "header"},

@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"slices"
+
+	"dominion/internal/sys/framelog"
 )
 
 // A FileLog file is a header followed by frames, one for each fsync.
@@ -21,6 +22,8 @@ const (
 	maxHeader   = 8 << 10
 	maxPayload  = 1 << 20
 )
+
+var frames = framelog.Format{Header: frameHeader, MaxFrame: frameHeader + maxPayload + MaxMinionRecord}
 
 // ErrFile is wrapped by errors about malformed headers and frames.
 var ErrFile = errors.New("malformed audit log file")
@@ -135,70 +138,26 @@ func scan(f io.ReaderAt, size int64, visit func(t *Tree, leaves [][]byte) error)
 	if err != nil {
 		return scanned{bad: err}, nil
 	}
-	s := scanned{id: id, tree: tree, end: int64(n)}
-	var buf []byte
+	s := scanned{id: id, tree: tree}
 	var done []Hash
-	for s.end < size {
-		if buf, err = readFrame(f, s.end, size, buf); err != nil {
-			return scanned{}, err
+	s.end, s.bad, err = frames.Scan(f, int64(n), size, func(frame []byte, _ int64) (bad, err error) {
+		first, leaves, _, bad := parseFrame(frame)
+		if bad == nil && first != tree.Size() {
+			bad = fmt.Errorf("%w: found record %d where record %d was expected", ErrFile, first, tree.Size())
 		}
-		first, leaves, n, err := parseFrame(buf)
-		if err == nil && first != s.tree.Size() {
-			err = fmt.Errorf("%w: found record %d where record %d was expected", ErrFile, first, s.tree.Size())
+		if bad == nil && visit != nil {
+			err = visit(tree, leaves)
 		}
-		if err != nil {
-			s.bad = err
-			return s, nil
+		if bad != nil || err != nil {
+			return bad, err
 		}
-		if visit != nil {
-			if err := visit(s.tree, leaves); err != nil {
-				return s, err
-			}
-		}
+
 		for _, leaf := range leaves {
-			done = s.tree.Append(done[:0], LeafHash(leaf))
+			done = tree.Append(done[:0], LeafHash(leaf))
 		}
-		s.end += int64(n)
-	}
-	return s, nil
-}
-
-// readFrame reads the frame at offset, or only its header if the length in it is impossible.
-func readFrame(f io.ReaderAt, offset, size int64, buf []byte) ([]byte, error) {
-	buf = slices.Grow(buf[:0], frameHeader)[:min(frameHeader, size-offset)]
-	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	if len(buf) < frameHeader {
-		return buf, nil
-	}
-	n := int64(binary.BigEndian.Uint32(buf[4:]))
-	if n > maxPayload+MaxMinionRecord || n > size-offset-frameHeader {
-		return buf, nil
-	}
-	buf = slices.Grow(buf, int(n))[:frameHeader+n]
-	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	return buf, nil
-}
-
-// frameAfter finds the first good frame at or after offset whose first leaf comes after index. Such a
-// frame distinguishes damage from a write that a crash left unfinished.
-func frameAfter(f io.ReaderAt, offset, size, index int64) (at int64, found bool, err error) {
-	rest := make([]byte, size-offset)
-	if _, err := f.ReadAt(rest, offset); err != nil && !errors.Is(err, io.EOF) {
-		return 0, false, err
-	}
-	for i := 0; i+frameHeader <= len(rest); i++ {
-		if rest[i] != frameMagic[0] {
-			continue
-		}
-		if first, _, _, err := parseFrame(rest[i:]); err == nil && first > index {
-			return offset + int64(i), true, nil
-		}
-	}
-	return 0, false, nil
+		return nil, nil
+	})
+	return s, err
 }
 
 func fileName(first int64) string { return fmt.Sprintf("%020d.log", first) }

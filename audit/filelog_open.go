@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/sys/fileop"
+	"dominion/internal/sys/framelog"
 )
 
 // load lists the files and scans the newest one.
@@ -77,54 +78,44 @@ func (l *FileLog) loadLast(last segment) (bool, error) {
 	}
 	s, err := scan(f, last.size, nil)
 	if err == nil && s.tree == nil {
-		err = l.checkHeaderless(f, last, s.bad)
+		err = checkTail(f, last, s)
 		return false, errors.Join(err, f.Close())
 	}
 	if err == nil && s.tree.Size() < last.first {
 		err = &DamageError{File: name, Index: last.first, What: "the file's header does not match its name"}
 	}
 	if err == nil && s.bad != nil {
-		err = l.cutTail(f, last, s)
+		err = checkTail(f, last, s)
 	}
-	if err == nil { // A process that was killed may have left its last frame unsynced.
-		err = f.Sync()
+	if err == nil {
+		err = framelog.Settle(f, s.end, last.size)
 	}
 	if err != nil {
 		return false, errors.Join(err, f.Close())
+	}
+	if s.bad != nil {
+		l.note("the end of the audit log was torn and is cut off", name, s.end, last.size-s.end)
 	}
 	l.id, l.tree, l.file, l.offset = s.id, s.tree, f, s.end
 	l.files[len(l.files)-1].size = s.end
 	return true, nil
 }
 
-// checkHeaderless returns nil if a file without a header may be removed: it has no good frame.
-func (l *FileLog) checkHeaderless(f *os.File, last segment, bad error) error {
-	at, found, err := frameAfter(f, 0, last.size, -1)
-	if err != nil {
+// checkTail returns a *DamageError unless a crash explains why a scan has stopped early.
+func checkTail(f *os.File, last segment, s scanned) error {
+	next := last.first
+	if s.tree != nil {
+		next = s.tree.Size()
+	}
+	at, found, err := frames.FindDamage(f, s.end, last.size, func(rest []byte, _ int64) bool {
+		first, _, _, err := parseFrame(rest)
+		return err == nil && (s.tree == nil || first > next)
+	})
+	if !found {
 		return err
 	}
-	if found {
-		return &DamageError{File: fileName(last.first), Index: last.first, What: fmt.Sprintf("%v, although valid "+
-			"data follows at byte %d", bad, at)}
-	}
-	return nil
-}
-
-// cutTail truncates a write that a crash left unfinished. It fails if a good frame follows, because a
-// crash cannot cause that.
-func (l *FileLog) cutTail(f *os.File, last segment, s scanned) error {
-	at, found, err := frameAfter(f, s.end, last.size, s.tree.Size())
-	if err != nil {
-		return err
-	}
-	if found {
-		return &DamageError{
-			File: fileName(last.first), Offset: s.end, Index: s.tree.Size(),
-			What: fmt.Sprintf("%v, although valid data follows at byte %d", s.bad, at),
-		}
-	}
-	l.note("the end of the audit log was torn and is cut off", fileName(last.first), s.end, last.size-s.end)
-	return errors.Join(f.Truncate(s.end), f.Sync())
+	what := fmt.Sprintf("%v, although more data follows at byte %d", s.bad, at)
+	return &DamageError{File: fileName(last.first), Offset: s.end, Index: next, What: what}
 }
 
 func (l *FileLog) note(what, file string, offset, bytes int64) {
@@ -135,7 +126,7 @@ func (l *FileLog) note(what, file string, offset, bytes int64) {
 // errNoRoom is returned before any header is written, so that the old file is the last one even after a crash.
 var errNoRoom = errors.New("not enough disk space for a new file")
 
-// begin starts a new file after the leaves of t. The caller holds turn, unless l is not shared yet.
+// begin starts a new file after the leaves of t. The caller holds the lock, unless l is not shared yet.
 func (l *FileLog) begin(t *Tree) error {
 	header, err := appendHeader(nil, l.id, t)
 	if err != nil {

@@ -204,7 +204,7 @@ func TestFileLogConcurrent(t *testing.T) {
 func TestFileLogLargeBatch(t *testing.T) {
 	l := openLog(t, t.TempDir(), FileLogOptions{})
 	defer l.Close()
-	l.turn <- struct{}{} // nobody writes
+	l.writer.Lock() // nobody writes
 	var wg sync.WaitGroup
 	for range 40 {
 		wg.Go(func() {
@@ -213,7 +213,7 @@ func TestFileLogLargeBatch(t *testing.T) {
 			}
 		})
 	}
-	<-l.turn
+	l.writer.Unlock()
 	wg.Wait()
 	if l.Size() != 40 {
 		t.Errorf("%d records; want 40", l.Size())

@@ -21,8 +21,8 @@ func (l *FileLog) AppendUnsynced(r *MinionRecord) error {
 	var b batch
 	b.add(leaf)
 
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	if len(l.unsynced.payload)+len(b.payload) > maxUnsynced {
 		err = l.write(&b)
 	} else if err = l.extendTail(&b); err == nil {
@@ -42,7 +42,7 @@ func (l *FileLog) Unsynced() []byte {
 	return l.carried
 }
 
-// carryUnsynced lets Unsynced return all unsynced leaves. The caller holds turn.
+// carryUnsynced lets Unsynced return all unsynced leaves. The caller holds the lock.
 func (l *FileLog) carryUnsynced() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,8 +71,8 @@ func (l *FileLog) Restore(unsynced []byte) error {
 	}
 	l.opt.Log.Warn("audit log restored from the journal", "records", int64(len(leaves))-kept)
 
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	l.mu.Lock()
 	for _, leaf := range leaves[kept:] {
 		l.unsynced.add(leaf)
@@ -84,12 +84,12 @@ func (l *FileLog) Restore(unsynced []byte) error {
 
 // Sync returns once all leaves are on disk. Errors are those of Append.
 func (l *FileLog) Sync() error {
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
+	l.writer.Lock()
+	defer l.writer.Unlock()
 	return l.syncTail()
 }
 
-// syncTail syncs the leaves of AppendUnsynced, if there are any. The caller holds turn.
+// syncTail syncs the leaves of AppendUnsynced, if there are any. The caller holds the lock.
 func (l *FileLog) syncTail() error {
 	if l.carried == nil {
 		return nil

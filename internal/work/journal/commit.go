@@ -5,6 +5,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/sys/framelog"
 )
 
 // batch holds the records that one fdatasync makes durable.
@@ -12,11 +13,12 @@ type batch struct {
 	frame   []byte   // with room for its header
 	records []record // those in frame; of a result only the code
 	places  []int64  // of each record in the frame
-	err     error
-	done    chan struct{}
 }
 
 func (b *batch) add(r record) {
+	if b.frame == nil {
+		b.frame = beginFrame(nil)
+	}
 	b.places = append(b.places, int64(len(b.frame)+4))
 	b.frame = r.append(b.frame)
 	if r.kind == kindFinished { // its bytes are in the frame
@@ -25,38 +27,25 @@ func (b *batch) add(r record) {
 	b.records = append(b.records, r)
 }
 
-// join adds a record to the next batch, or returns false if that is full. The caller holds mu.
-func (j *Journal) join(r record) (*batch, bool) {
-	if j.next == nil {
-		j.next = &batch{frame: beginFrame(nil), done: make(chan struct{})}
-	}
-	b := j.next
-	if len(b.records) > 0 && int64(len(b.frame))+r.size() > maxPayload {
-		return b, false
-	}
-	b.add(r)
-	return b, true
+func (j *Journal) newWriter() *framelog.Writer[batch] {
+	return framelog.NewWriter(framelog.Options[batch]{
+		Name: "journal", Log: j.opt.Log, Commit: j.commit, Committed: j.compact,
+	})
 }
 
-// appendLazily adds a record to the next batch without waiting, or drops it if the batch is full. The caller
-// holds mu.
-func (j *Journal) appendLazily(r record) { _, _ = j.join(r) }
+// joinBatch adds a record to a batch, or returns false if that is full.
+func (r record) joinBatch(b *batch) bool {
+	fits := len(b.records) == 0 || int64(len(b.frame))+r.size() <= maxPayload
+	if fits {
+		b.add(r)
+	}
+	return fits
+}
 
 // append returns when a record is on disk.
 func (j *Journal) append(r record) error {
-	for {
-		j.mu.Lock()
-		if err := j.broken; err != nil {
-			j.mu.Unlock()
-			return err
-		}
-		b, ok := j.join(r)
-		j.mu.Unlock()
-		j.wait(b)
-		if ok {
-			return b.err
-		}
-	}
+	_, err := j.writer.Append(r.joinBatch)
+	return err
 }
 
 // write is append for records that must not be lost. After a failure it queues the record for Ready.
@@ -100,10 +89,7 @@ func (j *Journal) Ready() error {
 // Trouble returns the known reason why no job can start: the disk has lost data, or queued records still
 // cannot be written.
 func (j *Journal) Trouble() error {
-	j.mu.Lock()
-	err := j.broken
-	j.mu.Unlock()
-	if err != nil {
+	if err := j.writer.Broken(); err != nil {
 		return err
 	}
 	return j.Ready()
@@ -119,59 +105,16 @@ func (j *Journal) oldest() (record, bool) {
 	return j.unwritten[0], true
 }
 
-// wait returns when b is written. It writes b itself unless another goroutine does.
-func (j *Journal) wait(b *batch) {
-	select {
-	case <-b.done:
-		return
-	case j.turn <- struct{}{}:
-	}
-	j.writeNextBatch()
-	<-j.turn
-	<-b.done // written by this turn or an earlier one
-}
-
-// flush writes the pending batch.
-func (j *Journal) flush() {
-	j.turn <- struct{}{}
-	j.writeNextBatch()
-	<-j.turn
-}
-
-// writeNextBatch writes the next batch. The caller holds turn.
-func (j *Journal) writeNextBatch() {
-	j.mu.Lock()
-	b := j.next
-	j.next = nil
-	j.mu.Unlock()
-	if b == nil {
-		return
-	}
-	b.err = j.commit(b)
-	close(b.done)
-	if b.err == nil {
-		j.compact()
-	}
-}
-
-// commit makes a batch durable. The caller holds turn.
+// commit makes a batch durable. The caller holds the writer's lock.
 func (j *Journal) commit(b *batch) error {
-	j.mu.Lock()
-	offset, broken := j.offset, j.broken
-	j.mu.Unlock()
-	if broken != nil {
-		return broken
-	}
+	offset := j.Durable()
 	memo := j.addMemo(b)
 	b.frame = endFrame(b.frame, j.id, offset)
-	if _, err := j.file.WriteAt(b.frame, offset); err != nil {
-		if again := j.file.Truncate(offset); again != nil {
-			return j.breakDown(again)
-		}
-		return call.Errorf(call.Unavailable, "write to this machine's journal: %v", err)
+	if err := j.writer.WriteFrame(j.file, offset, b.frame, nil); err != nil {
+		return err
 	}
-	if err := j.synced(j.file); err != nil {
-		return j.breakDown(err)
+	if err := j.writer.CheckSync(j.synced(j.file)); err != nil {
+		return err
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -197,15 +140,6 @@ func (j *Journal) synced(f *os.File) error {
 		defer func() { <-j.opt.Sync }()
 	}
 	return j.sync(f)
-}
-
-func (j *Journal) breakDown(cause error) error {
-	err := call.Errorf(call.Unavailable, "the disk with this machine's journal lost data (%v); repair the disk, then restart the agent", cause)
-	j.opt.Log.Error("journal stopped", "error", cause)
-	j.mu.Lock()
-	j.broken = err
-	j.mu.Unlock()
-	return err
 }
 
 // apply updates a job's entry once its record is in the file. The caller holds mu.

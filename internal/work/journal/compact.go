@@ -9,17 +9,18 @@ import (
 	"dominion/call"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/sys/fileop"
+	"dominion/internal/sys/framelog"
 )
 
 // smallFile is the size up to which compaction is not worth its two syncs.
 const smallFile = 256 << 10
 
 // compact rewrites the file when more than half of it is dead. It drops the results that an overlord has
-// stored. The caller holds turn, so nothing else is written.
+// stored. The caller holds the writer's lock, so nothing else is written.
 func (j *Journal) compact() {
 	j.mu.Lock()
 	size := j.offset
-	due := j.broken == nil && size > smallFile && size > 2*(j.live+headerSize) && size >= j.retrySize
+	due := size > smallFile && size > 2*(j.live+headerSize) && size >= j.retrySize
 	j.mu.Unlock()
 	if !due {
 		return
@@ -65,7 +66,7 @@ func (j *Journal) rewrite() error {
 	if err := fileop.SyncDir(j.dir.Open, "."); err != nil {
 		// A crash could leave either file, and only one of them would get later writes.
 		_ = f.Close()
-		return j.breakDown(err)
+		return j.writer.CheckSync(err)
 	}
 	j.files.Lock()
 	defer j.files.Unlock()
@@ -136,7 +137,7 @@ func (w *rewriter) end(job call.JobID, e entry) error {
 		return nil // it is in memory, and written next
 	}
 	var err error
-	if w.buf, err = readAt(w.j.file, w.buf, e.offset, int64(e.size)); err != nil {
+	if w.buf, err = framelog.ReadAt(w.j.file, w.buf, e.offset, int64(e.size)); err != nil {
 		return err
 	}
 	r, err := parseRecord(w.buf)

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -91,7 +92,7 @@ func TestLargeResultsAreSpreadOverFrames(t *testing.T) {
 	j.retrySize = 1 << 30 // A compaction would hide the frames of the first round.
 	// A record that waits in the next batch stands for a writer that is not scheduled yet.
 	for _, job := range jobs[1:] {
-		j.appendLazily(record{kind: kindFinished, job: job, result: big})
+		j.writer.AppendLazily(record{kind: kindFinished, job: job, result: big}.joinBatch)
 	}
 	for _, job := range jobs {
 		ok(t, j.Finish(job, big))
@@ -110,17 +111,19 @@ func TestResultsThatShareAFrameAreReadApart(t *testing.T) {
 	j := open(t, t.TempDir(), Options{})
 	defer j.Close()
 	stored, job := run(t, j, result(1)), start(t, j)
-	j.turn <- struct{}{}
+	j.writer.Lock()
 	done := make(chan error)
 	go func() { done <- j.Finish(job, result(2)) }()
-	wait.Until(t, "the result waits for its turn", func() bool {
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		return j.next != nil
+	wait.Until(t, "the result waits for its turn", func() (isQueued bool) {
+		j.writer.AppendLazily(func(b *batch) bool {
+			isQueued = slices.ContainsFunc(b.records, func(r record) bool { return r.job == job })
+			return false
+		})
+		return isQueued
 	})
 	wantState(t, j, job, call.Started)
 	j.Release(stored)
-	<-j.turn
+	j.writer.Unlock()
 	ok(t, <-done)
 	wantResult(t, j, job, result(2))
 }

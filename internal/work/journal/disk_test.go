@@ -49,7 +49,7 @@ func TestRepairThatFailsIsReported(t *testing.T) {
 		{remove: fileName, repair: func(j *Journal) error { return j.setAside(damage) }, want: fs.ErrNotExist},
 		{folder: fileNew, repair: func(j *Journal) error { return j.setAside(damage) }, want: syscall.EISDIR},
 		{remove: fileName, folder: fileName, repair: (*Journal).begin, want: fs.ErrExist},
-		{repair: func(j *Journal) error { return j.cutTail(0, headerSize, damage, true) }, want: os.ErrClosed},
+		{repair: func(j *Journal) error { return j.checkTail(0, headerSize, damage, true) }, want: os.ErrClosed},
 	} {
 		j := open(t, t.TempDir(), Options{})
 		ok(t, j.file.Close())

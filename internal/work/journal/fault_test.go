@@ -185,7 +185,7 @@ func TestDiskFull(t *testing.T) {
 	wantCode(t, j.Start(waits), call.Unavailable)
 	wantState(t, j, waits, call.Received)
 	j.file = real
-	j.broken = nil
+	j.writer = j.newWriter() // The stand-in cannot be cut either, which has stopped the last one.
 	ok(t, j.Start(waits))
 	ok(t, j.Finish(waits, result(3)))
 	j = reopen(t, j, dir, Options{})

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/sys/framelog"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	maxRecord   = 1 + 16 + 4 + 4 + 8 + 8 + 2 + maxDetail + maxOutput
 	maxFrame    = frameHeader + maxPayload + 4 + maxRecord
 )
+
+var frames = framelog.Format{Header: frameHeader, MaxFrame: maxFrame}
 
 // ErrFile is wrapped by every error about malformed journal data.
 var ErrFile = errors.New("malformed journal")
@@ -252,64 +255,25 @@ func records(payload []byte, visit func(r record, at, size int64) error) error {
 // good frame and, in bad, why it stopped before the end of the file. If one record of a frame is
 // malformed, none of that frame's records is visited.
 func scan(f io.ReaderAt, size int64, id [16]byte, visit func(r record, offset, size int64)) (end int64, bad, err error) {
-	end = headerSize
-	var buf []byte
-	for end < size {
-		n := min(size-end, frameHeader)
-		if buf, err = readAt(f, buf, end, n); err != nil {
-			return end, nil, err
-		}
-		if n == frameHeader {
-			if n = frameHeader + int64(binary.BigEndian.Uint32(buf[4:])); n <= maxFrame && n <= size-end {
-				if buf, err = readAt(f, buf, end, n); err != nil {
-					return end, nil, err
-				}
-			}
-		}
-		payload, bad := parseFrame(buf, id, end)
+	return frames.Scan(f, headerSize, size, func(frame []byte, offset int64) (bad, _ error) {
+		payload, bad := parseFrame(frame, id, offset)
 		if bad == nil {
 			bad = records(payload, func(record, int64, int64) error { return nil })
 		}
 		if bad != nil {
-			return end, bad, nil
+			return bad, nil
 		}
-		_ = records(payload, func(r record, at, n int64) error { // validated above
-			visit(r, end+frameHeader+at, n)
+		return nil, records(payload, func(r record, at, n int64) error {
+			visit(r, offset+frameHeader+at, n)
 			return nil
 		})
-		end += frameHeader + int64(len(payload))
-	}
-	return end, nil, nil
+	})
 }
 
-// frameAfter reports whether a good frame follows the bad one at offset. If so, no crash explains the
-// damage.
+// frameAfter reports whether more follows the bad frame at offset than a crash explains.
 func frameAfter(f io.ReaderAt, offset, size int64, id [16]byte) (at int64, found bool, err error) {
-	if size-offset > maxFrame { // more bytes than one frame can have
-		return offset + maxFrame, true, nil
-	}
-	rest, err := readAt(f, nil, offset, size-offset)
-	if err != nil {
-		return 0, false, err
-	}
-	for i := 1; i+frameHeader <= len(rest); i++ {
-		if rest[i] != frameMagic[0] {
-			continue
-		}
-		if _, err := parseFrame(rest[i:], id, offset+int64(i)); err == nil {
-			return offset + int64(i), true, nil
-		}
-	}
-	return 0, false, nil
-}
-
-func readAt(f io.ReaderAt, buf []byte, offset, n int64) ([]byte, error) {
-	if int64(cap(buf)) < n {
-		buf = make([]byte, n)
-	}
-	buf = buf[:n]
-	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	return buf, nil
+	return frames.FindDamage(f, offset, size, func(rest []byte, at int64) bool {
+		_, err := parseFrame(rest, id, at)
+		return err == nil && at > offset
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/sys/framelog"
 	"dominion/internal/sys/wallclock"
 )
 
@@ -56,23 +57,23 @@ func NewLimiter(n int) Limiter { return make(Limiter, n) }
 // Its methods return *call.Error. Unavailable means that the write failed. After a failed fdatasync all
 // writes fail until the journal is opened again.
 type Journal struct {
-	opt   Options
-	dir   *os.Root
-	sync  func(*os.File) error
-	turn  chan struct{} // capacity 1: the write lock
-	retry sync.Mutex    // held while failed writes are retried
-	id    [16]byte
-	notes []string
+	opt    Options
+	dir    *os.Root
+	sync   func(*os.File) error
+	writer *framelog.Writer[batch]
+	retry  sync.Mutex // held while failed writes are retried
+	id     [16]byte
+	notes  []string
 
 	files sync.RWMutex // held for writing while file is replaced; taken before mu
-	file  *os.File     // written by the holder of turn
+	file  *os.File     // written by the holder of the writer's lock
 
-	retrySize int64 // a smaller file is not compacted; guarded by turn
+	retrySize int64 // a smaller file is not compacted; guarded by that lock
 
 	clock *wallclock.Watch
 
 	mu        sync.Mutex // guards the fields below
-	offset    int64      // the file's end; changed by the holder of turn
+	offset    int64      // the file's end; changed by the holder of the writer's lock
 	births    []int64    // as overlords reported them; see born
 	floor     int64
 	entries   map[call.JobID]entry
@@ -83,9 +84,7 @@ type Journal struct {
 	unheard   int64                          // bytes of results that no overlord has stored
 	live      int64                          // bytes of the file that are needed
 	first     int64                          // no job expires before this time
-	next      *batch                         // waits to be written; nil: none
 	memo      []byte                         // the newest in the file
-	broken    error                          // if set, all writes fail
 
 	labels   *os.File     // under mu; nil until the first Label
 	labelled []call.JobID // under mu; by slot
@@ -220,9 +219,9 @@ func (j *Journal) Receive(job call.JobID, expiry time.Time, overlord, method str
 }
 
 func (j *Journal) room() error {
-	switch {
-	case j.broken != nil:
-		return j.broken
+	switch broken := j.writer.Broken(); {
+	case broken != nil:
+		return broken
 	case len(j.entries) >= j.opt.Entries:
 		return call.Errorf(call.Busy, "this machine's journal is full (%d jobs), and accepts no more until the "+
 			"oldest expires", len(j.entries))
@@ -351,7 +350,7 @@ func (j *Journal) Release(job call.JobID) {
 	j.live -= int64(e.size)
 	j.first = min(j.first, e.until())
 	if e.is(written) {
-		j.appendLazily(record{kind: kindReleased, job: job})
+		j.writer.AppendLazily(record{kind: kindReleased, job: job}.joinBatch)
 	}
 }
 
@@ -467,16 +466,14 @@ func (j *Journal) Durable() int64 {
 // Close writes pending records and closes the file. Later writes fail.
 func (j *Journal) Close() error {
 	err := j.Ready()
-	j.flush()
-	j.turn <- struct{}{}
-	defer func() { <-j.turn }()
+	j.writer.Lock()
+	defer j.writer.Unlock()
+	j.writer.Flush()
+	j.writer.Close()
 	j.files.Lock()
 	defer j.files.Unlock()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.broken == nil {
-		j.broken = call.Errorf(call.Unavailable, "this machine's journal is closed")
-	}
 	if j.labels != nil {
 		err = errors.Join(err, j.labels.Close())
 	}

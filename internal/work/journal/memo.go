@@ -24,7 +24,7 @@ func newMemoRecord(memo []byte) record {
 
 func (r record) isMemo() bool { return r.kind == kindFinished && r.job.IsZero() }
 
-// addMemo adds the present memo to a batch that has a result, and returns it. The caller holds turn.
+// addMemo adds the present memo to a batch that has a result, and returns it. The caller holds the writer's lock.
 func (j *Journal) addMemo(b *batch) []byte {
 	hasResult := slices.ContainsFunc(b.records, func(r record) bool { return r.kind == kindFinished })
 	if j.opt.Memo == nil || !hasResult {

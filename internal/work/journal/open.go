@@ -3,10 +3,8 @@ package journal
 import (
 	"cmp"
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -15,6 +13,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/fileop"
+	"dominion/internal/sys/framelog"
 )
 
 const (
@@ -51,7 +50,8 @@ func Open(path string, opt Options) (*Journal, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
-	j := &Journal{opt: opt, dir: dir, sync: datasync, turn: make(chan struct{}, 1)}
+	j := &Journal{opt: opt, dir: dir, sync: datasync}
+	j.writer = j.newWriter()
 	j.watch() // no entries yet; settle calls it again
 	err = j.load()
 	if damage, ok := errors.AsType[*damageError](err); ok && !opt.Strict {
@@ -85,7 +85,7 @@ func (j *Journal) load() error {
 		return err
 	}
 	size := info.Size()
-	head, err := readAt(f, nil, 0, min(size, headerSize))
+	head, err := framelog.ReadAt(f, nil, 0, min(size, headerSize))
 	if err != nil {
 		return err
 	}
@@ -104,26 +104,20 @@ func (j *Journal) load() error {
 	if bad != nil && j.opt.Strict {
 		return &damageError{offset: end, what: bad.Error()}
 	}
-	doubtful := bad != nil && lastFrameComplete(f, end, size)
+	// A bad frame can have all its bytes if the disk stored the end of a write before its start. But it may also have
+	// been durable, and have recorded that jobs started.
+	doubtful := bad != nil && frames.IsComplete(f, end, size)
 	if bad != nil {
-		if err := j.cutTail(end, size, bad, doubtful); err != nil {
+		if err := j.checkTail(end, size, bad, doubtful); err != nil {
 			return err
 		}
 	}
 	j.offset = end
 	j.settle()
-	if doubtful {
+	if doubtful { // The frame stays until then, so that a crash cannot make the file look sound.
 		return j.rewriteWithoutBirth()
 	}
-	return nil
-}
-
-// lastFrameComplete reports whether the bad last frame has all its bytes. A crash can cause that if the disk stored
-// the end of a write before its start. But the frame may also have been durable, and have recorded that
-// jobs started.
-func lastFrameComplete(f io.ReaderAt, end, size int64) bool {
-	b, err := readAt(f, nil, end, min(size-end, frameHeader))
-	return err == nil && len(b) == frameHeader && int64(binary.BigEndian.Uint32(b[4:])) == size-end-frameHeader
+	return framelog.Settle(f, end, size)
 }
 
 // rewriteWithoutBirth rewrites the file without its birth, so that an overlord sets a new one and older orders are
@@ -133,9 +127,8 @@ func (j *Journal) rewriteWithoutBirth() error {
 	return j.rewrite()
 }
 
-// cutTail removes an unfinished write, and fails if more follows than one crash can leave. It leaves a
-// doubtful frame to bear, so that a crash between the two steps cannot make the file look sound.
-func (j *Journal) cutTail(end, size int64, bad error, doubtful bool) error {
+// checkTail notes an unfinished write, and fails if more follows than one crash can leave.
+func (j *Journal) checkTail(end, size int64, bad error, doubtful bool) error {
 	at, found, err := frameAfter(j.file, end, size, j.id)
 	if err != nil {
 		return err
@@ -148,7 +141,7 @@ func (j *Journal) cutTail(end, size int64, bad error, doubtful bool) error {
 		return nil
 	}
 	j.note("the end of the journal was torn and is cut off", end, size-end)
-	return errors.Join(j.file.Truncate(end), j.file.Sync())
+	return nil
 }
 
 func (j *Journal) note(what string, offset, bytes int64) {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"dominion/call"
+	"dominion/internal/sys/framelog"
 )
 
 // Unfinished returns the jobs with a start but no end in the journal of a directory, each with its method. It only
@@ -21,7 +22,7 @@ func Unfinished(path string) (map[call.JobID]string, error) {
 		return nil, fmt.Errorf("read journal: %w", err)
 	}
 	var h header
-	head, err := readAt(f, nil, 0, min(info.Size(), headerSize))
+	head, err := framelog.ReadAt(f, nil, 0, min(info.Size(), headerSize))
 	if err == nil {
 		h, err = parseHeader(head)
 	}
