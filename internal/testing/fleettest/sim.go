@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"dominion/internal/machine/probe"
 	"dominion/internal/minion"
 	"dominion/internal/minion/agent"
 	"dominion/internal/minion/gatherer"
@@ -136,7 +137,7 @@ func (s Simulation) Run(ctx context.Context) error {
 			defer func() { _ = j.Close() }() // all promised data is on disk already
 			opt.Journal = j
 		}
-		opt.Parts = []agent.Part{gatherer.Part("", nil)} // It never runs, so it gathers nothing.
+		opt.Parts = []agent.Part{gatherer.Part("", nil), newHealthyPart()} // The first never runs, so it gathers nothing.
 		if s.Pretends {
 			opt.Parts = append(opt.Parts, newPretender())
 		}
@@ -170,6 +171,13 @@ func (s Simulation) Run(ctx context.Context) error {
 	}
 	wg.Wait()
 	return nil
+}
+
+// newHealthyPart passes each health check, without a look at services or a new connection.
+func newHealthyPart() agent.Part {
+	answer := func(context.Context, *session.Session, []byte) (probe.Report, error) { return probe.Report{}, nil }
+	routes := []session.Route{session.Handle(session.MethodProbe, answer)}
+	return agent.Part{Open: func(*agent.Agent) (agent.Hooks, error) { return agent.Hooks{Routes: routes}, nil }}
 }
 
 func newPretender() agent.Part {
