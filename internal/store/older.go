@@ -42,7 +42,13 @@ func FindOlder(ctx context.Context, e engine.Engine, conn *sql.Conn) (*Older, er
 	if err != nil || stored >= format {
 		return nil, err
 	}
-	return &Older{Table: meta.On(conn), q: scan.On(conn), schema: version}, nil
+
+	const schemaWithFamilies = 17
+	older := &Older{Table: meta.On(conn), q: scan.On(conn), schema: version}
+	if version < schemaWithFamilies {
+		older.Table = meta.OnUnmigrated(conn)
+	}
+	return older, nil
 }
 
 // Enrolled is a name with an unrevoked certificate. Of Minion it has the name, version, LastSeen and Away.

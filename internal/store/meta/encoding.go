@@ -72,7 +72,7 @@ func FeedAndIndex() Encoding[Cursor] {
 // damage to it only causes a warning, and it is found as the zero Cursor.
 func GetCursor(ctx context.Context, r Reader, key Key[Cursor], feed string) (c Cursor, found bool, err error) {
 	t := r.MetaForReading()
-	text, found, err := t.readText(ctx, key.name)
+	text, found, err := t.readText(ctx, key.place)
 	if !found {
 		return c, false, err
 	}

@@ -1,4 +1,5 @@
-// Package meta gives typed access to the table meta, which holds the state that is too small for a table of its own.
+// Package meta gives typed access to single values, which the table meta holds, and to values by id, such as one for
+// each machine. Each family of those has a table of its own, which a migration creates.
 //
 // A package declares each of its keys once, with the type, the encoding and the rule for a value that does not decode:
 //
@@ -12,12 +13,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"dominion/internal/store/scan"
 )
 
 // ErrDamaged is wrapped by the error about a value that does not decode. That error names the key.
-var ErrDamaged = errors.New("damaged value in the table meta")
+var ErrDamaged = errors.New("damaged value in the store")
 
 // Rule handles a damaged value. It returns the error of the read, or nil if the value counts as absent.
 type Rule func(log *slog.Logger, damage error) error
@@ -39,25 +41,44 @@ func Report(message string) Rule {
 	}
 }
 
-// Key is one row of the table, with a value of type T.
+// Key is one row, with a value of type T.
 type Key[T any] struct {
-	name     string
+	place
 	encoding Encoding[T]
 	rule     Rule
 }
 
-// NewKey declares a key.
-func NewKey[T any](name string, encoding func() Encoding[T], rule Rule) Key[T] {
-	return Key[T]{name, encoding(), rule}
+// A place is a row of the table meta, or of a family's table.
+type place struct {
+	prefix string // prefix is empty for the table meta.
+	id     string
 }
 
-// Name returns the name of the row.
-func (k Key[T]) Name() string { return k.name }
+// Name returns the name of the key, which begins with the prefix of its family.
+func (p place) Name() string { return p.prefix + p.id }
+
+// fill puts the table and its column of ids into a statement.
+func (p place) fill(statement string) string {
+	if p.prefix == "" {
+		return fmt.Sprintf(statement, "meta", "name")
+	}
+	return fmt.Sprintf(statement, TableOf(p.prefix), "id")
+}
+
+// TableOf returns the table of the family with a prefix.
+func TableOf(prefix string) string {
+	return strings.ReplaceAll(strings.TrimSuffix(prefix, "/"), "-", "_") + "_rows"
+}
+
+// NewKey declares a key.
+func NewKey[T any](name string, encoding func() Encoding[T], rule Rule) Key[T] {
+	return Key[T]{place: place{id: name}, encoding: encoding(), rule: rule}
+}
 
 // Get returns the value. Unless found is true, that is the zero value.
 func (k Key[T]) Get(ctx context.Context, r Reader) (value T, found bool, err error) {
 	t := r.MetaForReading()
-	text, found, err := t.readText(ctx, k.name)
+	text, found, err := t.readText(ctx, k.place)
 	if !found {
 		return value, false, err
 	}
@@ -68,7 +89,7 @@ func (k Key[T]) decode(log *slog.Logger, text string) (T, bool, error) {
 	value, err := k.encoding.Decode(text)
 	if err != nil {
 		var none T
-		return none, false, k.rule(log, fmt.Errorf("%w, key %q: %v", ErrDamaged, k.name, err))
+		return none, false, k.rule(log, fmt.Errorf("%w, key %q: %v", ErrDamaged, k.Name(), err))
 	}
 	return value, true, nil
 }
@@ -76,28 +97,28 @@ func (k Key[T]) decode(log *slog.Logger, text string) (T, bool, error) {
 // Set stores the value.
 func (k Key[T]) Set(ctx context.Context, w Writer, value T) error {
 	return k.write(ctx, w, value,
-		"INSERT INTO meta (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value")
+		"INSERT INTO %s (%[2]s, value) VALUES ($1, $2) ON CONFLICT (%[2]s) DO UPDATE SET value = excluded.value")
 }
 
 // Replace stores the value only if the key has one already.
 func (k Key[T]) Replace(ctx context.Context, w Writer, value T) error {
-	return k.write(ctx, w, value, "UPDATE meta SET value = $2 WHERE name = $1")
+	return k.write(ctx, w, value, "UPDATE %s SET value = $2 WHERE %s = $1")
 }
 
 func (k Key[T]) write(ctx context.Context, w Writer, value T, statement string) error {
 	text, err := k.encoding.Encode(value)
 	if err != nil {
-		return fmt.Errorf("encode %q for the table meta: %w", k.name, err)
+		return fmt.Errorf("encode %q for the store: %w", k.Name(), err)
 	}
-	return w.MetaForWriting().exec(ctx, statement, k.name, text)
+	return w.MetaForWriting().exec(ctx, k.fill(statement), k.id, text)
 }
 
 // Delete removes the value, if there is one.
 func (k Key[T]) Delete(ctx context.Context, w Writer) error {
-	return w.MetaForWriting().exec(ctx, "DELETE FROM meta WHERE name = $1", k.name)
+	return w.MetaForWriting().exec(ctx, k.fill("DELETE FROM %s WHERE %s = $1"), k.id)
 }
 
-// Family is all keys that begin with one prefix.
+// Family is a table of values by id.
 type Family[T any] struct {
 	prefix   string
 	encoding Encoding[T]
@@ -110,47 +131,42 @@ func NewFamily[T any](prefix string, encoding func() Encoding[T], rule Rule) Fam
 }
 
 // At returns the key whose name is the prefix followed by id.
-func (f Family[T]) At(id string) Key[T] { return Key[T]{f.prefix + id, f.encoding, f.rule} }
+func (f Family[T]) At(id string) Key[T] {
+	return Key[T]{place: place{prefix: f.prefix, id: id}, encoding: f.encoding, rule: f.rule}
+}
 
 // GetMany returns the values that some distinct ids have, with few statements.
 func (f Family[T]) GetMany(ctx context.Context, r Reader, ids []string) (map[string]T, error) {
-	names := make([]string, len(ids))
-	for i, id := range ids {
-		names[i] = f.prefix + id
-	}
 	t := r.MetaForReading()
-	rows, err := scan.Among(ctx, t.q, scanRow, "SELECT name, value FROM meta WHERE name", names)
+	rows, err := scan.Among(ctx, t.q, scanRow, "SELECT id, value FROM "+TableOf(f.prefix)+" WHERE id", ids)
 	if err != nil {
 		return nil, err
 	}
 
 	values := make(map[string]T, len(rows))
 	for _, row := range rows {
-		id := row.name[len(f.prefix):]
-		value, ok, err := f.At(id).decode(t.log, row.text)
+		value, ok, err := f.At(row.id).decode(t.log, row.text)
 		if err != nil {
 			return nil, err
 		}
 		if ok {
-			values[id] = value
+			values[row.id] = value
 		}
 	}
 	return values, nil
 }
 
-const fromFamily = " FROM meta WHERE substr(name, 1, $1) = $2"
-
 // All returns the values in the order of their keys. The rule applies to each damaged one.
 func (f Family[T]) All(ctx context.Context, r Reader) ([]T, error) {
 	t := r.MetaForReading()
-	rows, err := scan.All(ctx, t.q, scanRow, "SELECT name, value"+fromFamily+" ORDER BY name", len(f.prefix), f.prefix)
+	rows, err := t.readFamily(ctx, f.prefix)
 	if err != nil {
 		return nil, err
 	}
 
 	var values []T
 	for _, row := range rows {
-		value, ok, err := Key[T]{row.name, f.encoding, f.rule}.decode(t.log, row.text)
+		value, ok, err := f.At(row.id).decode(t.log, row.text)
 		if err != nil {
 			return nil, err
 		}
@@ -164,10 +180,10 @@ func (f Family[T]) All(ctx context.Context, r Reader) ([]T, error) {
 // Count returns the number of keys, including those with a damaged value.
 func (f Family[T]) Count(ctx context.Context, r Reader) (int64, error) {
 	t := r.MetaForReading()
-	return scan.One(ctx, t.q, scan.Int, f.prefix, "SELECT count(*)"+fromFamily, len(f.prefix), f.prefix)
+	return scan.One(ctx, t.q, scan.Int, f.prefix, "SELECT count(*) FROM "+TableOf(f.prefix))
 }
 
 // DeleteAll removes all keys of the family.
 func (f Family[T]) DeleteAll(ctx context.Context, w Writer) error {
-	return w.MetaForWriting().exec(ctx, "DELETE"+fromFamily, len(f.prefix), f.prefix)
+	return w.MetaForWriting().exec(ctx, "DELETE FROM "+TableOf(f.prefix))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -23,7 +24,7 @@ func must(t *testing.T, err error) {
 func newTable(t *testing.T, rows map[string]string) (meta.Table, *strings.Builder) {
 	t.Helper()
 	log := new(strings.Builder)
-	table := metatest.NewTable(t, slog.New(slog.NewTextHandler(log, nil)))
+	table := metatest.NewTable(t, slog.New(slog.NewTextHandler(log, nil)), slices.Collect(maps.Keys(rows))...)
 	for name, text := range rows {
 		must(t, metatest.Set(t.Context(), table, name, text))
 	}
@@ -83,8 +84,10 @@ func TestWritesTouchOnlyTheirKeys(t *testing.T) {
 	must(t, a.At("3").Replace(ctx, table, "never set"))
 	must(t, meta.NewFamily("b/", meta.Text, meta.Fail).DeleteAll(ctx, table))
 
-	if got, err := metatest.Below(ctx, table, ""); !slices.Equal(got, []string{"new", "kept"}) {
-		t.Errorf("the table has %q, %v; want new and kept", got, err)
+	for prefix, want := range map[string][]string{"a/": {"new"}, "b/": nil, "bb/": {"kept"}} {
+		if got, err := metatest.Below(ctx, table, prefix); !slices.Equal(got, want) || err != nil {
+			t.Errorf("%s has %q, %v; want %q", prefix, got, err, want)
+		}
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/internal/store/meta"
+	"dominion/internal/store/schema"
 	"dominion/internal/testing/repotest/pagetest"
 )
 
@@ -63,8 +65,8 @@ func readMetaKey(n ast.Node, owner string) (metaKey, bool) {
 
 const metaKeysIntro = `# The keys of the table meta
 
-A key that ends in a slash is a family. The owner is a package below internal, and has the encodings in lower case.
-The rule applies to a value that does not decode. Text always decodes; the owner checks signatures and seals.
+A key that ends in a slash is a family, with the table NAME_rows. The owner is a package below internal, and has the
+encodings in lower case. The rule applies to a value that does not decode. The owner checks signatures and seals.
 
 * Fail: the read fails with an error that names the key.
 * Warn: the value counts as absent, and a warning names the key.
@@ -76,10 +78,17 @@ func TestMetaKeysAreDistinctAndListed(t *testing.T) {
 	var page strings.Builder
 	page.WriteString(pagetest.Generated + metaKeysIntro + pagetest.Header("key", "type", "encoding", "owner", "rule"))
 
+	tables, err := schema.ListTables()
+	if err != nil {
+		t.Fatal(err)
+	}
 	var last metaKey
 	for _, k := range findMetaKeys(t) {
 		if k.name == last.name || strings.HasSuffix(last.name, "/") && strings.HasPrefix(k.name, last.name) {
 			t.Errorf("the key %q of %s collides with %q of %s", k.name, k.owner, last.name, last.owner)
+		}
+		if strings.HasSuffix(k.name, "/") && !slices.Contains(tables, meta.TableOf(k.name)) {
+			t.Errorf("no migration creates the table %s of %s", meta.TableOf(k.name), k.owner)
 		}
 		last = k
 		page.WriteString(pagetest.Row("`"+k.name+"`", "`"+k.goType+"`", k.encoding, k.owner, k.rule))

@@ -268,8 +268,8 @@ func TestWaitingOrderLosesARightOnAMachineThatTheStoredDirectoryLacks(t *testing
 		job := alice.do("run late* --async --wait-for 1h --shell --", ran.Line).word()
 
 		top.Down()
-		top.editMeta(`UPDATE meta SET value = replace(value, 'late[1,2],', '')
-			WHERE name = 'site/east' AND value LIKE '%late[1,2],%'`)
+		top.editMeta(`UPDATE site_rows SET value = replace(value, 'late[1,2],', '')
+			WHERE id = 'east' AND value LIKE '%late[1,2],%'`)
 		east.Up()
 		east.root.do("label set late1 env=prod")
 		east.Until("late1 is back", func() bool { return east.machine("late1").GetConnected() })
@@ -314,7 +314,7 @@ func TestDeadSiteAlertsTheDestinationsOfItsMachines(t *testing.T) {
 // forgetRecords gives a stopped overlord an older store, which has no records of its sites.
 func (s *site) forgetRecords() {
 	s.t.Helper()
-	s.editMeta("DELETE FROM meta WHERE name LIKE 'site_records/%'")
+	s.editMeta("DELETE FROM site_records_rows")
 }
 
 // editMeta runs a statement on the store of a stopped overlord, and wants it to change a row.

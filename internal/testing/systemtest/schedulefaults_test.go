@@ -75,8 +75,9 @@ func (f *hourlyFleet) snapshotMachines() {
 // awaitStoredStart waits until an overlord knows of a first scheduled run, which no command shows.
 func (s *site) awaitStoredStart() {
 	s.until("the overlord has stored the start", func() bool {
-		out, _ := exec.Command("sqlite3", "-readonly", s.state+"/store.db", "SELECT * FROM meta").Output()
-		return strings.Contains(string(out), "schedule_slots/")
+		const query = "SELECT id FROM schedule_slots_rows"
+		out, _ := exec.Command("sqlite3", "-readonly", s.state+"/store.db", query).Output()
+		return len(out) > 0
 	})
 }
 

@@ -270,7 +270,7 @@ func (f *ruledFleet) claimForeignMachine() {
 	f.awaitRights("alice", f.site, "db1", "db1")
 	f.awaitRights("alice", f.east, "db1", "db1")
 	f.east.root.do("maintenance list").lacks("hostile")
-	stored := runTool(f.t, "sqlite3", f.west.state+"/store.db", "SELECT value FROM meta")
+	stored := runTool(f.t, "sqlite3", f.west.state+"/store.db", ".dump meta %_rows")
 	if !strings.Contains(stored, `"above"`) || strings.Contains(stored, `word"`) {
 		f.t.Errorf("west has no copy, or has learnt the labels of db1: %s", stored)
 	}

@@ -27,7 +27,7 @@ func fillDirectory(f *storedFleet) {
 	f.root.sees("call low-* test.ping -o json", `"low-2"`)
 	f.root.do("label set low-1,low-2 role=db")
 	f.low.root.do("machines remove low-2")
-	f.awaitMetaKey("holder/low-2")
+	f.awaitHolder("low-2")
 	f.low.overlord.stop()
 }
 
@@ -49,21 +49,20 @@ func checkDirectory(f *storedFleet) {
 	f.root.do(`call low-* test.ping -o json --where labels.role=="db"`).account("low-1")
 }
 
-// awaitMetaKey waits until the running overlord has stored a key. It stores the directory only once a second.
-func (s *site) awaitMetaKey(key string) {
+// awaitHolder waits until the running overlord has stored who has a name, which it does once a second.
+func (s *site) awaitHolder(name string) {
 	s.t.Helper()
 	argv := []string{"sqlite3", "-readonly", "-cmd", ".timeout 60000", filepath.Join(s.state, "store.db")}
 	if i := slices.Index(s.flags, "--store"); i >= 0 {
 		argv = []string{"psql", "--no-psqlrc", "--dbname", s.flags[i+1], "--command"}
 	}
-	argv = append(argv, "SELECT name FROM meta")
+	has := func(query string) bool {
+		out, _ := exec.CommandContext(s.t.Context(), argv[0], append(argv[1:], query)...).Output() // A table may be missing.
+		return slices.Contains(strings.Fields(string(out)), name)
+	}
 
-	s.until("the store has "+key, func() bool {
-		out, err := exec.CommandContext(s.t.Context(), argv[0], argv[1:]...).CombinedOutput()
-		if err != nil {
-			s.t.Fatalf("%s: %v: %s", argv[0], err, out)
-		}
-		return slices.Contains(strings.Fields(string(out)), key)
+	s.until("the store has the holder of "+name, func() bool {
+		return has("SELECT id FROM holder_rows") || has("SELECT substr(name, 8) FROM meta WHERE name LIKE 'holder/%'")
 	})
 }
 

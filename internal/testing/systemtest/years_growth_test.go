@@ -162,7 +162,7 @@ func filesBelow(t *testing.T, dir string) (n int) {
 // tables are those of the store. The hashes of the audit log stay for ever.
 var tables = []string{
 	"meta", "checkpoints", "jobs", "results", "minions", "certs", "pending", "tokens", "token_uses", "revocations", "cluster_versions", "cluster_key",
-	"records WHERE length(leaf) > 0",
+	"records WHERE length(leaf) > 0", "stops_rows", "health_rows", "unsent_rows", "owed_rows", "own_cert_rows",
 }
 
 func (y *lasting) rows() map[string]float64 {
