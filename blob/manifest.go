@@ -10,6 +10,8 @@ import (
 	"path"
 	"strings"
 	"unicode/utf8"
+
+	"dominion/internal/text/plainjson"
 )
 
 // Limits of a manifest.
@@ -149,13 +151,11 @@ func (m *Manifest) Append(b []byte) ([]byte, error) {
 }
 
 func appendLine(b []byte, v any) ([]byte, error) {
-	var buf bytes.Buffer
-	e := json.NewEncoder(&buf)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(v); err != nil {
+	line, err := plainjson.Marshal(v)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrManifest, err)
 	}
-	return append(b, buf.Bytes()...), nil
+	return append(append(b, line...), '\n'), nil
 }
 
 // ReadManifest reads an encoded manifest. It accepts only what Append writes. Every error about the

@@ -9,6 +9,7 @@ import (
 	"dominion/call"
 	"dominion/internal/text/input"
 	"dominion/internal/text/phrase"
+	"dominion/internal/text/shellword"
 	"dominion/module"
 	"dominion/target"
 )
@@ -117,10 +118,10 @@ const maxDescribed = 60 << 10 // bytes
 func (c *Client) described() string {
 	text := c.target
 	if c.opt.Exclude != "" {
-		text += " -x " + quoted(c.opt.Exclude)
+		text += " -x " + shellword.Enclose(c.opt.Exclude)
 	}
 	if c.opt.Where != "" {
-		text += " --where " + quoted(c.opt.Where)
+		text += " --where " + shellword.Enclose(c.opt.Where)
 	}
 	if c.opt.Narrow {
 		text += " --hosts-from …"
@@ -142,9 +143,6 @@ func (c *Client) described() string {
 	}
 	return text
 }
-
-// quoted quotes s for a shell.
-func quoted(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // explainNoMatch returns the clauses that say why a target or its condition may have matched nothing.
 func (c *Client) explainNoMatch(r Resolved) (text string) {

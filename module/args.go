@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/internal/text/input"
+	"dominion/internal/text/plainjson"
 )
 
 // ParseArgs turns the words of a command line into a JSON object of arguments
@@ -173,7 +174,7 @@ func (s *spec) object(values []any) ([]byte, error) {
 		if d, ok := v.(time.Duration); ok {
 			v = d.String()
 		}
-		enc, err := encode(v)
+		enc, err := plainjson.Marshal(v)
 		if err != nil {
 			return nil, s.invalid("field %q: %v", s.fields[i].Name, err)
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/text/truncate"
 )
 
@@ -235,7 +236,7 @@ func answerMap(out *bytes.Buffer, of string, fields []Field, list []member) erro
 }
 
 func answerText(out *bytes.Buffer, s string) error {
-	b, err := encode(s)
+	b, err := plainjson.Marshal(s)
 	out.Write(b)
 	return err
 }

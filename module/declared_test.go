@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"dominion/call"
+	"dominion/internal/text/plainjson"
 )
 
 const described = `{"name": "disk", "doc": "Disks.", "version": "1.2", "methods": [
@@ -227,7 +228,7 @@ func FuzzDescription(f *testing.F) {
 		if _, err := ParseOffer(offer); err != nil {
 			t.Fatalf("it cannot be offered: %v", err)
 		}
-		again, err := encode(d)
+		again, err := plainjson.Marshal(d)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -238,7 +239,7 @@ func FuzzDescription(f *testing.F) {
 		if err != nil {
 			t.Fatalf("accepted %q but not %q: %v", b, again, err)
 		}
-		if more, err := encode(e); err != nil || !bytes.Equal(more, again) {
+		if more, err := plainjson.Marshal(e); err != nil || !bytes.Equal(more, again) {
 			t.Fatalf("%q became %q, %v", again, more, err)
 		}
 	})

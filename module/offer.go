@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"dominion/internal/text/plainjson"
 )
 
 // Limits of an Offer.
@@ -41,7 +43,7 @@ func (o Offer) Encode() ([]byte, error) {
 	if len(o.Methods)+len(o.Disabled)+len(o.Below) == 0 {
 		return nil, nil
 	}
-	b, err := encode(o)
+	b, err := plainjson.Marshal(o)
 	if err != nil {
 		return nil, fmt.Errorf("encode the list of methods: %w", err)
 	}

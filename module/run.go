@@ -1,9 +1,7 @@
 package module
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -11,6 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/sys/turn"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/text/truncate"
 )
 
@@ -61,7 +60,7 @@ func (m Method) answer(ctx context.Context, env *Env, in any) (output []byte, er
 			return nil, err
 		}
 	}
-	output, encodeErr := encode(out)
+	output, encodeErr := plainjson.Marshal(out)
 	if encodeErr != nil {
 		if err == nil {
 			err = m.internal(env, fmt.Sprintf("encode answer: %v", encodeErr), nil)
@@ -121,16 +120,4 @@ func classify(ctx context.Context, err error) *call.Error {
 	}
 	e.Detail = truncate.Marked(e.Detail, MaxDetail)
 	return e
-}
-
-// encode writes JSON without HTML escapes. It is deterministic, because equal answers are folded by their
-// bytes.
-func encode(v any) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
-		return nil, err
-	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }

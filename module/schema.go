@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"dominion/internal/text/plainjson"
 )
 
 // Schema describes one method. The package documentation lists its keys.
@@ -75,7 +77,7 @@ func EncodeSchemas(s []Schema) ([]byte, error) {
 	if s == nil {
 		s = []Schema{}
 	}
-	b, err := encode(s)
+	b, err := plainjson.Marshal(s)
 	if err != nil {
 		return nil, fmt.Errorf("encode method schemas: %w", err)
 	}

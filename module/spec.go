@@ -14,6 +14,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/text/input"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/text/truncate"
 )
 
@@ -28,9 +29,9 @@ type base64Object struct {
 // MarshalJSON returns the string or the object.
 func (b Bytes) MarshalJSON() ([]byte, error) {
 	if utf8.Valid(b) {
-		return encode(string(b))
+		return plainjson.Marshal(string(b))
 	}
-	return encode(base64Object{b})
+	return plainjson.Marshal(base64Object{b})
 }
 
 // UnmarshalJSON reads either form.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/plainjson"
 )
 
 // with declares a method whose input is In.
@@ -187,8 +188,8 @@ func TestBytes(t *testing.T) {
 		if err != nil || json.Unmarshal(got, &back) != nil || string(back) != test.in {
 			t.Errorf("%q encodes to %s, %v and back to %q", test.in, got, err, back)
 		}
-		if got, err := encode(Bytes(test.in)); err != nil || string(got) != test.want {
-			t.Errorf("encode(%q) = %s, %v; want %s", test.in, got, err, test.want)
+		if got, err := plainjson.Marshal(Bytes(test.in)); err != nil || string(got) != test.want {
+			t.Errorf("plainjson.Marshal(%q) = %s, %v; want %s", test.in, got, err, test.want)
 		}
 	}
 	var b Bytes
@@ -253,7 +254,7 @@ func FuzzLimit(f *testing.F) {
 			t.Fatalf("kept %q of %q, cut %d", got, s, l.Cut())
 		}
 		if s == strings.ToValidUTF8(s, "?") {
-			b, err := encode(got)
+			b, err := plainjson.Marshal(got)
 			if err != nil || len(got) > 0 && len(b)-2 > limit || got != strings.ToValidUTF8(got, "?") {
 				t.Fatalf("%q costs %d bytes; limit %d", got, len(b)-2, limit)
 			}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dominion/internal/cli"
+	"dominion/internal/text/shellword"
 )
 
 // demoCommand is a command of the tour.
@@ -69,7 +70,7 @@ func shellLine(args []string) string {
 	for i, a := range args {
 		out[i] = a
 		if strings.ContainsAny(a, "*?[]@! '\"$&;|<>(){}\\") || a == "" {
-			out[i] = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
+			out[i] = shellword.Enclose(a)
 		}
 	}
 	return strings.Join(out, " ")

@@ -15,11 +15,11 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
-	"dominion/internal/front/document"
 	"dominion/internal/front/machinelist"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/nameset"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/work/mistake"
 )
 
@@ -219,7 +219,7 @@ func (d fieldsDoc) MarshalJSON() ([]byte, error) {
 		if t, ok := v.(time.Time); ok {
 			v = t.UTC()
 		}
-		text, err := document.Marshal(v)
+		text, err := plainjson.Marshal(v)
 		if err != nil {
 			return nil, err
 		}

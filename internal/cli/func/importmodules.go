@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -14,6 +13,7 @@ import (
 
 	"dominion/internal/modules/hosted"
 	"dominion/internal/modules/site"
+	"dominion/internal/sys/fileop"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 )
@@ -194,14 +194,5 @@ func writeModuleFile(file string, m oldModuleFile) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil { //nolint:gosec // These are directories of /etc.
 		return err
 	}
-	draft, err := os.CreateTemp(filepath.Dir(file), ".new-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(draft.Name()) //nolint:errcheck // It fails harmlessly after the rename.
-	_, err = draft.Write(m.text)
-	if err = errors.Join(err, draft.Chmod(m.mode), draft.Sync(), draft.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", file, err)
-	}
-	return os.Rename(draft.Name(), file)
+	return fileop.File{Name: file, Mode: m.mode}.Write(m.text)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
+	"dominion/internal/text/shellword"
 )
 
 // The names of Func's small programs.
@@ -136,7 +137,7 @@ func quoted(word, plain string) string {
 		}
 		part := word[:n]
 		if strings.ContainsFunc(part, special) {
-			part = "'" + strings.ReplaceAll(part, "'", `'\''`) + "'"
+			part = shellword.Enclose(part)
 		}
 		b.WriteString(part)
 		word = word[n:]

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/machine/event"
 	"dominion/internal/minion"
 	"dominion/internal/text/phrase"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/text/truncate"
 )
 
@@ -38,7 +39,7 @@ func briefUsage(output []byte) []byte {
 			usage.Filesystems[i].Inodes = 0
 		}
 	}
-	brief, _ := document.Marshal(usage) // decoded JSON always encodes
+	brief, _ := plainjson.Marshal(usage) // decoded JSON always encodes
 	return brief
 }
 
@@ -101,7 +102,7 @@ func withEntries(output []byte, alone bool) []byte {
 			cmp.Or(truncate.Line(phrase.Reason(call.Code(r.Code), detail), event.MaxValue), "ok"), cmp.Or(line, r.Method), comment,
 		})
 	}
-	if decoded, err := document.Marshal(doc); err == nil {
+	if decoded, err := plainjson.Marshal(doc); err == nil {
 		return decoded
 	}
 	return output

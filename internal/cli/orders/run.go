@@ -18,9 +18,9 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/cli/jobview"
 	"dominion/internal/cli/streams"
-	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/wire/stream"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
@@ -257,7 +257,7 @@ func (f *runFlags) arguments(ctx context.Context, in io.Reader, command []string
 
 // inputBytes encodes b for a method: as text, or as base64 if b is not UTF-8 or that is clearly shorter.
 func inputBytes(b []byte) any {
-	text, err := document.Marshal(string(b))
+	text, err := plainjson.Marshal(string(b))
 	if err == nil && utf8.Valid(b) && len(text) <= base64.StdEncoding.EncodedLen(len(b))+16 {
 		return string(b)
 	}

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/front/order"
 	"dominion/internal/text/phrase"
+	"dominion/internal/text/shellword"
 )
 
 const hostsPerLine = 50
@@ -169,7 +170,7 @@ func sshConfigText(names sshNames, proxy []string) (string, error) {
 		if strings.ContainsFunc(word, func(r rune) bool {
 			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-=:,", r)
 		}) {
-			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+			word = shellword.Enclose(word)
 		}
 		command += strings.ReplaceAll(word, "%", "%%") + " "
 	}

@@ -11,8 +11,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/front/document"
 	"dominion/internal/front/order"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/text/truncate"
 	"dominion/target"
 )
@@ -27,7 +27,7 @@ const (
 
 // measure returns the size of a value on the wire, where its JSON is quoted once more as the text of a result.
 func measure(value any) int {
-	text, _ := document.Marshal(value) // All answers encode.
+	text, _ := plainjson.Marshal(value) // All answers encode.
 	quoted, _ := json.Marshal(string(text))
 	return len(quoted) - len(`""`)
 }
@@ -97,7 +97,7 @@ func (p *page) fill(answer any, offset, total int, buildRow func(index int) any)
 	for i := offset; i < total; i++ {
 		row := buildRow(i)
 		if size := measure(row); size > maxRow {
-			text, _ := document.Marshal(row) // All answers encode.
+			text, _ := plainjson.Marshal(row) // All answers encode.
 			why := fmt.Sprintf("this row is too large (%d bytes); request less data", size)
 			row = oversizedRow{why, takePrefix(string(text), maxRow/4)}
 		}
@@ -180,7 +180,7 @@ func encodeResult(answer any, err error) *mcp.CallToolResult {
 		answer = failure
 	}
 
-	text, _ := document.Marshal(answer) // All answers encode.
+	text, _ := plainjson.Marshal(answer) // All answers encode.
 	content := &mcp.TextContent{Text: strings.ToValidUTF8(string(text), "?")}
 	return &mcp.CallToolResult{IsError: err != nil, Content: []mcp.Content{content}}
 }

@@ -10,7 +10,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/front/document"
-	"dominion/internal/sys/await"
+	"dominion/internal/sys/retry"
 	"dominion/internal/trust/roster"
 )
 
@@ -127,14 +127,14 @@ func (c *session) listRequests(ctx context.Context, in jobArguments) (any, error
 // awaitJob returns a job once it is closed, or once the time has passed. The error is a *client.WaitingError if the
 // job's request has not started it.
 func (c *session) awaitJob(ctx context.Context, id string, patience time.Duration) (client.JobInfo, error) {
-	const firstPause, longestPause = 10 * time.Millisecond, 500 * time.Millisecond
 	id, err := c.findJobOfRequest(ctx, id)
 	if err != nil {
 		return client.JobInfo{}, err
 	}
 
 	deadline := time.Now().Add(patience)
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	pauses := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second / 2}
+	for {
 		info, err := c.conn.FindJob(ctx, id)
 		isPending := err == nil && info.Open()
 		if waiting, ok := errors.AsType[*client.WaitingError](err); ok {
@@ -143,7 +143,7 @@ func (c *session) awaitJob(ctx context.Context, id string, patience time.Duratio
 		if !isPending || time.Now().After(deadline) {
 			return info, err
 		}
-		if err := await.Sleep(ctx, pause); err != nil {
+		if err := pauses.Wait(ctx); err != nil {
 			return info, err
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/front/document"
 	"dominion/internal/text/phrase"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/trust/consent"
 	"dominion/internal/trust/roster"
 	"dominion/internal/work/mistake"
@@ -204,7 +204,7 @@ func (c *session) encodeSteps(ctx context.Context, list []step) ([]byte, time.Du
 		if _, err := c.findProposable(s.Call); err != nil {
 			return nil, 0, err
 		}
-		line, _ := document.Marshal(s) // It has come from JSON.
+		line, _ := plainjson.Marshal(s) // It has come from JSON.
 		file.WriteString("- " + escapeForYAML(string(line)) + "\n")
 	}
 

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/text/phrase"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/text/truncate"
 	"dominion/rollout"
 	"dominion/target"
@@ -236,7 +237,7 @@ func (c *session) showWholeResult(ctx context.Context, info *client.JobInfo, mac
 		return nil, err
 	}
 
-	whole, _ := document.Marshal(resultRow{ // All answers encode.
+	whole, _ := plainjson.Marshal(resultRow{ // All answers encode.
 		Status: own.Status.String(), nameList: nameList{Count: len(names), Names: target.Fold(names)},
 		Reason: phrase.Reason(own.Code, own.Detail), Warning: joinWarnings(own), Result: document.Raw(own.Output),
 		IsLate: key.isLate, Lost: own.Cut, Code: document.NameCode(own.Code),

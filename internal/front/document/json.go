@@ -4,20 +4,8 @@ import (
 	"encoding/json"
 	"iter"
 	"reflect"
-	"strings"
 	"time"
 )
-
-// Marshal is json.Marshal without the escapes that only HTML needs.
-func Marshal(v any) ([]byte, error) {
-	var b strings.Builder
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
-		return nil, err
-	}
-	return []byte(strings.TrimSuffix(b.String(), "\n")), nil
-}
 
 // SplitList separates the list that grows with the fleet from a document, so that a writer can expand one entry at a
 // time. In rest, that list is empty; key is its name, or "" if the document is the list. If there is no such list, or

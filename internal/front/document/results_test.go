@@ -3,6 +3,8 @@ package document
 import (
 	"testing"
 	"time"
+
+	"dominion/internal/text/plainjson"
 )
 
 func TestAnyOutputBecomesValidJSON(t *testing.T) {
@@ -27,7 +29,7 @@ func TestPartialFirstLineIsDroppedUnlessItIsAll(t *testing.T) {
 
 func TestTimesAreUTCOrNull(t *testing.T) {
 	noon := time.Date(2027, 1, 5, 12, 0, 0, 0, time.FixedZone("", 3600))
-	got, err := Marshal([]any{Time(noon), TimeOfMs(noon.UnixMilli()), Time(time.Time{}), TimeOfMs(0)})
+	got, err := plainjson.Marshal([]any{Time(noon), TimeOfMs(noon.UnixMilli()), Time(time.Time{}), TimeOfMs(0)})
 	if want := `["2027-01-05T11:00:00Z","2027-01-05T11:00:00Z",null,null]`; err != nil || string(got) != want {
 		t.Errorf("Marshal = %s, %v; want %s", got, err, want)
 	}

@@ -60,23 +60,13 @@ func escapeUnprintable(doc string) string {
 
 // sendable converts a value so that XML can carry it.
 func sendable(v any) any {
-	switch v := v.(type) {
-	case string:
-		return xmlrpc.Text(v)
-	case python.Tuple:
-		return sendable([]any(v))
-	case []any:
-		out := make([]any, len(v))
-		for i, e := range v {
-			out[i] = sendable(e)
+	return xmlrpc.MapLeaves(v, func(leaf any) any {
+		switch leaf := leaf.(type) {
+		case string:
+			return xmlrpc.Text(leaf)
+		case python.Tuple:
+			return sendable([]any(leaf))
 		}
-		return out
-	case map[string]any:
-		out := make(map[string]any, len(v))
-		for k, e := range v {
-			out[k] = sendable(e)
-		}
-		return out
-	}
-	return v
+		return leaf
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/front/order"
 	"dominion/internal/minion"
 	"dominion/internal/testing/fleettest"
+	"dominion/internal/text/plainjson"
 	"dominion/module"
 	"dominion/rollout"
 )
@@ -42,7 +43,7 @@ func (f *face) Confirm(_ context.Context, g client.Guarded) (int, error) {
 func newRequest(target, method string, args map[string]any) order.Request {
 	return order.Request{
 		Target: target, Method: method,
-		Arguments: func(module.Schema) ([]byte, error) { return document.Marshal(args) },
+		Arguments: func(module.Schema) ([]byte, error) { return plainjson.Marshal(args) },
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"dominion/internal/front/document"
 	"dominion/internal/text/input"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/work/steps"
 )
 
@@ -138,7 +139,7 @@ func (s *sheet) visitRows(doc any, visit func()) error {
 }
 
 func convertToValue(doc any) (value, error) {
-	b, err := document.Marshal(doc)
+	b, err := plainjson.Marshal(doc)
 	if err != nil {
 		return value{}, err
 	}

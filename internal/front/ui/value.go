@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/internal/front/document"
+	"dominion/internal/text/plainjson"
 )
 
 // ResultLines shows a method's answer: an object as "key: value" lines, nested
@@ -116,7 +116,7 @@ func (v value) objects() bool { return v.list && len(v.items) > 0 && v.items[0].
 // json returns the value as JSON on one line.
 func (v value) json() string {
 	quote := func(s string) string {
-		b, _ := document.Marshal(s) // A string always encodes.
+		b, _ := plainjson.Marshal(s) // A string always encodes.
 		return strings.TrimSpace(string(b))
 	}
 	if v.text {

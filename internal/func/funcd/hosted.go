@@ -3,11 +3,11 @@ package funcd
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"slices"
 
+	"dominion/internal/func/xmlrpc"
 	"dominion/internal/modules/hosted"
 	"dominion/module"
 )
@@ -86,23 +86,10 @@ func hostedFields(schema module.Schema, name string, args []any) ([]byte, error)
 
 // hostedValue converts an xmlrpc value for encoding/json. Unlike toJSON, it keeps bytes apart from text.
 func hostedValue(v any) any {
-	switch v := v.(type) {
-	case nil:
-		return map[string]any{hosted.NilKey: true}
-	case []byte:
-		return map[string]any{"base64": base64.StdEncoding.EncodeToString(v)}
-	case []any:
-		out := make([]any, len(v))
-		for i, e := range v {
-			out[i] = hostedValue(e)
+	return xmlrpc.MapLeaves(v, func(leaf any) any {
+		if leaf == nil {
+			return map[string]any{hosted.NilKey: true}
 		}
-		return out
-	case map[string]any:
-		out := make(map[string]any, len(v))
-		for k, e := range v {
-			out[k] = hostedValue(e)
-		}
-		return out
-	}
-	return v
+		return markBinary(leaf)
+	})
 }

@@ -141,3 +141,22 @@ func Whole(n int64) any {
 	}
 	return int(n)
 }
+
+// MapLeaves returns a copy of a value, with the result of convert for all that is neither a list nor a struct.
+func MapLeaves(v any, convert func(leaf any) any) any {
+	switch v := v.(type) {
+	case []any:
+		out := make([]any, len(v))
+		for i, e := range v {
+			out[i] = MapLeaves(e, convert)
+		}
+		return out
+	case map[string]any:
+		out := make(map[string]any, len(v))
+		for k, e := range v {
+			out[k] = MapLeaves(e, convert)
+		}
+		return out
+	}
+	return convert(v)
+}

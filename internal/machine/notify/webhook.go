@@ -11,10 +11,10 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"dominion/internal/sys/retry"
 	"dominion/internal/sys/sockets"
 )
 
@@ -134,21 +134,10 @@ func (h Hook) judge(resp *http.Response, body string, now time.Time) error {
 			!slices.Contains([]int{http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests}, code),
 		Content: code == http.StatusBadRequest || code == http.StatusRequestEntityTooLarge ||
 			code == http.StatusUnprocessableEntity,
-		RetryAfter: parseRetryAfter(resp.Header.Get("Retry-After"), now),
+		RetryAfter: min(retry.ReadAfter(resp.Header, now), maxRetryAfter),
 	}
 	if code/100 == 3 {
 		f.Text = h.quote(resp.Status) + "; redirects are not followed, so specify the final URL"
 	}
 	return f
-}
-
-// parseRetryAfter reads seconds or a date (RFC 9110, section 10.2.3). Discord's seconds have fractions.
-func parseRetryAfter(text string, now time.Time) time.Duration {
-	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds > 0 {
-		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
-	}
-	if at, err := http.ParseTime(text); err == nil {
-		return min(max(at.Sub(now), 0), maxRetryAfter)
-	}
-	return 0
 }

@@ -1,9 +1,7 @@
 package agent
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"slices"
 	"time"
 
@@ -166,15 +164,4 @@ func (l *Link) job(args []byte) (session.JobResult, error) {
 		return l.subscribeToWait(id), nil
 	}
 	return session.JobResult{State: session.JobFinished, Code: r.Code, Detail: r.Detail, TookUs: r.TookUs, Output: r.Output}, nil
-}
-
-// encodeAnswer encodes v without HTML escaping, so that an output stays as its method wrote it.
-func encodeAnswer(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(v); err != nil {
-		return nil, err
-	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 )
@@ -123,7 +124,7 @@ func (l *Link) answerSessionCall(id uint64, c *fleetpb.Call, size int, answer fu
 	l.mu.Unlock()
 	r := &fleetpb.Result{}
 	if err == nil {
-		r.Output, err = encodeAnswer(out)
+		r.Output, err = plainjson.Marshal(out)
 	}
 	if err != nil {
 		r = Failure(err)

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/work/steps"
 )
 
@@ -29,7 +30,7 @@ func (s *SlotRun) dropSameOutput(r *fleetpb.Result) {
 	}
 	sum := sha256.Sum256(r.Output)
 	if r.Code == 0 && bytes.Equal(sum[:], s.Output) && !steps.ParseResult(r.Output).Changed {
-		r.Output, _ = encodeAnswer(steps.Result{Same: true}) // It has only booleans.
+		r.Output, _ = plainjson.Marshal(steps.Result{Same: true}) // It has only booleans.
 	}
 	s.Output = sum[:]
 }

@@ -18,6 +18,7 @@ import (
 	"dominion/call"
 	"dominion/internal/sys/diskfree"
 	"dominion/internal/sys/fileop"
+	"dominion/internal/text/plainjson"
 	"dominion/internal/trust/roster"
 	"dominion/internal/trust/seal"
 	"dominion/internal/work/backlog"
@@ -91,7 +92,7 @@ func (s *schedule) beginTrail(w *Work) (*trail, error) {
 func (t *trail) recordID() []byte { return fmt.Appendf(nil, "%s %d", t.name, t.records) }
 
 func (t *trail) write(record any) error {
-	plain, err := encodeAnswer(record)
+	plain, err := plainjson.Marshal(record)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 	"dominion/internal/text/truncate"
 	"dominion/module"
 )

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
-	"dominion/internal/modules/mountinfo"
 	"dominion/internal/sys/linux"
+	"dominion/internal/sys/mountinfo"
 	"dominion/internal/sys/place"
 	"dominion/internal/text/truncate"
 	"dominion/module"

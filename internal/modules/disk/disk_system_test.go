@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 	"dominion/module"
 )
 

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 )
 
 func must(t *testing.T, err error) {

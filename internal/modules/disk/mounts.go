@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 	"dominion/internal/text/truncate"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 )
 
 func TestMountPoints(t *testing.T) {

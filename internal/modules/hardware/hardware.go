@@ -3,13 +3,17 @@
 package hardware
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/prometheus/procfs"
 
 	"dominion/internal/text/truncate"
 	"dominion/module"
@@ -91,11 +95,16 @@ func (m machine) info(context.Context, *module.Env, none) (Info, error) {
 	if khz, err := strconv.Atoi(s.text("sys/devices/system/cpu/cpu0/cpufreq/cpuinfo_max_freq")); err == nil {
 		out.CPU.MHz = khz / 1000
 	}
-	b, err = s.read("proc/meminfo", maxSmall)
+	var memory procfs.Meminfo
+	proc, err := procfs.NewFS(filepath.Join(m.root, "proc"))
+	if err == nil {
+		memory, err = proc.Meminfo()
+	}
 	if err != nil {
 		return Info{}, fmt.Errorf("read memory: %w", err)
 	}
-	out.MemoryBytes, out.SwapBytes = parseMemory(string(b))
+	out.MemoryBytes = *cmp.Or(memory.MemTotalBytes, new(uint64))
+	out.SwapBytes = *cmp.Or(memory.SwapTotalBytes, new(uint64))
 	return out, nil
 }
 
@@ -157,27 +166,6 @@ func parseCPU(text string) CPU {
 		c.BogoMIPS = n
 	}
 	return c
-}
-
-// parseMemory reads /proc/meminfo.
-func parseMemory(text string) (memory, swap uint64) {
-	for line := range strings.Lines(text) {
-		f := strings.Fields(line)
-		if len(f) != 3 || f[2] != "kB" {
-			continue
-		}
-		n, err := strconv.ParseUint(f[1], 10, 50)
-		if err != nil {
-			continue
-		}
-		switch f[0] {
-		case "MemTotal:":
-			memory = n << 10
-		case "SwapTotal:":
-			swap = n << 10
-		}
-	}
-	return memory, swap
 }
 
 // source reads files in /sys and /proc.

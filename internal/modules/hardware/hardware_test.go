@@ -159,7 +159,6 @@ func FuzzParse(f *testing.F) {
 		if c := parseCPU(string(b)); c.Count < 0 || c.BogoMIPS < 0 {
 			t.Errorf("%+v", c)
 		}
-		parseMemory(string(b))
 		for key := range parseIDs(strings.NewReader(string(b)), []Device{{VendorID: "8086", ModelID: "1533", ClassID: "0200"}}) {
 			if key != "8086" && key != "8086:1533" && key != "C 02" && key != "C 02:00" {
 				t.Errorf("a name that nobody asked for: %q", key)

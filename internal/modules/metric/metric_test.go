@@ -30,7 +30,7 @@ func must(t *testing.T, err error) {
 // proc writes a /proc of the test's own.
 func proc(t *testing.T, dir string, files map[string]string) {
 	t.Helper()
-	must(t, os.MkdirAll(dir+"/self/net", 0o755))
+	must(t, os.MkdirAll(dir+"/net", 0o755))
 	must(t, os.MkdirAll(dir+"/1", 0o755))
 	for name, text := range files {
 		must(t, os.WriteFile(dir+"/"+name, []byte(text), 0o644))
@@ -42,11 +42,11 @@ const titles = "Inter-|   Receive                                               
 func TestSampler(t *testing.T) {
 	dir := t.TempDir()
 	proc(t, dir, map[string]string{
-		"stat":         "cpu  100 0 100 800 0 0 0 0 50 0\ncpu0 1\ncpu1 1\nintr 5 1 2\nprocs_running 3\nprocs_blocked 1\n",
-		"loadavg":      "0.50 1.25 2.00 2/300 12345\n",
-		"meminfo":      "MemTotal:       1000 kB\nMemFree:  100 kB\nMemAvailable:    250 kB\nSwapTotal: 0 kB\nSwapFree: 0 kB\n",
-		"uptime":       "3600.25 100.00\n",
-		"self/net/dev": titles + "  eth0: 1000 1 0 0 0 0 0 0 500 1 0 0 0 0 0 0\n    lo: 9 1 0 0 0 0 0 0 9 1 0 0 0 0 0 0\n",
+		"stat":    "cpu  100 0 100 800 0 0 0 0 50 0\ncpu0 1\ncpu1 1\nintr 5 1 2\nprocs_running 3\nprocs_blocked 1\n",
+		"loadavg": "0.50 1.25 2.00 2/300 12345\n",
+		"meminfo": "MemTotal:       1000 kB\nMemFree:  100 kB\nMemAvailable:    250 kB\nSwapTotal: 0 kB\nSwapFree: 0 kB\n",
+		"uptime":  "3600.25 100.00\n",
+		"net/dev": titles + "  eth0: 1000 1 0 0 0 0 0 0 500 1 0 0 0 0 0 0\n    lo: 9 1 0 0 0 0 0 0 9 1 0 0 0 0 0 0\n",
 	})
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	s := NewSampler(nil)
@@ -60,8 +60,8 @@ func TestSampler(t *testing.T) {
 	}
 	s.Begin()
 	proc(t, dir, map[string]string{
-		"stat":         "cpu  110 10 110 840 20 5 5 10 60 0\ncpu0 1\ncpu1 1\nintr 5 1 2\nprocs_running 3\nprocs_blocked 1\n",
-		"self/net/dev": titles + "  eth0: 3000 1 3 1 0 0 0 0 600 1 0 0 0 0 0 0\n    lo: 99 1 0 0 0 0 0 0 99 1 0 0 0 0 0 0\n  new: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1\n",
+		"stat":    "cpu  110 10 110 840 20 5 5 10 60 0\ncpu0 1\ncpu1 1\nintr 5 1 2\nprocs_running 3\nprocs_blocked 1\n",
+		"net/dev": titles + "  eth0: 3000 1 3 1 0 0 0 0 600 1 0 0 0 0 0 0\n    lo: 99 1 0 0 0 0 0 0 99 1 0 0 0 0 0 0\n  new: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1\n",
 	})
 	now = now.Add(2 * time.Second)
 	got, err := s.Read(t.Context())
@@ -82,7 +82,7 @@ func TestSampler(t *testing.T) {
 // What is not asked for is not read, and what is not there is named.
 func TestSelection(t *testing.T) {
 	dir := t.TempDir()
-	proc(t, dir, map[string]string{"loadavg": "1 2 3", "self/net/dev": titles + "lo: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1\n"})
+	proc(t, dir, map[string]string{"loadavg": "1 2 3", "net/dev": titles + "lo: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1\n"})
 	s := NewSampler([]string{"load", "network:lo", "network:eth9", "disk:/nowhere"})
 	s.proc = dir
 	s.Begin()
@@ -150,17 +150,6 @@ func TestWatchThatItsReaderLeavesIsNoFailure(t *testing.T) {
 			t.Errorf("after %q: %v; want %v", detail, err, want)
 		}
 	}
-}
-
-// FuzzProc: whatever the kernel writes, reading it does not panic.
-func FuzzProc(f *testing.F) {
-	f.Add([]byte("cpu  1 2 3 4 5 6 7 8 9 10\ncpu0 1\nMemTotal: 5 kB\neth0: 1 2 3 4 5 6 7 8 9 10 11 12"))
-	f.Fuzz(func(_ *testing.T, b []byte) {
-		s := parseStat(b)
-		_ = s.cpu.since(ticks{user: 1}, 1)
-		_, _ = parseMemory(b)
-		_, _, _ = parseLoad(b), parseNetwork(b), first(b)
-	})
 }
 
 type slowWriter struct{}

@@ -1,11 +1,11 @@
 package metric
 
 import (
-	"bytes"
-	"strconv"
-	"strings"
+	"fmt"
+	"math"
+	"os"
 
-	"dominion/internal/text/truncate"
+	"github.com/prometheus/procfs"
 )
 
 // ticks is the line "cpu" of /proc/stat: the time spent in each state.
@@ -30,61 +30,45 @@ func (t ticks) since(old ticks, count int) *CPU {
 	}
 }
 
-// stat holds the relevant fields of /proc/stat.
-type stat struct {
-	cpu              ticks
-	count            int // processors
-	running, blocked int
+func ticksOf(c procfs.CPUStat) ticks {
+	count := func(seconds float64) uint64 { return uint64(math.Round(seconds * 100)) }
+	return ticks{ // The user and nice times already include guest time.
+		user: count(c.User + c.Nice), system: count(c.System + c.IRQ + c.SoftIRQ), idle: count(c.Idle),
+		iowait: count(c.Iowait), steal: count(c.Steal),
+	}
 }
 
-// parseStat parses /proc/stat (proc_stat(5)). The user and nice times already include guest time.
-func parseStat(b []byte) (s stat) {
-	for line := range bytes.Lines(b) {
-		name, rest, _ := bytes.Cut(line, []byte(" "))
-		switch {
-		case string(name) == "cpu":
-			f := numbers(rest)
-			for len(f) < 8 {
-				f = append(f, 0)
-			}
-			s.cpu = ticks{user: f[0] + f[1], system: f[2] + f[5] + f[6], idle: f[3], iowait: f[4], steal: f[7]}
-		case bytes.HasPrefix(name, []byte("cpu")):
-			s.count++
-		case string(name) == "procs_running":
-			s.running = int(first(rest))
-		case string(name) == "procs_blocked":
-			s.blocked = int(first(rest))
-		}
+// readProc returns what read finds, or notes the problem.
+func readProc[T any](s *Sampler, read func(procfs.FS) (T, error)) (value T, ok bool) {
+	proc, err := procfs.NewFS(s.proc)
+	if err == nil {
+		value, err = read(proc)
 	}
-	return s
+	if err != nil {
+		s.problem("%v", err)
+	}
+	return value, err == nil
 }
 
-// parseLoad parses /proc/loadavg. It returns nil if fields are missing.
-func parseLoad(b []byte) *Load {
-	f := strings.Fields(string(b))
-	if len(f) < 3 {
-		return nil
-	}
-	return &Load{M1: number(f[0]), M5: number(f[1]), M15: number(f[2])}
-}
-
-// parseMemory reads /proc/meminfo, whose numbers are in KiB.
-func parseMemory(b []byte) (memory, swap *Memory) {
-	v := map[string]uint64{}
-	for line := range bytes.Lines(b) {
-		name, rest, _ := strings.Cut(string(line), ":")
-		if f := numbers([]byte(rest)); len(f) > 0 {
-			v[name] = f[0] << 10
-		}
-	}
-	if len(v) == 0 {
+func (s *Sampler) readMemory() (memory, swap *Memory) {
+	info, ok := readProc(s, procfs.FS.Meminfo)
+	if !ok {
 		return nil, nil
 	}
-	free, ok := v["MemAvailable"]
-	if !ok { // before Linux 3.14
-		free = v["MemFree"] + v["Buffers"] + v["Cached"]
+	sum := func(fields ...*uint64) (bytes uint64) {
+		for _, kib := range fields {
+			if kib != nil {
+				bytes += *kib << 10
+			}
+		}
+		return bytes
 	}
-	return full(v["MemTotal"], free), full(v["SwapTotal"], v["SwapFree"])
+
+	free := sum(info.MemAvailable)
+	if info.MemAvailable == nil { // Linux has it since 3.14.
+		free = sum(info.MemFree, info.Buffers, info.Cached)
+	}
+	return full(sum(info.MemTotal), free), full(sum(info.SwapTotal), sum(info.SwapFree))
 }
 
 func full(total, free uint64) *Memory {
@@ -101,47 +85,24 @@ type counters struct {
 	received, sent, errors uint64
 }
 
-// parseNetwork parses /proc/net/dev. After two header lines, each interface has a line with 8 receive and
-// 8 transmit counters. Both groups begin with bytes, packets, errors and dropped.
-func parseNetwork(b []byte) map[string]counters {
-	out := map[string]counters{}
-	for line := range bytes.Lines(b) {
-		at := bytes.LastIndexByte(line, ':') // a name may contain a colon
-		if at < 0 {
-			continue
-		}
-		if f := numbers(line[at+1:]); len(f) >= 12 {
-			out[truncate.Bytes(string(bytes.TrimSpace(line[:at])), maxText)] = counters{received: f[0], sent: f[8], errors: f[2] + f[3] + f[10] + f[11]}
+func (s *Sampler) readNetwork() map[string]counters {
+	lines, _ := readProc(s, procfs.FS.NetDev)
+	out := make(map[string]counters, len(lines))
+	for name, l := range lines {
+		out[name] = counters{
+			received: l.RxBytes, sent: l.TxBytes, errors: l.RxErrors + l.RxDropped + l.TxErrors + l.TxDropped,
 		}
 	}
 	return out
 }
 
-// numbers returns the integers at the beginning of a line.
-func numbers(line []byte) []uint64 {
-	var out []uint64
-	for _, f := range bytes.Fields(line) {
-		n, err := strconv.ParseUint(string(f), 10, 64)
-		if err != nil {
-			break
-		}
-		out = append(out, n)
+func (s *Sampler) readUptime() (seconds float64) {
+	text, err := os.ReadFile(s.proc + "/uptime")
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &seconds)
 	}
-	return out
-}
-
-// first returns the number that a text begins with, or 0.
-func first(b []byte) float64 {
-	if f := strings.Fields(string(b)); len(f) > 0 {
-		return number(f[0])
+	if err != nil {
+		s.problem("%v", err)
 	}
-	return 0
-}
-
-func number(s string) float64 {
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil || f-f != 0 {
-		return 0
-	}
-	return f
+	return seconds
 }

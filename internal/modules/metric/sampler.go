@@ -3,21 +3,20 @@ package metric
 import (
 	"context"
 	"fmt"
-	"io"
 	"math"
-	"os"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"dominion/internal/modules/disk"
 	"dominion/internal/text/truncate"
 )
 
 const (
-	maxFile    = 4 << 20 // bytes of one file below /proc
-	maxEntries = 200     // file systems or interfaces
-	maxText    = 256     // bytes of a problem
+	maxEntries = 200 // file systems or interfaces
+	maxText    = 256 // bytes of a problem
 )
 
 // A Sampler reads figures. Rates and CPU percentages cover the time since its previous reading. It is not
@@ -69,10 +68,11 @@ func (s *Sampler) Rates() bool { return s.names["cpu"] || s.names["network"] }
 func (s *Sampler) Begin() {
 	s.at = s.now()
 	if s.names["cpu"] {
-		s.cpu = parseStat(s.file("stat")).cpu
+		st, _ := readProc(s, procfs.FS.Stat)
+		s.cpu = ticksOf(st.CPUTotal)
 	}
 	if s.names["network"] {
-		s.network = parseNetwork(s.file("self/net/dev"))
+		s.network = s.readNetwork()
 	}
 	s.problems = nil // Read reports them
 }
@@ -83,20 +83,26 @@ func (s *Sampler) Read(ctx context.Context) (Sample, error) {
 	now := s.now()
 	out := Sample{Time: now.UTC()}
 	if s.names["cpu"] || s.names["processes"] {
-		st := parseStat(s.file("stat"))
+		st, _ := readProc(s, procfs.FS.Stat)
 		if s.names["cpu"] {
-			out.CPU = st.cpu.since(s.cpu, st.count)
-			s.cpu = st.cpu
+			cpu := ticksOf(st.CPUTotal)
+			out.CPU = cpu.since(s.cpu, len(st.CPU))
+			s.cpu = cpu
 		}
 		if s.names["processes"] {
-			out.Processes = &Processes{Total: s.processes(), Running: st.running, Blocked: st.blocked}
+			all, _ := readProc(s, procfs.FS.AllProcs)
+			out.Processes = &Processes{
+				Total: len(all), Running: int(st.ProcessesRunning), Blocked: int(st.ProcessesBlocked),
+			}
 		}
 	}
 	if s.names["load"] {
-		out.Load = parseLoad(s.file("loadavg"))
+		if load, ok := readProc(s, procfs.FS.LoadAvg); ok {
+			out.Load = &Load{M1: load.Load1, M5: load.Load5, M15: load.Load15}
+		}
 	}
 	if s.names["memory"] || s.names["swap"] {
-		memory, swap := parseMemory(s.file("meminfo"))
+		memory, swap := s.readMemory()
 		if s.names["memory"] {
 			out.Memory = memory
 		}
@@ -105,10 +111,10 @@ func (s *Sampler) Read(ctx context.Context) (Sample, error) {
 		}
 	}
 	if s.names["uptime"] {
-		out.Uptime = first(s.file("uptime"))
+		out.Uptime = s.readUptime()
 	}
 	if s.names["network"] {
-		fresh := parseNetwork(s.file("self/net/dev"))
+		fresh := s.readNetwork()
 		out.Network = s.traffic(fresh, now.Sub(s.at))
 		s.network = fresh
 	}
@@ -126,41 +132,6 @@ func (s *Sampler) problem(format string, args ...any) {
 	if len(s.problems) < 20 {
 		s.problems = append(s.problems, truncate.Bytes(fmt.Sprintf(format, args...), maxText))
 	}
-}
-
-func (s *Sampler) file(name string) []byte {
-	f, err := os.Open(s.proc + "/" + name)
-	if err != nil {
-		s.problem("%v", err)
-		return nil
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxFile))
-	if err != nil {
-		s.problem("%v", err)
-		return nil
-	}
-	return b
-}
-
-func (s *Sampler) processes() int {
-	f, err := os.Open(s.proc)
-	if err != nil {
-		s.problem("%v", err)
-		return 0
-	}
-	defer f.Close()
-	names, err := f.Readdirnames(-1)
-	if err != nil {
-		s.problem("%v", err)
-	}
-	n := 0
-	for _, name := range names {
-		if name[0] >= '1' && name[0] <= '9' {
-			n++
-		}
-	}
-	return n
 }
 
 func (s *Sampler) fileSystems(ctx context.Context, out *Sample) error {

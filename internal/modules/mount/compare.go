@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"dominion/call"
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 )
 
 func TestOptionsAreComparedInTheKernelsSpelling(t *testing.T) {

@@ -15,9 +15,9 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/lineend"
-	"dominion/internal/modules/mountinfo"
 	"dominion/internal/modules/textdiff"
 	"dominion/internal/sys/closedfile"
+	"dominion/internal/sys/mountinfo"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )

@@ -22,8 +22,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
-	"dominion/internal/modules/mountinfo"
 	"dominion/internal/modules/service"
+	"dominion/internal/sys/mountinfo"
 	"dominion/internal/sys/place"
 	"dominion/internal/sys/process"
 	"dominion/module"

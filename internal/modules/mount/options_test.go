@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"dominion/call"
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 )
 
 func TestFstabAsTyped(t *testing.T) {

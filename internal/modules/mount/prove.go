@@ -15,7 +15,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/account"
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 	"dominion/internal/sys/process"
 	"dominion/module"
 )

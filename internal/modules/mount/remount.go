@@ -3,7 +3,7 @@ package mount
 import (
 	"strings"
 
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 )
 
 // keepFlags adds the flags that a remount would drop although the options do not ask for that. It leaves exactly one

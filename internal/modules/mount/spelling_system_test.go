@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 
 	"golang.org/x/sys/unix"
 )

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dominion/internal/sys/names"
+	"dominion/internal/sys/uptime"
 	"dominion/internal/text/truncate"
 	"dominion/module"
 )
@@ -64,7 +65,7 @@ func read(ctx context.Context, env *module.Env) (*table, error) {
 	}
 	defer proc.Close()
 	t := &table{}
-	if t.boot, err = bootTime(proc); err != nil {
+	if t.boot, err = uptime.ReadBootTime(proc.Name()); err != nil {
 		return nil, err
 	}
 	pids, err := numbers(proc)
@@ -123,22 +124,6 @@ func (t *table) name(ctx context.Context, env *module.Env) {
 	for i := range t.all {
 		t.all[i].User = n.User(t.all[i].uid)
 	}
-}
-
-// bootTime returns the kernel's start time (btime in proc_stat(5)).
-func bootTime(proc *os.Root) (time.Time, error) {
-	b, err := proc.ReadFile("stat") // all of it: btime follows a line for each CPU
-	if err != nil {
-		return time.Time{}, fmt.Errorf("read the boot time: %w", err)
-	}
-	for line := range bytes.Lines(b) {
-		if text, ok := strings.CutPrefix(string(line), "btime "); ok {
-			if n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64); err == nil {
-				return time.Unix(n, 0).UTC(), nil
-			}
-		}
-	}
-	return time.Time{}, errors.New("/proc/stat has no boot time")
 }
 
 // one reads one process. It holds the directory open, so all files describe the same process.

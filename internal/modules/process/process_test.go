@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/sys/uptime"
 	"dominion/module"
 )
 
@@ -281,7 +282,7 @@ func TestBootTimeOnALargeHost(t *testing.T) {
 	}
 	defer proc.Close()
 	written := proc.WriteFile("stat", []byte("intr"+strings.Repeat(" 0", maxFile)+"\nbtime 1800000000\n"), 0o600)
-	if got, err := bootTime(proc); written != nil || err != nil || got.Unix() != 1_800_000_000 {
+	if got, err := uptime.ReadBootTime(proc.Name()); written != nil || err != nil || got.Unix() != 1_800_000_000 {
 		t.Errorf("bootTime = %v, %v (%v)", got, err, written)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/sys/uptime"
 	"dominion/module"
 )
 
@@ -50,7 +51,7 @@ func find(pid int) (process, error) {
 		return process{}, err
 	}
 	defer proc.Close()
-	boot, err := bootTime(proc)
+	boot, err := uptime.ReadBootTime(proc.Name())
 	if err != nil {
 		return process{}, err
 	}

@@ -13,7 +13,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/account"
-	"dominion/internal/modules/mountinfo"
+	"dominion/internal/sys/mountinfo"
 	"dominion/internal/sys/place"
 )
 

@@ -15,7 +15,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -24,8 +23,10 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
+	"dominion/internal/sys/await"
 	"dominion/internal/sys/bus"
 	"dominion/internal/sys/turn"
+	"dominion/internal/sys/uptime"
 	"dominion/module"
 )
 
@@ -304,20 +305,7 @@ func DescribeReimage(note []byte, capsule string) Planned {
 	return Planned{Changed: true, Back: true, Kills: n.Kills, VNFS: capsule}
 }
 
-// bootedAt returns the kernel's boot time (proc(5)).
-func (m machine) bootedAt() (time.Time, error) {
-	b, err := os.ReadFile("/proc/stat")
-	if err != nil {
-		return time.Time{}, err
-	}
-	for line := range strings.Lines(string(b)) {
-		if s, ok := strings.CutPrefix(line, "btime "); ok {
-			n, err := strconv.ParseInt(strings.TrimSpace(s), 10, 64)
-			return time.Unix(n, 0).UTC(), err
-		}
-	}
-	return time.Time{}, errors.New("/proc/stat has no btime")
-}
+func (m machine) bootedAt() (time.Time, error) { return uptime.ReadBootTime("/proc") }
 
 // CancelIn is the input of cancel.
 type CancelIn struct {
@@ -444,10 +432,7 @@ func (l *logind) cancel(ctx context.Context) (bool, error) {
 func (l *logind) ask(ctx context.Context, method string, to []any, args ...any) error {
 	c := l.root.CallWithContext(ctx, manager+method, 0, args...)
 	if c.Err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			return cause
-		}
-		return c.Err
+		return await.OrCause(ctx, c.Err)
 	}
 	if len(to) == 0 {
 		return nil

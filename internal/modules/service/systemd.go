@@ -17,6 +17,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"dominion/call"
+	"dominion/internal/sys/await"
 	"dominion/internal/sys/bus"
 	"dominion/internal/text/input"
 	"dominion/internal/text/truncate"
@@ -84,10 +85,7 @@ func absent(err error) bool {
 func (s *systemd) ask(ctx context.Context, o dbus.BusObject, method string, to []any, args ...any) error {
 	c := o.CallWithContext(ctx, method, dbus.FlagNoAutoStart, args...)
 	if c.Err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			return cause
-		}
-		return c.Err
+		return await.OrCause(ctx, c.Err)
 	}
 	if len(to) == 0 {
 		return nil

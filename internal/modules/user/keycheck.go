@@ -9,6 +9,8 @@ import (
 	"math/big"
 	"slices"
 	"strings"
+
+	"dominion/internal/text/input"
 )
 
 var errCut = errors.New("the key data is truncated or damaged; copy the whole line of the .pub file")
@@ -22,9 +24,12 @@ var keyFields = map[string]int{
 
 // parseNewKey parses a text that must hold exactly one key that sshd can use. The error names the line.
 func parseNewKey(text string) (key, error) {
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff"))
+	lines, err := input.Text([]byte(text))
+	if err != nil {
+		return key{}, err
+	}
 	var found key
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(string(lines), "\n") {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}

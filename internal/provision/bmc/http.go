@@ -9,11 +9,11 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/retry"
 )
 
 // Limits of one request.
@@ -126,25 +126,12 @@ func (r *redfish) exchange(ctx context.Context, method, path string, body []byte
 		return answer{}, err
 	}
 	defer resp.Body.Close()
-	a := answer{status: resp.StatusCode, location: resp.Header.Get("Location"), retryAt: parseRetryAfter(resp.Header)}
+	a := answer{status: resp.StatusCode, location: resp.Header.Get("Location")}
+	if wait := retry.ReadAfter(resp.Header, time.Now()); wait > 0 {
+		a.retryAt = time.Now().Add(wait)
+	}
 	a.body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	return a, err
-}
-
-// parseRetryAfter returns the time that Retry-After names (RFC 9110, 10.2.3), or zero.
-func parseRetryAfter(h http.Header) time.Time {
-	now, text := time.Now(), h.Get("Retry-After")
-	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
-		return now.Add(time.Duration(seconds) * time.Second)
-	}
-	at, err := http.ParseTime(text)
-	if err != nil {
-		return time.Time{}
-	}
-	if sent, err := http.ParseTime(h.Get("Date")); err == nil { // A BMC's clock is often wrong.
-		return now.Add(at.Sub(sent))
-	}
-	return at
 }
 
 // explainStatus returns the status of an answer with the BMC's reason, or else with the other text.

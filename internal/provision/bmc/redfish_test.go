@@ -127,16 +127,6 @@ func TestBusyBMCIsLeftAloneAsLongAsItAsks(t *testing.T) {
 	}
 }
 
-func TestRetryAfterAsADateUsesTheBMCsClock(t *testing.T) {
-	before := time.Now()
-	at := parseRetryAfter(http.Header{
-		"Date": {"Thu, 01 Jan 1998 00:00:00 GMT"}, "Retry-After": {"Thu, 01 Jan 1998 00:01:00 GMT"},
-	})
-	if at.Before(before.Add(time.Minute)) || at.After(time.Now().Add(time.Minute)) {
-		t.Errorf("the wait is %s; want a minute", time.Until(at))
-	}
-}
-
 func TestCycleFollowsTask(t *testing.T) {
 	const leftOff = "the power is off, and switching it on failed: the BMC's task failed: "
 	const failed = `{"TaskState": "Exception", "Messages": [{"Message": "Started.", "Severity": "OK"},

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"dominion/internal/text/shellword"
 )
 
 // Defaults for Config.
@@ -299,16 +301,13 @@ func (w *work) tell(ran Ran) {
 func (w *work) report(s *Script, ran Ran) *Script {
 	s.Failure = fmt.Sprintf("%s: %s", visible(ran.Path), visible(ran.Problem))
 	s.Text = []byte("# The scripts of this state could not be put together, so none of them runs.\n" +
-		"printf '%s\\n' " + quote("dominion: no script for "+w.node.Name+" in state "+w.state+": "+s.Failure) + " >&2\n" +
+		"printf '%s\\n' " + shellword.Enclose("dominion: no script for "+w.node.Name+" in state "+w.state+": "+s.Failure) + " >&2\n" +
 		"exit 1\n")
 	if w.Rules == Perceus193 {
 		s.Text = []byte(ScriptStart + string(s.Text) + ScriptEnd)
 	}
 	return s
 }
-
-// quote quotes s as one word for a POSIX shell.
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // visible escapes unprintable characters.
 func visible(s string) string {

@@ -1,7 +1,6 @@
 package process
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/sys/mountinfo"
 )
 
 const (
@@ -80,24 +80,17 @@ func ownCgroup(mounts, own []byte) (string, error) {
 	if !strings.HasPrefix(path, "/") || strings.Contains(path+"/", "/../") {
 		return "", fmt.Errorf("the process is not in a visible cgroup v2 hierarchy (%q)", path)
 	}
-	sc := bufio.NewScanner(bytes.NewReader(mounts))
-	for sc.Scan() {
-		before, after, _ := strings.Cut(sc.Text(), " - ")
-		f := strings.Fields(before)
-		if len(f) < 5 || !strings.HasPrefix(after, "cgroup2 ") {
-			continue
-		}
-		root, point := unescape(f[3]), unescape(f[4])
-		if below, ok := strings.CutPrefix(path, strings.TrimSuffix(root, "/")); ok && (below == "" || below[0] == '/') {
-			return filepath.Join(point, below), nil
+	table, err := mountinfo.Parse(mounts)
+	if err != nil {
+		return "", err
+	}
+	for _, m := range table {
+		below, isBelow := strings.CutPrefix(path+"/", strings.TrimSuffix(m.Root, "/")+"/")
+		if m.Type == "cgroup2" && isBelow {
+			return filepath.Join(m.Point, below), nil
 		}
 	}
 	return "", errors.New("no cgroup v2 hierarchy is mounted")
-}
-
-// unescape undoes the octal escapes of mountinfo.
-func unescape(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
 }
 
 // group is the cgroup of one call.

@@ -18,6 +18,16 @@ func Contains(set []string, name string) bool {
 	return found
 }
 
+// Intersect returns the names that are in a set, in their order, or nil.
+func Intersect(names, set []string) (both []string) {
+	for _, name := range names {
+		if Contains(set, name) {
+			both = append(both, name)
+		}
+	}
+	return both
+}
+
 // Subtract returns a new list of the names that a set lacks, in their order, or nil.
 func Subtract(names, set []string) (rest []string) {
 	for _, name := range names {

@@ -38,7 +38,7 @@ func (s Set) With(names ...string) Set { return Of(append(s.List(), names...)...
 func (s Set) Without(other Set) Set { return Set{Subtract(s.sorted, other.sorted)} }
 
 // Intersect returns the names that both sets have.
-func (s Set) Intersect(other Set) Set { return s.Without(s.Without(other)) }
+func (s Set) Intersect(other Set) Set { return Set{Intersect(s.sorted, other.sorted)} }
 
 // String returns the folded names.
 func (s Set) String() string { return target.Fold(s.sorted) }

@@ -14,5 +14,8 @@ func Quote(word string) string {
 	if plainWord().MatchString(word) {
 		return word
 	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return Enclose(word)
 }
+
+// Enclose returns a word for the shell, always in quotes.
+func Enclose(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }

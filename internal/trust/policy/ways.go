@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/module"
 	"dominion/target"
@@ -57,15 +58,15 @@ func (p *Policy) FindWaysAround(schemas []module.Schema, machines []string) (way
 
 // describeOverlap says how a line lets people avoid the approvals of another one, or returns "".
 func (p *Policy) describeOverlap(s, other scope) string {
-	people := intersect(s.people, other.people)
+	people := nameset.Intersect(s.people, other.people)
 	if other.approvals == 0 || people == nil {
 		return ""
 	}
 	mine, theirs := p.selectApprovers(s.line, "", p.members.People), p.selectApprovers(other.line, "", p.members.People)
-	if s.approvals >= other.approvals && len(intersect(mine, theirs)) == len(mine) {
+	if s.approvals >= other.approvals && len(nameset.Intersect(mine, theirs)) == len(mine) {
 		return ""
 	}
-	calls := intersect(s.calls, other.calls)
+	calls := nameset.Intersect(s.calls, other.calls)
 	if s.written["when"] == "!("+other.written["when"]+")" { // No call meets both conditions.
 		calls = nil
 	}
@@ -78,7 +79,7 @@ func (p *Policy) describeOverlap(s, other scope) string {
 	if len(calls) == 0 && other.reading != nil {
 		calls = s.reading
 	}
-	both := intersect(s.machines, other.machines)
+	both := nameset.Intersect(s.machines, other.machines)
 	if len(calls) == 0 || both == nil {
 		return ""
 	}
@@ -118,15 +119,6 @@ func (p *Policy) listScopes(schemas []module.Schema, machines []string) []scope 
 		}
 	}
 	return scopes
-}
-
-func intersect(some, sorted []string) (both []string) {
-	for _, name := range some {
-		if _, found := slices.BinarySearch(sorted, name); found {
-			both = append(both, name)
-		}
-	}
-	return both
 }
 
 func listSome(names []string) string {

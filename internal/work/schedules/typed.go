@@ -3,6 +3,7 @@ package schedules
 import (
 	"strings"
 
+	"dominion/internal/text/shellword"
 	"dominion/internal/text/truncate"
 )
 
@@ -21,7 +22,7 @@ func (t Typed) String() string {
 		text += " -x " + t.Exclude
 	}
 	if t.Where != "" {
-		text += " --where '" + strings.ReplaceAll(t.Where, "'", `'\''`) + "'"
+		text += " --where " + shellword.Enclose(t.Where)
 	}
 	return text
 }

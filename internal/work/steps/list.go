@@ -12,6 +12,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/text/lazyregexp"
+	"dominion/internal/text/plainjson"
 	"dominion/module"
 )
 
@@ -108,13 +109,11 @@ func (l *List) Encode() json.RawMessage { return encode(l) }
 
 // encode writes JSON as methods do, without escapes for HTML.
 func encode(v any) []byte {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(v); err != nil {
+	b, err := plainjson.Marshal(v)
+	if err != nil {
 		panic(fmt.Sprintf("encode %T: %v", v, err)) // This package's values hold only JSON that a decoder has passed.
 	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+	return b
 }
 
 // membersOf returns the members of a JSON object, and none of anything else.

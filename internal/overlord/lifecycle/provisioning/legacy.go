@@ -20,7 +20,8 @@ const fileLegacyAddress = "legacy_address"
 
 const arpTable = "/proc/net/arp"
 
-// neighbour looks up MAC addresses in a table such as /proc/net/arp:
+// neighbour looks up MAC addresses in a table such as /proc/net/arp. Package procfs fails on a whole table if one
+// address is not a MAC, and omits the type:
 //
 //	IP address       HW type     Flags       HW address            Mask     Device
 //	10.1.0.7         0x1         0x2         52:54:00:00:00:07     *        eth0

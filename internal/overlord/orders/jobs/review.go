@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
+	"dominion/internal/sys/retry"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
@@ -185,7 +186,8 @@ func (r *Running) awaitRights(ctx context.Context, s *session.Session, withdraw 
 	}
 
 	isBehind := func(m string) bool { return r.Run.Pending(m) && r.Run.NextHop(m) == s.Peer().Name }
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	pauses := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
+	for {
 		isOpen := r.awaitsMachineList(s.Peer().Name, isBehind) ||
 			slices.ContainsFunc(r.jm.judge.Now().ListUndecided(r.work).List(), isBehind)
 		if r.Run.Cancelled() || !isOpen {
@@ -200,7 +202,7 @@ func (r *Running) awaitRights(ctx context.Context, s *session.Session, withdraw 
 			return context.Cause(ctx)
 		case <-withdraw:
 			withdraw = nil
-		case <-time.After(pause):
+		case <-time.After(pauses.Next()):
 		}
 	}
 }

@@ -84,7 +84,7 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 	}
 
 	today := nameset.Sort(slices.Concat(unfold(found.GetNames()), unfold(found.GetUnknown())))
-	unanswered := intersect(unfold(found.GetUnknown()), unfold(found.GetUnjudged()))
+	unanswered := nameset.Intersect(unfold(found.GetUnknown()), unfold(found.GetUnjudged()))
 	undecided := slices.Concat(unfold(found.GetConflicts()), unanswered)
 	if !strings.Contains(doc.Typed.Where, "labels") { // Missing facts may yet arrive, but a missing label is an answer.
 		undecided = append(undecided, unfold(found.GetUnjudged())...)

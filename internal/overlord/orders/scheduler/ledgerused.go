@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/text/nameset"
 	"dominion/internal/work/schedules"
 )
 
@@ -93,7 +94,7 @@ func (l *ledger) listUsed(p *plan, machines []string) []schedules.Used {
 	}
 	add(schedules.AnyName, machines)
 	for _, e := range p.entries {
-		add(e.Name, slices.Concat(intersect(machines, e.allowed), intersect(machines, e.pausedOn)))
+		add(e.Name, slices.Concat(nameset.Intersect(machines, e.allowed), nameset.Intersect(machines, e.pausedOn)))
 	}
 
 	size := 0

@@ -19,7 +19,7 @@ const whyMoving = "not connected to the overlord that delivers its schedules; if
 func (k *Keeper) TellOfMaintenance(ctx context.Context, machines []string) (mayRun []*apipb.Unreached) {
 	p := k.readPlan()
 	isConcerned := func(e *entry) bool {
-		return e.Kept != nil || intersect(machines, e.allowed) != nil || intersect(machines, e.pausedOn) != nil
+		return e.Kept != nil || nameset.Intersect(machines, e.allowed) != nil || nameset.Intersect(machines, e.pausedOn) != nil
 	}
 	if k.mayOffer.Load() && slices.ContainsFunc(p.entries, isConcerned) {
 		p = k.awaitPeers(ctx, confirmTime)

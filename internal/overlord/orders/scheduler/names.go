@@ -3,7 +3,6 @@ package scheduler
 import (
 	"slices"
 
-	"dominion/internal/text/nameset"
 	"dominion/target"
 )
 
@@ -20,14 +19,4 @@ func fold(names []string) string {
 
 func filter(names []string, keep func(string) bool) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !keep(name) })
-}
-
-// intersect returns the names that are in a sorted set, or nil.
-func intersect(names, set []string) (both []string) {
-	for _, name := range names {
-		if nameset.Contains(set, name) {
-			both = append(both, name)
-		}
-	}
-	return both
 }

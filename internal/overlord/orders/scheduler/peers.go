@@ -141,7 +141,7 @@ func (ps *peers) listUnconfirmed(p *plan) (names []string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for sub, below := range p.below {
-		names = append(names, intersect(unfold(p.receipts[sub].Unconfirmed), below)...)
+		names = append(names, nameset.Intersect(unfold(p.receipts[sub].Unconfirmed), below)...)
 	}
 	if !p.isRecentlyRestored(time.Now()) {
 		return names

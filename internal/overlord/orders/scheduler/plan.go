@@ -116,7 +116,7 @@ func (p *plan) findMachines() {
 		})
 	}
 	if !p.isTop {
-		p.judged = intersect(p.judged, unfold(p.above.Machines))
+		p.judged = nameset.Intersect(p.judged, unfold(p.above.Machines))
 	}
 }
 
@@ -163,7 +163,7 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 	}
 
 	slices.Sort(e.denied)
-	e.cloned = nameset.Subtract(intersect(p.Cloned, machines), e.denied)
+	e.cloned = nameset.Subtract(nameset.Intersect(p.Cloned, machines), e.denied)
 	if len(e.cloned) > 0 {
 		e.unable[whyCloned], e.denied = slices.Clone(e.cloned), append(e.denied, e.cloned...)
 	}
@@ -243,7 +243,7 @@ func (p *plan) updateMachines(e *entry) (lost []string) {
 	if e.State != ended && e.State != lapsed || p.isHeld { // Machines know both by themselves.
 		lost = nameset.Subtract(unfold(e.Machines), e.allowed)
 		for sub, below := range p.below { // It may have withdrawn the schedule first, as from a clone.
-			unreached = append(unreached, intersect(unfold(p.receipts[sub].MayRun[e.ID]), below)...)
+			unreached = append(unreached, nameset.Intersect(unfold(p.receipts[sub].MayRun[e.ID]), below)...)
 		}
 	}
 

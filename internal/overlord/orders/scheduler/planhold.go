@@ -37,7 +37,7 @@ func (p *plan) dropRefusalsOfBackup(e *entry, machines []string) {
 		before := unfold(e.Cleared)
 		for i, r := range e.refusals {
 			machines = nameset.Subtract(machines, r.Machines)
-			e.refusals[i].Machines = intersect(r.Machines, before)
+			e.refusals[i].Machines = nameset.Intersect(r.Machines, before)
 		}
 		e.refusals = slices.DeleteFunc(e.refusals, func(r recheck.Refusal) bool { return r.Machines == nil })
 		cleared = slices.Concat(before, machines)
@@ -48,7 +48,7 @@ func (p *plan) dropRefusalsOfBackup(e *entry, machines []string) {
 // isJudgedAbove reports whether the parent has told this process all that some machines may keep.
 func (p *plan) isJudgedAbove(machines []string) bool {
 	isDismissed := p.above.Now.IsZero()
-	return p.isCurrent && (isDismissed || len(machines) > 0 && len(intersect(machines, p.judged)) == len(machines))
+	return p.isCurrent && (isDismissed || len(machines) > 0 && len(nameset.Intersect(machines, p.judged)) == len(machines))
 }
 
 // isRecentlyRestored reports whether a machine may still have a lease from before a restore.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord/permissions/recheck"
+	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
 	"dominion/internal/work/schedules"
 	"dominion/target"
@@ -23,7 +24,7 @@ func (p *plan) makeOffer(peer pki.Identity, now time.Time) (offer schedules.Offe
 	machines := p.listMachines(peer)
 	offer.IsPartial = p.isHeld && !p.isJudgedAbove(machines)
 	if peer.Role == pki.Overlord {
-		offer.Machines = target.Fold(intersect(machines, p.judged))
+		offer.Machines = target.Fold(nameset.Intersect(machines, p.judged))
 	}
 	for _, m := range p.Maintenance.DescribeImminent(machines, now) {
 		offer.Rests = append(offer.Rests, schedules.Rest{Machines: m.Machines, Until: time.UnixMilli(m.UntilMs)})
@@ -40,11 +41,11 @@ func (p *plan) makeOffer(peer pki.Identity, now time.Time) (offer schedules.Offe
 
 	for _, e := range p.entries {
 		switch {
-		case intersect(machines, e.allowed) == nil:
+		case nameset.Intersect(machines, e.allowed) == nil:
 			p.addWithdrawal(&offer, e, machines, now)
 		case !offer.IsPartial:
 			offer.Grants = append(offer.Grants, schedules.Grant{
-				ID: e.ID, Lease: e.Lease, Denied: target.Fold(intersect(machines, e.denied)),
+				ID: e.ID, Lease: e.Lease, Denied: target.Fold(nameset.Intersect(machines, e.denied)),
 				GuardJudged: p.isTop || findGrant(p.above, e.ID).GuardJudged,
 			})
 		}
@@ -85,7 +86,7 @@ func (p *plan) addWithdrawal(offer *schedules.Offer, e *entry, machines []string
 	switch {
 	case e.Halted:
 		offer.Halt = append(offer.Halt, e.ID)
-	case intersect(machines, e.cloned) != nil:
+	case nameset.Intersect(machines, e.cloned) != nil:
 		offer.Finish = append(offer.Finish, e.ID)
 	case e.State == active, e.State == lapsed, e.State == withdrawn, p.isLeftAlone(e), !e.mayBeRunning(now):
 	case e.State == revoked, e.ReplacedIn == revoked:
@@ -103,7 +104,7 @@ func (p *plan) addWithdrawal(offer *schedules.Offer, e *entry, machines []string
 // listStops returns the judge's refusals for some sorted machines.
 func listStops(id string, refusals []recheck.Refusal, machines []string) (stops []schedules.Stop) {
 	for _, r := range refusals {
-		names := intersect(machines, r.Machines)
+		names := nameset.Intersect(machines, r.Machines)
 		if names == nil {
 			continue
 		}

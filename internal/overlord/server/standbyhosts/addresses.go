@@ -7,11 +7,12 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"dominion/internal/deploy/install"
 	"dominion/internal/overlord/shared/settings"
@@ -121,10 +122,13 @@ func (b *addressBook) exchange(w http.ResponseWriter, r *http.Request) {
 // primaryIP returns an address of the interface with the default route, or else of any other.
 func primaryIP() string {
 	var addrs []net.Addr
-	routes, _ := os.ReadFile("/proc/net/route")
-	for line := range strings.Lines(string(routes)) {
-		if f := strings.Fields(line); len(f) > 7 && f[1] == "00000000" && f[7] == "00000000" { // destination and mask
-			if link, err := net.InterfaceByName(f[0]); err == nil && addrs == nil {
+	var routes []procfs.NetRouteLine
+	if proc, err := procfs.NewDefaultFS(); err == nil {
+		routes, _ = proc.NetRoute() // Any interface serves then.
+	}
+	for _, route := range routes {
+		if route.Destination == 0 && route.Mask == 0 {
+			if link, err := net.InterfaceByName(route.Iface); err == nil && addrs == nil {
 				addrs, _ = link.Addrs()
 			}
 		}
