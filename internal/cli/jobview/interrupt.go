@@ -98,6 +98,8 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 	<-speak
 	switch {
 	case ctx.Err() != nil:
+	case call.CodeOf(err) == call.NotFound:
+		in.tell("the job had already ended; its results follow")
 	case err != nil:
 		in.tell("%v", err)
 	case len(left.Running) > 0:

@@ -16,8 +16,9 @@ import (
 const fetchLong = `Fetch copies a file or a directory from machines to the local path
 DIR/MACHINE/PATH. A file appears under its final name only after its SHA-256 has
 been verified. If you repeat an interrupted fetch, files of 1 MiB and more
-resume where they stopped. A file is not transferred again if the local copy has
-the same content, modification time and mode.
+resume where they stopped. Files are not transferred again if the local copies
+have the same content, modification time and mode. Small files are compared in
+groups, so a change to one also transfers its neighbours.
 
 PATH may contain the wildcards of a shell: *, ?, [a-z], and ** for any number of
 directories. Quote PATH, so that each machine expands the wildcards and your

@@ -221,3 +221,21 @@ func TestModeThatChangesDuringTheDownloadIsKept(t *testing.T) {
 		}
 	}
 }
+
+func TestModeOfADirectoryThatChangesDuringTheCopyIsKept(t *testing.T) {
+	s := newSmallTree(t, true)
+	_, err := s.copy(t.Context(), nil)
+	dir := filepath.Join(s.in.Path, "d001")
+	if err = errors.Join(err, os.Truncate(filepath.Join(dir, "a"), 1)); err != nil {
+		t.Fatal(err)
+	}
+	s.onAsk = func() {
+		if s.requests > 1 { // The first one is for the manifest.
+			os.Chmod(dir, 0o770)
+		}
+	}
+	_, err = s.copy(t.Context(), nil)
+	if info, _ := os.Stat(dir); err != nil || info.Mode().Perm() != 0o770 {
+		t.Errorf("the directory has the mode %v, %v; want 0770", info.Mode(), err)
+	}
+}

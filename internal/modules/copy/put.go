@@ -72,6 +72,7 @@ type level struct {
 	pending *change       // recorded when set has been applied
 	failed  bool          // its entries are skipped
 
+	existed  bool
 	isClosed bool // isClosed reports whether some user cannot enter the directory at present.
 
 	inheritance place.Inheritance // inheritance is what the directory passes on.
@@ -286,7 +287,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	if err != nil {
 		return err
 	}
-	l := &level{entry: e, inheritance: p.inheritance()}
+	l := &level{entry: e, existed: old != nil, inheritance: p.inheritance()}
 	if l.root, err = at.OpenFolder(); err != nil {
 		if old == nil { // The next copy would keep the mode of an existing directory.
 			_ = at.Dir.Remove(at.Base)
@@ -337,6 +338,9 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 func (p *putter) setDirMetadata(l *level) error {
 	f := l.root.File()
 	info, err := f.Stat()
+	if err == nil && l.existed { // Someone may have changed its mode or owner since the walk entered it.
+		l.set = new(p.wanted(l.entry, info, false))
+	}
 	if err == nil {
 		err = l.set.apply(f, accessOf(info), l.entry.Mtime, p.hasDefaultAccess(l.entry))
 	}
