@@ -24,9 +24,12 @@ var overlordFolders = []string{
 var boundaries = []struct{ of, only, never, why string }{
 	{of: "confd", only: "confd", why: "it stands alone"},
 	{of: "call", only: "api golang.org/x/mod/sumdb/tlog google.golang.org/protobuf", why: "everything imports it"},
-	{of: "blob", only: "call sys/retry", why: "users' programs link it"},
+	{of: "blob", only: "call sys/retry text/plainjson", why: "users' programs link it"},
 	{of: "func/xmlrpc", only: "text/lazyregexp", why: "it is only a codec"},
-	{of: "provision/nodescript", only: "sys/fileop sys/linux mvdan.cc/sh/v3/syntax", why: "it needs no daemon"},
+	{
+		of: "provision/nodescript", only: "sys/fileop sys/linux text/shellword mvdan.cc/sh/v3/syntax",
+		why: "it needs no daemon",
+	},
 	{
 		of:    "audit delegation module target sys machine trust wire/cluster work modules func provision",
 		never: "wire/session database/sql", why: "the daemons join logic to sessions and the store",
