@@ -48,51 +48,53 @@ import (
 func (o *Overlord) listParts() []core.Part {
 	policies := policyapi.API{Core: o.Core, Access: o.access, Targets: o.targets, Routes: o.routes}
 	return []core.Part{
-		o.presence.Part(),
-		o.recovery.Part(),
-		o.access.Part(),
-		o.rosters.Part(),
-		o.signOn.Part(),
+		o.presence.Part().AlsoInHold(),
+		o.recovery.Part().AlsoInHold(),
+		o.access.Part().AlsoInHold(),
+		o.rosters.Part().AlsoInHold(),
+		o.signOn.Part().AlsoInHold(),
 		{Notices: o.reloads.Notices},
-		o.hooks.Part(),
-		o.events.Part(),
-		o.alerts.Part(),
-		cleanups.NewAPI(o.jobs.Cleanups, o.jobs.ListRunningSteps, o.schedules.ListRunningSteps).Part(),
-		o.jobs.Part(),
+		o.hooks.Part().AlsoInHold(),
+		o.events.Part().AlsoInHold(),
+		o.alerts.Part().AlsoInHold(),
+		cleanups.NewAPI(o.jobs.Cleanups, o.jobs.ListRunningSteps, o.schedules.ListRunningSteps).Part().AlsoInHold(),
+		o.jobs.Part().AlsoInHold(),
 		{Notices: o.warnOfDamagedStops},
-		o.labels.Part(),
-		o.maintenance.Part(),
+		o.labels.Part().AlsoInHold(),
+		o.maintenance.Part().AlsoInHold(),
 		renaming.New(o.Core, renaming.Parts{
 			Access: o.access, Jobs: o.jobs, Removals: o.certs.Removals, Routes: o.routes, Schedules: o.schedules,
 		}).Part(),
-		o.certs.Part(),
-		o.hosts.Part(),
-		o.cluster.Part(),
-		o.targets.Part(),
-		o.targets.Records.Part(),
-		o.routes.Part(),
-		o.ephemeral.Part(),
-		o.rules.Part(),
-		o.schedules.Part(),
-		o.jobs.Methods.Part(),
-		files.NewSender(o.files, o.jobs.FilesOf, o.nodes.OpenBelow).Part(),
-		o.nodes.Part(),
-		o.streams.Part(),
-		o.uplink.Part(),
-		backupstatus.API{Core: o.Core}.Part(),
-		backupstatus.RoomPart(o.Core),
-		policies.Part(),
-		previews.New(o.targets, o.labels, o.rules, o.schedules, o.alerts, policies, o.jobs).Part(),
-		rosterapprovals.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part(),
-		o.targets.Inventories.Part(),
-		o.status.Part(),
-		o.fleetAPI.Part(),
-		{FromMachines: []session.Route{
+		o.certs.Part().AlsoInHold(),
+		o.certs.RenewalPart(), // A new certificate would escape a revocation that is not back yet.
+		o.hosts.Part().AlsoInHold(),
+		o.cluster.Part().AlsoInHold(),
+		o.targets.Part().AlsoInHold(),
+		o.targets.Records.Part().AlsoInHold(),
+		o.routes.Part().AlsoInHold(),
+		o.ephemeral.Part().AlsoInHold(),
+		o.rules.Part().AlsoInHold(),
+		o.schedules.Part().AlsoInHold(),
+		o.jobs.Methods.Part().AlsoInHold(),
+		files.NewSender(o.files, o.jobs.FilesOf, o.nodes.OpenBelow).Part().AlsoInHold(),
+		o.nodes.Part().AlsoInHold(),
+		o.streams.Part().AlsoInHold(),
+		o.uplink.Part().AlsoInHold(),
+		o.uplink.SigningPart(),
+		backupstatus.API{Core: o.Core}.Part().AlsoInHold(),
+		backupstatus.RoomPart(o.Core).AlsoInHold(),
+		policies.Part().AlsoInHold(),
+		previews.New(o.targets, o.labels, o.rules, o.schedules, o.alerts, policies, o.jobs).Part().AlsoInHold(),
+		rosterapprovals.Preview{Keeper: o.rosters, Rules: o.rules, Schedules: o.schedules}.Part().AlsoInHold(),
+		o.targets.Inventories.Part().AlsoInHold(),
+		o.status.Part().AlsoInHold(),
+		o.fleetAPI.Part().AlsoInHold(),
+		core.Part{FromMachines: []session.Route{
 			session.Handle(session.MethodReconnect, o.answerReconnect),
 			session.Handle(session.MethodDialBack, o.answerDialBack),
-		}},
-		o.audit.Part(),
-		retention.New(o.Core, o.files, o.targets.Inventories).Part(),
+		}}.AlsoInHold(),
+		o.audit.Part().AlsoInHold(),
+		retention.New(o.Core, o.files, o.targets.Inventories).Part().AlsoInHold(),
 	}
 }
 
@@ -154,7 +156,13 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Targets: o.targets, WakeDialer: dialer.Wake,
 	})
 
-	o.AllParts = o.listParts()
+	for _, declared := range o.listParts() {
+		part, err := co.StopInHold(declared)
+		if err != nil {
+			return nil, err
+		}
+		o.AllParts = append(o.AllParts, part)
+	}
 	o.prepareSessions(dialer)
 	o.registerMetrics()
 	return o, nil

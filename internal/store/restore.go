@@ -34,6 +34,12 @@ type Restore struct {
 // Held reports whether the store is on hold.
 func (r *Restore) Held() bool { return !r.Since.IsZero() }
 
+// EndedAfter reports whether a time lies before the end of the last hold. The store keeps times in milliseconds.
+func (r *Restore) EndedAfter(t time.Time) bool { return t.UnixMilli() < r.Ended.UnixMilli() }
+
+// MayPredate reports whether something that was stored at a time may come from a backup.
+func (r *Restore) MayPredate(t time.Time) bool { return r.Held() || r.EndedAfter(t) }
+
 // Restore returns what SetRestore stored, or the zero value.
 func (r *Reader) Restore(ctx context.Context) (*Restore, error) {
 	out, _, err := metaRestore.Get(ctx, r)

@@ -14,19 +14,21 @@ import (
 	"dominion/internal/wire/session"
 )
 
-// Part adds the signing, renewing and revoking of certificates to the daemon.
+// Part adds the signing and revoking of certificates to the daemon.
 func (cm *Manager) Part() core.Part {
 	return core.Part{
 		Notices: cm.listFillingNotices,
 		Run:     cm.watchCertificates,
-		FromMachines: []session.Route{
-			cm.RefuseWhileHeld(session.HandleJSON(session.MethodRenew, cm.renewPeer)),
-		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewAdminServiceHandler(cm, options))
 			mux.Handle(apipbconnect.NewRemovalServiceHandler(cm.Removals, options))
 		},
 	}
+}
+
+// RenewalPart adds the renewal of certificates to the daemon.
+func (cm *Manager) RenewalPart() core.Part {
+	return core.Part{FromMachines: []session.Route{session.HandleJSON(session.MethodRenew, cm.renewPeer)}}
 }
 
 // relistEvery is the pause between two checks that the revocation list is complete.

@@ -34,7 +34,7 @@ func (rn *Renamer) FinishRenames(ctx context.Context) (failed error) {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	for _, r := range rn.Storage.Renames() {
-		if !isUnfinished(r) || rn.Storage.Held() || time.Since(rn.failedAt[r.Job]) < renameTime {
+		if !isUnfinished(r) || time.Since(rn.failedAt[r.Job]) < renameTime {
 			continue
 		}
 		if err := rn.finishRename(ctx, r); err != nil {

@@ -26,9 +26,6 @@ func (rn *Renamer) Rename(ctx context.Context, s *session.Session, args []byte) 
 	if err := json.Unmarshal(args, &in); err != nil {
 		return out, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
-	if err := rn.Storage.CheckNotHeld(); err != nil {
-		return out, err
-	}
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	if in.Abandon {

@@ -62,8 +62,7 @@ func describeRenamed(r storage.Rename) string {
 }
 
 func (rn *Renamer) gatherRenameFacts(ctx context.Context, r storage.Rename) (f renameFacts, err error) {
-	restore := rn.Storage.Restore()
-	f.isFromBackup = restore.Held() || r.At.Before(restore.Ended)
+	f.isFromBackup = rn.Storage.Restore().MayPredate(r.At)
 	f.hasKeptOldName = rn.hasKeptOldName(r)
 	f.hasArrived = r.Stage == storage.RenameAllowed || rn.Fleet.Session(r.New) != nil
 

@@ -64,16 +64,12 @@ func (jm *Manager) predatesRestore(p *job.Plan) bool {
 	if p.Part {
 		began = p.Order.IssuedAt
 	}
-	return jm.isHeld(p.ID) || began.Before(jm.Storage.Restore().Ended)
+	return jm.isHeld(p.ID) || jm.Storage.Restore().EndedAfter(began)
 }
 
 // wasClosedBeforeRestore reports whether a job was closed in the backup. The store then cannot know of its reruns.
 func (jm *Manager) wasClosedBeforeRestore(j store.Job) bool {
-	if j.Closed.IsZero() {
-		return false
-	}
-	restore := jm.Storage.Restore()
-	return restore.Held() || j.Closed.UnixMilli() < restore.Ended.UnixMilli()
+	return !j.Closed.IsZero() && jm.Storage.Restore().MayPredate(j.Closed)
 }
 
 // CheckNotLost returns an error with the code Unknown if a restore may have lost the job of an order.
@@ -87,7 +83,7 @@ func (jm *Manager) CheckNotLost(ctx context.Context, order call.JobID) error {
 // IsDoubted reports whether a restore may have lost the cancellation of an order.
 func (jm *Manager) IsDoubted(ctx context.Context, order call.JobID) (bool, error) {
 	r := jm.Storage.Restore()
-	if len(jm.Table.Of(order)) > 0 || !r.Held() && !order.Time().Before(r.Ended) {
+	if len(jm.Table.Of(order)) > 0 || !r.MayPredate(order.Time()) {
 		return false, nil
 	}
 	_, err := jm.Storage.DB.Job(ctx, order)

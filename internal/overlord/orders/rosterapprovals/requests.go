@@ -267,7 +267,7 @@ func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
 		return
 	case time.Now().UnixMilli() > r.stored.ExpiresMs:
 		err = errors.New("its time is over")
-	case r.stored.CreatedMs < k.Storage.Restore().Ended.UnixMilli():
+	case k.Storage.Restore().EndedAfter(time.UnixMilli(r.stored.CreatedMs)):
 		err = errors.New(whyRestored)
 	case k.isVoidedByRemoval(r):
 		err = errors.New(whyRemoved)

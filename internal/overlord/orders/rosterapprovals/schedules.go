@@ -25,7 +25,7 @@ func (k *Keeper) AdmitSchedule(e *roster.Evidence, signed, removed time.Time) er
 	why, isOver := k.Access.EndedRequests.Load(e.ID())
 	switch {
 	case isOver:
-	case asked.UnixMilli() < k.Storage.Restore().Ended.UnixMilli():
+	case k.Storage.Restore().EndedAfter(asked):
 		why = whyRestored
 	case asked.UnixMilli() < removed.UnixMilli():
 		why = whyRemoved

@@ -96,7 +96,7 @@ func (l *ledger) openRun(ctx context.Context, e *entry, slot time.Time) (bool, e
 		isLeft := func(name string) bool { return e.DelayOf(name) > e.Since.Sub(slot)+confirmTime }
 		r.Machines = fold(filter(unfold(e.Machines), isLeft))
 	}
-	if e.State != active && slot.Before(l.Storage.Restore().Ended) { // The results have waited for the end of the hold.
+	if e.State != active && l.Storage.Restore().EndedAfter(slot) { // The results have waited for the end of the hold.
 		r.Machines = fold(nameset.Subtract(e.Among(l.plan.Load().judged), e.denied))
 	}
 	b.Open = slices.Insert(b.Open, at, *r.begin())

@@ -34,7 +34,7 @@ func (a *API) refreshFacts(s *session.Session) {
 		defer stop()
 
 		stored, err := a.Storage.DB.Minion(ctx, s.Peer().Name)
-		if err == nil && !restore.Held() && stored.FactsAt.After(restore.Ended) {
+		if err == nil && !restore.MayPredate(stored.FactsAt) {
 			return
 		}
 

@@ -12,10 +12,16 @@ func (l *Link) Part() core.Part {
 	return core.Part{
 		Run: func(context.Context) { l.queueList() },
 		FromMachines: []session.Route{
-			l.RefuseWhileHeld(session.Handle(session.MethodGrant, l.GrantBelow)),
-			l.RefuseWhileHeld(session.Handle(session.MethodRecover, l.RecoverBelow)),
 			session.Handle(session.MethodRevoke, l.RevokeBelow),
 			session.Handle(session.MethodOrders, l.OrdersOver),
 		},
 	}
+}
+
+// SigningPart adds the requests for which this overlord signs something for a sub-overlord.
+func (l *Link) SigningPart() core.Part {
+	return core.Part{FromMachines: []session.Route{
+		session.Handle(session.MethodGrant, l.GrantBelow),
+		session.Handle(session.MethodRecover, l.RecoverBelow),
+	}}
 }

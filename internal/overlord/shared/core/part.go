@@ -15,6 +15,7 @@ import (
 )
 
 // Part is what one capability adds to the daemon. Every field is optional. A Part is built before the store is open.
+// It does nothing during the hold after a restore, unless it has AlsoInHold.
 type Part struct {
 	// Load reads the stored state, once policy, revocations and machines are known. An error stops the start.
 	Load func(context.Context) error
@@ -69,6 +70,8 @@ type Part struct {
 	OnOtherLists func(*session.Session)
 	// ProblemsForParent returns problems that the parent's dominion status shows for this overlord.
 	ProblemsForParent func(context.Context) []*apipb.Notice
+
+	worksInHold bool
 }
 
 // Task is work that is repeated, on a goroutine of its own.
@@ -110,16 +113,5 @@ func ParentOf(ctx context.Context) *session.Session {
 func ReceiveFromParent(method string, receive func(ctx context.Context, args []byte) error) session.Route {
 	return session.HandleReport(method, func(ctx context.Context, _ *session.Session, args []byte) error {
 		return receive(ctx, args)
-	})
-}
-
-// RefuseWhileHeld guards a route that issues certificates. During a hold, a new certificate would escape a revocation
-// that is not back yet.
-func (co *Core) RefuseWhileHeld(route session.Route) session.Route {
-	return session.Handle(route.Name, func(ctx context.Context, s *session.Session, args []byte) (any, error) {
-		if err := co.Storage.CheckNotHeld(); err != nil {
-			return nil, err
-		}
-		return route.Answer(ctx, s, args)
 	})
 }

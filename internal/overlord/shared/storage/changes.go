@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"dominion/api/auditpb"
 	"dominion/audit"
@@ -138,7 +139,7 @@ func (c *Changes) addRecord(a store.Appended) {
 
 // HasLost reports whether the audit log lacks the record of a change, and no earlier recovery explains that.
 func (k *Storage) HasLost(ctx context.Context, c Change) (bool, error) {
-	if c.TimeMs < k.Restore().Ended.UnixMilli() {
+	if k.Restore().EndedAfter(time.UnixMilli(c.TimeMs)) {
 		return false, nil
 	}
 

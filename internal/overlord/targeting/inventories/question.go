@@ -97,7 +97,7 @@ func (k *Keeper) noteState(a *Answer, machine string, s *State) {
 
 // isOutdated reports whether the last report of a connected machine is too old, or may be that of a backup.
 func isOutdated(reported, connected time.Time, restore *store.Restore) bool {
-	mayBeRestored := restore.Held() || reported.Before(restore.Ended)
+	mayBeRestored := restore.MayPredate(reported)
 	return time.Since(reported) > staleAfter || mayBeRestored && reported.Before(connected.Truncate(time.Millisecond))
 }
 

@@ -35,7 +35,7 @@ func (k *Keeper) mayOverwrite(sub string) bool {
 	c := &k.copies
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	mayBeNewer := k.Parent == nil && c.confirmed[sub].At.Before(k.Storage.Restore().Ended)
+	mayBeNewer := k.Parent == nil && k.Storage.Restore().EndedAfter(c.confirmed[sub].At)
 	if !mayBeNewer || c.merges[sub] != unmerged {
 		return !mayBeNewer || c.merges[sub] == merged
 	}
