@@ -28,7 +28,7 @@ It is the health check for a container without a shell or curl. A standby host
 is healthy, and so is an overlord that waits for its database.
 
 With --ready, the check fails on a standby host, and while the overlord waits
-for its database. An overlord that is on hold after a restore counts as ready,
+for its database. An overlord that is in a restore hold counts as ready,
 because its machines must be able to reach it.
 
 The overlord's port offers the same two checks at /healthz and /readyz, without

@@ -33,7 +33,7 @@ func (a *app) recoverCmd() *cobra.Command {
 		listFiles []string
 	)
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Show and release the hold after a restore",
+		Use: "recover", Short: "Show and release a restore hold",
 		Long: `A restored store does not know what was revoked or cancelled after its backup
 was made. So after a restore the overlord goes on hold: it suspends its
 unfinished jobs and its tokens, and serves only root on its host. Meanwhile it

@@ -119,7 +119,7 @@ func (s *siteImport) reportMissingCapsules(plan perceussite.Plan) {
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		if !slices.Contains(s.how.GetCapsules(), name) {
 			s.reportGap(users[name], "capsule", name, didTodo, "this capsule is assigned to nodes, but was not found "+
-				"in the Perceus site")
+				"in the Perceus installation")
 		}
 	}
 }

@@ -331,7 +331,7 @@ func (h *healthReader) listSchedules() (list []machineSchedule, doubt error) {
 			}
 		}
 		if target.Contains(s.MayRun, h.name) {
-			problem = "The machine has not confirmed the stop, and may still run it."
+			problem = "The machine has not confirmed the cancellation, and may still run it."
 		}
 		if problem != "" || target.Contains(s.Machines, h.name) || isSuspendedOn(s, h.name) {
 			list = append(list, machineSchedule{Schedule: document.ScheduleOf(s), Problem: problem})

@@ -253,7 +253,7 @@ func (s *Site) CompareHost(in *Inputs, statedir string) (all []Difference) {
 	}
 	for _, capsule := range in.roots.Sorted() {
 		if s.lacksRootfs(capsule, statedir) {
-			all = append(all, Difference{"they need the folder rootfs of the capsule " + capsule, in.roots[capsule]})
+			all = append(all, Difference{"they need the directory rootfs of the capsule " + capsule, in.roots[capsule]})
 		}
 	}
 	modules, _ := filepath.Glob("/usr/lib*/perceus")     // The pattern is valid.

@@ -86,7 +86,7 @@ func TestInputsWithoutAPathAreFound(t *testing.T) {
 		"getent group wheel":                      "/etc/group, which is different on this host",
 		"cat ~root/dominion-test":                 "/root/dominion-test, which only the old master has",
 		"echo $(dominion-test $NODENAME)":         "they run dominion-test, which only the old master has",
-		"echo getfile vnfs/$VNFS/rootfs//boot/vm": "the folder rootfs of the capsule v",
+		"echo getfile vnfs/$VNFS/rootfs//boot/vm": "the directory rootfs of the capsule v",
 
 		"echo \\$(dominion-test a); echo dominion-test $(cat x) `nosuch`": "",
 	} {

@@ -224,7 +224,7 @@ func TestHeldSubPassesOnlyTheBrakes(t *testing.T) {
 
 		f.root.do("schedule stop bad")
 		f.root.do("schedule set fresh low-* --every "+period.String()+" --shell --", fresh.Line)
-		f.root.sees("schedule show fresh", "overlord/low is on hold")
+		f.root.sees("schedule show fresh", "overlord/low is in a restore hold")
 		f.passToSlot()
 		f.wantScheduledRuns(kept, 2)
 

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	waitsForArrivals = "late work that may still arrive"
+	waitsForArrivals = "overdue work that may still arrive"
 	waitsForRestart  = "the planned restart"
 
 	// lookupTime is how long FindRelations may go on after a call's wait is over.

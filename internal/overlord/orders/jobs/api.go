@@ -279,7 +279,7 @@ func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, 
 		case err != nil || !j.Closed.IsZero():
 			return nil, j, err
 		case jm.isHeld(id) && jm.Storage.Held():
-			return nil, j, call.Errorf(call.Unavailable, "job %s is on hold after a restore; see: dominion recover", id)
+			return nil, j, call.Errorf(call.Unavailable, "job %s waits for the end of the restore hold; see: dominion recover", id)
 		case attempt == 20:
 			return nil, j, call.Errorf(call.Unavailable, "job %s is pending: %s",
 				id, cmp.Or(jm.Storage.AuditProblem(), "the overlord has not started it yet"))

@@ -77,7 +77,7 @@ func (x *exchange) readReceipt(answer []byte) (delivery.Outcome, error) {
 // withholdGrants takes back the grants whose documents the peer lacks, and reports whether there were any. The peer
 // would otherwise keep replaced and paused schedules while it waits.
 func (x *exchange) withholdGrants(receipt schedules.Receipt) bool {
-	why := "overlord/" + x.k.Config.Name + " is on hold after a restore"
+	why := "overlord/" + x.k.Config.Name + " is in a restore hold"
 	all := x.offer.Grants
 	x.offer.Grants = nil
 	for _, g := range all {

@@ -147,7 +147,7 @@ func (k *Storage) loadRestore(ctx context.Context, joined bool) error {
 		r.IsStoreLost = r.IsStoreLost || k.LogSize() == 0 && exists(k.dir, statedir.StoreLost)
 	})
 	if err := k.SaveRestore(ctx); err != nil {
-		return fmt.Errorf("save the hold after a restore: %w", err)
+		return fmt.Errorf("save the restore hold: %w", err)
 	}
 	return k.dir.Remove(statedir.StoreLost)
 }

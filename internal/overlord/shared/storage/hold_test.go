@@ -75,7 +75,7 @@ func TestRestoredStoreStartsOnHold(t *testing.T) {
 			s.addRecord()
 			tt.restore(s)
 			s.faults.FailAll("SaveRestore")
-			wantError(t, s.start(), "save the hold after a restore")
+			wantError(t, s.start(), "save the restore hold")
 			s.faults.Mend()
 			for range 2 { // A restart neither ends the hold nor begins another.
 				must(t, s.start())
