@@ -10,7 +10,7 @@ import (
 )
 
 func TestItemHasItsGroupsAndMachinesWithoutTheExceptions(t *testing.T) {
-	groups, err := NewGroups([]string{"web[1-3]", "db[1-2]"})
+	groups, err := NewGroups([]string{"web[1,2,3]", "db[1,2]"})
 	if err != nil {
 		t.Fatal(err)
 	}
