@@ -82,6 +82,9 @@ func TestHeadProvesTheRememberedCheckpoint(t *testing.T) {
 	if len(ask(t, api.Head, remembered).Proof) == 0 {
 		t.Error("the head has no proof")
 	}
-	o.faults.Sweep(t, "auditlog.(*Service).Head", func() error { return try(t, api.Head, remembered) })
+	o.faults.Sweep(t, "auditlog.(*Service).Head", func() error {
+		o.record(t, "d") // The proof for an unchanged log is in memory.
+		return try(t, api.Head, remembered)
+	})
 	wantError(t, try(t, api.Recover, &apipb.AuditRecoverRequest{}), "nothing to recover")
 }

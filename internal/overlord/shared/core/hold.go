@@ -45,9 +45,17 @@ func (co *Core) StopInHold(p Part) (Part, error) {
 
 // hasOtherFields reports whether a part sets a field that StopInHold neither stops nor knows to be harmless.
 func hasOtherFields(p Part) bool {
-	p.Tasks, p.FromMachines, p.FromParent, p.Mount = nil, nil, nil, nil
-	p.Load, p.IsBusy, p.Notices, p.Collect, p.RestoreEffects = nil, nil, nil, nil, nil
-	return !reflect.ValueOf(p).IsZero()
+	for field, value := range reflect.ValueOf(p).Fields() {
+		switch field.Name {
+		case "Tasks", "FromMachines", "FromParent", "Mount": // These are stopped.
+		case "Load", "IsBusy", "Notices", "Collect", "RestoreEffects": // These only read.
+		default:
+			if !value.IsZero() {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func mapEach[T any](all []T, change func(T) T) (changed []T) {

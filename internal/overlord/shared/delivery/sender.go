@@ -62,7 +62,10 @@ func (d *Sender) AddTo(part core.Part) core.Part {
 	part.Tasks = append(part.Tasks, core.Task{What: "send " + d.kind.Subject, Do: d.workOneSecond})
 
 	isOwnBusy := part.IsBusy
-	part.IsBusy = func() bool { return d.isUnsettled.Load() || isOwnBusy != nil && isOwnBusy() }
+	part.IsBusy = func() bool {
+		hasOwnWork := isOwnBusy != nil && isOwnBusy()
+		return hasOwnWork || d.isUnsettled.Load()
+	}
 
 	listOwn := part.Notices
 	part.Notices = func() (own []*apipb.Notice) {

@@ -106,7 +106,8 @@ func (m *Maintenance) IsEmpty() bool { return len(m.periods) == 0 }
 func (m *Maintenance) IsDueWithin(d time.Duration) bool {
 	soon := time.Now().Add(d)
 	isDue := func(_ string, p maintenance.Period) bool {
-		return p.Until.Before(soon) || p.IsPlanned && p.Since.Before(soon)
+		beginsSoon := p.IsPlanned && p.Since.Before(soon)
+		return beginsSoon || p.Until.Before(soon)
 	}
 	return len(m.periods.Select(isDue)) > 0
 }
