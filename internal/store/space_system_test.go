@@ -62,6 +62,19 @@ func wantIntact(t *testing.T, db *store.DB, path string) {
 	}
 }
 
+func countOutputBytes(t *testing.T, path string) (total int64) {
+	t.Helper()
+	pool, err := sqlite.File(path).OpenExisting(sqlite.ReadOnly)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = pool.QueryRowContext(t.Context(), "SELECT sum(length(output)) FROM results WHERE dropped = 0").Scan(&total)
+	if err := errors.Join(err, pool.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return total
+}
+
 func wantSpaceAndReserve(t *testing.T, path string) {
 	t.Helper()
 	if free, total, _ := diskfree.Of(path); free < total/2 {
@@ -114,8 +127,12 @@ func TestOutputsOfAJobLargerThanTheReserveGoOnAFullDisk(t *testing.T) {
 	if err := db.Shrink(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if size, err := db.Size(t.Context()); err != nil || size < 10<<20 || size > 27<<20 {
-		t.Errorf("Size = %d, %v; want the newest outputs, within the limit of 25 MiB", size, err)
+	kept := countOutputBytes(t, path)
+	if kept < 10<<20 || kept > opt.MaxOutput {
+		t.Errorf("%d bytes are kept; want the newest outputs, within the limit of 25 MiB", kept)
+	}
+	if size, err := db.Size(t.Context()); err != nil || size > kept+4<<20 {
+		t.Errorf("Size = %d, %v; want little more than the %d bytes of outputs", size, err, kept)
 	}
 	if free, total, _ := diskfree.Of(path); free < total/2 {
 		t.Errorf("%d of %d bytes are free; want half", free, total)

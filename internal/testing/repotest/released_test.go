@@ -46,6 +46,7 @@ var (
 		`^\./api/apipb/apipbconnect\.MapService(Client|Handler)\.ConfirmName: added`,
 		`^\./api/apipb\.\(?\*?MovedMachine\)?\.(Get)?(Groups|Labels|Maintenances|Sites): removed`,
 		`^\./api/apipb/apipbconnect\.HistoryService(Client|Handler)\.Recheck: added`,
+		`^\./api/apipb/apipbconnect\.FleetService(Client|Handler)\.AwaitChange: added`,
 		`^\./api/apipb/apipbconnect\.PreviewService(Client|Handler)\.PreviewStages: added`,
 		`^\./api/apipb\.\(?\*?Accepted\)?\.(Get)?Warnings: removed`,
 		`^\./call\.TooYoung: removed`,

@@ -3,8 +3,12 @@
 package systemtest_test
 
 import (
+	"encoding/json"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/night"
@@ -34,6 +38,31 @@ func (u *unattended) passDays(days int) {
 			return err == nil && s.State == "active" && s.LeaseEnd.After(u.clock.Now().Add(29*day))
 		})
 		u.awaitRuns(before)
+		u.awaitLeases(u.clock.Now().Add(-day))
+	}
+}
+
+// awaitLeases waits until each agent has a lease from after some time. A real fleet has weeks for that.
+func (u *unattended) awaitLeases(after time.Time) {
+	u.t.Helper()
+	for name := range u.agents {
+		dir := u.dir
+		if strings.HasPrefix(name, "low") {
+			dir = u.low.dir
+		}
+		u.until(name+" has the new lease", func() bool {
+			var state struct {
+				Held map[string]struct{ Lease struct{ From time.Time } }
+			}
+			text, _ := os.ReadFile(filepath.Join(dir, name, "schedules", "state"))
+			_ = json.Unmarshal(text, &state) // An error leaves no lease.
+			for _, held := range state.Held {
+				if held.Lease.From.After(after) {
+					return true
+				}
+			}
+			return false
+		})
 	}
 }
 
