@@ -39,6 +39,7 @@ const relistEvery = 10 * time.Minute
 func (cm *Manager) watchCertificates(ctx context.Context) {
 	renew := time.Tick(keyring.RenewEvery)
 	relist := time.Tick(relistEvery)
+	look := cm.Activity.After(keyring.ClockEvery)
 
 	cm.ScheduleRelist() // The clock may have been wrong under an earlier process.
 	cm.CheckClock(ctx)
@@ -56,8 +57,9 @@ func (cm *Manager) watchCertificates(ctx context.Context) {
 			cm.syncReturns(ctx)
 		case <-relist:
 			cm.Relist(ctx)
-		case <-cm.Activity.After(keyring.ClockEvery):
+		case <-look:
 			cm.CheckClock(ctx)
+			look = cm.Activity.After(keyring.ClockEvery)
 		}
 	}
 }
