@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -150,7 +151,8 @@ func (s *site) outputs(job string) map[string]bool {
 		"audit verify --fleet":   s.expectVerifyStatus(s.root.binary),
 		"run m02 --batch 1 true": 0, "call m02 agent.program": 0,
 	}
-	for line, status := range lines {
+	for _, line := range slices.Backward(slices.Sorted(maps.Keys(lines))) { // The audit log then has the failed calls.
+		status := lines[line]
 		c := s.root.run(append([]string{"-o", "json"}, strings.Fields(line)...)...).exits(status)
 		var value any
 		if err := json.Unmarshal(c.out.Bytes(), &value); err != nil && status == 0 {
