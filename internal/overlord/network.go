@@ -47,15 +47,12 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 		if !isPolled && r.URL.Path != apipbconnect.FleetServiceAwaitChangeProcedure {
 			o.Activity.Wake()
 		}
-		switch held := o.Storage.CheckNotHeld(); {
+		switch {
 		case serving.IsProbe(r):
 			probe.ServeHTTP(w, r)
 		case enrols && o.Registrar.ConfirmEphemeral(w, r) != nil:
 			serving.RefuseRequest(w, r, call.Errorf(call.Unavailable, "the overlord's store is not responding"))
-		case held != nil && joins: // A new host takes Forbidden as final.
-			http.Error(w, call.DetailOf(held), http.StatusConflict)
-		case held != nil && enrols: // tokens and rules of approval are the backup's
-			serving.RefuseRequest(w, r, held)
+		case (joins || enrols) && o.refuseNewcomerInHold(w, r, joins):
 		case enrols, r.URL.Path == install.Path, standbyhosts.ProgramPath().MatchString(r.URL.Path),
 			roster.PathShape().MatchString(r.URL.Path):
 			stranger.ServeHTTP(w, r)

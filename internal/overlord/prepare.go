@@ -59,7 +59,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	o.rosters.PinFiles(ctx)
 	o.recovery.Prepare()
 	load := o.jobs.LoadOpen
-	if o.Storage.Held() || o.Storage.AuditProblem() != "" {
+	if !o.Storage.IsSound() {
 		load = o.jobs.HoldOpen // root has to decide about them, or nothing can be written
 	}
 	if err := load(ctx); err != nil {
@@ -78,7 +78,7 @@ func (o *Overlord) prepareRegistrar() error {
 			p, err := target.Glob(pattern)
 			return p.Match, err
 		},
-		Banned:   func(id pki.Identity) string { return o.Storage.Restore().Banned[id.String()] },
+		Banned:   func(id pki.Identity) string { return o.Storage.ListBans()[id.String()] },
 		ListAway: o.hosts.ListSigner(), OnUnlisted: o.certs.OnUnlisted, OnReplaced: o.jobs.StopReplaced,
 		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
 		Vacate: o.ephemeral.Vacate, IsTakenBelow: o.Directory.IsTakenBelow,

@@ -29,8 +29,8 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 		return nil, err
 	}
 	hello.Checkpoints = nil // The session keeps its HELLO, and these are its largest part.
-	if o.recovery.MustRestart() {
-		return nil, o.Storage.CheckNotHeld() // the open jobs would send it their calls
+	if err := o.checkNotRestarting(); err != nil {
+		return nil, err
 	}
 	for _, part := range o.AllParts {
 		if part.Admit == nil {

@@ -65,12 +65,6 @@ func (s *settling) isOver(isReady bool, now time.Time) bool {
 	return haveAllRun
 }
 
-// updateSettled sets Core.IsSettled.
-func (o *Overlord) updateSettled() {
-	isReady := !o.Storage.Held() && !o.awaitsMachines()
-	o.IsSettled.Store(o.settling.isOver(isReady, time.Now()))
-}
-
 // awaitsMachines reports whether machines that lost their session with the previous process may still connect.
 func (o *Overlord) awaitsMachines() bool {
 	if known, up := o.Fleet.Count(); known == up || time.Since(o.activeSince) >= returnTime {

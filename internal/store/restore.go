@@ -40,6 +40,17 @@ func (r *Restore) EndedAfter(t time.Time) bool { return t.UnixMilli() < r.Ended.
 // MayPredate reports whether something that was stored at a time may come from a backup.
 func (r *Restore) MayPredate(t time.Time) bool { return r.Held() || r.EndedAfter(t) }
 
+// HasHappened reports whether the store was ever restored.
+func (r *Restore) HasHappened() bool { return r.Held() || !r.Ended.IsZero() }
+
+// IsRecent reports whether a restore lies at most some time back. A restore lasts until its hold ends.
+func (r *Restore) IsRecent(now time.Time, limit time.Duration) bool {
+	return r.Held() || now.Sub(r.Ended) < limit
+}
+
+// IsNewerThan reports whether another restore has begun since the one that ended at a time, which is zero for none.
+func (r *Restore) IsNewerThan(ended time.Time) bool { return r.Held() || !r.Ended.Equal(ended) }
+
 // Restore returns what SetRestore stored, or the zero value.
 func (r *Reader) Restore(ctx context.Context) (*Restore, error) {
 	out, _, err := metaRestore.Get(ctx, r)

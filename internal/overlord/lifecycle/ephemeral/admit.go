@@ -3,13 +3,10 @@ package ephemeral
 import (
 	"context"
 	"crypto/x509"
-	"errors"
 	"time"
 
-	"dominion/call"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/trust/pki"
-	"dominion/internal/wire/enrol"
 	"dominion/internal/wire/session"
 )
 
@@ -28,21 +25,7 @@ func (k *Keeper) admit(ctx context.Context, s *session.Session) error {
 
 	k.retiring.Lock()
 	defer k.retiring.Unlock()
-	if !k.Storage.Held() {
-		return k.recordLocked(ctx, name, leaf)
-	}
-
-	// The store takes no record during a hold, but needs the machine as a witness.
-	m, hasRecord := k.Storage.Ephemeral.Own(name)
-	if hasRecord && m.Since.After(mark.Since) {
-		return call.Errorf(call.Denied, "the name %s now belongs to another machine", name)
-	}
-	if k.assumed == nil {
-		k.assumed = make(map[string]*x509.Certificate)
-	}
-	k.assumed[name] = leaf
-	k.Storage.Ephemeral.Assume(enrol.EphemeralMachine{EphemeralMark: mark, Name: name, IsSuccessor: true})
-	return nil
+	return k.recordOrAssumeLocked(ctx, name, leaf, mark)
 }
 
 // recordLocked takes back a retired machine, or records one that a restore has lost. The restored store may have the
@@ -70,32 +53,4 @@ func (k *Keeper) recordLocked(ctx context.Context, name string, leaf *x509.Certi
 	}
 	k.Certs.OnGranted(pki.Identity{Role: pki.Minion, Name: name})
 	return nil
-}
-
-// settleAssumed records the machines that have connected during a hold, once that is over.
-func (k *Keeper) settleAssumed(ctx context.Context) (err error) {
-	k.retiring.Lock()
-	defer k.retiring.Unlock()
-	if k.Storage.Held() {
-		return nil
-	}
-
-	for name, leaf := range k.assumed {
-		failure := k.recordLocked(ctx, name, leaf)
-		if failure == nil || call.CodeOf(failure) == call.Denied {
-			delete(k.assumed, name)
-		}
-		if s := k.Fleet.Session(name); s != nil && call.CodeOf(failure) == call.Denied && s.PeerCert().Equal(leaf) {
-			s.Close(call.Denied, call.DetailOf(failure))
-		}
-		err = errors.Join(err, failure)
-	}
-	return err
-}
-
-// isUnsettled reports whether the records may lack machines because of a restore.
-func (k *Keeper) isUnsettled() bool {
-	k.retiring.Lock()
-	defer k.retiring.Unlock()
-	return k.Storage.Held() || len(k.assumed) > 0
 }

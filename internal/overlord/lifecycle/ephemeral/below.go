@@ -53,9 +53,6 @@ func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.E
 	if !k.Fleet.IsSub(sub) {
 		return nil, call.Errorf(call.Denied, "only a sub-overlord may report ephemeral machines")
 	}
-	if err := k.Storage.CheckNotHeld(); err != nil {
-		return nil, err
-	}
 	put, gone, err := checkPage(sub, page)
 	if err != nil {
 		return nil, err

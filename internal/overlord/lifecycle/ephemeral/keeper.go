@@ -67,8 +67,12 @@ func (k *Keeper) Part() core.Part {
 			core.Every(time.Second, "report ephemeral machines to the parent", k.report),
 			core.Every(3*time.Second, "check the tokens of ephemeral machines", k.checkTokens),
 		},
-		FromMachines: []session.Route{session.HandleJSON(session.MethodEphemeral, k.receive)},
 	}
+}
+
+// ReportsPart adds the reports of sub-overlords about their ephemeral machines.
+func (k *Keeper) ReportsPart() core.Part {
+	return core.Part{FromMachines: []session.Route{session.HandleJSON(session.MethodEphemeral, k.receive)}}
 }
 
 // tend does the work of one second.

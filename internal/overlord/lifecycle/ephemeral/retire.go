@@ -65,7 +65,7 @@ func (k *Keeper) retireOverdue(ctx context.Context) error {
 		}
 	}
 	k.publishOffline(offline)
-	counted := k.clocks.advance(now, !k.Storage.Held() && k.Storage.Problem() == "", offline)
+	counted := k.clocks.advance(now, k.canMachinesReturn(), offline)
 	k.watchReturnsLocked(machines, now)
 	if counted == nil {
 		return nil

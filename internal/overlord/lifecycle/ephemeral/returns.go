@@ -62,12 +62,7 @@ func (k *Keeper) watchReturnsLocked(machines []ownMachine, now time.Time) {
 	for i := range machines {
 		machines[i].hasArrived = k.clocks.hasArrived(machines[i].Name, now.Add(-2*mostPerLook))
 	}
-	if k.Storage.Held() { // The machines of a backup may have said goodbye long ago.
-		k.returns = returns{offline: make(map[string]bool)}
-		for _, m := range machines {
-			k.returns.offline[m.Name] = m.state.Session == nil
-		}
-	}
+	k.forgetReturnsOfBackupLocked(machines)
 	k.returns.review(machines, k.clocks.findPhase(), now)
 	k.Storage.Ephemeral.SetAwaited(k.returns.awaited)
 }

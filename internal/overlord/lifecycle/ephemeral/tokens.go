@@ -145,7 +145,7 @@ func (k *Keeper) sweep(ctx context.Context, hasTokens bool) error {
 	}
 	now, sure := k.TrustedTime()
 	isUnused := !hasTokens && len(k.recentPools) == 0
-	if isUnused || !sure || k.Storage.Held() || now.Sub(k.swept).Abs() < sweepEvery {
+	if isUnused || !sure || now.Sub(k.swept).Abs() < sweepEvery || k.isUnsettled() {
 		return nil
 	}
 

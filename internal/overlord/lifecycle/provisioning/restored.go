@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/provision"
 	"dominion/internal/store/meta"
 	"dominion/internal/text/shellword"
@@ -152,4 +153,13 @@ func (ns *Service) listNotices() (notices []*apipb.Notice) {
 		notices = append(notices, &apipb.Notice{Subject: "restore", Level: apipb.NoticeWarning, Text: text})
 	}
 	return notices
+}
+
+// checkNotHeld lets no node boot while the store is on hold: the backup may say that it is approved, or due to be
+// installed, when it no longer is. Package access judges the operators.
+func (s provStore) checkNotHeld(ctx context.Context) error {
+	if caller.From(ctx).Name != "" {
+		return nil
+	}
+	return s.ns.Storage.CheckNotHeld()
 }

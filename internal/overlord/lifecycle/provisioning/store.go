@@ -80,15 +80,6 @@ func (s provStore) View(ctx context.Context, fn func(provision.View) error) erro
 	return fn(s.ns.newView(ctx, s.ns.Storage.DB))
 }
 
-// checkNotHeld lets no node boot while the store is on hold: the backup may say that it is approved, or due to be
-// installed, when it no longer is. Package access judges the operators.
-func (s provStore) checkNotHeld(ctx context.Context) error {
-	if caller.From(ctx).Name != "" {
-		return nil
-	}
-	return s.ns.Storage.CheckNotHeld()
-}
-
 // nodeReader is the store or a transaction.
 type nodeReader interface {
 	Node(ctx context.Context, name string) (provision.Node, error)

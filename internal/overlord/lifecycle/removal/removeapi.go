@@ -141,8 +141,9 @@ func (rm *Remover) chooseRemovals(
 		return s, nil, nil, call.Errorf(call.Invalid, "machines: %v", err)
 	case r.OfflineMs > 0 && !r.Offline, r.OfflineMs > math.MaxInt64/uint64(time.Millisecond):
 		return s, nil, nil, call.Errorf(call.Invalid, "offline_ms requires offline, and must not exceed 290 years")
-	case r.Offline && rm.Storage.Held(): // Every machine looks offline then.
-		return s, nil, nil, rm.Storage.CheckNotHeld()
+	}
+	if err := rm.checkOfflineIsKnown(r); err != nil {
+		return s, nil, nil, err
 	}
 
 	var below []string

@@ -143,7 +143,7 @@ func (rn *Renamer) removeName(ctx context.Context, r storage.Rename, name, reaso
 // listNotices names the renames that take too long.
 func (rn *Renamer) listNotices() (notices []*apipb.Notice) {
 	for _, r := range rn.Storage.Renames() {
-		if !isUnfinished(r) || rn.Storage.Held() || time.Since(r.At) < renameTime {
+		if !isUnfinished(r) || time.Since(r.At) < renameTime {
 			continue
 		}
 		text := "%[1]s has not yet connected under its new name %[2]s; both names exist until it does"

@@ -62,7 +62,7 @@ func describeRenamed(r storage.Rename) string {
 }
 
 func (rn *Renamer) gatherRenameFacts(ctx context.Context, r storage.Rename) (f renameFacts, err error) {
-	f.isFromBackup = rn.Storage.Restore().MayPredate(r.At)
+	f.isFromBackup = rn.Storage.MayPredateRestore(r.At)
 	f.hasKeptOldName = rn.hasKeptOldName(r)
 	f.hasArrived = r.Stage == storage.RenameAllowed || rn.Fleet.Session(r.New) != nil
 

@@ -16,9 +16,9 @@ import (
 // sends none. It says only which rules must stop.
 
 // prepareStops returns the messages of an overlord on hold.
-func (k *Keeper) prepareStops() delivery.Compose {
+func (k *Keeper) prepareStops(context.Context) (delivery.Compose, error) {
 	m := delivery.NewMessage(k.listStops())
-	return func(*session.Session) *delivery.Message { return m }
+	return func(*session.Session) *delivery.Message { return m }, nil
 }
 
 func (k *Keeper) listStops() rules.Stops {
@@ -38,7 +38,7 @@ func (k *Keeper) listStops() rules.Stops {
 		}
 	}
 
-	for _, banned := range slices.Sorted(maps.Keys(k.Storage.Restore().Banned)) {
+	for _, banned := range slices.Sorted(maps.Keys(k.Storage.ListBans())) {
 		if id, err := pki.ParseIdentity(banned); err == nil && id.Role == pki.Operator {
 			stops.Signers = append(stops.Signers, id.Name)
 		}

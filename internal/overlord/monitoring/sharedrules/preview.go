@@ -70,7 +70,7 @@ func (k *Keeper) explainStale(d groupRules, isRefused bool) string {
 		return "not in force: every machine's own policy refuses these rules"
 	}
 	// Machines may have kept a version from after the backup.
-	if k.Storage.Held() || !d.restore.Equal(k.Storage.Restore().Ended) {
+	if k.access.InForce().Restore.IsNewerThan(d.restore) {
 		return "restored from a backup"
 	}
 	return ""

@@ -72,7 +72,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Keeper {
 	k := &Keeper{Core: co, access: ac, judge: recheck.New(ac), targets: tr, own: make(map[string]groupRules)}
 	k.sender = delivery.New(co, delivery.Kind{
 		Method: session.MethodRules, Subject: "rules", Version: k.readVersion, Prepare: k.prepareMessages,
-		DuringHold: true,
+		PrepareInHold: k.prepareStops,
 		LogFailure: func(machine string, err error) {
 			k.Log.Warn("a machine rejected its rules", "machine", machine, "why", err.Error())
 		},
@@ -251,7 +251,7 @@ func (k *Keeper) replaceRules(
 	if isRemoval = isDeletion(k.own[doc.Group].Rules, doc.Rules); isRemoval {
 		ctx = store.Urgent(ctx)
 	}
-	if err := k.saveLocked(ctx, groupRules{Opened: doc, restore: k.Storage.Restore().Ended}, c.Actor()); err != nil {
+	if err := k.saveLocked(ctx, groupRules{Opened: doc, restore: k.Storage.RestoredAt()}, c.Actor()); err != nil {
 		return nil, false, err
 	}
 	var withoutInventory []string

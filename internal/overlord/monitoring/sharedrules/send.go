@@ -42,7 +42,7 @@ func (k *Keeper) readVersion() any {
 	defer k.mu.Unlock()
 	// After a restore, machines may have rules that were lost with the store.
 	view := k.access.InForce()
-	if len(k.own) == 0 && k.inherited == nil && !view.Restore.Held() && view.Restore.Ended.IsZero() {
+	if len(k.own) == 0 && k.inherited == nil && !view.Restore.HasHappened() {
 		return nil
 	}
 	return [3]any{k.changes.Load(), view.Version, k.Storage.DB.ChangedMachines.Version()} // Groups may read facts.
@@ -50,10 +50,6 @@ func (k *Keeper) readVersion() any {
 
 // prepareMessages finds the members of the groups. Machines with the same documents share a message.
 func (k *Keeper) prepareMessages(ctx context.Context) (_ delivery.Compose, err error) {
-	if k.Storage.Held() {
-		return k.prepareStops(), nil
-	}
-
 	docs := k.inForce()
 	members := make([][]string, len(docs))
 	below := make([]groupBelow, len(docs))
@@ -66,10 +62,6 @@ func (k *Keeper) prepareMessages(ctx context.Context) (_ delivery.Compose, err e
 
 	messages := make(map[string]*delivery.Message)
 	return func(s *session.Session) *delivery.Message {
-		if k.Storage.Held() { // The hold has begun since.
-			return nil
-		}
-
 		peer := s.Peer().Name
 		if s.Peer().Role == pki.Overlord {
 			return k.withReceipt(*delivery.NewMessage(listForSub(docs, below, peer)), peer)

@@ -25,7 +25,7 @@ const (
 
 // recordMachines writes the audit record if the summary has other machines than the last one.
 func (k *Keeper) recordMachines(ctx context.Context) {
-	if k.summary.machines == k.recorded || k.Storage.Held() {
+	if k.summary.machines == k.recorded || !k.Storage.IsSound() {
 		return
 	}
 

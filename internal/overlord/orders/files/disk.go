@@ -57,8 +57,7 @@ func (sv *Service) DropCacheIfFull(ctx context.Context) {
 		return
 	}
 	// Jobs have no pins while they are held, and give them up when the overlord stops.
-	areJobsHeld := sv.Storage.Held() || sv.Storage.AuditProblem() != ""
-	if areJobsHeld || ctx.Err() != nil {
+	if !sv.Storage.IsSound() || ctx.Err() != nil {
 		return
 	}
 	if files := sv.Blobs.DropUnused(time.Now()); files > 0 {

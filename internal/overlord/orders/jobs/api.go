@@ -278,7 +278,7 @@ func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, 
 			return nil, j, jm.noJob(ctx, id)
 		case err != nil || !j.Closed.IsZero():
 			return nil, j, err
-		case jm.isHeld(id) && jm.Storage.Held():
+		case jm.awaitsRecovery(id):
 			return nil, j, call.Errorf(call.Unavailable, "job %s waits for the end of the restore hold; see: dominion recover", id)
 		case attempt == 20:
 			return nil, j, call.Errorf(call.Unavailable, "job %s is pending: %s",

@@ -242,7 +242,7 @@ func (jm *Manager) takeFinished(s *session.Session, jobs [][]byte) {
 		id := call.JobID(b)
 		jm.tellWaiting(s, id)
 		switch r := jm.Table.awaiting(id, s.Peer().Name); {
-		case r == nil && jm.Storage.Held():
+		case jm.isLeftOnMachine(r):
 			kept = append(kept, id)
 		case !jm.mayDiscardResult(r, s.Peer().Name):
 			if r != nil {
@@ -300,5 +300,5 @@ func (jm *Manager) mayDiscardResult(r *Running, machine string) bool {
 	if r != nil {
 		return r.Run.Kept(machine)
 	}
-	return jm.resumed.Load() && jm.Storage.AuditProblem() == "" && !jm.Storage.Held()
+	return jm.resumed.Load() && jm.Storage.IsSound()
 }

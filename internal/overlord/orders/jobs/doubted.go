@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
-	"slices"
 
 	"dominion/api/auditpb"
 	"dominion/call"
@@ -75,52 +73,4 @@ func (jm *Manager) answerStop(ctx context.Context, raw []byte) (out session.Stop
 		return out, err
 	}
 	return relayLost(ctx, &jm.Fleet, id, in.Refused, belowTime)
-}
-
-// listReviewed returns the jobs of Table, and a copy of each held job that does not run.
-func (jm *Manager) listReviewed() []*Running {
-	all := jm.Table.All()
-	for _, r := range jm.held.Range {
-		if r := r.(*Running); r != nil && jm.Storage.Held() {
-			all = append(all, r)
-		}
-	}
-	return all
-}
-
-// listHeldOf returns the copies of an order's held jobs. A stop must stay with them, because root may keep them.
-func (jm *Manager) listHeldOf(order call.JobID) []*Running {
-	if !jm.Storage.Held() {
-		return nil
-	}
-	isOther := func(r *Running) bool { return !r.isHeldCopy || r.Run.Plan.Order.Job != order }
-	return slices.DeleteFunc(jm.listReviewed(), isOther)
-}
-
-// cancelHeld tells all machines of a held job, whatever the backup knew of them. It reports whether the job is held.
-func (jm *Manager) cancelHeld(id call.JobID, halts bool) bool {
-	held, _ := jm.held.Load(id)
-	r, _ := held.(*Running)
-	if r == nil || !jm.Storage.Held() {
-		return false
-	}
-
-	f := recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: recheck.ErrCancelled}
-	if halts {
-		f.Why = recheck.ErrHalted
-	}
-	r.refuseHeld(f)
-	return true
-}
-
-// refuseHeld is refuse for the copy of a held job. Any of its machines may have got the order since the backup.
-func (r *Running) refuseHeld(f recheck.Refusal) {
-	holders := make(map[string]string)
-	for _, m := range f.Machines {
-		if r.Run.Pending(m) {
-			holders[m] = r.Run.NextHop(m)
-		}
-	}
-	f.Machines = slices.Sorted(maps.Keys(holders))
-	r.jm.tell(r.jm.stops.add(r.newStop(), f, holders))
 }

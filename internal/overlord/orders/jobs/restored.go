@@ -3,12 +3,14 @@ package jobs
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
@@ -57,6 +59,15 @@ func (jm *Manager) isHeld(id call.JobID) bool {
 	return is
 }
 
+// awaitsRecovery reports whether a job was open in the backup, and root has yet to decide about it.
+func (jm *Manager) awaitsRecovery(id call.JobID) bool { return jm.isHeld(id) && jm.Storage.Held() }
+
+// isLeftOnMachine reports whether a result must wait on its machine until the hold ends. r is nil unless its job runs.
+func (jm *Manager) isLeftOnMachine(r *Running) bool { return r == nil && jm.Storage.Held() }
+
+// CheckTakesOrders refuses the parent's orders during a hold, when the store may lack their cancellation.
+func (jm *Manager) CheckTakesOrders() error { return jm.Storage.CheckNotHeld() }
+
 // predatesRestore reports whether the last restore may have lost results of a job. A parent may repeat an order that
 // this store has lost altogether, so for its orders the time of the signature counts.
 func (jm *Manager) predatesRestore(p *job.Plan) bool {
@@ -64,12 +75,12 @@ func (jm *Manager) predatesRestore(p *job.Plan) bool {
 	if p.Part {
 		began = p.Order.IssuedAt
 	}
-	return jm.isHeld(p.ID) || jm.Storage.Restore().EndedAfter(began)
+	return jm.isHeld(p.ID) || jm.Storage.WasRestoredAfter(began)
 }
 
 // wasClosedBeforeRestore reports whether a job was closed in the backup. The store then cannot know of its reruns.
 func (jm *Manager) wasClosedBeforeRestore(j store.Job) bool {
-	return !j.Closed.IsZero() && jm.Storage.Restore().MayPredate(j.Closed)
+	return !j.Closed.IsZero() && jm.Storage.MayPredateRestore(j.Closed)
 }
 
 // CheckNotLost returns an error with the code Unknown if a restore may have lost the job of an order.
@@ -82,15 +93,14 @@ func (jm *Manager) CheckNotLost(ctx context.Context, order call.JobID) error {
 
 // IsDoubted reports whether a restore may have lost the cancellation of an order.
 func (jm *Manager) IsDoubted(ctx context.Context, order call.JobID) (bool, error) {
-	r := jm.Storage.Restore()
-	if len(jm.Table.Of(order)) > 0 || !r.MayPredate(order.Time()) {
+	if len(jm.Table.Of(order)) > 0 || !jm.Storage.MayPredateRestore(order.Time()) {
 		return false, nil
 	}
 	_, err := jm.Storage.DB.Job(ctx, order)
 	if errors.Is(err, store.ErrNotFound) {
 		return true, nil
 	}
-	return r.Held() && jm.isHeld(order), err
+	return jm.awaitsRecovery(order), err
 }
 
 // withdrawStrays looks at the jobs that a machine announces and that are not running here, until none of them waits
@@ -133,7 +143,7 @@ func (jm *Manager) withdrawStray(s *session.Session, id call.JobID, hasBegun boo
 		return false
 	case !j.Cancelled.IsZero():
 		hasBegun = false
-	case !jm.isHeld(id) || !jm.Storage.Held(), hasBegun && !IsFromParent(nil, j):
+	case !jm.awaitsRecovery(id), hasBegun && !IsFromParent(nil, j):
 		return true
 	default:
 		if order, err := call.ParseOrder(j.Order); err == nil && order.Early(time.Now().Add(withdrawAhead)) {
@@ -178,4 +188,52 @@ func (jm *Manager) ResumeHeld(ctx context.Context) error {
 	loaded, err := jm.load(ctx, jm.isHeld)
 	jm.start(loaded)
 	return err
+}
+
+// listReviewed returns the jobs of Table, and a copy of each held job that does not run.
+func (jm *Manager) listReviewed() []*Running {
+	all := jm.Table.All()
+	for _, r := range jm.held.Range {
+		if r := r.(*Running); r != nil && jm.Storage.Held() {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// listHeldOf returns the copies of an order's held jobs. A stop must stay with them, because root may keep them.
+func (jm *Manager) listHeldOf(order call.JobID) []*Running {
+	if !jm.Storage.Held() {
+		return nil
+	}
+	isOther := func(r *Running) bool { return !r.isHeldCopy || r.Run.Plan.Order.Job != order }
+	return slices.DeleteFunc(jm.listReviewed(), isOther)
+}
+
+// cancelHeld tells all machines of a held job, whatever the backup knew of them. It reports whether the job is held.
+func (jm *Manager) cancelHeld(id call.JobID, halts bool) bool {
+	held, _ := jm.held.Load(id)
+	r, _ := held.(*Running)
+	if r == nil || !jm.Storage.Held() {
+		return false
+	}
+
+	f := recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: recheck.ErrCancelled}
+	if halts {
+		f.Why = recheck.ErrHalted
+	}
+	r.refuseHeld(f)
+	return true
+}
+
+// refuseHeld is refuse for the copy of a held job. Any of its machines may have got the order since the backup.
+func (r *Running) refuseHeld(f recheck.Refusal) {
+	holders := make(map[string]string)
+	for _, m := range f.Machines {
+		if r.Run.Pending(m) {
+			holders[m] = r.Run.NextHop(m)
+		}
+	}
+	f.Machines = slices.Sorted(maps.Keys(holders))
+	r.jm.tell(r.jm.stops.add(r.newStop(), f, holders))
 }

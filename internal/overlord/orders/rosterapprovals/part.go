@@ -21,7 +21,7 @@ func (k *Keeper) Part() core.Part {
 		Notices:        k.Notices,
 		IsBusy:         k.requests.hasOpen.Load,
 		RestoreEffects: k.listRestoreEffects,
-		Tasks:          []core.Task{core.Every(time.Second, "maintain the roster and its approval requests", k.Tend)},
+		Tasks:          []core.Task{core.EveryDo(time.Second, "pass the roster on", k.tendPeers)},
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodRoster, func(_ context.Context, s *session.Session, state []byte) error {
 				k.Learn(s, state)
@@ -37,6 +37,11 @@ func (k *Keeper) Part() core.Part {
 			mux.Handle(apipbconnect.NewRosterServiceHandler(k, options, connect.WithReadMaxBytes(MaxRequest)))
 		},
 	}
+}
+
+// RequestsPart adds the work that starts and ends the requests for an approval.
+func (k *Keeper) RequestsPart() core.Part {
+	return core.Part{Tasks: []core.Task{core.Every(time.Second, "maintain the requests for an approval", k.Tend)}}
 }
 
 // Part adds the preview of a new roster to the daemon.

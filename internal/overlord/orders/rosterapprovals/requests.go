@@ -219,8 +219,8 @@ func (k *Keeper) planLocked(ctx context.Context, r *request, m *apipb.ApprovalRe
 	return p, err
 }
 
-// Tend ends the requests that can no longer be granted, starts approved orders, and keeps the events up to date.
-func (k *Keeper) Tend(ctx context.Context) error {
+// tendPeers sends the peers the versions that they lack, and reports those that have another branch.
+func (k *Keeper) tendPeers(ctx context.Context) {
 	chain := k.links()
 	for _, p := range k.listAllPeers() {
 		name := p.session.Peer().Name
@@ -231,9 +231,10 @@ func (k *Keeper) Tend(ctx context.Context) error {
 			k.raiseFork(ctx, fmt.Sprintf("%v, %d: %s has %s", roster.ErrFork, s.Serial, name, roster.Shorten(s.Digest)))
 		}
 	}
-	if k.Storage.Held() {
-		return nil
-	}
+}
+
+// Tend ends the requests that can no longer be granted, starts approved orders, and keeps the events up to date.
+func (k *Keeper) Tend(ctx context.Context) error {
 	err := errors.Join(k.dropSettledRemovals(ctx), k.saveFindings(ctx), k.reportLateEmergencies(ctx))
 
 	k.requests.mu.Lock()
@@ -267,7 +268,7 @@ func (k *Keeper) reviewLocked(ctx context.Context, r *request) {
 		return
 	case time.Now().UnixMilli() > r.stored.ExpiresMs:
 		err = errors.New("its time is over")
-	case k.Storage.Restore().EndedAfter(time.UnixMilli(r.stored.CreatedMs)):
+	case k.Storage.WasRestoredAfter(time.UnixMilli(r.stored.CreatedMs)):
 		err = errors.New(whyRestored)
 	case k.isVoidedByRemoval(r):
 		err = errors.New(whyRemoved)

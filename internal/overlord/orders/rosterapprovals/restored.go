@@ -40,7 +40,7 @@ func (k *Keeper) checkNotRestored(v *roster.Version, e *roster.Evidence, order *
 		return nil
 	}
 
-	if k.Storage.Restore().EndedAfter(time.UnixMilli(askedMs)) && v != nil && len(v.ListApprovals(e)) > 0 {
+	if k.Storage.WasRestoredAfter(time.UnixMilli(askedMs)) && v != nil && len(v.ListApprovals(e)) > 0 {
 		return call.Errorf(call.Denied, "the request %s is no longer valid: %s", e.ID(), whyRestored)
 	}
 	return nil

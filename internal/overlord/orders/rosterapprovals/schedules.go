@@ -25,7 +25,7 @@ func (k *Keeper) AdmitSchedule(e *roster.Evidence, signed, removed time.Time) er
 	why, isOver := k.Access.EndedRequests.Load(e.ID())
 	switch {
 	case isOver:
-	case k.Storage.Restore().EndedAfter(asked):
+	case k.Storage.WasRestoredAfter(asked):
 		why = whyRestored
 	case asked.UnixMilli() < removed.UnixMilli():
 		why = whyRemoved

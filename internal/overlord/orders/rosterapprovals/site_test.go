@@ -110,7 +110,10 @@ func (s *site) pass(d time.Duration) {
 	synctest.Wait()
 	s.IsSettled.Store(true) // This part must know its problems right after a restart.
 	s.must(s.Events.RaiseNotices(s.t.Context(), s.Notices()))
-	s.must(s.Tend(s.t.Context()))
+	s.tendPeers(s.t.Context())
+	requests, err := s.StopInHold(s.RequestsPart())
+	s.must(err)
+	s.must(requests.Tasks[0].Do(s.t.Context()))
 }
 
 // readEvent returns the text of the open event whose name begins with a prefix, or "".

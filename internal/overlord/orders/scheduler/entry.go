@@ -104,7 +104,7 @@ func (k *Keeper) buildEntry(doc *schedules.Opened, signed schedules.Signed) (*en
 	}
 	p, now := steps.NewPlan(list, k.Methods.Versions), time.Now()
 	e := &entry{Opened: doc, signed: signed, list: list, methods: k.Methods, state: state{
-		State: active, Since: now, SetAt: now, Restore: k.Storage.Restore().Ended,
+		State: active, Since: now, SetAt: now, Restore: k.Storage.RestoredAt(),
 		Line: p.Line(signed.Salt), Rights: policy.ListMethods(p.Calls()), Timeout: p.Timeout, DryRun: p.DryRun,
 	}}
 	e.shared = newShared(book{Cursor: now.Add(confirmTime)})

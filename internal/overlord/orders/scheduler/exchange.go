@@ -50,7 +50,7 @@ func (x *exchange) readReceipt(answer []byte) (delivery.Outcome, error) {
 	x.offer.Documents = nil
 	switch {
 	case len(receipt.Lacks) == 0:
-	case p.isHeld:
+	case p.isFromBackup:
 		if x.withholdGrants(receipt) {
 			return delivery.Incomplete, nil
 		}

@@ -96,7 +96,7 @@ func (ps *peers) listStoppedStrays(p *plan, peer string) (ids []string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for id, name := range ps.strays[peer] {
-		if !p.isHeld || p.isWithdrawnInHold(name) {
+		if !p.isFromBackup || p.isWithdrawnInHold(name) {
 			ids = append(ids, id)
 		}
 	}

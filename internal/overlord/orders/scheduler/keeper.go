@@ -22,7 +22,6 @@ import (
 	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/overlord/shared/methods"
 	"dominion/internal/overlord/targeting/routes"
-	"dominion/internal/store"
 	"dominion/internal/wire/session"
 )
 
@@ -141,17 +140,14 @@ func (k *Keeper) Tend(ctx context.Context) error {
 	}
 	defer k.writing.Release(1)
 
-	isHeld := k.Storage.Held()
 	err := k.reviewVersions(ctx)
 	k.mayOffer.Store(true)
 	k.confirmStops()
-	if isHeld {
-		ctx = store.Urgent(ctx)
-	} else {
+	if !k.plan.Load().isFromBackup {
 		err = errors.Join(err, k.ledger.settle(ctx), k.pruneUsed(ctx))
 	}
 
 	k.ledger.publishMetrics()
 	k.publishNotices()
-	return errors.Join(err, k.save(ctx))
+	return errors.Join(err, k.save(k.withAuditAccess(ctx)))
 }

@@ -105,7 +105,7 @@ func (l *ledger) trackUnfinishedLocked(key problemKey, attempts []attempt) {
 // reportUnfinished opens the events of cleanup for the runs whose results are overdue. Results wait on their
 // machines while the overlord is down or on hold.
 func (l *ledger) reportUnfinished(ctx context.Context) error {
-	if time.Since(l.Started) < reportTime || time.Since(l.Storage.Restore().Ended) < reportTime {
+	if time.Since(l.Started) < reportTime || time.Since(l.Storage.RestoredAt()) < reportTime {
 		return nil
 	}
 

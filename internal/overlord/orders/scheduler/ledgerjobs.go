@@ -44,7 +44,7 @@ func (l *ledger) closeRun(ctx context.Context, id string, r run) error {
 	next := e.copyBook()
 	results, total, missing := slices.Clone(reported), r.summary, []string(nil)
 	missedBefore, running := unfold(next.Missing), unfold(e.Machines)
-	wasRestored := p.Restore.Held() || p.Restore.EndedAfter(r.Slot) && !e.Restore.Equal(p.Restore.Ended)
+	wasRestored := p.Restore.MayPredate(r.Slot) && p.Restore.IsNewerThan(e.Restore)
 	var news []schedules.Run
 	for _, name := range r.awaited {
 		absent := schedules.Run{Slot: r.Slot, Machine: name, Code: call.NoAnswer, Detail: "no result was received"}

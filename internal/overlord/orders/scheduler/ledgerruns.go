@@ -53,7 +53,7 @@ func (l *ledger) settleRuns(ctx context.Context) error {
 		}
 		due := slices.DeleteFunc(e.copyBook().Open, func(r run) bool {
 			return len(r.awaited) > 0 && (now.Sub(r.Slot) < e.Spread+e.Timeout+reportTime ||
-				time.Since(l.Started) < reportTime || time.Since(l.Storage.Restore().Ended).Abs() < reportTime ||
+				time.Since(l.Started) < reportTime || time.Since(l.Storage.RestoredAt()).Abs() < reportTime ||
 				time.Since(r.heard) < quietTime)
 		})
 		for _, r := range due[:min(len(due), settleRuns)] {
@@ -96,7 +96,7 @@ func (l *ledger) openRun(ctx context.Context, e *entry, slot time.Time) (bool, e
 		isLeft := func(name string) bool { return e.DelayOf(name) > e.Since.Sub(slot)+confirmTime }
 		r.Machines = fold(filter(unfold(e.Machines), isLeft))
 	}
-	if e.State != active && l.Storage.Restore().EndedAfter(slot) { // The results have waited for the end of the hold.
+	if e.State != active && l.Storage.WasRestoredAfter(slot) { // The results have waited for the end of the hold.
 		r.Machines = fold(nameset.Subtract(e.Among(l.plan.Load().judged), e.denied))
 	}
 	b.Open = slices.Insert(b.Open, at, *r.begin())

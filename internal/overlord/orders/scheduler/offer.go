@@ -24,15 +24,17 @@ const startTime = 10 * time.Second
 
 func (k *Keeper) newSender() *delivery.Sender {
 	return delivery.New(k.Core, delivery.Kind{
-		Method: session.MethodSchedules, Subject: "schedules", Version: k.findPlanNumber, DuringHold: true,
-		Prepare: func(context.Context) (delivery.Compose, error) {
-			maps.DeleteFunc(k.inquired, func(s *session.Session, _ bool) bool { return s.Err() != nil })
-			return k.composeOffer, nil
-		},
+		Method: session.MethodSchedules, Subject: "schedules", Version: k.findPlanNumber,
+		Prepare: k.prepareOffers, PrepareInHold: k.prepareOffers,
 		LogFailure: func(machine string, err error) {
 			k.Log.Warn("cannot deliver schedules to the machine", "machine", machine, "error", err)
 		},
 	})
+}
+
+func (k *Keeper) prepareOffers(context.Context) (delivery.Compose, error) {
+	maps.DeleteFunc(k.inquired, func(s *session.Session, _ bool) bool { return s.Err() != nil })
+	return k.composeOffer, nil
 }
 
 // findPlanNumber returns the number of the present plan, or nil if there is none to offer.
@@ -43,15 +45,6 @@ func (k *Keeper) findPlanNumber() any {
 		return nil
 	}
 	return p.number
-}
-
-// readOfferedPlan is readPlan for one session. A new plan for each receipt would cost the square of the fleet, so it
-// makes one only for a hold, which this session's HELLO may have begun.
-func (k *Keeper) readOfferedPlan() *plan {
-	if p := k.plan.Load(); p.Restore.Held() == k.Storage.Held() {
-		return p
-	}
-	return k.readPlan()
 }
 
 // awaitPeers returns the plan when the connected peers have it, or the time is over.
@@ -93,7 +86,7 @@ func (k *Keeper) composeOffer(s *session.Session) *delivery.Message {
 		x.inquiry = new(inquiry)
 	}
 
-	number, digest := p.number, sha256.Sum256(fmt.Append(nil, encode(x.offer), p.isHeld))
+	number, digest := p.number, sha256.Sum256(fmt.Append(nil, encode(x.offer), p.isFromBackup))
 	return &delivery.Message{
 		Digest: digest, Encode: x.encodeOffer, Receive: x.readReceipt,
 		OnConfirmed: func() { k.peers.noteAccepted(x.peer.Name, number) },

@@ -9,7 +9,6 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
-	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/work/schedules"
 )
@@ -65,10 +64,8 @@ func (v *versions) listLacking(offer schedules.Offer) (ids []string) {
 // takeOffer withdraws the versions that the parent no longer grants. mayAdopt is false if the successor of a replaced
 // one may never come, as on a full disk.
 func (d *draft) takeOffer(offer schedules.Offer, mayAdopt bool) {
-	last, isLacking := d.above, d.listLacking(offer) != nil
-	if offer.IsPartial && d.Storage.Held() && !d.hasHeardParent { // Of the backup's offer, nothing may take away.
-		last = schedules.Offer{Grants: last.Grants, Machines: last.Machines}
-	}
+	last := d.findLastOffer(offer)
+	isLacking := d.listLacking(offer) != nil
 	if offer.IsPartial {
 		offer = applyPartial(last, offer)
 	} else {
@@ -149,9 +146,7 @@ func (k *Keeper) adoptDocument(ctx context.Context, offer schedules.Offer, signe
 	if err != nil {
 		return err
 	}
-	if k.Storage.Held() { // Its audit log may take no ordinary record.
-		ctx = store.Urgent(ctx)
-	}
+	ctx = k.withAuditAccess(ctx)
 
 	if err := k.writing.Acquire(ctx, 1); err != nil {
 		return err

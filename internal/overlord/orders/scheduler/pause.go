@@ -31,7 +31,7 @@ func (k *Keeper) PauseSchedule(ctx context.Context, r *apipb.PauseScheduleReques
 func (k *Keeper) choosePause(e *entry, c caller.Caller, note *unstoredstops.Note) pause {
 	next := pause{By: c.Name, At: note.At, Reason: note.Reason}
 	switch {
-	case e.Pause == nil, k.Storage.Held(): // A pause of the backup may have been lifted since.
+	case e.Pause == nil, k.plan.Load().isFromBackup: // A pause of the backup may have been lifted since.
 	case note.Reason != "" && k.Access.Policy().FindApprovalsLine(c.Subject()) == 0: // A person's reason stays.
 		next.At = e.Pause.At
 	default:
@@ -60,7 +60,7 @@ func (k *Keeper) RedoPause(ctx context.Context, name, reason string) error {
 // ResumeSchedule implements ScheduleControlServiceHandler. It takes effect only when it is on the audit log.
 func (k *Keeper) ResumeSchedule(ctx context.Context, r *apipb.ResumeScheduleRequest) (*apipb.Schedule, error) {
 	e, err := k.findControlled(ctx, r.Name)
-	if err = cmp.Or(err, k.Storage.CheckNotHeld()); err != nil {
+	if err = cmp.Or(err, k.checkTakesNews()); err != nil {
 		return nil, err
 	}
 	if err := k.resumeVersion(ctx, e); err != nil {

@@ -148,7 +148,7 @@ func (ps *peers) listUnconfirmed(p *plan) (names []string) {
 	}
 
 	for name, peer := range p.via {
-		if _, hasAccepted := ps.accepted[peer]; !hasAccepted || p.isHeld && ps.accepted[peer] != p.number {
+		if _, hasAccepted := ps.accepted[peer]; !hasAccepted || p.isFromBackup && ps.accepted[peer] != p.number {
 			names = append(names, name)
 		}
 	}

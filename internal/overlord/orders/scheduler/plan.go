@@ -39,8 +39,8 @@ type view struct {
 type plan struct {
 	versions
 	view
-	number int  // number grows with each plan that peers have to confirm.
-	isHeld bool // isHeld reports whether the schedules are a backup's. That lasts until the review after the hold.
+	number       int  // number grows with each plan that peers have to confirm.
+	isFromBackup bool // isFromBackup is the result of hasBackupSchedules.
 
 	via   map[string]string   // via has the peer of each machine.
 	below map[string][]string // below has the sorted machines of each sub-overlord.
@@ -71,8 +71,7 @@ func makePlan(v versions, now view) *plan {
 		return p
 	}
 
-	isUnreviewed := func(e *entry) bool { return e.isLive() && !e.Restore.Equal(p.Restore.Ended) }
-	p.isHeld = p.Restore.Held() || p.isTop && slices.ContainsFunc(p.entries, isUnreviewed)
+	p.isFromBackup = p.hasBackupSchedules()
 	p.findMachines()
 	p.collectRenames()
 
@@ -92,7 +91,7 @@ func makePlan(v versions, now view) *plan {
 
 // isInUse reports whether a machine may have a schedule. After a restore the store may have lost it.
 func (p *plan) isInUse() bool {
-	return len(p.entries)+p.unreadable > 0 || !p.above.Now.IsZero() || p.Restore.Held() || !p.Restore.Ended.IsZero()
+	return len(p.entries)+p.unreadable > 0 || !p.above.Now.IsZero() || p.Restore.HasHappened()
 }
 
 // findMachines gives each machine one peer: the sub-overlord that asks for its schedules, if the directory agrees.
@@ -146,7 +145,7 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 		// A pattern leaves out what its signer cannot see, as in an order. The loss of all machines is still reported.
 		view := p.Policy.ViewOf(policy.SubjectOf(w.Operator, w.Signer)).AllowUnknown()
 		seen, hidden := view.Split(policy.Names, machines)
-		if len(seen) > 0 && strings.ContainsAny(e.Target, "*?") && !p.isHeld {
+		if len(seen) > 0 && strings.ContainsAny(e.Target, "*?") && !p.isFromBackup {
 			machines, w.Machines, e.denied = seen, seen, append(e.denied, hidden...)
 		}
 		w.Rights, w.Count = e.listCalls(), len(seen)
@@ -240,7 +239,7 @@ func describeStop(e *entry, why string, unsigned bool, verdict *roster.Verdict) 
 // updateMachines sets Machines and MayRun by the plan, and returns the machines that have lost the schedule.
 func (p *plan) updateMachines(e *entry) (lost []string) {
 	var unreached []string
-	if e.State != ended && e.State != lapsed || p.isHeld { // Machines know both by themselves.
+	if e.State != ended && e.State != lapsed || p.isFromBackup { // Machines know both by themselves.
 		lost = nameset.Subtract(unfold(e.Machines), e.allowed)
 		for sub, below := range p.below { // It may have withdrawn the schedule first, as from a clone.
 			unreached = append(unreached, nameset.Intersect(unfold(p.receipts[sub].MayRun[e.ID]), below)...)
@@ -251,7 +250,7 @@ func (p *plan) updateMachines(e *entry) (lost []string) {
 	unreached = nameset.Subtract(nameset.Subtract(unreached, e.allowed), before)
 	if len(lost)+len(unreached) > 0 {
 		e.MayRunUntil, e.strayedAt = slices.MinFunc([]time.Time{e.lease.End(), e.Until}, time.Time.Compare), p.Time
-		if p.isHeld { // Machines may have a newer lease or version than the backup.
+		if p.isFromBackup { // Machines may have a newer lease or version than the backup.
 			e.MayRunUntil = p.Time.Add(schedules.LeaseLife)
 		}
 	}

@@ -22,7 +22,7 @@ func (p *plan) listMachines(peer pki.Identity) []string {
 // makeOffer leaves out the schedules that none of a peer's machines may run, since they may hold secrets.
 func (p *plan) makeOffer(peer pki.Identity, now time.Time) (offer schedules.Offer) {
 	machines := p.listMachines(peer)
-	offer.IsPartial = p.isHeld && !p.isJudgedAbove(machines)
+	offer.IsPartial = p.isFromBackup && !p.isJudgedAbove(machines)
 	if peer.Role == pki.Overlord {
 		offer.Machines = target.Fold(nameset.Intersect(machines, p.judged))
 	}
@@ -35,7 +35,7 @@ func (p *plan) makeOffer(peer pki.Identity, now time.Time) (offer schedules.Offe
 			offer.Planned = append(offer.Planned, rest)
 		}
 	}
-	if p.hasHeardParent || !p.isHeld {
+	if p.hasHeardParent || !p.isFromBackup {
 		passDown(&offer, p.above, peer, now)
 	}
 

@@ -91,7 +91,7 @@ func (k *Keeper) explainStale(p *plan, e *entry) string {
 		return e.State
 	case isRevoked:
 		return revoked
-	case !e.Restore.Equal(k.Storage.Restore().Ended):
+	case !e.Restore.Equal(k.Storage.RestoredAt()):
 		return restored
 	case e.isBlocked:
 		return schedules.Blocked

@@ -37,7 +37,7 @@ func (k *Keeper) receiveReport(ctx context.Context, from pki.Identity, report sc
 	}
 
 	in, err := k.sortOut(from, report)
-	if err = cmp.Or(k.Storage.CheckNotHeld(), err); err != nil {
+	if err = cmp.Or(k.checkTakesNews(), err); err != nil {
 		return err
 	}
 	return k.ledger.storeReport(ctx, in)

@@ -46,39 +46,6 @@ func (k *Keeper) takeBack(from pki.Identity, text []byte) error {
 	return nil
 }
 
-// placeReturned gives a returned version its state. old was the newest version of its name, and may be nil.
-func (d *draft) placeReturned(e, old *entry, isRevoked bool) {
-	e.Halted = isRevoked && slices.ContainsFunc(d.entries, func(other *entry) bool {
-		return other.Halted && other.Signer.Identity == e.Signer.Identity
-	})
-	isNewest := d.findEntry(e.Name) == e
-	// The lease is from before the restore, so a later decision about the name is meant for this version too.
-	if old != nil && old.Pause != nil && old.Pause.At.After(e.lease.From) {
-		e.Pause = old.Pause
-	}
-	if old != nil && old.Redacted {
-		e.redactLines()
-	}
-
-	switch {
-	case !isNewest:
-		e.IsOverlooked = true
-		e.moveTo(replaced)
-	case old != nil && old.State == stopped && old.Since.After(e.lease.From):
-		e.moveTo(stopped)
-	case isRevoked:
-		e.moveTo(revoked)
-	case !d.Storage.Held():
-		e.moveTo(restored)
-	case e.Pause != nil:
-		e.moveTo(paused)
-	} // Otherwise it stays active until the hold ends, as those of the backup do.
-
-	if isNewest && old != nil {
-		old.moveTo(replaced)
-	}
-}
-
 // listRestoreEffects names the schedules that the end of the hold stops.
 func (k *Keeper) listRestoreEffects(ctx context.Context) (list []*apipb.RestoreEffect, _ error) {
 	if k.Parent != nil { // The parent offers them again.

@@ -32,7 +32,7 @@ func (k *Keeper) reviewVersions(ctx context.Context) (err error) {
 			if _, isRevoked := k.Access.IsRevoked(e.Signer.Leaf); isRevoked {
 				d.endEntry(e, revoked, k.Actor())
 			}
-			if !k.Storage.Held() { // The schedules are the backup's, so machines keep their own until root has decided.
+			if k.mayReview() {
 				d.reviewEntry(e, leases[e.ID])
 			}
 		}
@@ -53,7 +53,7 @@ func (d *draft) reviewEntry(e *entry, lease []byte) {
 			d.removeEntry(e)
 		}
 	case d.Parent != nil:
-	case !e.Restore.Equal(d.Storage.Restore().Ended):
+	case !e.Restore.Equal(d.Storage.RestoredAt()):
 		d.endEntry(e, restored, d.Actor())
 	case sure && e.IsOver(now):
 		d.endEntry(e, ended, d.Actor())
@@ -76,7 +76,7 @@ func (k *Keeper) signLease(ctx context.Context, e *entry) ([]byte, error) {
 	isDue := now.Sub(e.lease.From).Abs() > day && k.Keys.Root != nil
 	mayLackLogin := now.After(e.Signer.Leaf.NotAfter) && k.Parent == nil
 	needsCheck := (isDue || mayLackLogin) && now.Sub(e.checkedAt).Abs() >= time.Minute
-	if !needsCheck || !e.isLive() || k.Storage.Held() {
+	if !needsCheck || !e.isLive() || !k.mayReview() {
 		return nil, nil
 	}
 

@@ -94,7 +94,7 @@ func (k *Keeper) readRequest(ctx context.Context, r *apipb.SetScheduleRequest) (
 }
 
 func (k *Keeper) checkCanSet() error {
-	if err := cmp.Or(k.checkIsTop(), k.Storage.CheckNotHeld()); err != nil {
+	if err := cmp.Or(k.checkIsTop(), k.checkTakesNews()); err != nil {
 		return err
 	}
 	if k.Keys.Root == nil {

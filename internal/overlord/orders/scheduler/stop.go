@@ -53,7 +53,7 @@ func (k *Keeper) applyStop(
 			err = errJustChanged(name)
 			return
 		}
-		if k.Storage.Held() { // A version from after the backup may have any target.
+		if k.plan.Load().isFromBackup { // A version from after the backup may have any target.
 			e.Machines = fold(append(unfold(e.Machines), k.peers.findUnasked(k.plan.Load())...))
 		}
 		if note.Kind == unstoredstops.SchedulePause {
@@ -80,7 +80,7 @@ func (k *Keeper) findOwned(ctx context.Context, name string) (*plan, *entry, err
 		return nil, nil, err
 	}
 	p, unasked := k.readPlan(), []string(nil)
-	if k.Storage.Held() {
+	if p.isFromBackup {
 		p = k.awaitPeers(ctx, confirmTime)
 		unasked = k.peers.findUnasked(p)
 	}

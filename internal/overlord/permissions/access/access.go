@@ -107,8 +107,8 @@ func (ac *Control) OperatorsOnly(h http.Handler) http.Handler {
 	h = ac.limitRoutes(h)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, err := ac.callerOf(r)
-		if err == nil && !c.Local && r.URL.Path != apipbconnect.FleetServiceStatusProcedure {
-			err = ac.Storage.CheckNotHeld() // the store may not know that this operator was revoked
+		if err == nil && r.URL.Path != apipbconnect.FleetServiceStatusProcedure {
+			err = ac.CheckNotLockedOut(c)
 		}
 		if err != nil {
 			ac.deniedTotal.Inc()

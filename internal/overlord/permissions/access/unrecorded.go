@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/trust/pki"
@@ -22,8 +23,15 @@ const (
 
 // MayLackCerts reports whether a restore may have lost the record of a certificate that is still valid.
 func (ac *Control) MayLackCerts() bool {
-	r := ac.Storage.Restore()
-	return r.Held() || time.Since(r.Ended) < lostLife
+	return ac.Storage.Restore().IsRecent(time.Now(), lostLife)
+}
+
+// CheckNotLockedOut refuses all but root's socket during a hold. The store may not know that an operator was revoked.
+func (ac *Control) CheckNotLockedOut(c caller.Caller) error {
+	if c.Local {
+		return nil
+	}
+	return ac.Storage.CheckNotHeld()
 }
 
 // Ban refuses the certificates of an identity that the store lacks.
@@ -43,7 +51,7 @@ func (ac *Control) Ban(ctx context.Context, id pki.Identity, reason string) erro
 //
 //nolint:contextcheck,nolintlint // A TLS handshake has no context, and the read is short.
 func (ac *Control) findBan(leaf *x509.Certificate) (reason string) {
-	banned := ac.Storage.Restore().Banned
+	banned := ac.Storage.ListBans()
 	if len(banned) == 0 {
 		return ""
 	}
@@ -99,7 +107,7 @@ func (ac *Control) LostSubs() (names, revoked []string) {
 		id := pki.Identity{Role: pki.Overlord, Name: name.(string)}
 		switch {
 		case ac.Fleet.IsSub(id.Name):
-		case ac.Storage.Restore().Banned[id.String()] == "":
+		case ac.Storage.ListBans()[id.String()] == "":
 			names = append(names, id.Name)
 		default:
 			revoked = append(revoked, id.Name)

@@ -199,14 +199,14 @@ func (c *setup) verify(ctx context.Context, text string) (token openid.Token, _ 
 
 // makeChallenge returns a text that nobody knew before the last restore. It also changes with each start.
 func (s *Service) makeChallenge() string {
-	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Append(nil, s.salt, s.Storage.Restore().Ended.UnixMilli())))
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Append(nil, s.salt, s.Storage.RestoredAt().UnixMilli())))
 }
 
 // checkFresh refuses a token whose use a restore may have forgotten. The current challenge in its nonce proves that it
 // is newer, whatever date the provider has given it.
 func (s *Service) checkFresh(token openid.Token, csr []byte) error {
 	ofRequest, challenge := openid.SplitNonce(token.Nonce)
-	restored := s.Storage.Restore().Ended.Truncate(time.Second)
+	restored := s.Storage.RestoredAt().Truncate(time.Second)
 	switch {
 	case token.Nonce != "" && ofRequest != openid.NonceOf(csr, ""):
 		return call.Errorf(call.Denied, "the token was issued for a different key")

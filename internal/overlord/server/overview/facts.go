@@ -3,6 +3,7 @@ package overview
 import (
 	"context"
 	"encoding/json"
+	"time"
 
 	"dominion/call"
 	"dominion/internal/overlord/shared/sessiontable"
@@ -23,8 +24,7 @@ func (a *API) receiveFacts(ctx context.Context, s *session.Session, facts []byte
 // refreshFacts asks a machine for its facts if the stored ones are from before a restore. An agent sends them only when
 // they change, so conditions would select machines by those of the backup.
 func (a *API) refreshFacts(s *session.Session) {
-	restore := a.Storage.Restore()
-	isRestored := restore.Held() || !restore.Ended.IsZero()
+	isRestored := a.Storage.MayPredateRestore(time.Time{})
 	if !isRestored || len(s.PeerHello().GetFactsDigest()) == 0 {
 		return
 	}
@@ -34,7 +34,7 @@ func (a *API) refreshFacts(s *session.Session) {
 		defer stop()
 
 		stored, err := a.Storage.DB.Minion(ctx, s.Peer().Name)
-		if err == nil && !restore.MayPredate(stored.FactsAt) {
+		if err == nil && !a.Storage.MayPredateRestore(stored.FactsAt) {
 			return
 		}
 

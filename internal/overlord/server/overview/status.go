@@ -108,7 +108,7 @@ func (r *Reporter) DelegatesByDefault(request http.Header) bool {
 // countMachines returns the census for a status, or nil. The status is open to callers who may list no machines: one
 // with a single method, and every remote one during a hold. Their lists then fail with the reason, as after an error.
 func (r *Reporter) countMachines(ctx context.Context, req *apipb.CensusRequest, began time.Time) *apipb.Census {
-	if c := caller.From(ctx); req == nil || c.Limited() || !c.Local && r.Storage.CheckNotHeld() != nil {
+	if c := caller.From(ctx); req == nil || c.Limited() || r.Access.CheckNotLockedOut(c) != nil {
 		return nil
 	}
 

@@ -3,7 +3,6 @@ package recovery
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -33,8 +32,7 @@ func (sv *Service) Recover(ctx context.Context, r *apipb.RecoverRequest) (*apipb
 // RecoverLog answers AuditService.Recover. A log with a known problem is always recovered.
 func (sv *Service) RecoverLog(ctx context.Context, r *apipb.AuditRecoverRequest) (*apipb.AuditRecoverResponse, error) {
 	late := sv.Storage.LateWitnesses()
-	out, err := sv.recover(ctx, &apipb.RecoverRequest{Confirm: r.Confirm, Token: r.Token},
-		sv.Storage.AuditProblem() != "" || !sv.Storage.Held())
+	out, err := sv.recover(ctx, &apipb.RecoverRequest{Confirm: r.Confirm, Token: r.Token}, !sv.isHeldWithSoundLog())
 	switch {
 	case err != nil:
 		return nil, err
@@ -155,47 +153,6 @@ func checkListsKnown(state *apipb.RecoverResponse, hasList bool) error {
 			len(heard), len(heard)+len(unheard), otherwise)
 	}
 	return nil
-}
-
-// describe returns the state before a confirmation.
-func (sv *Service) describe(ctx context.Context, keep []string) (out *apipb.RecoverResponse, err error) {
-	r := sv.Storage.Restore()
-	out = &apipb.RecoverResponse{
-		HeldSinceMs: apipb.Millis(r.Since), Why: r.Why, Revoked: r.Revoked, StoreLost: r.IsStoreLost,
-		Late: sv.Storage.LateWitnesses(),
-	}
-	if r.Held() {
-		if out.Jobs, err = sv.Jobs.HeldJobs(ctx); err != nil {
-			return nil, err
-		}
-		if out.Tokens, err = sv.Certs.TokensUsableAt(ctx, r.Since); err != nil {
-			return nil, err
-		}
-		if out.Effects, err = sv.listEffects(ctx); err != nil {
-			return nil, err
-		}
-		if err := sv.describeLost(ctx, out); err != nil {
-			return nil, err
-		}
-	}
-	ofNodes, err := sv.Nodes.ListRestoreEffects(ctx) // These outlast the hold.
-	if err != nil {
-		return nil, err
-	}
-	out.Effects = append(out.Effects, ofNodes...)
-	out.Withdrawn = sv.Jobs.Withdrawn()
-	members, err := sv.Storage.Members(ctx)
-	if err != nil {
-		return nil, err
-	}
-	sv.mu.Lock()
-	unheard := slices.DeleteFunc(slices.Collect(maps.Keys(members)), func(name string) bool {
-		return sv.heard[name] || len(sv.heard) > 0 && sv.IsEphemeral(name) // Those of a backup may be long gone.
-	})
-	out.Heard, out.Unheard = target.Fold(slices.Collect(maps.Keys(sv.heard))), target.Fold(unheard)
-	sv.mu.Unlock()
-	out.Kept, err = findKept(out, keep)
-	return out, err
 }
 
 // listEffects returns what the end of the hold does to the state of all parts.

@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/overlord/shared/storage"
-	"dominion/internal/store"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
 )
@@ -44,7 +42,7 @@ func (sv *Service) Arrived(s *session.Session) {
 		sv.noteHeard(name)
 		sv.Jobs.Arrived(name)
 	}
-	if sv.Access.MayLackCerts() && !sv.Storage.Held() {
+	if sv.mayAdoptCerts() {
 		sv.Background.Go(func() { sv.adoptMachines(sv.Life, s) })
 	}
 }
@@ -134,7 +132,7 @@ func (sv *Service) takeList(ctx context.Context, from string, signed []byte) err
 	if sv.Parent != nil {
 		return sv.passListUp(ctx, signed)
 	}
-	if theirs.Number() >= ours.Number() && theirs.Issued().After(sv.Storage.Restore().Ended) {
+	if theirs.Number() >= ours.Number() && theirs.Issued().After(sv.Storage.RestoredAt()) {
 		sv.Storage.Hold(ctx, fmt.Sprintf("%s has revocation list %d, which it lacks", from, theirs.Number()))
 	}
 	sv.noteReturned(from, missing)
@@ -145,25 +143,6 @@ func (sv *Service) takeList(ctx context.Context, from string, signed []byte) err
 	sv.Certs.CutRevoked()
 	_ = sv.uniteLists(ctx) // Run tries again, and the entries are enforced meanwhile
 	return nil
-}
-
-// noteReturned logs the entries that a machine has brought back, and lists them for root.
-func (sv *Service) noteReturned(from string, entries []pki.Revoked) {
-	known := pki.NewRevocations().Add(time.Time{}, sv.Access.Returned()...)
-	var names []string
-	for _, e := range entries {
-		if e.Identity != "" && !known.Names(e.Serial) {
-			names = append(names, e.Identity)
-			sv.Log.Warn("recovered a revocation from a machine", "identity", e.Identity, "machine", from)
-		}
-	}
-	if len(names) == 0 || !sv.Storage.Held() {
-		return
-	}
-	sv.Storage.ChangeRestore(func(r *store.Restore) {
-		all := slices.Compact(slices.Sorted(slices.Values(append(r.Revoked, names...))))
-		r.Revoked = all[:min(len(all), maxListed)]
-	})
 }
 
 // passListUp gives a sub-overlord's agent a list from below, and tells the parent to ask for it.

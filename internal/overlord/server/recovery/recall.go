@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -21,20 +22,14 @@ const recallTime = 3 * time.Second
 // newRecaller asks each machine for its notes and its running steps: during a hold, and once more after it.
 func (sv *Service) newRecaller() *delivery.Sender {
 	return delivery.New(sv.Core, delivery.Kind{
-		Method: session.MethodChanges, Subject: "restore", DuringHold: true, Prepare: sv.prepareRecall,
-		Version: func() any {
-			if r := sv.Storage.Restore(); r.Held() || time.Since(r.Ended) < call.MaxLife {
-				return cmp.Or(r.Since, r.Ended)
-			}
-			return nil
-		},
+		Method: session.MethodChanges, Subject: "restore", Version: sv.findRecentRestore,
+		Prepare: sv.prepareRecall, PrepareInHold: sv.prepareRecall,
 	})
 }
 
 func (sv *Service) prepareRecall(context.Context) (delivery.Compose, error) {
-	r := sv.Storage.Restore()
 	question := delivery.NewMessage(session.ChangesArgs{Recall: true})
-	question.Digest = sha256.Sum256([]byte(cmp.Or(r.Since, r.Ended).String()))
+	question.Digest = sha256.Sum256(fmt.Append(nil, sv.findRecentRestore()))
 
 	return func(s *session.Session) *delivery.Message {
 		m := *question

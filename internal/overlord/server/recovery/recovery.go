@@ -5,15 +5,11 @@ package recovery
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
-	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/lifecycle/provisioning"
@@ -25,10 +21,7 @@ import (
 	"dominion/internal/overlord/shared/delivery"
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/overlord/targeting/siterecords"
-	"dominion/internal/text/truncate"
-	"dominion/internal/trust/pki"
 	"dominion/internal/wire/session"
-	"dominion/target"
 )
 
 // ErrRestored ends a daemon that learns of a restore while it has work open. It starts again on hold.
@@ -100,66 +93,3 @@ func (sv *Service) Run(ctx context.Context) error {
 		}
 	}
 }
-
-// Prepare notes whether the daemon starts on hold. Call it before any work is opened.
-func (sv *Service) Prepare() { sv.judged = sv.Storage.Restore().Since }
-
-// MustRestart reports whether a hold has begun while work was open.
-func (sv *Service) MustRestart() bool {
-	sv.mu.Lock()
-	defer sv.mu.Unlock()
-	if since := sv.Storage.Restore().Since; !since.Equal(sv.judged) {
-		sv.judged, sv.restart = since, !since.IsZero() && sv.hasWork()
-	}
-	return sv.restart
-}
-
-// hasWork reports whether anything is open that a hold would not have let begin.
-func (sv *Service) hasWork() bool {
-	if sv.Jobs.Table.Count() > 0 || len(sv.Access.Shares.Requests()) > 0 {
-		return true
-	}
-	for _, s := range sv.Fleet.Sessions() {
-		if s.Peer().Role == pki.Overlord { // it has asked which of its orders are over
-			return true
-		}
-	}
-	return false
-}
-
-// Notices tells status what a restore has left to do.
-func (sv *Service) Notices() (out []*apipb.Notice) {
-	add := func(level, format string, args ...any) {
-		out = append(out, &apipb.Notice{Subject: "restore", Level: level, Text: fmt.Sprintf(format, args...)})
-	}
-	r := sv.Storage.Restore()
-	lost, revoked := sv.Access.LostSubs()
-	if len(revoked) > 0 && (r.Held() || time.Since(r.Ended) < call.MaxLife) {
-		add(apipb.NoticeWarning, "revoked sub-overlords that were admitted after the backup cannot be notified of "+
-			"their "+
-			"revocation, and their machines may still run orders: %s; shut them down",
-			truncate.Line(target.Fold(revoked), maxNames))
-	}
-	if len(lost) > 0 {
-		add(apipb.NoticeWarning, "sub-overlords that were admitted after the backup are refused: %s; their pending "+
-			"orders still run; they will request a new certificate within minutes; see: dominion cert pending",
-			truncate.Line(target.Fold(lost), maxNames))
-	}
-	if r.Held() {
-		add(apipb.NoticeFailure, "the store was restored (%s); jobs and tokens are on hold, and only root on the "+
-			"overlord's host has access; next: dominion recover", r.Why)
-		return out
-	}
-	if late := sv.Storage.LateWitnesses(); len(late) > 0 {
-		add(apipb.NoticeWarning, "more audit records were lost than the recovery accounted for, according to %s; "+
-			"next: dominion recover",
-			truncate.Line(strings.Join(late, ", "), maxNames))
-	}
-	if n := len(sv.Access.Returned()); n > 0 {
-		add(apipb.NoticeWarning, "revocations recovered from machines are not yet in a signed list: %d; "+
-			"the host with the root key adds them when it is the active host", n)
-	}
-	return out
-}
-
-const maxNames = 300 // bytes of the names in a message

@@ -33,7 +33,7 @@ func (sv *Service) stopDoubtedList(s *session.Session, id call.JobID) {
 	switch j, err := sv.Storage.DB.Job(ctx, id); {
 	case isDoubted && (errors.Is(err, store.ErrNotFound) || jobs.IsFromParent(nil, j)):
 		args.Refuse = jobs.DescribeDoubt()
-	case !j.Cancelled.IsZero() && sv.Storage.Restore().EndedAfter(id.Time()):
+	case !j.Cancelled.IsZero() && sv.Storage.WasRestoredAfter(id.Time()):
 		args.Cancel = true // This limits the time of the cleanup.
 	default:
 		return

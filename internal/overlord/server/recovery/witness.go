@@ -104,7 +104,7 @@ func (sv *Service) showChangesToAll(ctx context.Context) {
 	var shown uint64
 	for pause := time.Second; sv.Activity.Sleep(ctx, pause); {
 		pause = time.Second
-		if count := sv.Storage.Changes.ForAll.Load(); count != shown && !sv.Storage.Held() {
+		if count := sv.Storage.Changes.ForAll.Load(); count != shown && sv.mayShowChanges() {
 			shown = count
 			sv.Presence.ShowCheckpoints()
 
@@ -119,7 +119,7 @@ func (sv *Service) showChangesToAll(ctx context.Context) {
 //
 //nolint:contextcheck,nolintlint // The calls outlive the request that has prompted them.
 func (sv *Service) callWitnesses(count uint64) (isDone bool) {
-	if count == 0 || sv.Storage.Held() { // During a hold, new notes could displace those that root has yet to see.
+	if count == 0 || !sv.mayShowChanges() {
 		return true
 	}
 

@@ -34,7 +34,7 @@ const withdrawnTime = 2 * time.Second
 // delegated starts or continues an order from the parent, and sends the parent its results.
 func (l *Link) delegated(ctx context.Context, d agent.Delegation) *fleetpb.Result {
 	var events []byte
-	err := l.Storage.CheckNotHeld()
+	err := l.Jobs.CheckTakesOrders()
 	if err == nil {
 		events, err = l.serveDelegation(ctx, d)
 	}

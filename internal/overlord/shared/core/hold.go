@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apierr"
+	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/internal/wire/session"
 )
@@ -23,7 +24,7 @@ func (p Part) AlsoInHold() Part {
 var errUndeclared = errors.New("a part with Run or with hooks cannot wait for the end of a hold, and needs AlsoInHold")
 
 // StopInHold returns a part whose tasks do not run during a hold, and whose services and session methods then refuse
-// all calls. Its state is still loaded and shown. It leaves a part with AlsoInHold as it is.
+// all calls. It then has no notices, but its state is still loaded. It leaves a part with AlsoInHold as it is.
 func (co *Core) StopInHold(p Part) (Part, error) {
 	if p.worksInHold {
 		return p, nil
@@ -35,6 +36,14 @@ func (co *Core) StopInHold(p Part) (Part, error) {
 	p.Tasks = mapEach(p.Tasks, co.skipInHold)
 	p.FromMachines = mapEach(p.FromMachines, co.refuseInHold)
 	p.FromParent = mapEach(p.FromParent, co.refuseInHold)
+	if list := p.Notices; list != nil {
+		p.Notices = func() []*apipb.Notice {
+			if co.Storage.Held() {
+				return nil
+			}
+			return list()
+		}
+	}
 	if mount := p.Mount; mount != nil {
 		p.Mount = func(mux *http.ServeMux, options connect.HandlerOption) {
 			mount(mux, connect.WithHandlerOptions(options, connect.WithRequestGate(co.checkRequestNotHeld)))
@@ -47,8 +56,8 @@ func (co *Core) StopInHold(p Part) (Part, error) {
 func hasOtherFields(p Part) bool {
 	for field, value := range reflect.ValueOf(p).Fields() {
 		switch field.Name {
-		case "Tasks", "FromMachines", "FromParent", "Mount": // These are stopped.
-		case "Load", "IsBusy", "Notices", "Collect", "RestoreEffects": // These only read.
+		case "Tasks", "FromMachines", "FromParent", "Notices", "Mount": // These are stopped.
+		case "Load", "IsBusy", "Collect", "RestoreEffects": // These only read.
 		default:
 			if !value.IsZero() {
 				return true

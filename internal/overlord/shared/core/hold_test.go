@@ -38,6 +38,7 @@ func (c *countingPart) part() core.Part {
 		Tasks:        []core.Task{core.EveryDo(time.Second, "count", func(context.Context) { c.runs.Add(1) })},
 		FromMachines: []session.Route{route},
 		FromParent:   []session.Route{route},
+		Notices:      func() []*apipb.Notice { return []*apipb.Notice{{Text: "overdue"}} },
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewBackupServiceHandler(c, options))
 		},
@@ -88,12 +89,18 @@ func TestPartWorksInAHoldOnlyIfItSaysSo(t *testing.T) {
 	if refused := callAll(t, declaredPart); refused != 0 || declared.runs.Load() != 4 {
 		t.Errorf("with a declaration: %d runs and %d refusals; want 4 and 0", declared.runs.Load(), refused)
 	}
+	if plain, declared := plainPart.Notices(), declaredPart.Notices(); len(plain) != 0 || len(declared) != 1 {
+		t.Errorf("the notices are %v without a declaration, and %v with one; want none and one", plain, declared)
+	}
 
 	if err := co.Storage.EndHold(t.Context(), func(*store.Tx) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if refused := callAll(t, plainPart); refused != 0 || plain.runs.Load() != 4 {
 		t.Errorf("after the hold: %d runs and %d refusals; want 4 and 0", plain.runs.Load(), refused)
+	}
+	if notices := plainPart.Notices(); len(notices) != 1 {
+		t.Errorf("after the hold, the notices are %v; want one", notices)
 	}
 }
 

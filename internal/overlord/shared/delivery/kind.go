@@ -24,9 +24,10 @@ type Kind struct {
 	Version func() any
 	// Prepare is called once for each version. After an error nothing is sent, and it is called again.
 	Prepare func(context.Context) (Compose, error)
+	// PrepareInHold replaces Prepare during the hold after a restore. Without it, nothing is sent then.
+	PrepareInHold func(context.Context) (Compose, error)
 
-	OnlySubs   bool // OnlySubs leaves out the machines.
-	DuringHold bool // DuringHold is for state that a restore cannot make wrong. Other state waits for the hold to end.
+	OnlySubs bool // OnlySubs leaves out the machines.
 
 	// LogFailure replaces the log line about the first of a session's series of failures.
 	LogFailure func(machine string, err error)

@@ -60,7 +60,7 @@ func (p *peer) describeProblem() string {
 
 // serveLocked starts a peer's next call, if one is due.
 func (d *Sender) serveLocked(p *peer) {
-	if !p.calledAt.IsZero() || d.compose == nil || d.isHeld() || d.pace.Tokens() <= 0 {
+	if !p.calledAt.IsZero() || !d.isComposeCurrent() || d.pace.Tokens() <= 0 {
 		return
 	}
 	if !p.repeatAt.IsZero() && time.Until(p.repeatAt) <= 0 {

@@ -37,6 +37,7 @@ type Sender struct {
 	sending      sync.Mutex // sending is held while the functions of the Kind run.
 	version      any
 	compose      Compose // compose is nil while nothing is to be sent.
+	wasHeld      bool    // wasHeld reports whether compose is from PrepareInHold.
 	fleetVersion uint64
 	peers        map[*session.Session]*peer
 	unsettled    map[*peer]bool     // unsettled has the only peers that a second without changes looks at.
@@ -114,8 +115,8 @@ func (d *Sender) listSessions() []*session.Session {
 	return d.co.Fleet.Sessions()
 }
 
-// isHeld reports whether the state is a backup's, and so may have been removed since.
-func (d *Sender) isHeld() bool { return !d.kind.DuringHold && d.co.Storage.Held() }
+// isComposeCurrent reports whether messages are prepared, and no hold has begun or ended since.
+func (d *Sender) isComposeCurrent() bool { return d.compose != nil && d.wasHeld == d.co.Storage.Held() }
 
 // workOneSecond looks for changes once, and then handles answers as they come.
 func (d *Sender) workOneSecond(ctx context.Context) error {
@@ -159,22 +160,28 @@ func (d *Sender) sendChanges(ctx context.Context) (isDone bool, _ error) {
 
 // refreshLocked marks the peers that are new, have asked for the state, or may lack its present version.
 func (d *Sender) refreshLocked(ctx context.Context) error {
-	if d.isHeld() || d.kind.Version() == nil {
+	isHeld := d.co.Storage.Held()
+	prepare := d.kind.Prepare
+	if isHeld {
+		prepare = d.kind.PrepareInHold
+	}
+	if prepare == nil || d.kind.Version() == nil {
 		d.compose = nil
 		return nil
 	}
 
 	d.trackSessionsLocked() // This comes first, so that the version knows the machine of every session.
 	version := d.kind.Version()
-	isNew := d.compose == nil || version != d.version
+	isNew := !d.isComposeCurrent() || version != d.version
 	if isNew {
-		compose, err := d.kind.Prepare(ctx)
+		compose, err := prepare(ctx)
 		after := d.kind.Version()
 		if err != nil || after == nil {
 			d.compose = nil
 			return err
 		}
 		d.version, d.compose = version, compose
+		d.wasHeld = isHeld
 		if after != version { // Prepare may have seen either state, and the first may return.
 			d.version = nil
 		}

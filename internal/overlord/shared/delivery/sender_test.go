@@ -257,7 +257,7 @@ func TestKindChoosesItsPeersAndWhetherAHoldStopsIt(t *testing.T) {
 		web, sub := s.connect("minion/web", answerWith(call.OK)), s.connect("overlord/sub", answerWith(call.OK))
 		s.co.Storage.ChangeRestore(func(r *store.Restore) { r.Since = time.Now() })
 		s.set(1)
-		s.kind.DuringHold = true
+		s.kind.PrepareInHold = s.kind.Prepare
 		s.set(2)
 		sub.want("2")
 		web.want()
@@ -327,4 +327,18 @@ func sendToAll[T any](state func() T) func(context.Context) (Compose, error) {
 		m := NewMessage(state())
 		return func(*session.Session) *Message { return m }, nil
 	}
+}
+
+func TestStateOfAHoldReplacesTheOrdinaryOneWhileItLasts(t *testing.T) {
+	onSite(t, func(_ *testing.T, s *site) {
+		s.kind.PrepareInHold = sendToAll(func() int64 { return 7 })
+		web := s.connect("minion/web", answerWith(call.OK))
+		s.set(1)
+
+		s.co.Storage.ChangeRestore(func(r *store.Restore) { r.Since = time.Now() })
+		s.pass(1)
+		s.co.Storage.ChangeRestore(func(r *store.Restore) { r.Since = time.Time{} })
+		s.pass(1)
+		web.want("1", "7", "1")
+	})
 }

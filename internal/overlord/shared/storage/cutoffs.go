@@ -6,20 +6,10 @@ import (
 
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
-	"dominion/internal/wire/enrol"
 )
 
 // metaRenewsSince holds the first start of a release that renews expired certificates and leases, in Unix milliseconds.
 var metaRenewsSince = meta.NewKey[int64]("renews_since_ms", meta.Decimal, meta.Warn)
-
-// Cutoffs returns the times before which whatever has expired waits for an operator.
-func (k *Storage) Cutoffs() enrol.Cutoffs {
-	restore := k.Restore()
-	if restore.Held() {
-		return enrol.Cutoffs{Upgrade: k.RenewsSince, Restore: time.Now()}
-	}
-	return enrol.Cutoffs{Upgrade: k.RenewsSince, Restore: restore.Ended}
-}
 
 // loadRenewsSince reads the time of the upgrade, or stores that it is now.
 func (k *Storage) loadRenewsSince(ctx context.Context) error {

@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
+	"dominion/internal/wire/enrol"
 )
 
 // A store that was restored lacks the revocations and cancellations since its backup. So it is on hold until root
@@ -45,6 +46,22 @@ func (k *Storage) CheckNotHeld() error {
 	return call.Errorf(call.Unavailable, "overlord/%s was restored from a backup, and serves only root on its host until root runs there: dominion recover",
 		k.logKey.Overlord)
 }
+
+// IsSound reports whether the store is known to be neither an older copy nor damaged. Otherwise no open job runs, and
+// the audit log takes no ordinary record.
+func (k *Storage) IsSound() bool { return !k.Held() && k.AuditProblem() == "" }
+
+// RestoredAt returns when the last restore was confirmed, or the zero time.
+func (k *Storage) RestoredAt() time.Time { return k.Restore().Ended }
+
+// WasRestoredAfter reports whether the last restore was confirmed after a time.
+func (k *Storage) WasRestoredAfter(t time.Time) bool { return k.Restore().EndedAfter(t) }
+
+// MayPredateRestore reports whether something that was stored at a time may come from a backup.
+func (k *Storage) MayPredateRestore(t time.Time) bool { return k.Restore().MayPredate(t) }
+
+// ListBans returns the identities that were revoked since a restore, with the reason. The caller must not change them.
+func (k *Storage) ListBans() map[string]string { return k.Restore().Banned }
 
 // ChangeRestore lets change edit a copy of the state, and puts that in force.
 func (k *Storage) ChangeRestore(change func(*store.Restore)) {
@@ -190,7 +207,7 @@ func (k *Storage) findRestore(ctx context.Context, joined bool) (why string, err
 
 // followMark keeps the mark equal to the store from now on.
 func (k *Storage) followMark() {
-	if k.DB.AuditProblem() != "" { // the mark is evidence
+	if k.Held() || k.DB.AuditProblem() != "" { // The mark is evidence.
 		return
 	}
 	newest := func() []byte { _, note := k.DB.Checkpoint(); return note }
@@ -198,4 +215,13 @@ func (k *Storage) followMark() {
 		k.log.Warn("cannot save the audit checkpoint in the state directory; only the machines can now detect a "+
 			"restored store", "error", err)
 	}
+}
+
+// Cutoffs returns the times before which whatever has expired waits for an operator.
+func (k *Storage) Cutoffs() enrol.Cutoffs {
+	restore := k.Restore()
+	if restore.Held() {
+		return enrol.Cutoffs{Upgrade: k.RenewsSince, Restore: time.Now()}
+	}
+	return enrol.Cutoffs{Upgrade: k.RenewsSince, Restore: restore.Ended}
 }

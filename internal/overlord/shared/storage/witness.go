@@ -224,9 +224,7 @@ func (k *Storage) Recover(ctx context.Context, c caller.Caller, confirm bool, ex
 		k.mu.Lock()
 		clear(k.seen)
 		k.mu.Unlock()
-		if !k.Held() {
-			k.followMark()
-		}
+		k.followMark()
 	}
 	return &apipb.AuditRecoverResponse{
 		Epoch: plan.Epoch, AbandonedSize: uint64(plan.Abandoned.Size), RestoredSize: uint64(plan.Restored.Size),

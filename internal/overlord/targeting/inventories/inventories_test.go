@@ -255,7 +255,7 @@ func TestReportFromABackupIsOutdated(t *testing.T) {
 		"during its hold":    {ago(5), store.Restore{Ended: ago(1)}, false},
 		"after an older one": {ago(30), store.Restore{Ended: ago(60)}, false},
 	} {
-		if got := isOutdated(test.reported, connected, &test.restore); got != test.want {
+		if got := isOutdated(test.reported, connected, test.restore.MayPredate(test.reported)); got != test.want {
 			t.Errorf("%s: isOutdated() = %v", name, got)
 		}
 	}

@@ -87,7 +87,8 @@ func (k *Keeper) Ask(ctx context.Context, a *Answer, machines []string) error {
 func (k *Keeper) noteState(a *Answer, machine string, s *State) {
 	at := a.question.Request.UntilMs
 	link := k.Fleet.Session(machine)
-	silent := link == nil || isOutdated(time.UnixMilli(s.seenMs), link.Since(), k.Storage.Restore())
+	reported := time.UnixMilli(s.seenMs)
+	silent := link == nil || isOutdated(reported, link.Since(), k.Storage.MayPredateRestore(reported))
 	if s.Unknown != "" {
 		a.AddUnknown(s.Unknown, machine)
 	} else if silent && (at == 0 || at > s.seenMs) {
@@ -96,8 +97,7 @@ func (k *Keeper) noteState(a *Answer, machine string, s *State) {
 }
 
 // isOutdated reports whether the last report of a connected machine is too old, or may be that of a backup.
-func isOutdated(reported, connected time.Time, restore *store.Restore) bool {
-	mayBeRestored := restore.MayPredate(reported)
+func isOutdated(reported, connected time.Time, mayBeRestored bool) bool {
 	return time.Since(reported) > staleAfter || mayBeRestored && reported.Before(connected.Truncate(time.Millisecond))
 }
 

@@ -24,8 +24,8 @@ func (rt *Router) ConfirmName(ctx context.Context, r *apipb.ConfirmNameRequest) 
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "site: %v", err)
 	}
-	if rt.Storage.Held() { // The directory is not stored during a hold.
-		return nil, call.Errorf(call.Unavailable, "this overlord was restored from a backup; first run: dominion recover")
+	if err := rt.checkDirectoryIsStored(); err != nil {
+		return nil, err
 	}
 
 	// The news of an enrolment may still be on its way.

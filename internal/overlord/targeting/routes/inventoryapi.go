@@ -182,7 +182,7 @@ func (rt *Router) InventoriesBelow(ctx context.Context, args []byte) ([]byte, er
 	request.Grouped = in.Grouped // The overlord that asks has to read the groups, whatever its client can.
 	machines, malformed := target.Unfold(in.Machines)
 	q, err := inventories.NewQuestion(&request, in.Changes)
-	if err := cmp.Or(rt.Storage.CheckNotHeld(), malformed, err); err != nil {
+	if err := cmp.Or(malformed, err); err != nil {
 		return nil, err
 	}
 	answer := inventories.NewAnswer(q)

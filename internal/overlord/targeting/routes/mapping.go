@@ -57,10 +57,8 @@ func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult,
 
 // mapPage returns a page of this overlord's machines, starting after in.After, or their census.
 func (rt *Router) mapPage(ctx context.Context, in session.MapArgs) (out session.MapResult, err error) {
-	// After a restore, operators read nothing here that the map does not have. Without the store, names and states
-	// are still better than a branch that looks unreachable.
-	allowed := in
-	allowed.Details = in.Details && !rt.Storage.Held()
+	allowed := rt.limitMapInHold(in)
+	// Without the store, names and states are still better than a branch that looks unreachable.
 	if out, err = rt.describeOwn(ctx, allowed); err != nil && allowed.Details {
 		allowed.Details = false
 		out, err = rt.describeOwn(ctx, allowed)

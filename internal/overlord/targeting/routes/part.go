@@ -29,11 +29,7 @@ func (rt *Router) Part() core.Part {
 			core.Every(time.Minute, "check the names in the tree", rt.CheckMap),
 		},
 		FromMachines: []session.Route{session.HandleJSON(session.MethodMoves, rt.answerMoves)},
-		FromParent: []session.Route{
-			core.AnswerParent(session.MethodMap, rt.MapBelow),
-			core.AnswerParent(session.MethodPings, rt.PingBelow),
-			core.AnswerParent(session.MethodInventories, rt.InventoriesBelow),
-		},
+		FromParent:   []session.Route{core.AnswerParent(session.MethodMap, rt.MapBelow)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewMapServiceHandler(rt, options))
 			mux.Handle(apipbconnect.NewTreeServiceHandler(TreeAPI{Router: rt}, options))
@@ -41,4 +37,12 @@ func (rt *Router) Part() core.Part {
 			mux.Handle(apipbconnect.NewHealthServiceHandler(HealthAPI{Router: rt}, options))
 		},
 	}
+}
+
+// MachinesPart adds the parent's pings of machines, and its questions about their inventories.
+func (rt *Router) MachinesPart() core.Part {
+	return core.Part{FromParent: []session.Route{
+		core.AnswerParent(session.MethodPings, rt.PingBelow),
+		core.AnswerParent(session.MethodInventories, rt.InventoriesBelow),
+	}}
 }

@@ -50,7 +50,13 @@ func TestRestoredOverlordTellsOnlyNamesAndStates(t *testing.T) {
 	if m := page.Machines[0]; page.Detailed || m.Detail != nil || m.Fingerprint != "sha256:01" {
 		t.Errorf("page %+v; want the machine's key, and no details", page)
 	}
-	wantCode(t, errOf(s.PingBelow(t.Context(), []byte("{}"))), call.Unavailable, "was restored")
+	part, err := s.StopInHold(s.MachinesPart())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, route := range part.FromParent {
+		wantCode(t, errOf(route.Answer(t.Context(), nil, []byte("{}"))), call.Unavailable, "was restored")
+	}
 }
 
 func TestMachinesAreDescribedInTheOrderAsked(t *testing.T) {

@@ -210,9 +210,6 @@ func (rt *Router) PingBelow(ctx context.Context, args []byte) (out session.Pings
 	if len(in.Path) > 0 {
 		return subquery.Relay(ctx, in.Path[0], in, rt.pingsFrom)
 	}
-	if err := rt.Storage.CheckNotHeld(); err != nil {
-		return out, err
-	}
 	if !in.Probe { // A probe is repeated.
 		rt.Fleet.AwaitExpected(ctx)
 	}

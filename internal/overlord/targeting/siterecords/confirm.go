@@ -107,7 +107,7 @@ func (k *Keeper) storeConfirmations(ctx context.Context) error {
 	maps.DeleteFunc(c.confirmed, func(sub string, _ confirmation) bool { return !k.Fleet.IsSub(sub) })
 	rows := maps.Clone(c.confirmed)
 	c.mu.Unlock()
-	if maps.Equal(rows, c.stored) || k.Storage.Held() {
+	if maps.Equal(rows, c.stored) {
 		return nil
 	}
 

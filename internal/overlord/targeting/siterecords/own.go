@@ -149,7 +149,7 @@ func (k *Keeper) answerParent(ctx context.Context, args []byte) (json.RawMessage
 	if len(in.Path) > 0 {
 		return subquery.Relay(ctx, in.Path[0], in, k.askForPage)
 	}
-	if err := k.Storage.CheckNotHeld(); err != nil { // The restored labels may lack an exclusion.
+	if err := k.checkMayShareRecords(); err != nil {
 		return nil, err
 	}
 

@@ -143,8 +143,7 @@ func (k *Keeper) storeCopyLocked(ctx context.Context) error {
 	}
 
 	record := &auditpb.Record{Actor: "overlord/" + k.Parent.Name, Action: storage.ActionCopy, Subject: k.Config.Name}
-	takesRecords := k.Storage.AuditProblem() == "" && !k.Storage.Held()
-	needsRecord := stored != nil && !c.Extends(stored.Records) && takesRecords
+	needsRecord := stored != nil && !c.Extends(stored.Records) && k.Storage.IsSound()
 	err := k.Storage.DB.Update(store.Important(ctx), func(tx *store.Tx) (err error) {
 		if needsRecord {
 			_, err = tx.Audit(record)

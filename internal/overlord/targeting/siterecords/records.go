@@ -76,6 +76,12 @@ func New(co *core.Core, ac *access.Control, sources *groupsource.Sources) *Keepe
 	return k
 }
 
+// StoringPart adds the storing of what sub-overlords have confirmed.
+func (k *Keeper) StoringPart() core.Part {
+	const what = "store what sub-overlords have confirmed"
+	return core.Part{Tasks: []core.Task{core.Every(time.Second, what, k.storeConfirmations)}}
+}
+
 // Part adds the records to the daemon.
 func (k *Keeper) Part() core.Part {
 	return k.copies.sender.AddTo(core.Part{
@@ -88,7 +94,6 @@ func (k *Keeper) Part() core.Part {
 		},
 		Tasks: []core.Task{
 			core.Every(time.Second, "read the keys and the group sources", k.noteOwnState),
-			core.Every(time.Second, "store what sub-overlords have confirmed", k.storeConfirmations),
 			core.Every(time.Second, "take back this site's labels, groups and policy", k.TakeBackUnlessHeld),
 			core.EveryDo(time.Second, "ask machines at which sites they are", k.askForVouchers),
 		},

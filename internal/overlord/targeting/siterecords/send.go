@@ -51,18 +51,20 @@ func (k *Keeper) prepareCopies() {
 	c.confirmed = make(map[string]confirmation)
 	c.merges = make(map[string]mergeState)
 	c.sender = delivery.New(k.Core, delivery.Kind{
-		Method: session.MethodLimits, Subject: "policy", OnlySubs: true, DuringHold: true,
+		Method: session.MethodLimits, Subject: "policy", OnlySubs: true,
 		Version: func() any {
 			if len(k.Fleet.Subs()) == 0 {
 				return nil
 			}
 			return k.readOfferStamp()
 		},
-		Prepare: func(context.Context) (delivery.Compose, error) {
-			o := k.readOffer()
-			return func(s *session.Session) *delivery.Message { return k.newTransfer(o, s.Peer().Name) }, nil
-		},
+		Prepare: k.prepareTransfers, PrepareInHold: k.prepareTransfers,
 	})
+}
+
+func (k *Keeper) prepareTransfers(context.Context) (delivery.Compose, error) {
+	o := k.readOffer()
+	return func(s *session.Session) *delivery.Message { return k.newTransfer(o, s.Peer().Name) }, nil
 }
 
 func (k *Keeper) readOfferStamp() offerStamp {
@@ -75,7 +77,7 @@ func (k *Keeper) readOfferStamp() offerStamp {
 	now.revocations = k.access.Revocations().Number()
 	now.sendsCopies = k.Parent == nil || now.directory.Copy != nil || standing.LacksCopy
 	isComplete := !standing.LacksCopy && !standing.LacksOwn
-	now.isReady = now.sendsCopies && isComplete && !k.Storage.Held()
+	now.isReady = now.sendsCopies && isComplete && k.checkMayShareRecords() == nil
 	return now
 }
 

@@ -44,14 +44,6 @@ func (k *Keeper) hasLost(ctx context.Context, p session.LogPosition) (bool, erro
 	return err == nil && !hasHad, err
 }
 
-// TakeBackUnlessHeld is TakeBackIfLost for a site that has a link, and does not wait for dominion recover.
-func (k *Keeper) TakeBackUnlessHeld(ctx context.Context) error {
-	if !k.access.Standing().LacksOwn || k.Storage.Held() || !k.Parent.Status().GetConnected() {
-		return nil
-	}
-	return k.TakeBackIfLost(ctx)
-}
-
 // TakeBackIfLost returns an error unless this overlord has all that it has told the top, or gets it back now.
 func (k *Keeper) TakeBackIfLost(ctx context.Context) error {
 	if !k.access.Standing().LacksOwn {
@@ -222,7 +214,7 @@ func (k *Keeper) answerOwnRecords(
 		err := k.Parent.Agent.Ask(ctx, session.MethodOwnRecords, in, &out)
 		return out, err
 	}
-	if err := k.Storage.CheckNotHeld(); err != nil {
+	if err := k.checkMayShareRecords(); err != nil {
 		return out, err
 	}
 

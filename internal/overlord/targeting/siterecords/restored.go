@@ -35,7 +35,7 @@ func (k *Keeper) mayOverwrite(sub string) bool {
 	c := &k.copies
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	mayBeNewer := k.Parent == nil && k.Storage.Restore().EndedAfter(c.confirmed[sub].At)
+	mayBeNewer := k.Parent == nil && k.Storage.WasRestoredAfter(c.confirmed[sub].At)
 	if !mayBeNewer || c.merges[sub] != unmerged {
 		return !mayBeNewer || c.merges[sub] == merged
 	}
@@ -158,3 +158,14 @@ func (k *Keeper) listRestoreEffects(ctx context.Context) ([]*apipb.RestoreEffect
 	}
 	return []*apipb.RestoreEffect{{Kind: "marks", State: "kept", Machines: target.Fold(nameset.Sort(machines))}}, nil
 }
+
+// TakeBackUnlessHeld is TakeBackIfLost for a site that has a link, and does not wait for dominion recover.
+func (k *Keeper) TakeBackUnlessHeld(ctx context.Context) error {
+	if !k.access.Standing().LacksOwn || k.Storage.Held() || !k.Parent.Status().GetConnected() {
+		return nil
+	}
+	return k.TakeBackIfLost(ctx)
+}
+
+// checkMayShareRecords keeps the records from other overlords during a hold. Restored labels may lack an exclusion.
+func (k *Keeper) checkMayShareRecords() error { return k.Storage.CheckNotHeld() }
