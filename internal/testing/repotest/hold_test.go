@@ -14,7 +14,11 @@ const maxHoldFiles = 15
 // asksAboutHold reports whether a file calls Held or CheckNotHeld, or takes the whole state from Storage.Restore.
 func asksAboutHold(file *ast.File) bool {
 	for node := range ast.Preorder(file) {
-		method, isSelector := node.(*ast.SelectorExpr)
+		call, isCall := node.(*ast.CallExpr)
+		if !isCall || len(call.Args) > 0 {
+			continue
+		}
+		method, isSelector := call.Fun.(*ast.SelectorExpr)
 		if !isSelector {
 			continue
 		}

@@ -255,7 +255,8 @@ func TestOrderThatCannotBeReadInTimeIsGivenUp(t *testing.T) {
 		{"it is withdrawn while others are read", false, true, withdrawnTime, call.Cancelled},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			l := New(&core.Core{Storage: co.Storage, Log: co.Log, Life: t.Context()}, Parts{})
+			bubbled := &core.Core{Storage: co.Storage, Log: co.Log, Life: t.Context()}
+			l := New(bubbled, Parts{Jobs: &jobs.Manager{Core: bubbled}})
 			check(t, l.taking.Acquire(t.Context(), maxTaking))
 			ctx, withdraw := context.WithCancelCause(t.Context())
 			defer withdraw(nil)
