@@ -105,7 +105,7 @@ func (s *Service) mayRead(r *http.Request, from netip.Addr) (n Node, session str
 		return n, "", denied("", err.Error())
 	}
 	err = s.cfg.Store.View(r.Context(), func(v View) error {
-		n, _, err = s.bootingNow(v, proof{hwaddrs: []string{c.hwaddr}, nonce: c.nonce, source: from})
+		n, _, err = s.bootingEnabled(v, proof{hwaddrs: []string{c.hwaddr}, nonce: c.nonce, source: from})
 		return err
 	})
 	return n, c.nonce, err

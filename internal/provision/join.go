@@ -29,7 +29,7 @@ func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 	p := proof{hwaddrs: req.HWAddr, nonce: req.Nonce, source: from}
 	var name string
 	err = s.cfg.Store.Update(r.Context(), func(tx Tx) error {
-		n, nonce, err := s.bootingNow(tx, p)
+		n, nonce, err := s.bootingEnabled(tx, p)
 		if err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func (s *Service) token(ctx context.Context, p proof, name string) (string, erro
 		return "", errors.Join(fmt.Errorf("create the join token for %s: %w", name, err), s.unclaim(ctx, p))
 	}
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
-		n, nonce, err := s.bootingNow(tx, p)
+		n, nonce, err := s.bootingEnabled(tx, p)
 		if err != nil {
 			return err
 		}

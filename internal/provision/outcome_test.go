@@ -67,6 +67,8 @@ func (b *bench) play(words string) (boot BootScript) {
 			b.progress.reach("n1", b.node("n1").Addr, StageStarting)
 		case "script":
 			status = max(b.send(boot, "script", wire.Request{}), b.send(boot, "join", wire.Request{}))
+		case "only-script":
+			status = b.send(boot, "script", wire.Request{})
 		case "exit0":
 			status = b.send(boot, "result", wire.Request{})
 		case "exit1":
@@ -202,10 +204,31 @@ func TestDisabledNodeIsNotStopped(t *testing.T) {
 	b := newNodeBench(t)
 	b.set("n1", Change{Enabled: new(false)})
 	for range MaxFailures + 1 {
-		b.play("script failed exit1")
+		b.play("only-script failed exit1")
 	}
 	if n := b.node("n1"); n.Failures != 0 {
 		t.Errorf("it has %d failures", n.Failures)
+	}
+}
+
+func TestDisabledNodeGetsNoTokenAndNoFile(t *testing.T) {
+	b := newNodeBench(t)
+	boot := b.play("only-script")
+	askForFile := func() int {
+		r := httptest.NewRequest(http.MethodGet, wire.Path+"files/vnfs/v/none", nil)
+		r.Header.Set("Authorization", wire.Authorization(boot.HWAddr, boot.Nonce))
+		w := httptest.NewRecorder()
+		b.Handler().ServeHTTP(w, r)
+		return w.Code
+	}
+
+	b.set("n1", Change{Enabled: new(false)})
+	if join, file := b.send(boot, "join", wire.Request{}), askForFile(); join != 403 || file != 403 {
+		t.Errorf("a disabled node gets the status %d for a token, and %d for a file; want 403 twice", join, file)
+	}
+	b.set("n1", Change{Enabled: new(true)})
+	if join, file := b.send(boot, "join", wire.Request{}), askForFile(); join != 200 || file != 404 {
+		t.Errorf("an enabled node gets the status %d for a token, and %d for a missing file; want 200 and 404", join, file)
 	}
 }
 

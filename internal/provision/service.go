@@ -350,6 +350,15 @@ func first(list []string) string {
 	return list[0]
 }
 
+// bootingEnabled is bootingNow, but refuses a disabled node. That gets only the script which stops it.
+func (s *Service) bootingEnabled(v View, p proof) (Node, Nonce, error) {
+	node, nonce, err := s.bootingNow(v, p)
+	if err == nil && !node.Enabled {
+		return Node{}, Nonce{}, denied(node.Name, "the node is disabled")
+	}
+	return node, nonce, err
+}
+
 // nodeByCertificate authenticates a node by its minion's certificate.
 func (s *Service) nodeByCertificate(v View, r *http.Request) (Node, error) {
 	name, err := s.cfg.Peer(r)

@@ -213,6 +213,9 @@ func (w *work) assemble(ctx context.Context, candidates []Candidate) (*Script, e
 		if ran.Problem != "" && w.OnFailure == Stop {
 			return w.report(s, ran), nil
 		}
+		if !w.node.Enabled && w.state == "init" && isFirstScript(c.Name) {
+			break // The node stops here, and must not get the secrets of later scripts.
+		}
 	}
 	if w.Rules == Perceus193 {
 		s.Text = append(s.Text, ScriptEnd...)

@@ -343,3 +343,32 @@ func TestAssembly(t *testing.T) {
 
 // short keeps what is compared readable.
 func short(b []byte) string { return string(b[:min(len(b), 11<<20)]) }
+
+func TestDisabledNodeGetsNothingAfterTheScriptThatStopsIt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		rules     nodescript.Rules
+		first     string
+		isEnabled bool
+		getsKey   bool
+	}{
+		"disabled":                 {rules: nodescript.Documented, first: "00-init"},
+		"disabled, from Perceus":   {rules: nodescript.Perceus193, first: "00-init.sh"},
+		"enabled":                  {rules: nodescript.Documented, first: "00-init", isEnabled: true, getsKey: true},
+		"scripts that test for it": {rules: nodescript.Documented, first: "00-own", getsKey: true},
+	} {
+		dir := put(t, sh("init/all/"+tt.first, "echo first"), sh("init/group/g/50-key", "echo secret"))
+		a, err := nodescript.New(nodescript.Config{Statedir: dir, Rules: tt.rules})
+		if err != nil {
+			t.Fatal(err)
+		}
+		node := n1
+		node.Enabled = tt.isEnabled
+		s, err := a.Assemble(t.Context(), node, "init")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := string(s.Text); !strings.Contains(text, "first") || strings.Contains(text, "secret") != tt.getsKey {
+			t.Errorf("%s: the script is %q; want the key in it: %t", name, text, tt.getsKey)
+		}
+	}
+}

@@ -18,6 +18,14 @@ var (
 	initFinish []byte
 )
 
+// The standard script that begins the state init has these names, in Dominion and in Perceus.
+const (
+	firstScript        = "00-init"
+	perceusFirstScript = "00-init.sh"
+)
+
+func isFirstScript(name string) bool { return name == firstScript || name == perceusFirstScript }
+
 // Installed is a built-in script, and what Install did with it.
 type Installed struct {
 	Path string // relative to nodescripts/
@@ -51,11 +59,17 @@ func Install(statedir string, replace bool) ([]Installed, error) {
 	if err := t.root.MkdirAll(folder, 0o755); err != nil {
 		return nil, fmt.Errorf("install node scripts: %w", err)
 	}
+	_, lacksOwn := t.root.Lstat(folder + "/" + firstScript)
+	if _, err := t.root.Lstat(folder + "/" + perceusFirstScript); err == nil && lacksOwn != nil {
+		return nil, fmt.Errorf("init/all has Perceus's %s, so nodes would run two sets of standard scripts; nothing "+
+			"was written; to use Dominion's, first remove Perceus's", perceusFirstScript)
+	}
+
 	var all []Installed
 	for _, s := range []struct {
 		name string
 		text []byte
-	}{{"00-init", initBegin}, {"90-finish", initFinish}} {
+	}{{firstScript, initBegin}, {"90-finish", initFinish}} {
 		did, err := install(t.root, folder+"/"+s.name, s.text, replace)
 		if err != nil {
 			return all, fmt.Errorf("install node script %s: %w", s.name, err)

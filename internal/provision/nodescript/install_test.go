@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -94,5 +95,15 @@ func TestOwnScriptsUnderPerceus(t *testing.T) {
 	}
 	if d := cmp.Diff(texts[0], texts[1]); d != "" {
 		t.Error(d)
+	}
+}
+
+func TestInstallAddsNothingToTheScriptsOfPerceus(t *testing.T) {
+	dir := put(t, sh("init/all/00-init.sh", "echo first"))
+	if _, err := nodescript.Install(dir, true); err == nil || !strings.Contains(err.Error(), "Perceus's 00-init.sh") {
+		t.Errorf("Install = %v; want a refusal", err)
+	}
+	if entries, err := os.ReadDir(dir + "/nodescripts/init/all"); err != nil || len(entries) != 1 {
+		t.Errorf("the scripts are %v, %v; want only the old one", entries, err)
 	}
 }
