@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,6 +37,7 @@ type forwarding struct {
 	Port    int    `json:"port"`
 
 	isLocalhost bool // isLocalhost reports whether both loopback addresses are meant.
+	isForAll    bool // isForAll reports whether other users of this computer may connect.
 	listeners   []net.Listener
 	dialer      *streamDialer
 	args        map[string]any
@@ -43,15 +45,16 @@ type forwarding struct {
 
 func (a *app) forwardCmd() *cobra.Command {
 	var flags tunnelFlags
+	var isForAll bool
 	cmd := &cobra.Command{
 		Use: "forward [ADDRESS:]LOCAL:MACHINE:PORT...", Short: "Forward local TCP ports to ports of machines",
 		Long: `Forward listens on the local port LOCAL, and forwards each connection to PORT of
 MACHINE, as ssh -L does. It runs until you press Ctrl-C. The overlord cannot
 read the data.
 
-The command listens on 127.0.0.1 and ::1, unless you give an ADDRESS. Anyone who
-can connect to the local port reaches the machine with your rights. If LOCAL is
-0, the kernel chooses a free port.
+The command listens on 127.0.0.1 and ::1, unless you give an ADDRESS. If LOCAL
+is 0, the kernel chooses a free port. On Linux, only you and root can use a
+loopback address. Otherwise anyone who connects has your rights on that port.
 
 Each connection is an order with the method tunnel.connect, and is recorded in
 the audit log.`,
@@ -69,11 +72,13 @@ the audit log.`,
 			if err != nil {
 				return err
 			}
+			f.isForAll = isForAll
 			all = append(all, f)
 		}
 		return a.forward(ctx, cmd, &flags, all)
 	})
 	flags.register(cmd)
+	cmd.Flags().BoolVar(&isForAll, "all-users", false, "let every user of this computer connect")
 	return cmd
 }
 
@@ -156,6 +161,7 @@ func (f *forwarding) listen(ctx context.Context, conn *client.Conn, o Order, not
 	}
 	f.listeners = []net.Listener{ln}
 	f.Listen = ln.Addr().String()
+	f.isForAll = f.isForAll || runtime.GOOS != "linux" || !ln.Addr().(*net.TCPAddr).IP.IsLoopback()
 	if f.isLocalhost {
 		f.listenOnIPv6(ctx, ln.Addr().(*net.TCPAddr).Port, note)
 	}
@@ -222,7 +228,38 @@ func awaitDelivery(ctx context.Context, local *net.TCPConn) {
 	}
 }
 
+// checkUser refuses a client of another user, who would reach the machine with this operator's rights. It returns
+// io.EOF for a client that has only tested the port.
+func checkUser(local *net.TCPConn) error {
+	uid, err := linux.FindSocketOwner(local.RemoteAddr().(*net.TCPAddr).AddrPort(),
+		local.LocalAddr().(*net.TCPAddr).AddrPort())
+	if err == nil && (uid == 0 || int(uid) == os.Geteuid()) {
+		return nil
+	}
+
+	const advice = "to let every user of this computer connect, add --all-users"
+	switch {
+	case err == nil:
+		return fmt.Errorf("refused a connection of the user with the id %d; %s", uid, advice)
+	case !errors.Is(err, syscall.ENOENT):
+		return fmt.Errorf("refused a connection, because its user cannot be determined: %w; %s", err, advice)
+	}
+	_ = local.SetReadDeadline(time.Now().Add(quietInput))
+	if n, _ := local.Read(make([]byte, 1)); n == 0 {
+		return io.EOF
+	}
+	return fmt.Errorf("refused the data of a client that left before its user was known; %s", advice)
+}
+
 func (f *forwarding) join(ctx context.Context, local *net.TCPConn) error {
+	if !f.isForAll {
+		if err := checkUser(local); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+
 	s, err := f.dialer.open(ctx, f.args, client.StreamOptions{WriteEarly: true, KeepSpare: true})
 	if err != nil {
 		return err

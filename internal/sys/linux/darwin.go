@@ -4,6 +4,7 @@ package linux
 
 import (
 	"errors"
+	"net/netip"
 	"os"
 	"syscall"
 	"time"
@@ -52,6 +53,8 @@ func OpenEntry(int, string) (int, error) { return -1, errors.ErrUnsupported }
 func ChownEntry(*os.File, int, int) error { return errors.ErrUnsupported }
 
 func MountID(int) (uint64, error) { return 0, errors.ErrUnsupported }
+
+func FindSocketOwner(_, _ netip.AddrPort) (uint32, error) { return 0, errors.ErrUnsupported }
 
 func PeerClosed(uintptr) bool { return false }
 

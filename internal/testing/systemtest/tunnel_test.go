@@ -129,6 +129,7 @@ func testConnectAndForward(t *testing.T, binary string) {
 
 	forward, local := alice.forward("m01:" + echo)
 	wantEchoOnIPv6(t, local)
+	wantOthersKeptOut(t, alice, forward, local, "m01:"+echo)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
@@ -159,6 +160,33 @@ func testConnectAndForward(t *testing.T, binary string) {
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the server of a killed tunnel reads %v; want a reset", err)
 	}
+}
+
+// wantOthersKeptOut checks that another user of this computer reaches a forwarded port only with --all-users.
+func wantOthersKeptOut(t *testing.T, u *user, forward *command, local, remote string) {
+	if os.Geteuid() != 0 {
+		t.Log("SKIPPED forward for another user: it needs root")
+		return
+	}
+	greetNobody := func(address string) string {
+		cmd := exec.CommandContext(t.Context(), "bash", "-c", `head -n 1 <"/dev/tcp/${0/://}"`, address)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+		cmd.Dir = "/"
+		greeting, _ := cmd.Output() // A refusal is a reset.
+		return string(greeting)
+	}
+
+	if got := greetNobody(local); got != "" {
+		t.Errorf("another user reads %q through forward", got)
+	}
+	forward.awaitTells("refused a connection of the user with the id 65534")
+
+	shared, address := u.forward(remote, "--all-users")
+	if got := greetNobody(address); got != "hello\n" {
+		t.Errorf("with --all-users, another user reads %q; want hello", got)
+	}
+	shared.signal(syscall.SIGINT)
+	shared.exits(130)
 }
 
 // wantEchoOnIPv6 checks that a forwarded port of 127.0.0.1 is also on ::1, if this computer has that address.
