@@ -249,7 +249,7 @@ func TestFleetCopyDeleteNeedsTheRightToRemove(t *testing.T) {
 func TestFleetCopyDeleteWaitsForTheApprovalOfARemoval(t *testing.T) {
 	t.Parallel()
 	s := newRosterSite(t, `{teams: ops, methods: "copy.put,agent.*", targets: "*"},
-		{teams: ops, methods: file.remove, targets: "*", approvals: 1}`)
+		{teams: ops, methods: file.remove, targets: "*", approvals: 1, approvers: ops}`)
 	to := s.plantDeployment()
 	s.alice.do("copy site web1:" + to)
 

@@ -186,7 +186,7 @@ func checkGuardAtSiteAndMachine(t *testing.T) {
 
 func checkGuardInRoster(t *testing.T) {
 	s := newRosterSite(t, `{teams: ops, methods: "copy.put,file.*,agent.*", targets: "*"},
-		{teams: ops, methods: command.run, targets: web1, approvals: 1}`)
+		{teams: ops, methods: command.run, targets: web1, approvals: 1, approvers: ops}`)
 	p := newGuardProbe(s.site)
 	p.wantRefused(s.alice, "db1", 1, "the roster does not let alice call command.run")
 	s.alice.ends(1, "copy app.conf web1:"+p.path+" --reload unit-a").tells("service.reload")

@@ -44,7 +44,7 @@ func TestFleetListsSayWhatTheRosterHasStopped(t *testing.T) {
 	}
 
 	v := s.publish(rt.Next(s.version, "policy",
-		"[{teams: ops, methods: '*', targets: 'web*'}, {teams: ops, methods: '*', targets: 'db*', approvals: 1}]"))
+		"[{teams: ops, methods: '*', targets: 'web*'}, {teams: ops, methods: '*', targets: 'db*', approvals: 1, approvers: ops}]"))
 	const why = "on db1: stopped by the roster: for command.run the roster requires 1 approval"
 	list := s.alice.sees("schedule list", "blocked").tells("backup "+why, "trim "+why, "dominion schedule sign trim")
 	onlyTrimRuns := regexp.MustCompile(`backup\s+blocked\D+db1\D+0.*\ntrim\s+active.*20`)

@@ -41,7 +41,7 @@ func TestFleetLimitedLoginApprovesOnlyByTheKeepersChoice(t *testing.T) {
 	s.alice.do("roster status").prints("accepts approvals from the limited login " + monitor)
 
 	s.alice.run("roster", "edit", "--file", s.writeDraft("policy", "["+guarded+"}]")).exits(2).
-		tells("lists no approvers", monitor)
+		tells("lists no approvers")
 	s.alice.do("roster edit --file " + s.writeDraft("policy", "["+guarded+", approvers: ops}]")).
 		prints("needs 1 more").neverTells("limited login")
 }
@@ -132,7 +132,8 @@ func TestFleetEditNamesTheWorkThatItStops(t *testing.T) {
 		return u.run("roster", "edit", "--dry-run", "--file", s.writeDraft("policy", "["+policy+"]")).exits(0)
 	}
 
-	guarded := "{teams: ops, methods: '*', targets: 'web*'}, {teams: ops, methods: '*', targets: db1, approvals: 1}"
+	guarded := "{teams: ops, methods: '*', targets: 'web*'}, {teams: ops, methods: '*', targets: db1, approvals: 1, " +
+		"approvers: ops}"
 	stops := []string{
 		"stops the schedule backup of alice on db1: for command.", "stops the rules for * of alice on db1:",
 		"stops the job " + job + " of alice on db1", "stops the request " + request + " of alice",

@@ -16,14 +16,13 @@ func (p *Policy) listLimitedApprovers(l *line) []string {
 	})
 }
 
-// CheckApprovers refuses a roster's line that counts a limited login only because it names no approvers. It is for
-// new texts: a signed version keeps its meaning.
+// CheckApprovers refuses a roster's line that demands approvals, but names no approvers. It is for new texts: a signed
+// version keeps its meaning.
 func CheckApprovers(p *Policy) error {
 	for i := range p.lines {
-		l := &p.lines[i]
-		if limited := p.listLimitedApprovers(l); len(limited) > 0 && l.approvers == nil {
-			return fmt.Errorf("line %d lists no approvers, so anybody could approve, including the limited login "+
-				"%s; add approvers with a team or people", l.number, listSome(limited))
+		if l := &p.lines[i]; l.approvals > 0 && l.approvers == nil {
+			return fmt.Errorf("line %d lists no approvers, so anybody in the roster could approve, even a CI job; add "+
+				"approvers with a team or people", l.number)
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func TestUnexpectedApproverIsNamedButStillCounts(t *testing.T) {
 		{"", monitor, "approvals from the limited login " + monitor, true, true},
 		{"approvers: 'ops," + monitor + "'", monitor, "approvals from the limited login " + monitor, true, false},
 		{"approvers: ops", monitor, "", false, false},
-		{"", "ci", "also accepts approvals from ci", true, false},
+		{"", "ci", "also accepts approvals from ci", true, true},
 		{"approvers: 'ops,ci'", "ci", "", true, false},
 	} {
 		line := fmt.Sprintf("{teams: ops, methods: '*', targets: '*', approvals: 1, %s}", tt.approvers)
