@@ -233,7 +233,8 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 
 // SetSchedule adds or replaces a schedule for the target, in the whole tree. A pattern also covers machines that join
 // later. With a group or a filter, the schedule names the machines of today. If this operator has already signed an
-// equal version with the same Until, and that version is in force, nothing changes.
+// equal version with the same Until, and that version is in force, nothing changes. For steps with reboot.now, a zero
+// Within means one hour.
 func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTimes, s *Steps) (Schedule, error) {
 	ctx, c = c.reportStepsByDefault(ctx, s)
 	d, err := c.draftNewSchedule(ctx, name, times, s)
@@ -272,8 +273,20 @@ func (c *Client) draftNewSchedule(
 
 	mistake.Report(ctx, schedules.FindCronMistakes(cron)...)
 	calls.Report(ctx, MethodSteps, args)
-	return c.draftSchedule(ctx, name, times, args, nil)
+	d, err := c.draftSchedule(ctx, name, times, args, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	reboots := !d.plan.DryRun && slices.Contains(d.plan.Methods(), steps.MethodReboot)
+	if reboots && d.doc.Within == 0 {
+		d.doc.Within = rebootWithin
+	}
+	return d, nil
 }
+
+// rebootWithin is the default of Within for a schedule that reboots, so that a night's run is not made up by day.
+const rebootWithin = time.Hour
 
 // draftSchedule takes the machines of change, which the operator may have seen. If it is nil, it resolves the target.
 func (c *Client) draftSchedule(

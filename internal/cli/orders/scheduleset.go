@@ -92,7 +92,7 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl.DurationVar(&f.times.Every, "every", 0, "run every `DURATION`, at least 10s; an alternative to --cron (default: none)")
 	fl.DurationVar(&f.times.Spread, "spread", 0,
 		"spread the load over `DURATION`; each machine has its own fixed delay (default: none)")
-	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: run it)")
+	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: 1h with reboot.now, or no limit)")
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
 	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run; an event says if it would change something")
 	fl.BoolVar(&f.isPreview, "diff", false, "show what would change in the schedule, and change nothing")
