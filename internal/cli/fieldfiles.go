@@ -16,6 +16,7 @@ import (
 	"dominion/internal/front/order"
 	"dominion/internal/sys/closedfile"
 	"dominion/internal/text/input"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -102,18 +103,28 @@ func statSource(stdin io.Reader, file string) (info fs.FileInfo) {
 
 // passModeOn keeps a new file as closed as the source of its content, unless the words name a mode.
 func passModeOn(source fs.FileInfo, versions []module.Schema, words []string) ([]string, error) {
-	isClosed := source != nil && source.Mode().IsRegular() && closedfile.HasClosedMode(source.Mode())
 	namesMode := func(word string) bool {
 		return strings.HasPrefix(word, "mode=") || strings.HasPrefix(word, "new_mode=")
 	}
-	if !isClosed || !strings.HasPrefix(versions[0].Name, "file.") || slices.ContainsFunc(words, namesMode) {
+	if source == nil || !strings.HasPrefix(versions[0].Name, "file.") || slices.ContainsFunc(words, namesMode) {
+		return words, nil
+	}
+
+	var mode, problem string
+	switch isPipe := source.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0; {
+	case isPipe:
+		mode = callargs.UnknownMode
+		problem = "content from a pipe has no mode"
+	case source.Mode().IsRegular() && closedfile.HasClosedMode(source.Mode()):
+		mode = fmt.Sprintf("%04o", source.Mode()&0o644)
+		problem = fmt.Sprintf("not every user can read %s, but they could read a new copy", source.Name())
+	default:
 		return words, nil
 	}
 	if _, isKnown := versions[0].Field("new_mode"); !isKnown {
-		return nil, Usagef("not every user can read %s, but they could read a new copy; add mode=, or upgrade the "+
-			"overlord", source.Name())
+		return nil, Usagef("%s; add mode=, or upgrade the overlord", problem)
 	}
-	return append(words, fmt.Sprintf("new_mode=%04o", source.Mode()&0o644)), nil
+	return append(words, "new_mode="+mode), nil
 }
 
 // fileField finds a field that takes @FILE. All versions that declare it must agree, so that

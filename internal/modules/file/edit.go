@@ -49,7 +49,7 @@ type Show struct {
 
 // Creation is the input of methods that may create the file that they write.
 type Creation struct {
-	NewMode string `json:"new_mode" doc:"mode in octal if the file does not exist yet. The default is 0644, and 0600 in a private order; content=@FILE passes on that FILE is closed" pattern:"(0?[0-7]{3,4})?"`
+	NewMode string `json:"new_mode" doc:"mode in octal if the file does not exist yet. The default is 0644, and 0600 in a private order; content=@FILE passes on that FILE is closed. A pipe gives unknown, with which only a private order creates a file" pattern:"(0?[0-7]{3,4}|unknown)?"`
 }
 
 // chooseMode gives a new file its mode, unless the order names one for every file. It notes a closed source in e.
@@ -57,7 +57,10 @@ func (c Creation) chooseMode(ctx context.Context, e *edit, d resolvedAccess) (re
 	e.hasClosedSource = callargs.IsClosedMode(c.NewMode)
 	switch {
 	case e.old != nil || d.mode != nil:
-	case c.NewMode != "":
+	case c.NewMode == callargs.UnknownMode && !textdiff.IsPrivate(ctx):
+		return d, call.Errorf(call.Invalid, "%s does not exist, and content from a pipe has no mode; add mode=0644, "+
+			"or mode=0600 for a secret", e.place.Path())
+	case c.NewMode != "" && c.NewMode != callargs.UnknownMode:
 		mode, err := parseMode(c.NewMode)
 		d.mode = &mode
 		return d, err

@@ -9,6 +9,9 @@ import (
 	"dominion/internal/sys/closedfile"
 )
 
+// UnknownMode is the argument new_mode for content whose source has no mode, and so may be a secret.
+const UnknownMode = "unknown"
+
 // IsClosedMode reports whether the argument mode is an octal mode that keeps some users from reading a file.
 func IsClosedMode(text string) bool {
 	mode, err := strconv.ParseUint(text, 8, 12)
