@@ -209,7 +209,7 @@ func (l *FileLog) setAside(damage *DamageError) error {
 			return err
 		}
 	}
-	l.opt.Log.Error("the audit log is damaged and was moved aside", "error", damage, "folder", folder)
+	l.opt.Log.Error("the audit log is damaged and was moved aside", "error", damage, "directory", folder)
 	l.notes = append(l.notes, fmt.Sprintf("%v; the log is kept in %s, and a new one was started", damage, folder))
 	l.files, l.id, l.tree = nil, newLogID(), new(Tree)
 	return l.begin(l.tree)

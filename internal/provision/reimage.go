@@ -45,7 +45,7 @@ func (s Status) explainHold() string {
 	case !s.wasProvisioned() || !n.Installed.IsZero():
 		return ""
 	case n.Boot == BootHold:
-		return "the node is on hold; run: dominion node set " + n.Name + " boot=provision" + holdOrLocal
+		return "the node has boot=hold; run: dominion node set " + n.Name + " boot=provision" + holdOrLocal
 	case n.Stopped():
 		return "it is " + n.whyStopped()
 	}

@@ -103,7 +103,7 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 	case err != nil:
 		in.tell("%v", err)
 	case len(left.Running) > 0:
-		in.tell("sent a stop request to %s; waiting for the running calls to finish",
+		in.tell("sent the cancellation to %s; waiting for the running calls to finish",
 			phrase.ReadableNames(left.Running))
 	}
 }

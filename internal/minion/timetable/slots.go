@@ -69,14 +69,14 @@ func (t *timetable) startDueLocked(ctx context.Context) time.Duration {
 	if !sure && len(t.saved.Held) > 0 {
 		t.sureSince = time.Time{}
 		events.Report(t.agent, eventClock, event.Warning,
-			"schedules are on hold because the clock has jumped, or differs from the overlord's")
+			"schedules do not run, because the clock has jumped, or differs from the overlord's")
 		if time.Since(t.askedTime) >= slotLook { // Each offer leads to another look.
 			t.askedTime = time.Now()
 			t.runs.askForOffer()
 		}
 		return slotLook
 	}
-	events.Report(t.agent, eventClock, event.OK, "no schedule is on hold because of the clock")
+	events.Report(t.agent, eventClock, event.OK, "no schedule waits for the clock")
 	if t.sureSince.IsZero() || t.sureSince.After(now) {
 		t.sureSince = now
 	}

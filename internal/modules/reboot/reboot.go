@@ -37,7 +37,7 @@ var Module = module.Module{
 		"its agent are back online. The call fails if the machine has not restarted 25 minutes after the planned " +
 		"time, or if another job replaces or cancels the restart. On a diskless node, it also fails if the " +
 		"network boot fails, or loads a different capsule from the configured one. It does not restart a node " +
-		"that is on hold, or whose capsule cannot boot, unless force=true is specified. " +
+		"with boot=hold, or whose capsule cannot boot, unless force=true is specified. " +
 		"With if_wanted=true, and without force or delay, " +
 		"reboot.now first lets package changes finish. If a restart is wanted then, it waits for the changes, " +
 		"commands and lists of steps that were running when the call arrived; at its timeout it fails and does not " +

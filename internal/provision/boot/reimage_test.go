@@ -128,7 +128,7 @@ func TestBootRefusesARestartThatCannotWork(t *testing.T) {
 	l.says(0, "node set c001 vnfs=typo")
 	wantRefusal(`capsule "typo" does not exist`)
 	l.says(0, "node set c001 vnfs=v2 boot=hold")
-	wantRefusal("on hold")
+	wantRefusal("has boot=hold")
 	l.says(0, "node set c001 boot=provision")
 	l.says(0, rebootOne+" --dry-run")
 	l.run("rm", l.files+"/vnfs/v2/kernel")

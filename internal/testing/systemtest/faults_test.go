@@ -48,7 +48,7 @@ func TestFleetInterrupt(t *testing.T) {
 	c = s.root.start("run", "*", "--shell", "--", "trap '' TERM; sleep "+nap+"; sleep "+nap)
 	s.until("the command runs everywhere", func() bool { return len(sleeping()) >= 5 })
 	c.signal(syscall.SIGINT)
-	c.awaitTells("sent a stop request to m[01-05]")
+	c.awaitTells("sent the cancellation to m[01-05]")
 	began = time.Now()
 	c.signal(syscall.SIGINT)
 	c.exits(130)

@@ -213,7 +213,7 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 			return fmt.Errorf("reapply the changes lost in the restore: %w", err)
 		}
 		if err := sv.Nodes.HoldAfterRestore(ctx, c.Actor()); err != nil {
-			return fmt.Errorf("put nodes that may already be installed on hold: %w", err)
+			return fmt.Errorf("set boot=hold for nodes that may already be installed: %w", err)
 		}
 		if err := sv.Storage.EndHold(ctx, func(tx *store.Tx) error {
 			return endHeld(ctx, tx, c.Actor(),

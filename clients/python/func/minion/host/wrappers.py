@@ -1,4 +1,4 @@
-"""Func's built-in modules, for a site's modules to import. The agent carries out their methods."""
+"""Func's built-in modules, for custom modules to import. The agent carries out their methods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The base class of a site's modules."""
+"""The base class of custom modules."""
 
 from __future__ import annotations
 
