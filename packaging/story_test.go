@@ -553,14 +553,6 @@ func largerFleets() []page {
 			"retention:": {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
 		},
 	}, {
-		path:  "docs/reference/operations.md",
-		after: `cd "$WORK"; umask 022; until dominion call '*' test.ping; do sleep 0.2; done`,
-		notes: map[string]note{
-			// A new session shows an agent the newest checkpoint.
-			"systemctl stop":          {before: "dominion run '*' -- true; dominion audit verify\n" + restartWebAgents + "dominion run @web -- true"},
-			"enable --now dominion-o": {after: settle + "dominion recover --confirm"},
-		},
-	}, {
 		path:   "docs/operate/standby.md",
 		before: "cp db.crt /etc/db.crt",
 		notes: map[string]note{

@@ -37,7 +37,8 @@ func TestOverlordHasOnlyFoldersThatItsDesignDescribes(t *testing.T) {
 		if pkg == "." {
 			continue
 		}
-		if locateInOverlord("overlord/"+pkg) < 0 || !bytes.Contains(design, []byte("`"+path.Base(pkg)+"`")) {
+		folder, _, _ := strings.Cut(pkg, "/")
+		if locateInOverlord("overlord/"+pkg) < 0 || !bytes.Contains(design, []byte("| `"+folder+"` |")) {
 			t.Fatalf("internal/overlord/%s needs a place in the order of folders, and a row in DESIGN.md", pkg)
 		}
 	}
