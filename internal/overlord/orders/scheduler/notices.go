@@ -209,7 +209,9 @@ func (p *plan) describeOverlooked(e *entry) string {
 	}
 
 	next := p.entries[min(slices.Index(p.entries, e)+1, len(p.entries)-1)]
-	if next.Name != e.Name || !next.isLive() || next.IsReturned || p.Restore.EndedAfter(next.Since) {
+	isSuccessor := next.Name == e.Name && next.isLive()
+	predatesRestore := next.IsReturned || p.Restore.EndedAfter(next.Since)
+	if !isSuccessor || predatesRestore {
 		return ""
 	}
 	return fmt.Sprintf("was signed before its version of %s, lost in a restore, was recovered from a machine; set "+

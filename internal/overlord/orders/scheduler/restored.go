@@ -56,7 +56,8 @@ func (p *plan) dropRefusalsOfBackup(e *entry, machines []string) {
 // isJudgedAbove reports whether the parent has told this process all that some machines may keep.
 func (p *plan) isJudgedAbove(machines []string) bool {
 	isDismissed := p.above.Now.IsZero()
-	return p.isCurrent && (isDismissed || len(machines) > 0 && len(nameset.Intersect(machines, p.judged)) == len(machines))
+	areAllJudged := len(machines) > 0 && len(nameset.Intersect(machines, p.judged)) == len(machines)
+	return p.isCurrent && (isDismissed || areAllJudged)
 }
 
 // isRecentlyRestored reports whether a machine may still have a lease from before a restore.

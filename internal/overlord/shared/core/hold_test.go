@@ -13,12 +13,14 @@ import (
 	"dominion/api/apierr"
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
+	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/coretest"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 // countingPart counts how often its task, its service and its two session methods have run.
@@ -101,6 +103,26 @@ func TestPartWorksInAHoldOnlyIfItSaysSo(t *testing.T) {
 	}
 	if notices := plainPart.Notices(); len(notices) != 1 {
 		t.Errorf("after the hold, the notices are %v; want one", notices)
+	}
+}
+
+func TestMethodOnTheReaderIsRefusedInAHold(t *testing.T) {
+	t.Parallel()
+	co := coretest.Open(t)
+	serve := func(s *session.Session, id uint64, _ *fleetpb.Call) { go co.Reply(s, id, nil, nil) }
+	route := session.HandleOnReader(session.MethodFacts, serve)
+	part, err := co.StopInHold(core.Part{FromMachines: []session.Route{route}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	caller, _ := sessiontest.Link(t, "minion/web1", nil, part.FromMachines[0].Serve)
+
+	if err := caller.Ask(t.Context(), session.MethodFacts, nil, nil); err != nil {
+		t.Errorf("before the hold, the call gives %v", err)
+	}
+	co.Storage.Hold(t.Context(), "a test")
+	if err := caller.Ask(t.Context(), session.MethodFacts, nil, nil); call.CodeOf(err) != call.Unavailable {
+		t.Errorf("during the hold, the call gives %v; want unavailable", err)
 	}
 }
 

@@ -108,10 +108,3 @@ func ParentOf(ctx context.Context) *session.Session {
 	s, _ := ctx.Value(parentKey{}).(*session.Session)
 	return s
 }
-
-// ReceiveFromParent is AnswerParent for a method whose answer is an empty object.
-func ReceiveFromParent(method string, receive func(ctx context.Context, args []byte) error) session.Route {
-	return session.HandleReport(method, func(ctx context.Context, _ *session.Session, args []byte) error {
-		return receive(ctx, args)
-	})
-}
