@@ -4,6 +4,7 @@ package systemtest_test
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,10 +96,27 @@ func TestFleetInventoryReachesEveryLevel(t *testing.T) {
 	top.root.do("group set odd low-2 --dynamic --where !has(facts.os)")
 	top.root.ends(4, "call --delegate @odd test.ping")
 
+	wantUnknownMembersLeftOut(top, low)
+
 	mid.overlord.kill()
-	top.await(2)
+	top.await(3)
 	top.root.ends(3, "inventory --delegate *-2 kernel").prints("top-2").tells("unknown: low-2: sub-overlord mid")
 	top.root.ends(3, list+` !pkg("dkpg")`).prints("top-2", "low-2  unreachable").tells("low-2")
+}
+
+// wantUnknownMembersLeftOut checks conditions on a group of packages, for machines without an inventory at two levels.
+func wantUnknownMembersLeftOut(top, low *site) {
+	top.minion("top-3", "--config", top.write("off.yaml", "inventory: off"))
+	low.minion("low-3", "--config", low.write("off.yaml", "inventory: off"))
+	top.root.sees("ping *-3", "low-3").prints("top-3")
+	top.root.do(`group set debian * --dynamic --where pkg("dpkg")`)
+
+	const call = "call *-[2,3] test.ping --where"
+	for _, condition := range []string{`!("debian" in groups)`, `!groups.exists(g, g == "debian")`} {
+		top.root.run(append(strings.Fields(call), condition)...).exits(4).tells("low-3,top-3")
+	}
+	top.root.do(call, `"debian" in groups`).prints("low-2,top-2 (2)").tells("low-3,top-3")
+	top.root.do(call, `"debian" in groups || name.endsWith("3")`).prints("low-[2,3],top-[2,3] (4)").neverTells("left out")
 }
 
 func TestFleetPackagesCarryNoRights(t *testing.T) {

@@ -253,6 +253,12 @@ func (s *selector) matchCondition(ctx context.Context, cond *where.Expr, machine
 	if err := refuseCostly(all.TooCostly); err != nil {
 		return judgement{}, err
 	}
+	unsure, err := s.listUnsureByGroups(ctx, cond, members, machines)
+	if err != nil {
+		return judgement{}, err
+	}
+	all.Fit = nameset.Subtract(nameset.Sort(all.Fit), unsure)
+	all.Lacking = append(all.Lacking, unsure...)
 	vetoed := s.finder.ListVetoed(ctx, prepared)
 
 	if cond.HasExclusion() {

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -42,4 +43,40 @@ func (u Undecided) Advise(e *target.Expr, env target.Env, matched []string) (adv
 		}
 	}
 	return advice
+}
+
+// listUnsureByGroups returns the sorted machines for which a condition depends on a membership that is not known.
+func (s *selector) listUnsureByGroups(
+	ctx context.Context, cond *where.Expr, members map[string][]string, machines nameset.Set,
+) (unsure []string, _ error) {
+	read, _ := GroupRefs(cond) // findGroupsOf has read them.
+	if _, readsAll := cond.Groups(); readsAll {
+		all := s.listAllGroups()
+		if err := s.findDefinitions(ctx, all); err != nil {
+			return nil, err
+		}
+		for _, name := range all {
+			read[name] = name
+		}
+	}
+
+	for text, name := range read {
+		undecided := nameset.Of(s.undecided[name]...).Intersect(machines).List()
+		if len(undecided) == 0 {
+			continue
+		}
+		outside, err := s.tr.Judge(ctx, cond, undecided, members, nil)
+		if err != nil {
+			return nil, err
+		}
+
+		wider := maps.Clone(members)
+		wider[text] = undecided
+		inside, err := s.tr.Judge(ctx, cond, undecided, wider, nil)
+		if err != nil {
+			return nil, err
+		}
+		unsure = slices.Concat(unsure, diffNames(outside.Fit, inside.Fit), outside.Unjudged, inside.Unjudged)
+	}
+	return nameset.Sort(unsure), nil
 }
