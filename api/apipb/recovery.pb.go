@@ -359,7 +359,8 @@ type RestoreEffect struct {
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // schedule, request or rename
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // the schedule's name, the request's id, or the machine's new name
 	// For a schedule: stopped (the restored database has it), newer (machines have a later version than the database) or
-	// lost (only machines have it). For a request it is always stopped, and for a rename always finished.
+	// lost (only machines have it); unconfirmed lists the machines that may still run one. For a request it is always
+	// stopped, and for a rename always finished.
 	State string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	// the affected machines (folded, as in web[1-3]); for a rename, the machine's former name
 	Machines      string `protobuf:"bytes,4,opt,name=machines,proto3" json:"machines,omitempty"`

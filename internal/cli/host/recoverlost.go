@@ -72,7 +72,7 @@ func isOutdated(m *apipb.RecoverResponse, e *apipb.RestoreEffect) bool {
 func describeLosses(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	for _, c := range m.Lost {
 		text := fmt.Sprintf("%s %s %s, by %s", phrase.Stamp(c.TimeMs), c.Action, c.Subject, c.Actor)
-		t = append(t, []string{"lost", text + adviseOnLost(c)})
+		t = append(t, []string{"lost", text + adviseOnLost(c, done)})
 	}
 	for _, e := range m.Effects {
 		t = append(t, []string{e.Kind, describeEffect(m, e, done)})
@@ -81,7 +81,7 @@ func describeLosses(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 }
 
 // adviseOnLost has no advice for the changes whose effect the recovery brings back.
-func adviseOnLost(c *apipb.LostChange) string {
+func adviseOnLost(c *apipb.LostChange, done bool) string {
 	_, cutShort := target.Expand(c.Subject)
 	if cutShort == nil && (c.Action == "maintenance.begin" || c.Action == "maintenance.plan") {
 		return ""
@@ -89,6 +89,10 @@ func adviseOnLost(c *apipb.LostChange) string {
 
 	if c.Action == "node.set" {
 		return "; check it, but do not repeat boot=provision: the node may have been installed since"
+	}
+
+	if stopsSchedule := c.Action == "schedule.end" || c.Action == "schedule.pause"; stopsSchedule && !done {
+		return "; unless you repeat it, a machine that had missed it runs the schedule until the hold ends"
 	}
 
 	switch kind, _, _ := strings.Cut(c.Action, "."); kind {
@@ -102,6 +106,9 @@ func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool)
 	if e.State == "unknown" {
 		return "unknown on " + truncate.Line(e.Machines, maxNames) + "; any schedules on these machines will stop " +
 			"after the hold"
+	}
+	if e.State == "unconfirmed" {
+		return "MAY RUN on " + truncate.Line(e.Machines, maxNames) + ", until these machines connect"
 	}
 
 	tense := " to be "

@@ -182,6 +182,37 @@ func TestPlannedMaintenanceSkipsSlotsWhileTheOverlordsAreDown(t *testing.T) {
 	})
 }
 
+func TestRecoverReturnsWhenTheSchedulesHaveStopped(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		f := startScheduledFleet(s)
+		ran := f.setSchedule("patch", "ran")
+		f.setSchedule("gone", "gone")
+		revert := f.prepareHold(2)
+		f.root.do("schedule remove gone")
+		revert()
+
+		f.root.sees("recover", "patch to be stopped").prints("schedule.end schedule/gone", "unless you repeat it")
+		f.root.do("recover --confirm --force").prints("patch stopped on").lacks("MAY RUN")
+		f.Kill()
+		f.passToSlot()
+		ran.once(0)
+	})
+}
+
+func TestRecoverNamesTheMachinesThatMayStillRunASchedule(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		f := startScheduledFleet(s)
+		f.setSchedule("patch", "ran")
+		revert := f.prepareHold(2)
+		f.root.do("label set m01 lost=yes")
+		revert()
+		f.root.sees("recover", "patch to be stopped")
+		f.low.Down()
+
+		f.root.do("recover --confirm --force").prints("MAY RUN on low-1")
+	})
+}
+
 func TestRestoreStopsAndReturnsLaterSchedules(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		f := startScheduledFleet(s)

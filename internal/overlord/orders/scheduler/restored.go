@@ -130,3 +130,15 @@ func (d *draft) findLastOffer(next schedules.Offer) schedules.Offer {
 	}
 	return d.above
 }
+
+// StopRestored follows the end of the hold. It stops the schedules from before, waits for the machines, and returns
+// those that have not confirmed.
+func (k *Keeper) StopRestored(ctx context.Context) (mayRun []string) {
+	_ = k.Tend(ctx) // The stop is in force even if it is not stored, and the task repeats the write.
+	for _, e := range k.awaitPeers(ctx, confirmTime).entries {
+		if e.State == restored {
+			mayRun = append(mayRun, unfold(e.MayRun)...)
+		}
+	}
+	return nameset.Sort(mayRun)
+}

@@ -228,6 +228,10 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 	}
 	if sv.Parent != nil {
 		sv.Background.Go(sv.Tree.CancelEndedOrders)
+	} else if mayRun := sv.Certs.Schedules.StopRestored(ctx); len(mayRun) > 0 {
+		state.Effects = append(state.Effects, &apipb.RestoreEffect{
+			Kind: "schedule", State: "unconfirmed", Machines: target.Fold(mayRun),
+		})
 	}
 	return nil
 }
