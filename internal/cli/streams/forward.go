@@ -54,7 +54,8 @@ read the data.
 
 The command listens on 127.0.0.1 and ::1, unless you give an ADDRESS. If LOCAL
 is 0, the kernel chooses a free port. On Linux, only you and root can use a
-loopback address. Otherwise anyone who connects has your rights on that port.
+loopback address, with a client that waits for an answer. Otherwise, and with
+--all-users, anyone who connects has your rights on that port.
 
 Each connection is an order with the method tunnel.connect, and is recorded in
 the audit log.`,

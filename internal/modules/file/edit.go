@@ -58,8 +58,8 @@ func (c Creation) chooseMode(ctx context.Context, e *edit, d resolvedAccess) (re
 	switch {
 	case e.old != nil || d.mode != nil:
 	case c.NewMode == callargs.UnknownMode && !textdiff.IsPrivate(ctx):
-		return d, call.Errorf(call.Invalid, "%s does not exist, and content from a pipe has no mode; add mode=0644, "+
-			"or mode=0600 for a secret", e.place.Path())
+		return d, call.Errorf(call.Invalid, "%s does not exist, and content from a pipe has no mode; add "+
+			"new_mode=0644, or new_mode=0600 for a secret", e.place.Path())
 	case c.NewMode != "" && c.NewMode != callargs.UnknownMode:
 		mode, err := parseMode(c.NewMode)
 		d.mode = &mode
