@@ -117,6 +117,10 @@ func wantUnknownMembersLeftOut(top, low *site) {
 	}
 	top.root.do(call, `"debian" in groups`).prints("low-2,top-2 (2)").tells("low-3,top-3")
 	top.root.do(call, `"debian" in groups || name.endsWith("3")`).prints("low-[2,3],top-[2,3] (4)").neverTells("left out")
+
+	low.root.do(`group set local * --dynamic --where pkg("dpkg")`)
+	top.root.run(append(strings.Fields(call), `!("local" in groups)`)...).exits(0).prints("top-[2,3] (2)").tells("low-3")
+	top.root.ends(2, "run low-3!@local -- true").tells("does not exclude low-3")
 }
 
 func TestFleetPackagesCarryNoRights(t *testing.T) {

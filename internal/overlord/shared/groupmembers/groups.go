@@ -193,3 +193,34 @@ func (f *Finder) VisitRecords(visit func(machine, site string, r directory.Recor
 		}
 	}
 }
+
+// ListWithoutInventory returns the machines below sub-overlords that may be in a group of any overlord, because its
+// condition reads packages that are not known.
+func (f *Finder) ListWithoutInventory(name string) (machines []string) {
+	var above []*storage.LiveGroup
+	for _, def := range ListDefinitions(f.Directory, f.Own, name) {
+		above = append(above, def.Dynamic)
+	}
+
+	for _, r := range f.Routes {
+		groups := slices.Clone(above)
+		for _, w := range f.Directory.ListWords(r.Via) {
+			groups = append(groups, w.Records.FindDynamicGroup(name))
+		}
+		for _, g := range groups {
+			if readsPackages(g) {
+				named, _ := g.Expr.Resolve(target.Env{Known: r.Machines}) // It names no group.
+				machines = append(machines, nameset.Intersect(named.Names, f.GroupVerdicts[g.Where][r.Via].Unjudged)...)
+			}
+		}
+	}
+	return machines
+}
+
+func readsPackages(g *storage.LiveGroup) bool {
+	if g == nil || g.Invalid != nil || g.Condition == nil {
+		return false
+	}
+	packages, _ := g.Condition.Packages()
+	return len(packages) > 0
+}

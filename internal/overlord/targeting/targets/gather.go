@@ -107,6 +107,7 @@ func (s *selector) gather(ctx context.Context, groups []string, cond *where.Expr
 	s.finder.HasAskedForMembers = true
 	s.refreshRecords(ctx, s.listOutdatedSites())
 	s.askForGroupConditions(ctx, s.listDynamicGroups(listRead()))
+	s.findUndecidedBelow(listRead())
 	return s.finishQuestions(ctx)
 }
 
@@ -121,7 +122,6 @@ func (s *selector) finishQuestions(ctx context.Context) error {
 		isVisible := FindVisible(ctx, s.Index)
 		maps.DeleteFunc(s.main.mute, func(hop string, _ bool) bool { return !isVisible(hop) })
 	}
-	s.adviseOnPackages()
 	return nil
 }
 
@@ -370,22 +370,12 @@ func (s *selector) noteSilent(answer *inquiry) {
 	}
 }
 
-// adviseOnPackages replaces the machines below sub-overlords in s.undecided by those whose packages are not known there.
-func (s *selector) adviseOnPackages() {
-	below := s.finder.ListBelow()
-	for name, undecided := range s.undecided {
-		s.undecided[name] = nameset.Subtract(undecided, below.List())
-		g := s.tr.Storage.LiveGroup(name)
-		if g == nil || g.Condition == nil {
-			continue
-		}
-
-		if packages, _ := g.Condition.Packages(); len(packages) > 0 {
-			for _, v := range s.finder.GroupVerdicts[g.Where] {
-				lacking := nameset.Of(undecided...).Intersect(nameset.Of(v.Unjudged...))
-				s.undecided[name] = append(s.undecided[name], lacking.List()...)
-			}
-		}
+// findUndecidedBelow replaces the machines of sites in s.undecided by those whose packages are not known there.
+func (s *selector) findUndecidedBelow(groups []string) {
+	below := s.finder.ListBelow().List()
+	for _, name := range groups {
+		own := nameset.Subtract(nameset.Sort(s.undecided[name]), below)
+		s.undecided[name] = s.view.Select(policy.Names, nameset.Sort(append(own, s.finder.ListWithoutInventory(name)...)))
 	}
 }
 
@@ -431,7 +421,7 @@ func (s *selector) findDefinitions(ctx context.Context, groups []string) error {
 				return err
 			}
 			definitions[i].Members = members
-			s.undecided[name] = append(s.undecided[name], undecided...)
+			s.undecided[name] = append(s.undecided[name], s.view.Select(policy.Names, undecided)...)
 		}
 		s.definitions[name] = definitions
 	}
