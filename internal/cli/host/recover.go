@@ -47,14 +47,15 @@ With --confirm, recover releases the hold. It cancels the held jobs, revokes the
 held tokens, stops all schedules and requests for approval, adds a statement
 about the lost records to the audit log, and lets operators in again. If the
 overlord started less than 35 seconds ago, recover first waits up to that long
-for the machines to reconnect. Only root on the overlord's host may run it.
+for the machines to reconnect. Only root on the overlord's host may run it. The
+exit status is 3 if a machine may still run a schedule.
 
 A server may have been installed after the backup. So --confirm sets each node
 with boot=provision to boot=hold, unless its last boot finished without an
 installation, and it suspends the rules in provision.approve. Recover and
 "dominion status" print the commands that release them.
 
-A sub-overlord also needs a token from the overlord that holds the root key:
+A sub-overlord stops no schedule, and needs a token from the top overlord:
   dominion token create --role overlord --name NAME`,
 		Example: `  # Show what is held
   dominion recover
@@ -80,7 +81,13 @@ A sub-overlord also needs a token from the overlord that holds the root key:
 		if err != nil {
 			return err
 		}
-		return a.showRecovery(resp, a.suggestConfirmation(req.Keep, listFiles, tokenFile))
+		if err := a.showRecovery(resp, a.suggestConfirmation(req.Keep, listFiles, tokenFile)); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(resp.Effects, isUnconfirmed) {
+			return cli.ExitWith(cli.ExitIncomplete, "the hold is over, but some machines may still run schedules")
+		}
+		return nil
 	})
 	f := cmd.Flags()
 	f.BoolVar(&req.Confirm, "confirm", false, "release the hold")

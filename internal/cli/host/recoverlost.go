@@ -91,7 +91,8 @@ func adviseOnLost(c *apipb.LostChange, done bool) string {
 		return "; check it, but do not repeat boot=provision: the node may have been installed since"
 	}
 
-	if stopsSchedule := c.Action == "schedule.end" || c.Action == "schedule.pause"; stopsSchedule && !done {
+	stopsSchedule := c.Action == "schedule.end" || c.Action == "schedule.pause"
+	if stopsSchedule && !done {
 		return "; unless you repeat it, a machine that had missed it runs the schedule until the hold ends"
 	}
 
@@ -102,12 +103,14 @@ func adviseOnLost(c *apipb.LostChange, done bool) string {
 	return "; repeat it"
 }
 
+func isUnconfirmed(e *apipb.RestoreEffect) bool { return e.State == "unconfirmed" }
+
 func describeEffect(m *apipb.RecoverResponse, e *apipb.RestoreEffect, done bool) string {
 	if e.State == "unknown" {
 		return "unknown on " + truncate.Line(e.Machines, maxNames) + "; any schedules on these machines will stop " +
 			"after the hold"
 	}
-	if e.State == "unconfirmed" {
+	if isUnconfirmed(e) {
 		return "MAY RUN on " + truncate.Line(e.Machines, maxNames) + ", until these machines connect"
 	}
 

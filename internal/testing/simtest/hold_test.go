@@ -142,7 +142,7 @@ func TestRestoredScheduleNamesOfflineMachines(t *testing.T) {
 		s.Kill()
 		s.restore("--replace").exits(0)
 		s.Up()
-		s.root.do("recover --confirm --force")
+		s.root.ends(3, "recover --confirm --force").prints("MAY RUN on m01")
 		s.root.sees("schedule show x", "restored").prints("m01: has not reported")
 	})
 }

@@ -209,7 +209,7 @@ func TestRecoverNamesTheMachinesThatMayStillRunASchedule(t *testing.T) {
 		f.root.sees("recover", "patch to be stopped")
 		f.low.Down()
 
-		f.root.do("recover --confirm --force").prints("MAY RUN on low-1")
+		f.root.ends(3, "recover --confirm --force").prints("patch stopped on m01:", "MAY RUN on low-1")
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
@@ -229,11 +230,20 @@ func (sv *Service) resume(ctx context.Context, c caller.Caller, state *apipb.Rec
 	if sv.Parent != nil {
 		sv.Background.Go(sv.Tree.CancelEndedOrders)
 	} else if mayRun := sv.Certs.Schedules.StopRestored(ctx); len(mayRun) > 0 {
-		state.Effects = append(state.Effects, &apipb.RestoreEffect{
-			Kind: "schedule", State: "unconfirmed", Machines: target.Fold(mayRun),
-		})
+		state.Effects = markUnconfirmed(state.Effects, mayRun)
 	}
 	return nil
+}
+
+// markUnconfirmed moves some sorted machines from the stopped schedules to an effect of their own.
+func markUnconfirmed(effects []*apipb.RestoreEffect, mayRun []string) []*apipb.RestoreEffect {
+	for _, e := range effects {
+		if e.Kind == "schedule" && e.Name != "" {
+			machines, _ := target.Unfold(e.Machines) // The scheduler has folded them.
+			e.Machines = target.Fold(nameset.Subtract(nameset.Sort(machines), mayRun))
+		}
+	}
+	return append(effects, &apipb.RestoreEffect{Kind: "schedule", State: "unconfirmed", Machines: target.Fold(mayRun)})
 }
 
 // endHeld cancels the held jobs and revokes the held tokens, except those that root keeps.
