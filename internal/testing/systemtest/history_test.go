@@ -42,6 +42,17 @@ func (c *command) makesChange() *command {
 	return c.exits(0)
 }
 
+// endHold confirms a recovery while machines may be offline. It wants the status 3 exactly if one may run a schedule.
+func (u *user) endHold(flags ...string) *command {
+	u.t.Helper()
+	c := u.try("recover --confirm --force", flags...)
+	<-c.done
+	if strings.Contains(c.out.String(), "MAY RUN") {
+		return c.exits(3).prints("recovered\n")
+	}
+	return c.exits(0)
+}
+
 // sees repeats a command until it prints a text.
 func (u *user) sees(line, text string) (c *command) {
 	u.t.Helper()

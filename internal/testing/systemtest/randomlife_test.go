@@ -388,7 +388,7 @@ func (l *life) confirm(s *site, flags ...string) {
 		_, file := l.token("recover.token", "--role", "overlord", "--name", "low")
 		flags = append(flags, "--token-file", file)
 	}
-	s.root.do("recover --confirm --force", flags...)
+	s.root.endHold(flags...)
 }
 
 // completeRecoveries does what status asks for when a machine returns that missed a recovery.

@@ -153,7 +153,7 @@ func (u *unattended) checkRestoreBringsNobodyBack() {
 	u.shell(putBackByHand)
 	u.up("--autosign", "nobody") // The rule would admit any machine of that name.
 	u.awaitHold()
-	u.root.do("recover --confirm --force")
+	u.root.endHold()
 
 	u.minion("m4")
 	u.until("m4 waits for an operator", func() bool { return u.waiting()["m4"] != "" })

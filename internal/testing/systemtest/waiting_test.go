@@ -165,7 +165,7 @@ var changes = []change{
 			f.answers()
 			f.until("low is back", func() bool { return f.machine("low").GetConnected() })
 			f.awaitSessions(f.where(func(m *member) bool { return m.place == connected }), true)
-			f.root.do("recover --confirm --force --keep " + busy)
+			f.root.endHold("--keep", busy)
 			return nil
 		},
 	},

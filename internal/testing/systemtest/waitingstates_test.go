@@ -267,7 +267,7 @@ func (x *stateTrial) endHold(keepsJobs bool) {
 		_, file := x.token("recover.token", "--role", "overlord", "--name", "low")
 		flags = append(flags, "--token-file", file)
 	}
-	x.at.root.do("recover --confirm --force", flags...)
+	x.at.root.endHold(flags...)
 }
 
 // isOnMachine reports whether a machine has work, and means to go on with it.
