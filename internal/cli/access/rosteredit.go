@@ -124,7 +124,7 @@ func (p *proposal) proposeFile(ctx context.Context, file string) error {
 		}
 		return p.a.reportVersion(nil, old)
 	}
-	if err := policy.CheckApprovers(given.Policy); err != nil {
+	if err := policy.CheckApprovers(given.Policy, old.Policy); err != nil {
 		return cli.Usagef("%v", err)
 	}
 	return p.proposeText(ctx, text)

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -17,8 +18,15 @@ func (p *Policy) listLimitedApprovers(l *line) []string {
 }
 
 // CheckApprovers refuses a roster's line that demands approvals, but names no approvers. It is for new texts: a signed
-// version keeps its meaning.
-func CheckApprovers(p *Policy) error {
+// version keeps its meaning. An edit that changes no line and adds nobody passes, so that a key can be removed at once.
+func CheckApprovers(p, previous *Policy) error {
+	isSame := func(a, b line) bool { return maps.Equal(a.written, b.written) }
+	keepsLines := slices.EqualFunc(p.lines, previous.lines, isSame)
+	isNew := func(person string) bool { return !slices.Contains(previous.members.People, person) }
+	if keepsLines && !slices.ContainsFunc(p.members.People, isNew) {
+		return nil
+	}
+
 	for i := range p.lines {
 		if l := &p.lines[i]; l.approvals > 0 && l.approvers == nil {
 			return fmt.Errorf("line %d lists no approvers, so anybody in the roster could approve, even a CI job; add "+

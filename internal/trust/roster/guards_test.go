@@ -43,8 +43,15 @@ func TestUnexpectedApproverIsNamedButStillCounts(t *testing.T) {
 		if got := allows(v, vouch(v, roster.Order, "alice "+tt.person), "db1 command.run"); got != tt.counts {
 			t.Errorf("%s: the approval of %s counts: %t", line, tt.person, got)
 		}
-		if err := policy.CheckApprovers(v.Policy); (err != nil) != tt.isRefused {
-			t.Errorf("CheckApprovers(%s) = %v; want it refused: %t", line, err, tt.isRefused)
+		otherLine := rt.First(roster.DigestOf(nil), "{teams: ops, methods: '*', targets: '*'}", tt.person)
+		withoutPerson := rt.First(roster.DigestOf(nil), strings.Replace(line, ","+tt.person, "", 1))
+		for _, previous := range []*roster.Version{otherLine, withoutPerson} {
+			if err := policy.CheckApprovers(v.Policy, previous.Policy); (err != nil) != tt.isRefused {
+				t.Errorf("CheckApprovers(%s) = %v; want it refused: %t", line, err, tt.isRefused)
+			}
+		}
+		if err := policy.CheckApprovers(withoutPerson.Policy, v.Policy); err != nil {
+			t.Errorf("with %s, the removal of %s is refused: %v", line, tt.person, err)
 		}
 	}
 }
