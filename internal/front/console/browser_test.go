@@ -161,7 +161,8 @@ func evaluate[T any](b *tab, script string) T {
 func (b *tab) enter(link string) {
 	b.t.Helper()
 	b.site = strings.Split(link, "/enter")[0]
-	evaluate[bool](b, fmt.Sprintf("location.href = %q, true", link))
+	// The page that is left may be an overview too, so it loses its heading.
+	evaluate[bool](b, fmt.Sprintf(`document.querySelector("h1")?.remove(), location.href = %q, true`, link))
 	b.await("h1", "Overview")
 }
 
