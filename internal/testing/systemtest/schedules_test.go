@@ -98,10 +98,10 @@ func (y *nightly) makeTrouble(after int) {
 		})
 	case 9, 10:
 		y.clocks[1].Wrong(map[int]time.Duration{9: 240 * time.Hour, 10: -30 * time.Hour}[after])
-		y.root.sees("events --open", "schedules are on hold")
+		y.root.sees("events --open", "schedules do not run")
 		y.clocks[1].Wrong(0)
 		y.until("m02 trusts its clock", func() bool {
-			return !strings.Contains(y.root.run("events", "--open").out.String(), "schedules are on hold")
+			return !strings.Contains(y.root.run("events", "--open").out.String(), "schedules do not run")
 		})
 	case 11:
 		y.switchOff("m03")
