@@ -47,28 +47,16 @@ func (jm *Manager) auditStop(ctx context.Context, note *unstoredstops.Note, reco
 	return jm.Storage.RetryStop(note, func(ctx context.Context) error { return jm.Storage.Record(ctx, record) })(ctx)
 }
 
-// answerStop is StopForParent, unless the order is doubted. It records new refusals, so that machines witness them.
-func (jm *Manager) answerStop(ctx context.Context, raw []byte) (out session.StopResult, _ error) {
-	var in session.StopArgs
-	_ = json.Unmarshal(raw, &in) // StopForParent checks the arguments.
-	id, _ := call.ParseJobID(in.Job)
-	countRefused := func() (n int) {
-		jm.stops.with(id, func(st *stop) { n = len(st.why) })
-		return n
-	}
-
-	before := countRefused()
+// answerStop is StopForParent, unless the order is doubted.
+func (jm *Manager) answerStop(ctx context.Context, raw []byte) (session.StopResult, error) {
 	out, err := jm.StopForParent(ctx, jm.Parent.Name, raw)
 	if err != nil {
 		return out, err
 	}
-	if countRefused() > before && !isCancellation(in.Refused) {
-		record := &auditpb.Record{Actor: jm.Actor(), Action: "parent.refusal", Subject: id.String()}
-		if err := jm.auditStop(ctx, nil, record); err != nil {
-			return out, err
-		}
-	}
 
+	var in session.StopArgs
+	_ = json.Unmarshal(raw, &in) // StopForParent has checked the arguments.
+	id, _ := call.ParseJobID(in.Job)
 	if isDoubted, err := jm.IsDoubted(ctx, id); !isDoubted {
 		return out, err
 	}

@@ -227,7 +227,7 @@ func (jm *Manager) cancelHeld(id call.JobID, halts bool) bool {
 }
 
 // refuseHeld is refuse for the copy of a held job. Any of its machines may have got the order since the backup.
-func (r *Running) refuseHeld(f recheck.Refusal) {
+func (r *Running) refuseHeld(f recheck.Refusal) (isNew bool) {
 	holders := make(map[string]string)
 	for _, m := range f.Machines {
 		if r.Run.Pending(m) {
@@ -235,5 +235,5 @@ func (r *Running) refuseHeld(f recheck.Refusal) {
 		}
 	}
 	f.Machines = slices.Sorted(maps.Keys(holders))
-	r.jm.tell(r.jm.stops.add(r.newStop(), f, holders))
+	return r.addStop(f, holders)
 }

@@ -8,16 +8,13 @@ import (
 
 	"connectrpc.com/connect"
 
-	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/overlord/permissions/recheck"
 	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/directory"
-	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
-	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
@@ -28,7 +25,6 @@ import (
 	"dominion/internal/work/maintenance"
 	"dominion/internal/work/steps"
 	"dominion/module"
-	"dominion/target"
 )
 
 // kindOf returns the kind of work that the calls of an order are while they wait.
@@ -233,10 +229,9 @@ func (r *Running) whyNot(machine string) error {
 
 // refuse ends the calls that nobody else has, and has the other machines told. The job's remaining machines go on.
 // A refusal stays, even if its ground is gone before the machine hears of it.
-func (r *Running) refuse(f recheck.Refusal) {
+func (r *Running) refuse(f recheck.Refusal) (isNew bool) {
 	if r.isHeldCopy {
-		r.refuseHeld(f)
-		return
+		return r.refuseHeld(f)
 	}
 
 	r.sending.Lock() // A call must not overtake the message that stops it.
@@ -262,15 +257,23 @@ func (r *Running) refuse(f recheck.Refusal) {
 	}
 	if len(refused) > 0 {
 		f.Machines = refused
-		r.jm.tell(r.jm.stops.add(r.newStop(), f, holders))
+		isNew = r.addStop(f, holders)
 	}
 	if !f.Unreachable {
-		return
+		return isNew
 	}
 	for m := range holders {
 		detail := f.Why.Detail + " after the call may have reached it; whether the call ran is not known"
 		r.Run.End(m, call.Result{Code: call.SessionLost, Detail: detail})
 	}
+	return isNew
+}
+
+// addStop notes a refusal, and has the peers of holders told.
+func (r *Running) addStop(f recheck.Refusal, holders map[string]string) (isNew bool) {
+	news := r.jm.stops.add(r.newStop(), f, holders)
+	r.jm.tell(news)
+	return news.isNew
 }
 
 func (r *Running) newStop() stopHead {
@@ -305,53 +308,6 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 			jm.stops.markClosed(j.ID)
 		}
 	}
-}
-
-// MaxRefusals bounds the reasons in one message of the parent.
-const MaxRefusals = 64
-
-// Inherit applies the refusals of the parent to a job that came from it.
-func (r *Running) Inherit(refusals []*fleetpb.Refusal) {
-	for _, f := range refusals {
-		at, _, err := r.Run.Plan.Find(f.Machines)
-		code := call.Code(f.Code)
-		if err != nil || code == call.Cancelled && f.Detail != recheck.ErrHalted.Detail && !f.Cleanup {
-			continue
-		}
-		if code != call.Revoked && code != call.Cancelled {
-			code = call.Denied
-		}
-		machines := make([]string, len(at))
-		for k, i := range at {
-			machines[k] = r.Run.Plan.Machines()[i]
-		}
-		why := &call.Error{Code: code, Detail: truncate.Line(f.Detail, maxReason)}
-		r.refuse(recheck.Refusal{Machines: machines, Why: why, AllowsCleanup: f.Cleanup})
-	}
-	if len(refusals) > 0 {
-		r.jm.keepStops()
-	}
-}
-
-// NotRefused returns the machines of a plan that the parent has not refused.
-func NotRefused(p *job.Plan) []string {
-	left := p.Machines()
-	for _, f := range p.Refused {
-		if gone, err := target.Expand(f.Machines); err == nil && call.Code(f.Code) != call.Cancelled {
-			left = storage.Without(slices.Clone(left), gone)
-		}
-	}
-	return left
-}
-
-// StopInherited stops all jobs that came from the parent, which has revoked this overlord.
-func (jm *Manager) StopInherited() {
-	for _, r := range jm.listReviewed() {
-		if r.Run.Plan.Part {
-			r.refuse(recheck.Refusal{Machines: r.Run.Plan.Machines(), Why: recheck.ErrOverlordRevoked})
-		}
-	}
-	jm.keepStops()
 }
 
 // awaitUntil polls until done reports true, limit has passed or ctx ends.

@@ -297,6 +297,27 @@ func TestRefusalsOfTheParentAreAppliedAndStored(t *testing.T) {
 	})
 }
 
+func TestNewRefusalOfTheParentIsAuditedOnce(t *testing.T) {
+	onRig(t, func(t *testing.T, g *rig) {
+		id := g.start(order{to: "m[1,2]", wait: true, fromParent: true}).Run.Plan.ID
+		for i, machine := range []string{"m1", "m2"} { // The second refusal closes the job, and its stop is dropped.
+			for range 2 { // The parent repeats itself.
+				_, err := g.stopFromParent(id, call.Denied, machine)
+				g.must(err)
+			}
+			if n := g.audited("parent.refusal", id); n != i+1 {
+				t.Errorf("after the refusal of %s, %d are audited; want %d", machine, n, i+1)
+			}
+		}
+
+		cancelled := g.start(order{to: "m1", wait: true, fromParent: true}).Run.Plan.ID
+		_, err := g.stopFromParent(cancelled, call.Cancelled, "m1")
+		if g.must(err); g.audited("parent.refusal", cancelled) != 0 {
+			t.Error("a cancellation is also audited as a refusal")
+		}
+	})
+}
+
 func TestRefusalOutlastsItsGroundAndARestart(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		p := g.stored(order{to: "m[1,2]", wait: true})

@@ -121,6 +121,7 @@ type stopTable struct {
 type stopNews struct {
 	stop  *stop
 	peers map[string][]string
+	isNew bool // isNew reports whether add has changed the reason of a machine, even of one that nobody must be told of.
 }
 
 // add records that machines are refused, of which holders may have the order. It returns those that are new.
@@ -132,7 +133,7 @@ func (t *stopTable) add(head stopHead, f recheck.Refusal, holders map[string]str
 		st = &stop{stopHead: head, why: make(map[string]stopReason), open: make(map[string]string)}
 		t.putLocked(st)
 	}
-	news, now, cancel := stopNews{st, make(map[string][]string)}, time.Now(), f.Why.Code == call.Cancelled
+	news, now, cancel := stopNews{stop: st, peers: make(map[string][]string)}, time.Now(), f.Why.Code == call.Cancelled
 	hasSteps := head.Method == steps.Method
 	for _, m := range f.Machines {
 		old, known := st.why[m]
@@ -144,6 +145,7 @@ func (t *stopTable) add(head stopHead, f recheck.Refusal, holders map[string]str
 			continue
 		}
 		st.why[m], st.dirty = next, true
+		news.isNew = true
 		if peer, holds := holders[m]; holds {
 			st.open[m], st.since = peer, now
 			news.peers[peer] = append(news.peers[peer], m)
@@ -228,7 +230,7 @@ func (t *stopTable) unconfirmed(keep func(st *stop, peer string) bool) (out []st
 			}
 		}
 		if len(peers) > 0 {
-			out = append(out, stopNews{st, peers})
+			out = append(out, stopNews{stop: st, peers: peers})
 		}
 	}
 	return out

@@ -5,8 +5,9 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -167,21 +168,23 @@ func (jm *Manager) StopForParent(ctx context.Context, parent string, raw []byte)
 			MaxRefusals)
 	}
 	var known []string
-	var stopping sync.WaitGroup // No stage of the order may wait for the write of another.
+	var stopping errgroup.Group // No stage of the order may wait for the write of another.
 	depth := 1
 	for _, r := range append(jm.Table.Of(order), jm.listHeldOf(order)...) {
 		if !r.Run.Plan.Part {
 			continue
 		}
-		stopping.Go(func() {
+		stopping.Go(func() error {
 			if isCancellation(in.Refused) {
 				jm.Withdraw(r, parent)
 			}
-			r.Inherit(refusalsPB(in.Refused))
+			return r.TakeRefusals(ctx, refusalsPB(in.Refused))
 		})
 		known, depth = append(known, r.Run.Plan.Machines()...), max(depth, len(r.Run.Plan.Via))
 	}
-	stopping.Wait()
+	if err := stopping.Wait(); err != nil {
+		return out, err
+	}
 
 	if len(known) == 0 && isCancellation(in.Refused) {
 		if known, err = jm.withdrawClosed(ctx, order, parent); err != nil {

@@ -111,7 +111,7 @@ func (jm *Manager) groupByCause(news []stopNews) (out [causes][]stopNews) {
 			peers := maps.Clone(n.peers)
 			maps.DeleteFunc(peers, func(peer string, _ []string) bool { return findCause(peer) != cause })
 			if len(peers) > 0 {
-				out[cause] = append(out[cause], stopNews{n.stop, peers})
+				out[cause] = append(out[cause], stopNews{stop: n.stop, peers: peers})
 			}
 		}
 	}

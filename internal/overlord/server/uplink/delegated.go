@@ -100,7 +100,7 @@ func (l *Link) serveDelegation(ctx context.Context, d agent.Delegation) (events 
 		return nil, err
 	}
 	if r != nil {
-		r.Inherit(req.Refused)
+		_ = r.TakeRefusals(answering, req.Refused) // They are in force, and their record is tried again.
 		if req.Cancel {
 			l.Jobs.Withdraw(r, d.Parent)
 		} else {
