@@ -137,6 +137,35 @@ func TestLateResultClosesTheEvent(t *testing.T) {
 	})
 }
 
+func TestLateFailureCountsAfterTheScheduleHasStopped(t *testing.T) {
+	wantCounts := func(s *site, want call.Counts) {
+		for range 2 { // The machine repeats itself.
+			s.report("m2", "m2", call.Failed)
+			if got := s.find("ping").book.Load().Closed[0].Counts; got != want {
+				s.t.Errorf("counts %+v; want %+v", got, want)
+			}
+		}
+	}
+	t.Run("the machine was counted as skipped", func(t *testing.T) {
+		withSite(t, func(_ *testing.T, s *site) {
+			s.pass(day)
+			s.report("m1", "m1", call.OK)
+			s.endPing(stopped)
+			s.pass(time.Hour)
+			wantCounts(s, call.Counts{Targeted: 2, Answered: 1, Failed: 1})
+		})
+	})
+	t.Run("the run did not expect the machine", func(t *testing.T) {
+		withSite(t, func(_ *testing.T, s *site) {
+			s.endPing(stopped)
+			s.pass(day)
+			s.report("m1", "m1", call.OK)
+			s.pass(time.Hour)
+			wantCounts(s, call.Counts{Targeted: 2, Answered: 1, Failed: 1})
+		})
+	})
+}
+
 func (s *site) wantNotice(state, notice string) {
 	s.t.Helper()
 	if got := s.find("ping").State; got != state || !strings.Contains(fmt.Sprint(s.Notices()), notice) {

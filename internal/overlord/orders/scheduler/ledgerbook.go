@@ -50,19 +50,27 @@ func (b *book) addClosed(total summary, missing []string) {
 	}
 }
 
-// countLate corrects the summary of a run that machines have not missed after all.
-func (e *entry) countLate(results []schedules.Run) {
+// countLate corrects the summaries of closed runs. standIns has what they have counted for the machines so far.
+func (e *entry) countLate(results []schedules.Run, standIns map[string]call.Status) {
 	b := e.copyBook()
 	var back []string
 	for _, r := range results {
-		back = append(back, r.Machine)
-		if at := slices.IndexFunc(b.Closed, func(s summary) bool { return s.Slot.Equal(r.Slot) }); at >= 0 {
-			s := &b.Closed[at]
-			s.Counts.Unreachable--
-			if s.add(r); s.Counts.Unreachable == 0 {
-				b.Missed--
-			}
+		counted, wasCounted := standIns[r.Machine]
+		if wasCounted && counted == call.Unreachable {
+			back = append(back, r.Machine)
 		}
+		at := slices.IndexFunc(b.Closed, func(s summary) bool { return s.Slot.Equal(r.Slot) })
+		if at < 0 {
+			continue
+		}
+
+		s := &b.Closed[at]
+		b.Missed -= min(s.Counts.Unreachable, 1)
+		if wasCounted {
+			s.Counts.Add(counted, -1)
+		}
+		s.add(r)
+		b.Missed += min(s.Counts.Unreachable, 1)
 	}
 	slices.Sort(back)
 	b.Missing = target.Fold(nameset.Subtract(unfold(b.Missing), back))
@@ -92,17 +100,21 @@ func resultOf(r schedules.Run) call.Result {
 	})
 }
 
+// countAs returns the status of a result in a summary, where Unreachable means missed.
+func countAs(status call.Status, code call.Code) call.Status {
+	if code == call.Expired {
+		return call.Unreachable
+	}
+	return status
+}
+
 // isMissed reports whether a machine has not run a slot, and had no maintenance to excuse that.
 func isMissed(r schedules.Run) bool {
-	return r.Code == call.Expired || resultOf(r).Status() == call.Unreachable
+	return countAs(resultOf(r).Status(), r.Code) == call.Unreachable
 }
 
 func (s *summary) add(r schedules.Run) {
-	if isMissed(r) {
-		s.Counts.Unreachable++
-	} else {
-		s.Counts.Add(resultOf(r).Status(), 1)
-	}
+	s.Counts.Add(countAs(resultOf(r).Status(), r.Code), 1)
 	if r.Changed {
 		s.Changed++
 	}

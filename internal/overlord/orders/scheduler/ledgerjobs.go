@@ -200,19 +200,9 @@ func foldResults(results []schedules.Run) (groups []job.Group, names []string, c
 // addLate adds results to a closed job, except those that it has. A machine repeats one whose receipt got lost.
 func (l *ledger) addLate(ctx context.Context, e *entry, all []schedules.Run) error {
 	id := e.JobOf(all[0].Slot)
-	missing, late, err := l.Storage.DB.Unheard(ctx, id)
+	fresh, standIns, err := l.findFresh(ctx, id, all)
 	if err != nil {
 		return err
-	}
-	fresh := slices.DeleteFunc(slices.Clone(all), func(r schedules.Run) bool { return target.Contains(late, r.Machine) })
-	for g, err := range l.Storage.DB.Results(ctx, id, 0) {
-		if err != nil {
-			return err
-		}
-		isStandIn := g.Code == call.NoAnswer || g.Code == call.Stopped || g.Cause == call.Restored
-		fresh = slices.DeleteFunc(fresh, func(r schedules.Run) bool {
-			return target.Contains(g.Folded, r.Machine) && (g.Code == r.Code || !isStandIn)
-		})
 	}
 	if err := l.raiseEvents(ctx, e, fresh); err != nil {
 		return err
@@ -226,6 +216,40 @@ func (l *ledger) addLate(ctx context.Context, e *entry, all []schedules.Run) err
 	}); err != nil {
 		return err
 	}
-	e.countLate(slices.DeleteFunc(fresh, func(r schedules.Run) bool { return !target.Contains(missing, r.Machine) }))
+	e.countLate(fresh, standIns)
 	return nil
+}
+
+// findFresh returns the results that a closed job lacks, and what it has instead for their machines, if anything.
+func (l *ledger) findFresh(
+	ctx context.Context, id call.JobID, all []schedules.Run,
+) (fresh []schedules.Run, standIns map[string]call.Status, err error) {
+	outcomes, err := l.Storage.DB.OutcomesWithLate(ctx, id, "")
+	if err != nil {
+		return nil, nil, err
+	}
+
+	hasLate := make(map[string]bool)
+	for _, o := range outcomes {
+		if o.IsLate {
+			hasLate[o.Names] = true
+		}
+	}
+	fresh = slices.DeleteFunc(slices.Clone(all), func(r schedules.Run) bool { return hasLate[r.Machine] })
+
+	standIns = make(map[string]call.Status)
+	for g, err := range l.Storage.DB.Results(ctx, id, 0) {
+		if err != nil {
+			return nil, nil, err
+		}
+		isStandIn := g.Code == call.NoAnswer || g.Code == call.Stopped || g.Cause == call.Restored
+		fresh = slices.DeleteFunc(fresh, func(r schedules.Run) bool {
+			if !target.Contains(g.Folded, r.Machine) {
+				return false
+			}
+			standIns[r.Machine] = countAs(g.Status, g.Code)
+			return g.Code == r.Code || !isStandIn
+		})
+	}
+	return fresh, standIns, nil
 }
