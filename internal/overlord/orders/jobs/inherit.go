@@ -22,7 +22,8 @@ func (r *Running) Inherit(refusals []*fleetpb.Refusal) (hasNews bool) {
 	for _, f := range refusals {
 		at, _, err := r.Run.Plan.Find(f.Machines)
 		code := call.Code(f.Code)
-		if err != nil || code == call.Cancelled && f.Detail != recheck.ErrHalted.Detail && !f.Cleanup {
+		isPlainCancellation := code == call.Cancelled && f.Detail != recheck.ErrHalted.Detail && !f.Cleanup
+		if err != nil || isPlainCancellation {
 			continue
 		}
 		if code != call.Revoked && code != call.Cancelled {

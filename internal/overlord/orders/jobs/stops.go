@@ -133,7 +133,9 @@ func (t *stopTable) add(head stopHead, f recheck.Refusal, holders map[string]str
 		st = &stop{stopHead: head, why: make(map[string]stopReason), open: make(map[string]string)}
 		t.putLocked(st)
 	}
-	news, now, cancel := stopNews{stop: st, peers: make(map[string][]string)}, time.Now(), f.Why.Code == call.Cancelled
+	news := stopNews{stop: st, peers: make(map[string][]string)}
+	now := time.Now()
+	cancel := f.Why.Code == call.Cancelled
 	hasSteps := head.Method == steps.Method
 	for _, m := range f.Machines {
 		old, known := st.why[m]
