@@ -269,6 +269,18 @@ func (v *View) group(g *client.Group) error {
 		v.Folder.Add(g)
 		return v.App.Flush()
 	}
+	if err := v.writeDocuments(g); err != nil {
+		return err
+	}
+	if g.Status != call.Answered {
+		g.Output = nil // the final message needs only names and reasons
+		v.Folder.Add(g)
+	}
+	return v.App.Flush()
+}
+
+// writeDocuments writes the results of a group, or keeps them for the end.
+func (v *View) writeDocuments(g *client.Group) error {
 	for doc := range v.Results.Split(g) {
 		if v.App.CSV {
 			doc.Warning = "" // Its column would move those of the result, and standard error has it too.
@@ -281,11 +293,7 @@ func (v *View) group(g *client.Group) error {
 			return err
 		}
 	}
-	if g.Status != call.Answered {
-		g.Output = nil // the final message needs only names and reasons
-		v.Folder.Add(g)
-	}
-	return v.App.Flush()
+	return nil
 }
 
 // end shows the buffered results. It returns an error unless the answer of every machine is here.
@@ -296,6 +304,12 @@ func (v *View) end(job *client.Job, why string, isOpen bool) error {
 			return err
 		}
 	}
+	if v.App.Output != cli.OutText {
+		if err := v.writeDocuments(order.GroupUnexpected(job, v.Results.Late)); err != nil {
+			return err
+		}
+	}
+
 	groups := v.Folder.Groups()
 	switch v.App.Output {
 	case cli.OutJSON:

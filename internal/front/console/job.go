@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -177,24 +176,35 @@ func (c *Console) showOutput(ctx context.Context, r *request) (view, error) {
 	if err != nil {
 		return v, err
 	}
-	job, err := c.conn.Watch(ctx, info.ID, client.WatchOptions{Now: true, Reconnect: -1})
+	g := late[name]
+	if g == nil {
+		if g, err = c.findGroupOf(ctx, info.ID, name); err != nil {
+			return v, err
+		}
+	}
+
+	status, reason := phrase.ForPeople.Result(g.Status, g.Code, g.Detail)
+	v.data = map[string]any{"Info": info, "Answer": answer{
+		First: name, Status: status, Reason: reason, Cut: g.Cut,
+		Lines: markLines(ui.LinesOf(info.Method)(g.Output), false),
+	}}
+	return v, nil
+}
+
+// findGroupOf returns the group of a job that has a machine.
+func (c *Console) findGroupOf(ctx context.Context, id call.JobID, name string) (*client.Group, error) {
+	job, err := c.conn.Watch(ctx, id, client.WatchOptions{Now: true, Reconnect: -1})
 	if err != nil {
-		return v, err
+		return nil, err
 	}
 	defer job.Close()
 	for e, err := range job.Events() {
 		if err != nil {
-			return v, err
+			return nil, err
 		}
 		if g, ok := e.(*client.Group); ok && slices.Contains(g.Names, name) {
-			g = cmp.Or(late[name], g)
-			status, reason := phrase.ForPeople.Result(g.Status, g.Code, g.Detail)
-			v.data = map[string]any{"Info": info, "Answer": answer{
-				First: name, Status: status, Reason: reason, Cut: g.Cut,
-				Lines: markLines(ui.LinesOf(info.Method)(g.Output), false),
-			}}
-			return v, nil
+			return g, nil
 		}
 	}
-	return v, call.Errorf(call.NotFound, "the job has no result for %q", name)
+	return nil, call.Errorf(call.NotFound, "the job has no result for %q", name)
 }

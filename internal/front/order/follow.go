@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"maps"
 	"slices"
 
 	"dominion/call"
@@ -105,4 +106,17 @@ func LateResults(ctx context.Context, conn *client.Conn, info *client.JobInfo) (
 		}
 	}
 	return late, err
+}
+
+// GroupUnexpected returns a stand-in for the machines that have only a late result. A scheduled run does not wait for
+// a machine on which its schedule should have stopped. The group may be empty.
+func GroupUnexpected(job *client.Job, late map[string]*client.Group) *client.Group {
+	unexpected := maps.Clone(late)
+	for _, name := range job.Names {
+		delete(unexpected, name)
+	}
+	return &client.Group{
+		Names: slices.Sorted(maps.Keys(unexpected)), Status: call.Unreachable, Code: call.NoAnswer,
+		Detail: "the job did not wait for this machine",
+	}
 }

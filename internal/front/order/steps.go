@@ -165,16 +165,22 @@ func (s *Sender) foldUnanswered(
 	}
 	defer job.Close()
 	var folder client.Folder
+	fold := func(g *client.Group) {
+		for _, name := range g.Names {
+			own := *cmp.Or(late[name], g)
+			isWanted := only[name] || (only == nil && own.Status != call.Answered)
+			if isWanted {
+				own.Names = []string{name}
+				folder.Add(&own)
+			}
+		}
+	}
 	_, err = Follow(job, func(e client.Event) error {
 		if g, ok := e.(*client.Group); ok {
-			for _, name := range g.Names {
-				if own := *cmp.Or(late[name], g); only[name] || only == nil && own.Status != call.Answered {
-					own.Names = []string{name}
-					folder.Add(&own)
-				}
-			}
+			fold(g)
 		}
 		return nil
 	})
+	fold(GroupUnexpected(job, late))
 	return folder.Groups(), err
 }

@@ -175,7 +175,7 @@ func TestCancellationIsKeptUntilItsMachineReturns(t *testing.T) {
 		s.root.sees("status", "m01 may still run the stopped job")
 		heal()
 		s.bubble.Pass(2 * time.Minute)
-		s.root.try("job results -o jsonl "+job).prints(`"late"`, "cancelled")
+		s.root.try("job results -o jsonl "+job).prints(`"late"`, "cancelled").lacks("did not wait")
 		s.root.try("status").lacks("may still run")
 	})
 }

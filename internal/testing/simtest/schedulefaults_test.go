@@ -3,12 +3,14 @@ package simtest
 import (
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"dominion/internal/minion"
 	"dominion/internal/overlord/shared/settings"
+	"dominion/internal/testing/fleettest/memnet"
 )
 
 // period is the time between two slots. It is short, because each idle minute costs CPU time.
@@ -268,5 +270,31 @@ func TestHeldSubPassesOnlyTheBrakes(t *testing.T) {
 		f.wantScheduledRuns(kept, 3)
 		bad.once(0)
 		fresh.once(0)
+	})
+}
+
+func TestRunAfterARemovalShowsTheMachineThatReportsLast(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		f := startScheduledFleet(s)
+		f.root.do("schedule set patch * --every " + period.String() + " -- false")
+		f.awaitLogged("schedule taken", 1)
+		healFirst := f.agents[0].Host.Cut(memnet.Silence)
+		healLast := f.agents[1].Host.Cut(memnet.Silence)
+		f.root.ends(3, "schedule remove patch")
+		f.passToSlot()
+		f.bubble.Pass(10 * time.Second)
+
+		healFirst()
+		listed := f.root.sees("job list -o json", `"job"`).out.String()
+		job := regexp.MustCompile(`"job": ?"([^"]+)"`).FindStringSubmatch(listed)[1]
+		healLast()
+		f.root.sees("schedule show patch", "2 failed")
+		for _, format := range []string{"text", "json", "jsonl", "csv"} {
+			f.root.ends(3, "job results "+job+" -o "+format).prints("m01", "low-1")
+		}
+		f.root.try("job results -o jsonl " + job).prints(`"late":{"machine":"low-1","status":"failed"`)
+
+		steps := f.write("steps.yaml", "- run: [false]\n")
+		f.root.try("job rerun --from-failed --delegate --steps " + steps + " " + job).tells("from step 1: low-1,m01")
 	})
 }
