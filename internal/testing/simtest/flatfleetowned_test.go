@@ -172,7 +172,7 @@ func (tr *trial) playOwnedLine(line string) outcome {
 	how, rest, _ := strings.Cut(line, ": ")
 	switch how {
 	case "wait":
-		tr.bubble.Pass(newsTime)
+		tr.bubble.Pass(2 * newsTime) // site3 is two levels below the top.
 		return outcome{line: line}
 	case "waiting":
 		tr.overlords[home].minion(rest)

@@ -175,6 +175,9 @@ func (o *randomOrders) check() {
 	o.startAgents()
 	o.bubble.Pass(15 * time.Minute) // Kept jobs finish, and late results arrive.
 
+	// A machine that was offline during the recovery may remember more lost records, and refuses orders until then.
+	o.root.try("recover --confirm")
+
 	for _, order := range o.orders {
 		shown := o.root.try("job show " + order.job)
 		if strings.Contains(shown.err.String(), "no job") { // It was given after the backup.
