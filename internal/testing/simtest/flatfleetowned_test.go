@@ -36,7 +36,8 @@ var ownedComparisons = []comparison{
 		"home: group add $ID $MACHINE", "above: group add $ID $MACHINE", "group add $ID $MACHINE,web9",
 		"fails: group remove $ID $MACHINE", "group show $ID -o json",
 		"home: group add $ID $MACHINE", "fails: group remove $ID '*!web9'", "group show $ID -o json",
-		"home: group add $ID $MACHINE", "wait", "leaves: group set $ID web9", "group show $ID -o json",
+		"home: group add $ID $MACHINE", "wait", "wait", // group set asks no site, and site3 is two levels down.
+		"leaves: group set $ID web9", "group show $ID -o json",
 		"fails: group delete $ID", "group list -o json", "group delete $ID",
 		"home: group set $ID $MACHINE", "fails: group delete $ID", "group list -o json",
 	}},
@@ -172,7 +173,7 @@ func (tr *trial) playOwnedLine(line string) outcome {
 	how, rest, _ := strings.Cut(line, ": ")
 	switch how {
 	case "wait":
-		tr.bubble.Pass(2 * newsTime) // site3 is two levels below the top.
+		tr.bubble.Pass(newsTime)
 		return outcome{line: line}
 	case "waiting":
 		tr.overlords[home].minion(rest)

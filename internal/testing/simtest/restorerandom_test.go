@@ -176,7 +176,9 @@ func (o *randomOrders) check() {
 	o.bubble.Pass(15 * time.Minute) // Kept jobs finish, and late results arrive.
 
 	// A machine that was offline during the recovery may remember more lost records, and refuses orders until then.
-	o.root.try("recover --confirm")
+	if decode[struct{ Late []string }](o.root.try("recover -o json"))[0].Late != nil {
+		o.root.do("recover --confirm")
+	}
 
 	for _, order := range o.orders {
 		shown := o.root.try("job show " + order.job)
