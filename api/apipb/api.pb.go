@@ -122,7 +122,7 @@ func (x SetGroupRequest_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetGroupRequest_Mode.Descriptor instead.
 func (SetGroupRequest_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{53, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{55, 0}
 }
 
 type EnrolRequest struct {
@@ -465,6 +465,94 @@ func (x *AwaitChangeResponse) GetVersion() uint64 {
 	return 0
 }
 
+type AwaitSettledRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	OnlyTop       bool                   `protobuf:"varint,1,opt,name=only_top,json=onlyTop,proto3" json:"only_top,omitempty"` // wait only until the top has the machines of this site, if its link is up
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitSettledRequest) Reset() {
+	*x = AwaitSettledRequest{}
+	mi := &file_apipb_api_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitSettledRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitSettledRequest) ProtoMessage() {}
+
+func (x *AwaitSettledRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitSettledRequest.ProtoReflect.Descriptor instead.
+func (*AwaitSettledRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *AwaitSettledRequest) GetOnlyTop() bool {
+	if x != nil {
+		return x.OnlyTop
+	}
+	return false
+}
+
+type AwaitSettledResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	IsSettled     bool                   `protobuf:"varint,1,opt,name=is_settled,json=isSettled,proto3" json:"is_settled,omitempty"` // false if something did not answer within 5 s, or the changes did not stop
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitSettledResponse) Reset() {
+	*x = AwaitSettledResponse{}
+	mi := &file_apipb_api_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitSettledResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitSettledResponse) ProtoMessage() {}
+
+func (x *AwaitSettledResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitSettledResponse.ProtoReflect.Descriptor instead.
+func (*AwaitSettledResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AwaitSettledResponse) GetIsSettled() bool {
+	if x != nil {
+		return x.IsSettled
+	}
+	return false
+}
+
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// return only name, level, delegate, delegate_views, sub_overlords and strict_orders, which the overlord knows
@@ -477,7 +565,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_apipb_api_proto_msgTypes[5]
+	mi := &file_apipb_api_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +577,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[5]
+	mi := &file_apipb_api_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +590,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{5}
+	return file_apipb_api_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StatusRequest) GetBrief() bool {
@@ -578,7 +666,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_apipb_api_proto_msgTypes[6]
+	mi := &file_apipb_api_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +678,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[6]
+	mi := &file_apipb_api_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +691,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{6}
+	return file_apipb_api_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StatusResponse) GetName() string {
@@ -876,7 +964,7 @@ type CensusRequest struct {
 
 func (x *CensusRequest) Reset() {
 	*x = CensusRequest{}
-	mi := &file_apipb_api_proto_msgTypes[7]
+	mi := &file_apipb_api_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +976,7 @@ func (x *CensusRequest) String() string {
 func (*CensusRequest) ProtoMessage() {}
 
 func (x *CensusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[7]
+	mi := &file_apipb_api_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +989,7 @@ func (x *CensusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CensusRequest.ProtoReflect.Descriptor instead.
 func (*CensusRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{7}
+	return file_apipb_api_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CensusRequest) GetDelegate() bool {
@@ -933,7 +1021,7 @@ type Census struct {
 
 func (x *Census) Reset() {
 	*x = Census{}
-	mi := &file_apipb_api_proto_msgTypes[8]
+	mi := &file_apipb_api_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1033,7 @@ func (x *Census) String() string {
 func (*Census) ProtoMessage() {}
 
 func (x *Census) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[8]
+	mi := &file_apipb_api_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1046,7 @@ func (x *Census) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Census.ProtoReflect.Descriptor instead.
 func (*Census) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{8}
+	return file_apipb_api_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Census) GetDelegate() bool {
@@ -1010,7 +1098,7 @@ type MachineClass struct {
 
 func (x *MachineClass) Reset() {
 	*x = MachineClass{}
-	mi := &file_apipb_api_proto_msgTypes[9]
+	mi := &file_apipb_api_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1110,7 @@ func (x *MachineClass) String() string {
 func (*MachineClass) ProtoMessage() {}
 
 func (x *MachineClass) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[9]
+	mi := &file_apipb_api_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1123,7 @@ func (x *MachineClass) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineClass.ProtoReflect.Descriptor instead.
 func (*MachineClass) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{9}
+	return file_apipb_api_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MachineClass) GetNames() string {
@@ -1133,7 +1221,7 @@ type TreeSummary struct {
 
 func (x *TreeSummary) Reset() {
 	*x = TreeSummary{}
-	mi := &file_apipb_api_proto_msgTypes[10]
+	mi := &file_apipb_api_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1233,7 @@ func (x *TreeSummary) String() string {
 func (*TreeSummary) ProtoMessage() {}
 
 func (x *TreeSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[10]
+	mi := &file_apipb_api_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1246,7 @@ func (x *TreeSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeSummary.ProtoReflect.Descriptor instead.
 func (*TreeSummary) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{10}
+	return file_apipb_api_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TreeSummary) GetBelow() uint64 {
@@ -1222,7 +1310,7 @@ type TreeOverlord struct {
 
 func (x *TreeOverlord) Reset() {
 	*x = TreeOverlord{}
-	mi := &file_apipb_api_proto_msgTypes[11]
+	mi := &file_apipb_api_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1322,7 @@ func (x *TreeOverlord) String() string {
 func (*TreeOverlord) ProtoMessage() {}
 
 func (x *TreeOverlord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[11]
+	mi := &file_apipb_api_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1335,7 @@ func (x *TreeOverlord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeOverlord.ProtoReflect.Descriptor instead.
 func (*TreeOverlord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{11}
+	return file_apipb_api_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TreeOverlord) GetPath() string {
@@ -1307,7 +1395,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_apipb_api_proto_msgTypes[12]
+	mi := &file_apipb_api_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1407,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[12]
+	mi := &file_apipb_api_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1420,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{12}
+	return file_apipb_api_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Notice) GetSubject() string {
@@ -1376,7 +1464,7 @@ type CertificateEnd struct {
 
 func (x *CertificateEnd) Reset() {
 	*x = CertificateEnd{}
-	mi := &file_apipb_api_proto_msgTypes[13]
+	mi := &file_apipb_api_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1388,7 +1476,7 @@ func (x *CertificateEnd) String() string {
 func (*CertificateEnd) ProtoMessage() {}
 
 func (x *CertificateEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[13]
+	mi := &file_apipb_api_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1401,7 +1489,7 @@ func (x *CertificateEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateEnd.ProtoReflect.Descriptor instead.
 func (*CertificateEnd) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{13}
+	return file_apipb_api_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CertificateEnd) GetKind() string {
@@ -1467,7 +1555,7 @@ type Parent struct {
 
 func (x *Parent) Reset() {
 	*x = Parent{}
-	mi := &file_apipb_api_proto_msgTypes[14]
+	mi := &file_apipb_api_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1567,7 @@ func (x *Parent) String() string {
 func (*Parent) ProtoMessage() {}
 
 func (x *Parent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[14]
+	mi := &file_apipb_api_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1580,7 @@ func (x *Parent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parent.ProtoReflect.Descriptor instead.
 func (*Parent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{14}
+	return file_apipb_api_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Parent) GetName() string {
@@ -1549,7 +1637,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_apipb_api_proto_msgTypes[15]
+	mi := &file_apipb_api_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1649,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[15]
+	mi := &file_apipb_api_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1662,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{15}
+	return file_apipb_api_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ResolveRequest) GetTarget() string {
@@ -1692,7 +1780,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_apipb_api_proto_msgTypes[16]
+	mi := &file_apipb_api_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +1792,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[16]
+	mi := &file_apipb_api_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +1805,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{16}
+	return file_apipb_api_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ResolveResponse) GetNames() string {
@@ -1875,7 +1963,7 @@ type Maintenance struct {
 
 func (x *Maintenance) Reset() {
 	*x = Maintenance{}
-	mi := &file_apipb_api_proto_msgTypes[17]
+	mi := &file_apipb_api_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1887,7 +1975,7 @@ func (x *Maintenance) String() string {
 func (*Maintenance) ProtoMessage() {}
 
 func (x *Maintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[17]
+	mi := &file_apipb_api_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1900,7 +1988,7 @@ func (x *Maintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Maintenance.ProtoReflect.Descriptor instead.
 func (*Maintenance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{17}
+	return file_apipb_api_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Maintenance) GetMachines() string {
@@ -1960,7 +2048,7 @@ type MinionsRequest struct {
 
 func (x *MinionsRequest) Reset() {
 	*x = MinionsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[18]
+	mi := &file_apipb_api_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2060,7 @@ func (x *MinionsRequest) String() string {
 func (*MinionsRequest) ProtoMessage() {}
 
 func (x *MinionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[18]
+	mi := &file_apipb_api_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2073,7 @@ func (x *MinionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinionsRequest.ProtoReflect.Descriptor instead.
 func (*MinionsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{18}
+	return file_apipb_api_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MinionsRequest) GetTarget() string {
@@ -2049,7 +2137,7 @@ type MinionsResponse struct {
 
 func (x *MinionsResponse) Reset() {
 	*x = MinionsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[19]
+	mi := &file_apipb_api_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2149,7 @@ func (x *MinionsResponse) String() string {
 func (*MinionsResponse) ProtoMessage() {}
 
 func (x *MinionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[19]
+	mi := &file_apipb_api_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2162,7 @@ func (x *MinionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinionsResponse.ProtoReflect.Descriptor instead.
 func (*MinionsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{19}
+	return file_apipb_api_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MinionsResponse) GetMinions() []*Minion {
@@ -2132,7 +2220,7 @@ type Minion struct {
 
 func (x *Minion) Reset() {
 	*x = Minion{}
-	mi := &file_apipb_api_proto_msgTypes[20]
+	mi := &file_apipb_api_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2232,7 @@ func (x *Minion) String() string {
 func (*Minion) ProtoMessage() {}
 
 func (x *Minion) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[20]
+	mi := &file_apipb_api_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2245,7 @@ func (x *Minion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Minion.ProtoReflect.Descriptor instead.
 func (*Minion) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{20}
+	return file_apipb_api_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Minion) GetName() string {
@@ -2304,7 +2392,7 @@ type SetMinionRequest struct {
 
 func (x *SetMinionRequest) Reset() {
 	*x = SetMinionRequest{}
-	mi := &file_apipb_api_proto_msgTypes[21]
+	mi := &file_apipb_api_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2404,7 @@ func (x *SetMinionRequest) String() string {
 func (*SetMinionRequest) ProtoMessage() {}
 
 func (x *SetMinionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[21]
+	mi := &file_apipb_api_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2417,7 @@ func (x *SetMinionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMinionRequest.ProtoReflect.Descriptor instead.
 func (*SetMinionRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{21}
+	return file_apipb_api_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetMinionRequest) GetName() string {
@@ -2354,7 +2442,7 @@ type SetMinionResponse struct {
 
 func (x *SetMinionResponse) Reset() {
 	*x = SetMinionResponse{}
-	mi := &file_apipb_api_proto_msgTypes[22]
+	mi := &file_apipb_api_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2454,7 @@ func (x *SetMinionResponse) String() string {
 func (*SetMinionResponse) ProtoMessage() {}
 
 func (x *SetMinionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[22]
+	mi := &file_apipb_api_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2467,7 @@ func (x *SetMinionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMinionResponse.ProtoReflect.Descriptor instead.
 func (*SetMinionResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{22}
+	return file_apipb_api_proto_rawDescGZIP(), []int{24}
 }
 
 type ModulesRequest struct {
@@ -2391,7 +2479,7 @@ type ModulesRequest struct {
 
 func (x *ModulesRequest) Reset() {
 	*x = ModulesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[23]
+	mi := &file_apipb_api_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2403,7 +2491,7 @@ func (x *ModulesRequest) String() string {
 func (*ModulesRequest) ProtoMessage() {}
 
 func (x *ModulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[23]
+	mi := &file_apipb_api_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2416,7 +2504,7 @@ func (x *ModulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModulesRequest.ProtoReflect.Descriptor instead.
 func (*ModulesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{23}
+	return file_apipb_api_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ModulesRequest) GetName() string {
@@ -2440,7 +2528,7 @@ type ModulesResponse struct {
 
 func (x *ModulesResponse) Reset() {
 	*x = ModulesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[24]
+	mi := &file_apipb_api_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2540,7 @@ func (x *ModulesResponse) String() string {
 func (*ModulesResponse) ProtoMessage() {}
 
 func (x *ModulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[24]
+	mi := &file_apipb_api_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2553,7 @@ func (x *ModulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModulesResponse.ProtoReflect.Descriptor instead.
 func (*ModulesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{24}
+	return file_apipb_api_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ModulesResponse) GetModules() []byte {
@@ -2502,7 +2590,7 @@ type OfferedMethod struct {
 
 func (x *OfferedMethod) Reset() {
 	*x = OfferedMethod{}
-	mi := &file_apipb_api_proto_msgTypes[25]
+	mi := &file_apipb_api_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2514,7 +2602,7 @@ func (x *OfferedMethod) String() string {
 func (*OfferedMethod) ProtoMessage() {}
 
 func (x *OfferedMethod) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[25]
+	mi := &file_apipb_api_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2527,7 +2615,7 @@ func (x *OfferedMethod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferedMethod.ProtoReflect.Descriptor instead.
 func (*OfferedMethod) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{25}
+	return file_apipb_api_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *OfferedMethod) GetSchema() []byte {
@@ -2563,7 +2651,7 @@ type DisabledModule struct {
 
 func (x *DisabledModule) Reset() {
 	*x = DisabledModule{}
-	mi := &file_apipb_api_proto_msgTypes[26]
+	mi := &file_apipb_api_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2663,7 @@ func (x *DisabledModule) String() string {
 func (*DisabledModule) ProtoMessage() {}
 
 func (x *DisabledModule) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[26]
+	mi := &file_apipb_api_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2676,7 @@ func (x *DisabledModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisabledModule.ProtoReflect.Descriptor instead.
 func (*DisabledModule) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{26}
+	return file_apipb_api_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DisabledModule) GetName() string {
@@ -2633,7 +2721,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[27]
+	mi := &file_apipb_api_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +2733,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[27]
+	mi := &file_apipb_api_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +2746,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{27}
+	return file_apipb_api_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PingRequest) GetTarget() string {
@@ -2715,7 +2803,7 @@ type PingEvent struct {
 
 func (x *PingEvent) Reset() {
 	*x = PingEvent{}
-	mi := &file_apipb_api_proto_msgTypes[28]
+	mi := &file_apipb_api_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2815,7 @@ func (x *PingEvent) String() string {
 func (*PingEvent) ProtoMessage() {}
 
 func (x *PingEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[28]
+	mi := &file_apipb_api_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2828,7 @@ func (x *PingEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingEvent.ProtoReflect.Descriptor instead.
 func (*PingEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{28}
+	return file_apipb_api_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PingEvent) GetPongs() []*Pong {
@@ -2782,7 +2870,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_apipb_api_proto_msgTypes[29]
+	mi := &file_apipb_api_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2882,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[29]
+	mi := &file_apipb_api_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2895,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{29}
+	return file_apipb_api_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Pong) GetMachine() string {
@@ -2872,7 +2960,7 @@ type Counts struct {
 
 func (x *Counts) Reset() {
 	*x = Counts{}
-	mi := &file_apipb_api_proto_msgTypes[30]
+	mi := &file_apipb_api_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2884,7 +2972,7 @@ func (x *Counts) String() string {
 func (*Counts) ProtoMessage() {}
 
 func (x *Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[30]
+	mi := &file_apipb_api_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2897,7 +2985,7 @@ func (x *Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counts.ProtoReflect.Descriptor instead.
 func (*Counts) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{30}
+	return file_apipb_api_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Counts) GetTargeted() uint64 {
@@ -2965,7 +3053,7 @@ type CallRequest struct {
 
 func (x *CallRequest) Reset() {
 	*x = CallRequest{}
-	mi := &file_apipb_api_proto_msgTypes[31]
+	mi := &file_apipb_api_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +3065,7 @@ func (x *CallRequest) String() string {
 func (*CallRequest) ProtoMessage() {}
 
 func (x *CallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[31]
+	mi := &file_apipb_api_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +3078,7 @@ func (x *CallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRequest.ProtoReflect.Descriptor instead.
 func (*CallRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{31}
+	return file_apipb_api_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CallRequest) GetOrder() []byte {
@@ -3136,7 +3224,7 @@ type RollOutRequest struct {
 
 func (x *RollOutRequest) Reset() {
 	*x = RollOutRequest{}
-	mi := &file_apipb_api_proto_msgTypes[32]
+	mi := &file_apipb_api_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3236,7 @@ func (x *RollOutRequest) String() string {
 func (*RollOutRequest) ProtoMessage() {}
 
 func (x *RollOutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[32]
+	mi := &file_apipb_api_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3249,7 @@ func (x *RollOutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollOutRequest.ProtoReflect.Descriptor instead.
 func (*RollOutRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{32}
+	return file_apipb_api_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RollOutRequest) GetCall() *CallRequest {
@@ -3193,7 +3281,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_apipb_api_proto_msgTypes[33]
+	mi := &file_apipb_api_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3205,7 +3293,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[33]
+	mi := &file_apipb_api_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3306,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{33}
+	return file_apipb_api_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WatchRequest) GetJob() string {
@@ -3266,7 +3354,7 @@ type JobsRequest struct {
 
 func (x *JobsRequest) Reset() {
 	*x = JobsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[34]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3278,7 +3366,7 @@ func (x *JobsRequest) String() string {
 func (*JobsRequest) ProtoMessage() {}
 
 func (x *JobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[34]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3291,7 +3379,7 @@ func (x *JobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsRequest.ProtoReflect.Descriptor instead.
 func (*JobsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{34}
+	return file_apipb_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JobsRequest) GetJob() string {
@@ -3345,7 +3433,7 @@ type JobsResponse struct {
 
 func (x *JobsResponse) Reset() {
 	*x = JobsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3357,7 +3445,7 @@ func (x *JobsResponse) String() string {
 func (*JobsResponse) ProtoMessage() {}
 
 func (x *JobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3370,7 +3458,7 @@ func (x *JobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsResponse.ProtoReflect.Descriptor instead.
 func (*JobsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{35}
+	return file_apipb_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *JobsResponse) GetJobs() []*Job {
@@ -3441,7 +3529,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3453,7 +3541,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3466,7 +3554,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{36}
+	return file_apipb_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Job) GetJob() string {
@@ -3720,7 +3808,7 @@ type JobNotes struct {
 
 func (x *JobNotes) Reset() {
 	*x = JobNotes{}
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3732,7 +3820,7 @@ func (x *JobNotes) String() string {
 func (*JobNotes) ProtoMessage() {}
 
 func (x *JobNotes) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3745,7 +3833,7 @@ func (x *JobNotes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobNotes.ProtoReflect.Descriptor instead.
 func (*JobNotes) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{37}
+	return file_apipb_api_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *JobNotes) GetWaits() map[string]string {
@@ -3786,7 +3874,7 @@ type CallEvent struct {
 
 func (x *CallEvent) Reset() {
 	*x = CallEvent{}
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3798,7 +3886,7 @@ func (x *CallEvent) String() string {
 func (*CallEvent) ProtoMessage() {}
 
 func (x *CallEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3811,7 +3899,7 @@ func (x *CallEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEvent.ProtoReflect.Descriptor instead.
 func (*CallEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{38}
+	return file_apipb_api_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CallEvent) GetEvent() isCallEvent_Event {
@@ -3928,7 +4016,7 @@ type Accepted struct {
 
 func (x *Accepted) Reset() {
 	*x = Accepted{}
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4028,7 @@ func (x *Accepted) String() string {
 func (*Accepted) ProtoMessage() {}
 
 func (x *Accepted) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4041,7 @@ func (x *Accepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accepted.ProtoReflect.Descriptor instead.
 func (*Accepted) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{39}
+	return file_apipb_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Accepted) GetJob() string {
@@ -3999,7 +4087,7 @@ type Recent struct {
 
 func (x *Recent) Reset() {
 	*x = Recent{}
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4011,7 +4099,7 @@ func (x *Recent) String() string {
 func (*Recent) ProtoMessage() {}
 
 func (x *Recent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4024,7 +4112,7 @@ func (x *Recent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recent.ProtoReflect.Descriptor instead.
 func (*Recent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{40}
+	return file_apipb_api_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Recent) GetMachines() string {
@@ -4074,7 +4162,7 @@ type Output struct {
 
 func (x *Output) Reset() {
 	*x = Output{}
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4086,7 +4174,7 @@ func (x *Output) String() string {
 func (*Output) ProtoMessage() {}
 
 func (x *Output) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4099,7 +4187,7 @@ func (x *Output) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Output.ProtoReflect.Descriptor instead.
 func (*Output) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{41}
+	return file_apipb_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Output) GetMachine() string {
@@ -4151,7 +4239,7 @@ type ResultGroup struct {
 
 func (x *ResultGroup) Reset() {
 	*x = ResultGroup{}
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4251,7 @@ func (x *ResultGroup) String() string {
 func (*ResultGroup) ProtoMessage() {}
 
 func (x *ResultGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4264,7 @@ func (x *ResultGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultGroup.ProtoReflect.Descriptor instead.
 func (*ResultGroup) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{42}
+	return file_apipb_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ResultGroup) GetNames() string {
@@ -4269,7 +4357,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4281,7 +4369,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4294,7 +4382,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{43}
+	return file_apipb_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Progress) GetCounts() *Counts {
@@ -4342,7 +4430,7 @@ type Closed struct {
 
 func (x *Closed) Reset() {
 	*x = Closed{}
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4354,7 +4442,7 @@ func (x *Closed) String() string {
 func (*Closed) ProtoMessage() {}
 
 func (x *Closed) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4455,7 @@ func (x *Closed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closed.ProtoReflect.Descriptor instead.
 func (*Closed) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{44}
+	return file_apipb_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Closed) GetCounts() *Counts {
@@ -4393,7 +4481,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4493,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4506,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{45}
+	return file_apipb_api_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CancelRequest) GetJob() string {
@@ -4441,7 +4529,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4453,7 +4541,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4466,7 +4554,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{46}
+	return file_apipb_api_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CancelResponse) GetRunning() string {
@@ -4514,7 +4602,7 @@ type Unreached struct {
 
 func (x *Unreached) Reset() {
 	*x = Unreached{}
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4526,7 +4614,7 @@ func (x *Unreached) String() string {
 func (*Unreached) ProtoMessage() {}
 
 func (x *Unreached) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4539,7 +4627,7 @@ func (x *Unreached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unreached.ProtoReflect.Descriptor instead.
 func (*Unreached) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{47}
+	return file_apipb_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Unreached) GetJob() string {
@@ -4610,7 +4698,7 @@ type GroupsRequest struct {
 
 func (x *GroupsRequest) Reset() {
 	*x = GroupsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4622,7 +4710,7 @@ func (x *GroupsRequest) String() string {
 func (*GroupsRequest) ProtoMessage() {}
 
 func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4635,7 +4723,7 @@ func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsRequest.ProtoReflect.Descriptor instead.
 func (*GroupsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{48}
+	return file_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GroupsRequest) GetName() string {
@@ -4677,7 +4765,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4689,7 +4777,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4702,7 +4790,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Group) GetName() string {
@@ -4772,7 +4860,7 @@ type GroupsResponse struct {
 
 func (x *GroupsResponse) Reset() {
 	*x = GroupsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +4872,7 @@ func (x *GroupsResponse) String() string {
 func (*GroupsResponse) ProtoMessage() {}
 
 func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +4885,7 @@ func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsResponse.ProtoReflect.Descriptor instead.
 func (*GroupsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GroupsResponse) GetGroups() []*Group {
@@ -4833,7 +4921,7 @@ type Coverage struct {
 
 func (x *Coverage) Reset() {
 	*x = Coverage{}
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +4933,7 @@ func (x *Coverage) String() string {
 func (*Coverage) ProtoMessage() {}
 
 func (x *Coverage) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +4946,7 @@ func (x *Coverage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coverage.ProtoReflect.Descriptor instead.
 func (*Coverage) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Coverage) GetLeftOut() string {
@@ -4889,7 +4977,7 @@ type GroupSource struct {
 
 func (x *GroupSource) Reset() {
 	*x = GroupSource{}
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4901,7 +4989,7 @@ func (x *GroupSource) String() string {
 func (*GroupSource) ProtoMessage() {}
 
 func (x *GroupSource) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4914,7 +5002,7 @@ func (x *GroupSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSource.ProtoReflect.Descriptor instead.
 func (*GroupSource) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GroupSource) GetName() string {
@@ -4959,7 +5047,7 @@ type SetGroupRequest struct {
 
 func (x *SetGroupRequest) Reset() {
 	*x = SetGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5059,7 @@ func (x *SetGroupRequest) String() string {
 func (*SetGroupRequest) ProtoMessage() {}
 
 func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5072,7 @@ func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupRequest.ProtoReflect.Descriptor instead.
 func (*SetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetGroupRequest) GetName() string {
@@ -5036,7 +5124,7 @@ type SetGroupResponse struct {
 
 func (x *SetGroupResponse) Reset() {
 	*x = SetGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5136,7 @@ func (x *SetGroupResponse) String() string {
 func (*SetGroupResponse) ProtoMessage() {}
 
 func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5149,7 @@ func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupResponse.ProtoReflect.Descriptor instead.
 func (*SetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetGroupResponse) GetGroup() *Group {
@@ -5108,7 +5196,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5120,7 +5208,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5133,7 +5221,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -5152,7 +5240,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5164,7 +5252,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5177,7 +5265,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DeleteGroupResponse) GetHints() []string {
@@ -5197,7 +5285,7 @@ type ConfirmNameRequest struct {
 
 func (x *ConfirmNameRequest) Reset() {
 	*x = ConfirmNameRequest{}
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5209,7 +5297,7 @@ func (x *ConfirmNameRequest) String() string {
 func (*ConfirmNameRequest) ProtoMessage() {}
 
 func (x *ConfirmNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5222,7 +5310,7 @@ func (x *ConfirmNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmNameRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmNameRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_apipb_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ConfirmNameRequest) GetName() string {
@@ -5248,7 +5336,7 @@ type ConfirmNameResponse struct {
 
 func (x *ConfirmNameResponse) Reset() {
 	*x = ConfirmNameResponse{}
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5348,7 @@ func (x *ConfirmNameResponse) String() string {
 func (*ConfirmNameResponse) ProtoMessage() {}
 
 func (x *ConfirmNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5361,7 @@ func (x *ConfirmNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmNameResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmNameResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_apipb_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ConfirmNameResponse) GetChanged() bool {
@@ -5295,7 +5383,7 @@ type BuildMapRequest struct {
 
 func (x *BuildMapRequest) Reset() {
 	*x = BuildMapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5395,7 @@ func (x *BuildMapRequest) String() string {
 func (*BuildMapRequest) ProtoMessage() {}
 
 func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5408,7 @@ func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapRequest.ProtoReflect.Descriptor instead.
 func (*BuildMapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{59}
+	return file_apipb_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BuildMapRequest) GetAppend() bool {
@@ -5364,7 +5452,7 @@ type BuildMapEvent struct {
 
 func (x *BuildMapEvent) Reset() {
 	*x = BuildMapEvent{}
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5376,7 +5464,7 @@ func (x *BuildMapEvent) String() string {
 func (*BuildMapEvent) ProtoMessage() {}
 
 func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5389,7 +5477,7 @@ func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapEvent.ProtoReflect.Descriptor instead.
 func (*BuildMapEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{60}
+	return file_apipb_api_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *BuildMapEvent) GetLine() string {
@@ -5421,7 +5509,7 @@ type MapRequest struct {
 
 func (x *MapRequest) Reset() {
 	*x = MapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5433,7 +5521,7 @@ func (x *MapRequest) String() string {
 func (*MapRequest) ProtoMessage() {}
 
 func (x *MapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5446,7 +5534,7 @@ func (x *MapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapRequest.ProtoReflect.Descriptor instead.
 func (*MapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{61}
+	return file_apipb_api_proto_rawDescGZIP(), []int{63}
 }
 
 type MapResponse struct {
@@ -5459,7 +5547,7 @@ type MapResponse struct {
 
 func (x *MapResponse) Reset() {
 	*x = MapResponse{}
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5471,7 +5559,7 @@ func (x *MapResponse) String() string {
 func (*MapResponse) ProtoMessage() {}
 
 func (x *MapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5484,7 +5572,7 @@ func (x *MapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapResponse.ProtoReflect.Descriptor instead.
 func (*MapResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{62}
+	return file_apipb_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MapResponse) GetMap() *FleetMap {
@@ -5513,7 +5601,7 @@ type FleetMap struct {
 
 func (x *FleetMap) Reset() {
 	*x = FleetMap{}
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5525,7 +5613,7 @@ func (x *FleetMap) String() string {
 func (*FleetMap) ProtoMessage() {}
 
 func (x *FleetMap) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5538,7 +5626,7 @@ func (x *FleetMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FleetMap.ProtoReflect.Descriptor instead.
 func (*FleetMap) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{63}
+	return file_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FleetMap) GetRoot() *MapNode {
@@ -5577,7 +5665,7 @@ type MapNode struct {
 
 func (x *MapNode) Reset() {
 	*x = MapNode{}
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +5677,7 @@ func (x *MapNode) String() string {
 func (*MapNode) ProtoMessage() {}
 
 func (x *MapNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +5690,7 @@ func (x *MapNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapNode.ProtoReflect.Descriptor instead.
 func (*MapNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{64}
+	return file_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MapNode) GetName() string {
@@ -5657,7 +5745,7 @@ type MapConflict struct {
 
 func (x *MapConflict) Reset() {
 	*x = MapConflict{}
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5669,7 +5757,7 @@ func (x *MapConflict) String() string {
 func (*MapConflict) ProtoMessage() {}
 
 func (x *MapConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5682,7 +5770,7 @@ func (x *MapConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapConflict.ProtoReflect.Descriptor instead.
 func (*MapConflict) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{65}
+	return file_apipb_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MapConflict) GetName() string {
@@ -5711,7 +5799,7 @@ type ClusterChanged struct {
 
 func (x *ClusterChanged) Reset() {
 	*x = ClusterChanged{}
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +5811,7 @@ func (x *ClusterChanged) String() string {
 func (*ClusterChanged) ProtoMessage() {}
 
 func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +5824,7 @@ func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChanged.ProtoReflect.Descriptor instead.
 func (*ClusterChanged) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{66}
+	return file_apipb_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClusterChanged) GetSerial() uint64 {
@@ -5768,7 +5856,7 @@ type ClusterShowRequest struct {
 
 func (x *ClusterShowRequest) Reset() {
 	*x = ClusterShowRequest{}
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +5868,7 @@ func (x *ClusterShowRequest) String() string {
 func (*ClusterShowRequest) ProtoMessage() {}
 
 func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +5881,7 @@ func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{67}
+	return file_apipb_api_proto_rawDescGZIP(), []int{69}
 }
 
 type ClusterShowResponse struct {
@@ -5819,7 +5907,7 @@ type ClusterShowResponse struct {
 
 func (x *ClusterShowResponse) Reset() {
 	*x = ClusterShowResponse{}
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +5919,7 @@ func (x *ClusterShowResponse) String() string {
 func (*ClusterShowResponse) ProtoMessage() {}
 
 func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +5932,7 @@ func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowResponse.ProtoReflect.Descriptor instead.
 func (*ClusterShowResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{68}
+	return file_apipb_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClusterShowResponse) GetExists() bool {
@@ -5963,7 +6051,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5975,7 +6063,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5988,7 +6076,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{69}
+	return file_apipb_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ClusterNode) GetName() string {
@@ -6065,7 +6153,7 @@ type ClusterCandidate struct {
 
 func (x *ClusterCandidate) Reset() {
 	*x = ClusterCandidate{}
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6077,7 +6165,7 @@ func (x *ClusterCandidate) String() string {
 func (*ClusterCandidate) ProtoMessage() {}
 
 func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6090,7 +6178,7 @@ func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCandidate.ProtoReflect.Descriptor instead.
 func (*ClusterCandidate) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{70}
+	return file_apipb_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClusterCandidate) GetName() string {
@@ -6151,7 +6239,7 @@ type ClusterSetMasterRequest struct {
 
 func (x *ClusterSetMasterRequest) Reset() {
 	*x = ClusterSetMasterRequest{}
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6163,7 +6251,7 @@ func (x *ClusterSetMasterRequest) String() string {
 func (*ClusterSetMasterRequest) ProtoMessage() {}
 
 func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6176,7 +6264,7 @@ func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetMasterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetMasterRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{71}
+	return file_apipb_api_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ClusterSetMasterRequest) GetNode() string {
@@ -6196,7 +6284,7 @@ type ClusterSetCandidatesRequest struct {
 
 func (x *ClusterSetCandidatesRequest) Reset() {
 	*x = ClusterSetCandidatesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6208,7 +6296,7 @@ func (x *ClusterSetCandidatesRequest) String() string {
 func (*ClusterSetCandidatesRequest) ProtoMessage() {}
 
 func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6221,7 +6309,7 @@ func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetCandidatesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetCandidatesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{72}
+	return file_apipb_api_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClusterSetCandidatesRequest) GetNodes() []string {
@@ -6250,7 +6338,7 @@ type ClusterSetNodeRequest struct {
 
 func (x *ClusterSetNodeRequest) Reset() {
 	*x = ClusterSetNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6262,7 +6350,7 @@ func (x *ClusterSetNodeRequest) String() string {
 func (*ClusterSetNodeRequest) ProtoMessage() {}
 
 func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6275,7 +6363,7 @@ func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{73}
+	return file_apipb_api_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClusterSetNodeRequest) GetNode() string {
@@ -6315,7 +6403,7 @@ type ClusterRemoveNodeRequest struct {
 
 func (x *ClusterRemoveNodeRequest) Reset() {
 	*x = ClusterRemoveNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6415,7 @@ func (x *ClusterRemoveNodeRequest) String() string {
 func (*ClusterRemoveNodeRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6428,7 @@ func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{74}
+	return file_apipb_api_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ClusterRemoveNodeRequest) GetNode() string {
@@ -6359,7 +6447,7 @@ type ClusterInstancesRequest struct {
 
 func (x *ClusterInstancesRequest) Reset() {
 	*x = ClusterInstancesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6371,7 +6459,7 @@ func (x *ClusterInstancesRequest) String() string {
 func (*ClusterInstancesRequest) ProtoMessage() {}
 
 func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6384,7 +6472,7 @@ func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{75}
+	return file_apipb_api_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ClusterInstancesRequest) GetName() string {
@@ -6404,7 +6492,7 @@ type ClusterInstancesResponse struct {
 
 func (x *ClusterInstancesResponse) Reset() {
 	*x = ClusterInstancesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6416,7 +6504,7 @@ func (x *ClusterInstancesResponse) String() string {
 func (*ClusterInstancesResponse) ProtoMessage() {}
 
 func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6429,7 +6517,7 @@ func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesResponse.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{76}
+	return file_apipb_api_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ClusterInstancesResponse) GetInstances() []*ClusterInstance {
@@ -6462,7 +6550,7 @@ type ClusterInstance struct {
 
 func (x *ClusterInstance) Reset() {
 	*x = ClusterInstance{}
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6474,7 +6562,7 @@ func (x *ClusterInstance) String() string {
 func (*ClusterInstance) ProtoMessage() {}
 
 func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6487,7 +6575,7 @@ func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstance.ProtoReflect.Descriptor instead.
 func (*ClusterInstance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{77}
+	return file_apipb_api_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ClusterInstance) GetName() string {
@@ -6556,7 +6644,7 @@ type ClusterNIC struct {
 
 func (x *ClusterNIC) Reset() {
 	*x = ClusterNIC{}
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6568,7 +6656,7 @@ func (x *ClusterNIC) String() string {
 func (*ClusterNIC) ProtoMessage() {}
 
 func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6581,7 +6669,7 @@ func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNIC.ProtoReflect.Descriptor instead.
 func (*ClusterNIC) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{78}
+	return file_apipb_api_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ClusterNIC) GetIp() string {
@@ -6614,7 +6702,7 @@ type ClusterInstanceRequest struct {
 
 func (x *ClusterInstanceRequest) Reset() {
 	*x = ClusterInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6714,7 @@ func (x *ClusterInstanceRequest) String() string {
 func (*ClusterInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6727,7 @@ func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{79}
+	return file_apipb_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ClusterInstanceRequest) GetName() string {
@@ -6707,7 +6795,7 @@ type ClusterRemoveInstanceRequest struct {
 
 func (x *ClusterRemoveInstanceRequest) Reset() {
 	*x = ClusterRemoveInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6719,7 +6807,7 @@ func (x *ClusterRemoveInstanceRequest) String() string {
 func (*ClusterRemoveInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6732,7 +6820,7 @@ func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{80}
+	return file_apipb_api_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ClusterRemoveInstanceRequest) GetName() string {
@@ -6755,7 +6843,7 @@ type ClusterImportRequest struct {
 
 func (x *ClusterImportRequest) Reset() {
 	*x = ClusterImportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6767,7 +6855,7 @@ func (x *ClusterImportRequest) String() string {
 func (*ClusterImportRequest) ProtoMessage() {}
 
 func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6780,7 +6868,7 @@ func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterImportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterImportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{81}
+	return file_apipb_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ClusterImportRequest) GetData() []byte {
@@ -6812,7 +6900,7 @@ type ClusterExportRequest struct {
 
 func (x *ClusterExportRequest) Reset() {
 	*x = ClusterExportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6824,7 +6912,7 @@ func (x *ClusterExportRequest) String() string {
 func (*ClusterExportRequest) ProtoMessage() {}
 
 func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6837,7 +6925,7 @@ func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterExportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{82}
+	return file_apipb_api_proto_rawDescGZIP(), []int{84}
 }
 
 type ClusterExportResponse struct {
@@ -6850,7 +6938,7 @@ type ClusterExportResponse struct {
 
 func (x *ClusterExportResponse) Reset() {
 	*x = ClusterExportResponse{}
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +6950,7 @@ func (x *ClusterExportResponse) String() string {
 func (*ClusterExportResponse) ProtoMessage() {}
 
 func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +6963,7 @@ func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportResponse.ProtoReflect.Descriptor instead.
 func (*ClusterExportResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{83}
+	return file_apipb_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ClusterExportResponse) GetData() []byte {
@@ -6900,7 +6988,7 @@ type ClusterShowKeyRequest struct {
 
 func (x *ClusterShowKeyRequest) Reset() {
 	*x = ClusterShowKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6912,7 +7000,7 @@ func (x *ClusterShowKeyRequest) String() string {
 func (*ClusterShowKeyRequest) ProtoMessage() {}
 
 func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6925,7 +7013,7 @@ func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{84}
+	return file_apipb_api_proto_rawDescGZIP(), []int{86}
 }
 
 type ClusterKeyResponse struct {
@@ -6937,7 +7025,7 @@ type ClusterKeyResponse struct {
 
 func (x *ClusterKeyResponse) Reset() {
 	*x = ClusterKeyResponse{}
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6949,7 +7037,7 @@ func (x *ClusterKeyResponse) String() string {
 func (*ClusterKeyResponse) ProtoMessage() {}
 
 func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6962,7 +7050,7 @@ func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterKeyResponse.ProtoReflect.Descriptor instead.
 func (*ClusterKeyResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{85}
+	return file_apipb_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ClusterKeyResponse) GetKey() []byte {
@@ -6981,7 +7069,7 @@ type ClusterRotateKeyRequest struct {
 
 func (x *ClusterRotateKeyRequest) Reset() {
 	*x = ClusterRotateKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6993,7 +7081,7 @@ func (x *ClusterRotateKeyRequest) String() string {
 func (*ClusterRotateKeyRequest) ProtoMessage() {}
 
 func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7006,7 +7094,7 @@ func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{86}
+	return file_apipb_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ClusterRotateKeyRequest) GetKey() []byte {
@@ -7026,7 +7114,7 @@ type CertsRequest struct {
 
 func (x *CertsRequest) Reset() {
 	*x = CertsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7038,7 +7126,7 @@ func (x *CertsRequest) String() string {
 func (*CertsRequest) ProtoMessage() {}
 
 func (x *CertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7051,7 +7139,7 @@ func (x *CertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsRequest.ProtoReflect.Descriptor instead.
 func (*CertsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+	return file_apipb_api_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *CertsRequest) GetPendingOnly() bool {
@@ -7078,7 +7166,7 @@ type CertsResponse struct {
 
 func (x *CertsResponse) Reset() {
 	*x = CertsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7090,7 +7178,7 @@ func (x *CertsResponse) String() string {
 func (*CertsResponse) ProtoMessage() {}
 
 func (x *CertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7103,7 +7191,7 @@ func (x *CertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsResponse.ProtoReflect.Descriptor instead.
 func (*CertsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{88}
+	return file_apipb_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *CertsResponse) GetPending() []*PendingRequest {
@@ -7136,7 +7224,7 @@ type PendingRequest struct {
 
 func (x *PendingRequest) Reset() {
 	*x = PendingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7148,7 +7236,7 @@ func (x *PendingRequest) String() string {
 func (*PendingRequest) ProtoMessage() {}
 
 func (x *PendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7161,7 +7249,7 @@ func (x *PendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRequest.ProtoReflect.Descriptor instead.
 func (*PendingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{89}
+	return file_apipb_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PendingRequest) GetName() string {
@@ -7237,7 +7325,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7249,7 +7337,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7262,7 +7350,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{90}
+	return file_apipb_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Cert) GetName() string {
@@ -7339,7 +7427,7 @@ type SignCertRequest struct {
 
 func (x *SignCertRequest) Reset() {
 	*x = SignCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7351,7 +7439,7 @@ func (x *SignCertRequest) String() string {
 func (*SignCertRequest) ProtoMessage() {}
 
 func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7364,7 +7452,7 @@ func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertRequest.ProtoReflect.Descriptor instead.
 func (*SignCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{91}
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SignCertRequest) GetName() string {
@@ -7400,7 +7488,7 @@ type SignCertResponse struct {
 
 func (x *SignCertResponse) Reset() {
 	*x = SignCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7412,7 +7500,7 @@ func (x *SignCertResponse) String() string {
 func (*SignCertResponse) ProtoMessage() {}
 
 func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7425,7 +7513,7 @@ func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertResponse.ProtoReflect.Descriptor instead.
 func (*SignCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{92}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SignCertResponse) GetSigned() []string {
@@ -7452,7 +7540,7 @@ type RejectCertRequest struct {
 
 func (x *RejectCertRequest) Reset() {
 	*x = RejectCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7464,7 +7552,7 @@ func (x *RejectCertRequest) String() string {
 func (*RejectCertRequest) ProtoMessage() {}
 
 func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7477,7 +7565,7 @@ func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertRequest.ProtoReflect.Descriptor instead.
 func (*RejectCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RejectCertRequest) GetName() string {
@@ -7503,7 +7591,7 @@ type RejectCertResponse struct {
 
 func (x *RejectCertResponse) Reset() {
 	*x = RejectCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7515,7 +7603,7 @@ func (x *RejectCertResponse) String() string {
 func (*RejectCertResponse) ProtoMessage() {}
 
 func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7528,7 +7616,7 @@ func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertResponse.ProtoReflect.Descriptor instead.
 func (*RejectCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RejectCertResponse) GetRejected() []string {
@@ -7553,7 +7641,7 @@ type RevokeCertRequest struct {
 
 func (x *RevokeCertRequest) Reset() {
 	*x = RevokeCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7565,7 +7653,7 @@ func (x *RevokeCertRequest) String() string {
 func (*RevokeCertRequest) ProtoMessage() {}
 
 func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7578,7 +7666,7 @@ func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RevokeCertRequest) GetName() string {
@@ -7673,7 +7761,7 @@ type RevokeCertResponse struct {
 
 func (x *RevokeCertResponse) Reset() {
 	*x = RevokeCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7685,7 +7773,7 @@ func (x *RevokeCertResponse) String() string {
 func (*RevokeCertResponse) ProtoMessage() {}
 
 func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7698,7 +7786,7 @@ func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RevokeCertResponse) GetSerials() []string {
@@ -7894,7 +7982,7 @@ type MovedMachine struct {
 
 func (x *MovedMachine) Reset() {
 	*x = MovedMachine{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7906,7 +7994,7 @@ func (x *MovedMachine) String() string {
 func (*MovedMachine) ProtoMessage() {}
 
 func (x *MovedMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7919,7 +8007,7 @@ func (x *MovedMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovedMachine.ProtoReflect.Descriptor instead.
 func (*MovedMachine) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MovedMachine) GetName() string {
@@ -7956,7 +8044,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7968,7 +8056,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7981,7 +8069,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -8057,7 +8145,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8069,7 +8157,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8082,7 +8170,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -8121,7 +8209,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8133,7 +8221,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8146,7 +8234,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Token) GetId() string {
@@ -8255,7 +8343,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8267,7 +8355,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8280,7 +8368,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 type TokensResponse struct {
@@ -8295,7 +8383,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8395,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8408,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *TokensResponse) GetTokens() []*Token {
@@ -8355,7 +8443,7 @@ type Install struct {
 
 func (x *Install) Reset() {
 	*x = Install{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8367,7 +8455,7 @@ func (x *Install) String() string {
 func (*Install) ProtoMessage() {}
 
 func (x *Install) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8380,7 +8468,7 @@ func (x *Install) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Install.ProtoReflect.Descriptor instead.
 func (*Install) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103}
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Install) GetHosts() []string {
@@ -8406,7 +8494,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8418,7 +8506,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8431,7 +8519,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -8449,7 +8537,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8461,7 +8549,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8474,7 +8562,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
 }
 
 type AddOperatorRequest struct {
@@ -8487,7 +8575,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8499,7 +8587,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8512,7 +8600,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -8539,7 +8627,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8551,7 +8639,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8564,7 +8652,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -8589,7 +8677,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8601,7 +8689,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8614,7 +8702,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110}
 }
 
 type OperatorsResponse struct {
@@ -8626,7 +8714,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8638,7 +8726,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8651,7 +8739,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -8670,7 +8758,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8682,7 +8770,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8695,7 +8783,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110}
+	return file_apipb_api_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -8714,7 +8802,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8726,7 +8814,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8739,7 +8827,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{111}
+	return file_apipb_api_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -8767,7 +8855,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8779,7 +8867,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[112]
+	mi := &file_apipb_api_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8792,7 +8880,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{112}
+	return file_apipb_api_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -8876,7 +8964,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8888,7 +8976,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[113]
+	mi := &file_apipb_api_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8901,7 +8989,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{113}
+	return file_apipb_api_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -8949,7 +9037,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8961,7 +9049,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[114]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8974,7 +9062,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{114}
+	return file_apipb_api_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -8999,7 +9087,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9011,7 +9099,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[115]
+	mi := &file_apipb_api_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9024,7 +9112,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{115}
+	return file_apipb_api_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -9086,7 +9174,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9098,7 +9186,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[116]
+	mi := &file_apipb_api_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9111,7 +9199,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{116}
+	return file_apipb_api_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -9135,7 +9223,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9147,7 +9235,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[117]
+	mi := &file_apipb_api_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9160,7 +9248,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{117}
+	return file_apipb_api_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -9211,7 +9299,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[118]
+	mi := &file_apipb_api_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9223,7 +9311,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[118]
+	mi := &file_apipb_api_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9236,7 +9324,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{118}
+	return file_apipb_api_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -9265,7 +9353,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[119]
+	mi := &file_apipb_api_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9277,7 +9365,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[119]
+	mi := &file_apipb_api_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9290,7 +9378,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{119}
+	return file_apipb_api_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -9337,7 +9425,7 @@ type Search struct {
 
 func (x *Search) Reset() {
 	*x = Search{}
-	mi := &file_apipb_api_proto_msgTypes[120]
+	mi := &file_apipb_api_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9349,7 +9437,7 @@ func (x *Search) String() string {
 func (*Search) ProtoMessage() {}
 
 func (x *Search) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[120]
+	mi := &file_apipb_api_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9362,7 +9450,7 @@ func (x *Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Search.ProtoReflect.Descriptor instead.
 func (*Search) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{120}
+	return file_apipb_api_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Search) GetMachine() string {
@@ -9416,7 +9504,7 @@ type LateResultsRequest struct {
 
 func (x *LateResultsRequest) Reset() {
 	*x = LateResultsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[121]
+	mi := &file_apipb_api_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9428,7 +9516,7 @@ func (x *LateResultsRequest) String() string {
 func (*LateResultsRequest) ProtoMessage() {}
 
 func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[121]
+	mi := &file_apipb_api_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9441,7 +9529,7 @@ func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
 func (*LateResultsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{121}
+	return file_apipb_api_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *LateResultsRequest) GetJob() string {
@@ -9461,7 +9549,7 @@ type RecheckRequest struct {
 
 func (x *RecheckRequest) Reset() {
 	*x = RecheckRequest{}
-	mi := &file_apipb_api_proto_msgTypes[122]
+	mi := &file_apipb_api_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9473,7 +9561,7 @@ func (x *RecheckRequest) String() string {
 func (*RecheckRequest) ProtoMessage() {}
 
 func (x *RecheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[122]
+	mi := &file_apipb_api_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9486,7 +9574,7 @@ func (x *RecheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecheckRequest.ProtoReflect.Descriptor instead.
 func (*RecheckRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{122}
+	return file_apipb_api_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *RecheckRequest) GetJob() string {
@@ -9512,7 +9600,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[123]
+	mi := &file_apipb_api_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9524,7 +9612,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[123]
+	mi := &file_apipb_api_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9537,7 +9625,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{123}
+	return file_apipb_api_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -9563,7 +9651,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[124]
+	mi := &file_apipb_api_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9575,7 +9663,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[124]
+	mi := &file_apipb_api_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9588,7 +9676,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{124}
+	return file_apipb_api_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -9644,7 +9732,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[133]
+	mi := &file_apipb_api_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9656,7 +9744,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[133]
+	mi := &file_apipb_api_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9669,7 +9757,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{115, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{117, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -9720,7 +9808,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x12AwaitChangeRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"/\n" +
 	"\x13AwaitChangeResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion\"Y\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"0\n" +
+	"\x13AwaitSettledRequest\x12\x19\n" +
+	"\bonly_top\x18\x01 \x01(\bR\aonlyTop\"5\n" +
+	"\x14AwaitSettledResponse\x12\x1d\n" +
+	"\n" +
+	"is_settled\x18\x01 \x01(\bR\tisSettled\"Y\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05brief\x18\x01 \x01(\bR\x05brief\x122\n" +
 	"\x06census\x18< \x01(\v2\x1a.dominion.v1.CensusRequestR\x06census\"\x80\n" +
@@ -10512,10 +10605,11 @@ const file_apipb_api_proto_rawDesc = "" +
 	"notReached\x12\x14\n" +
 	"\x05files\x18\x06 \x01(\x04R\x05files2P\n" +
 	"\fEnrolService\x12@\n" +
-	"\aRequest\x12\x19.dominion.v1.EnrolRequest\x1a\x1a.dominion.v1.EnrolResponse2\xff\b\n" +
+	"\aRequest\x12\x19.dominion.v1.EnrolRequest\x1a\x1a.dominion.v1.EnrolResponse2\xd9\t\n" +
 	"\fFleetService\x12F\n" +
 	"\x06Status\x12\x1a.dominion.v1.StatusRequest\x1a\x1b.dominion.v1.StatusResponse\"\x03\x90\x02\x01\x12U\n" +
-	"\vAwaitChange\x12\x1f.dominion.v1.AwaitChangeRequest\x1a .dominion.v1.AwaitChangeResponse\"\x03\x90\x02\x01\x12I\n" +
+	"\vAwaitChange\x12\x1f.dominion.v1.AwaitChangeRequest\x1a .dominion.v1.AwaitChangeResponse\"\x03\x90\x02\x01\x12X\n" +
+	"\fAwaitSettled\x12 .dominion.v1.AwaitSettledRequest\x1a!.dominion.v1.AwaitSettledResponse\"\x03\x90\x02\x01\x12I\n" +
 	"\aResolve\x12\x1b.dominion.v1.ResolveRequest\x1a\x1c.dominion.v1.ResolveResponse\"\x03\x90\x02\x01\x12I\n" +
 	"\aMinions\x12\x1b.dominion.v1.MinionsRequest\x1a\x1c.dominion.v1.MinionsResponse\"\x03\x90\x02\x01\x12J\n" +
 	"\tSetMinion\x12\x1d.dominion.v1.SetMinionRequest\x1a\x1e.dominion.v1.SetMinionResponse\x12I\n" +
@@ -10586,7 +10680,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -10595,321 +10689,325 @@ var file_apipb_api_proto_goTypes = []any{
 	(*EnrolResponse)(nil),                // 4: dominion.v1.EnrolResponse
 	(*AwaitChangeRequest)(nil),           // 5: dominion.v1.AwaitChangeRequest
 	(*AwaitChangeResponse)(nil),          // 6: dominion.v1.AwaitChangeResponse
-	(*StatusRequest)(nil),                // 7: dominion.v1.StatusRequest
-	(*StatusResponse)(nil),               // 8: dominion.v1.StatusResponse
-	(*CensusRequest)(nil),                // 9: dominion.v1.CensusRequest
-	(*Census)(nil),                       // 10: dominion.v1.Census
-	(*MachineClass)(nil),                 // 11: dominion.v1.MachineClass
-	(*TreeSummary)(nil),                  // 12: dominion.v1.TreeSummary
-	(*TreeOverlord)(nil),                 // 13: dominion.v1.TreeOverlord
-	(*Notice)(nil),                       // 14: dominion.v1.Notice
-	(*CertificateEnd)(nil),               // 15: dominion.v1.CertificateEnd
-	(*Parent)(nil),                       // 16: dominion.v1.Parent
-	(*ResolveRequest)(nil),               // 17: dominion.v1.ResolveRequest
-	(*ResolveResponse)(nil),              // 18: dominion.v1.ResolveResponse
-	(*Maintenance)(nil),                  // 19: dominion.v1.Maintenance
-	(*MinionsRequest)(nil),               // 20: dominion.v1.MinionsRequest
-	(*MinionsResponse)(nil),              // 21: dominion.v1.MinionsResponse
-	(*Minion)(nil),                       // 22: dominion.v1.Minion
-	(*SetMinionRequest)(nil),             // 23: dominion.v1.SetMinionRequest
-	(*SetMinionResponse)(nil),            // 24: dominion.v1.SetMinionResponse
-	(*ModulesRequest)(nil),               // 25: dominion.v1.ModulesRequest
-	(*ModulesResponse)(nil),              // 26: dominion.v1.ModulesResponse
-	(*OfferedMethod)(nil),                // 27: dominion.v1.OfferedMethod
-	(*DisabledModule)(nil),               // 28: dominion.v1.DisabledModule
-	(*PingRequest)(nil),                  // 29: dominion.v1.PingRequest
-	(*PingEvent)(nil),                    // 30: dominion.v1.PingEvent
-	(*Pong)(nil),                         // 31: dominion.v1.Pong
-	(*Counts)(nil),                       // 32: dominion.v1.Counts
-	(*CallRequest)(nil),                  // 33: dominion.v1.CallRequest
-	(*RollOutRequest)(nil),               // 34: dominion.v1.RollOutRequest
-	(*WatchRequest)(nil),                 // 35: dominion.v1.WatchRequest
-	(*JobsRequest)(nil),                  // 36: dominion.v1.JobsRequest
-	(*JobsResponse)(nil),                 // 37: dominion.v1.JobsResponse
-	(*Job)(nil),                          // 38: dominion.v1.Job
-	(*JobNotes)(nil),                     // 39: dominion.v1.JobNotes
-	(*CallEvent)(nil),                    // 40: dominion.v1.CallEvent
-	(*Accepted)(nil),                     // 41: dominion.v1.Accepted
-	(*Recent)(nil),                       // 42: dominion.v1.Recent
-	(*Output)(nil),                       // 43: dominion.v1.Output
-	(*ResultGroup)(nil),                  // 44: dominion.v1.ResultGroup
-	(*Progress)(nil),                     // 45: dominion.v1.Progress
-	(*Closed)(nil),                       // 46: dominion.v1.Closed
-	(*CancelRequest)(nil),                // 47: dominion.v1.CancelRequest
-	(*CancelResponse)(nil),               // 48: dominion.v1.CancelResponse
-	(*Unreached)(nil),                    // 49: dominion.v1.Unreached
-	(*GroupsRequest)(nil),                // 50: dominion.v1.GroupsRequest
-	(*Group)(nil),                        // 51: dominion.v1.Group
-	(*GroupsResponse)(nil),               // 52: dominion.v1.GroupsResponse
-	(*Coverage)(nil),                     // 53: dominion.v1.Coverage
-	(*GroupSource)(nil),                  // 54: dominion.v1.GroupSource
-	(*SetGroupRequest)(nil),              // 55: dominion.v1.SetGroupRequest
-	(*SetGroupResponse)(nil),             // 56: dominion.v1.SetGroupResponse
-	(*DeleteGroupRequest)(nil),           // 57: dominion.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 58: dominion.v1.DeleteGroupResponse
-	(*ConfirmNameRequest)(nil),           // 59: dominion.v1.ConfirmNameRequest
-	(*ConfirmNameResponse)(nil),          // 60: dominion.v1.ConfirmNameResponse
-	(*BuildMapRequest)(nil),              // 61: dominion.v1.BuildMapRequest
-	(*BuildMapEvent)(nil),                // 62: dominion.v1.BuildMapEvent
-	(*MapRequest)(nil),                   // 63: dominion.v1.MapRequest
-	(*MapResponse)(nil),                  // 64: dominion.v1.MapResponse
-	(*FleetMap)(nil),                     // 65: dominion.v1.FleetMap
-	(*MapNode)(nil),                      // 66: dominion.v1.MapNode
-	(*MapConflict)(nil),                  // 67: dominion.v1.MapConflict
-	(*ClusterChanged)(nil),               // 68: dominion.v1.ClusterChanged
-	(*ClusterShowRequest)(nil),           // 69: dominion.v1.ClusterShowRequest
-	(*ClusterShowResponse)(nil),          // 70: dominion.v1.ClusterShowResponse
-	(*ClusterNode)(nil),                  // 71: dominion.v1.ClusterNode
-	(*ClusterCandidate)(nil),             // 72: dominion.v1.ClusterCandidate
-	(*ClusterSetMasterRequest)(nil),      // 73: dominion.v1.ClusterSetMasterRequest
-	(*ClusterSetCandidatesRequest)(nil),  // 74: dominion.v1.ClusterSetCandidatesRequest
-	(*ClusterSetNodeRequest)(nil),        // 75: dominion.v1.ClusterSetNodeRequest
-	(*ClusterRemoveNodeRequest)(nil),     // 76: dominion.v1.ClusterRemoveNodeRequest
-	(*ClusterInstancesRequest)(nil),      // 77: dominion.v1.ClusterInstancesRequest
-	(*ClusterInstancesResponse)(nil),     // 78: dominion.v1.ClusterInstancesResponse
-	(*ClusterInstance)(nil),              // 79: dominion.v1.ClusterInstance
-	(*ClusterNIC)(nil),                   // 80: dominion.v1.ClusterNIC
-	(*ClusterInstanceRequest)(nil),       // 81: dominion.v1.ClusterInstanceRequest
-	(*ClusterRemoveInstanceRequest)(nil), // 82: dominion.v1.ClusterRemoveInstanceRequest
-	(*ClusterImportRequest)(nil),         // 83: dominion.v1.ClusterImportRequest
-	(*ClusterExportRequest)(nil),         // 84: dominion.v1.ClusterExportRequest
-	(*ClusterExportResponse)(nil),        // 85: dominion.v1.ClusterExportResponse
-	(*ClusterShowKeyRequest)(nil),        // 86: dominion.v1.ClusterShowKeyRequest
-	(*ClusterKeyResponse)(nil),           // 87: dominion.v1.ClusterKeyResponse
-	(*ClusterRotateKeyRequest)(nil),      // 88: dominion.v1.ClusterRotateKeyRequest
-	(*CertsRequest)(nil),                 // 89: dominion.v1.CertsRequest
-	(*CertsResponse)(nil),                // 90: dominion.v1.CertsResponse
-	(*PendingRequest)(nil),               // 91: dominion.v1.PendingRequest
-	(*Cert)(nil),                         // 92: dominion.v1.Cert
-	(*SignCertRequest)(nil),              // 93: dominion.v1.SignCertRequest
-	(*SignCertResponse)(nil),             // 94: dominion.v1.SignCertResponse
-	(*RejectCertRequest)(nil),            // 95: dominion.v1.RejectCertRequest
-	(*RejectCertResponse)(nil),           // 96: dominion.v1.RejectCertResponse
-	(*RevokeCertRequest)(nil),            // 97: dominion.v1.RevokeCertRequest
-	(*RevokeCertResponse)(nil),           // 98: dominion.v1.RevokeCertResponse
-	(*MovedMachine)(nil),                 // 99: dominion.v1.MovedMachine
-	(*CreateTokenRequest)(nil),           // 100: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 101: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 102: dominion.v1.Token
-	(*TokensRequest)(nil),                // 103: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 104: dominion.v1.TokensResponse
-	(*Install)(nil),                      // 105: dominion.v1.Install
-	(*RevokeTokenRequest)(nil),           // 106: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 107: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 108: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 109: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 110: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 111: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 112: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 113: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 114: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 115: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 116: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 117: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 118: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 119: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 120: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 121: dominion.v1.AuditRecoverResponse
-	(*Search)(nil),                       // 122: dominion.v1.Search
-	(*LateResultsRequest)(nil),           // 123: dominion.v1.LateResultsRequest
-	(*RecheckRequest)(nil),               // 124: dominion.v1.RecheckRequest
-	(*RedactRequest)(nil),                // 125: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 126: dominion.v1.RedactResponse
-	nil,                                  // 127: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 128: dominion.v1.JobNotes.WaitsEntry
-	nil,                                  // 129: dominion.v1.JobNotes.WarningsEntry
-	nil,                                  // 130: dominion.v1.JobNotes.OfflineEntry
-	nil,                                  // 131: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 132: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 133: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 134: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 135: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 136: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 137: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 138: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 139: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 140: dominion.v1.SteerResponse
+	(*AwaitSettledRequest)(nil),          // 7: dominion.v1.AwaitSettledRequest
+	(*AwaitSettledResponse)(nil),         // 8: dominion.v1.AwaitSettledResponse
+	(*StatusRequest)(nil),                // 9: dominion.v1.StatusRequest
+	(*StatusResponse)(nil),               // 10: dominion.v1.StatusResponse
+	(*CensusRequest)(nil),                // 11: dominion.v1.CensusRequest
+	(*Census)(nil),                       // 12: dominion.v1.Census
+	(*MachineClass)(nil),                 // 13: dominion.v1.MachineClass
+	(*TreeSummary)(nil),                  // 14: dominion.v1.TreeSummary
+	(*TreeOverlord)(nil),                 // 15: dominion.v1.TreeOverlord
+	(*Notice)(nil),                       // 16: dominion.v1.Notice
+	(*CertificateEnd)(nil),               // 17: dominion.v1.CertificateEnd
+	(*Parent)(nil),                       // 18: dominion.v1.Parent
+	(*ResolveRequest)(nil),               // 19: dominion.v1.ResolveRequest
+	(*ResolveResponse)(nil),              // 20: dominion.v1.ResolveResponse
+	(*Maintenance)(nil),                  // 21: dominion.v1.Maintenance
+	(*MinionsRequest)(nil),               // 22: dominion.v1.MinionsRequest
+	(*MinionsResponse)(nil),              // 23: dominion.v1.MinionsResponse
+	(*Minion)(nil),                       // 24: dominion.v1.Minion
+	(*SetMinionRequest)(nil),             // 25: dominion.v1.SetMinionRequest
+	(*SetMinionResponse)(nil),            // 26: dominion.v1.SetMinionResponse
+	(*ModulesRequest)(nil),               // 27: dominion.v1.ModulesRequest
+	(*ModulesResponse)(nil),              // 28: dominion.v1.ModulesResponse
+	(*OfferedMethod)(nil),                // 29: dominion.v1.OfferedMethod
+	(*DisabledModule)(nil),               // 30: dominion.v1.DisabledModule
+	(*PingRequest)(nil),                  // 31: dominion.v1.PingRequest
+	(*PingEvent)(nil),                    // 32: dominion.v1.PingEvent
+	(*Pong)(nil),                         // 33: dominion.v1.Pong
+	(*Counts)(nil),                       // 34: dominion.v1.Counts
+	(*CallRequest)(nil),                  // 35: dominion.v1.CallRequest
+	(*RollOutRequest)(nil),               // 36: dominion.v1.RollOutRequest
+	(*WatchRequest)(nil),                 // 37: dominion.v1.WatchRequest
+	(*JobsRequest)(nil),                  // 38: dominion.v1.JobsRequest
+	(*JobsResponse)(nil),                 // 39: dominion.v1.JobsResponse
+	(*Job)(nil),                          // 40: dominion.v1.Job
+	(*JobNotes)(nil),                     // 41: dominion.v1.JobNotes
+	(*CallEvent)(nil),                    // 42: dominion.v1.CallEvent
+	(*Accepted)(nil),                     // 43: dominion.v1.Accepted
+	(*Recent)(nil),                       // 44: dominion.v1.Recent
+	(*Output)(nil),                       // 45: dominion.v1.Output
+	(*ResultGroup)(nil),                  // 46: dominion.v1.ResultGroup
+	(*Progress)(nil),                     // 47: dominion.v1.Progress
+	(*Closed)(nil),                       // 48: dominion.v1.Closed
+	(*CancelRequest)(nil),                // 49: dominion.v1.CancelRequest
+	(*CancelResponse)(nil),               // 50: dominion.v1.CancelResponse
+	(*Unreached)(nil),                    // 51: dominion.v1.Unreached
+	(*GroupsRequest)(nil),                // 52: dominion.v1.GroupsRequest
+	(*Group)(nil),                        // 53: dominion.v1.Group
+	(*GroupsResponse)(nil),               // 54: dominion.v1.GroupsResponse
+	(*Coverage)(nil),                     // 55: dominion.v1.Coverage
+	(*GroupSource)(nil),                  // 56: dominion.v1.GroupSource
+	(*SetGroupRequest)(nil),              // 57: dominion.v1.SetGroupRequest
+	(*SetGroupResponse)(nil),             // 58: dominion.v1.SetGroupResponse
+	(*DeleteGroupRequest)(nil),           // 59: dominion.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 60: dominion.v1.DeleteGroupResponse
+	(*ConfirmNameRequest)(nil),           // 61: dominion.v1.ConfirmNameRequest
+	(*ConfirmNameResponse)(nil),          // 62: dominion.v1.ConfirmNameResponse
+	(*BuildMapRequest)(nil),              // 63: dominion.v1.BuildMapRequest
+	(*BuildMapEvent)(nil),                // 64: dominion.v1.BuildMapEvent
+	(*MapRequest)(nil),                   // 65: dominion.v1.MapRequest
+	(*MapResponse)(nil),                  // 66: dominion.v1.MapResponse
+	(*FleetMap)(nil),                     // 67: dominion.v1.FleetMap
+	(*MapNode)(nil),                      // 68: dominion.v1.MapNode
+	(*MapConflict)(nil),                  // 69: dominion.v1.MapConflict
+	(*ClusterChanged)(nil),               // 70: dominion.v1.ClusterChanged
+	(*ClusterShowRequest)(nil),           // 71: dominion.v1.ClusterShowRequest
+	(*ClusterShowResponse)(nil),          // 72: dominion.v1.ClusterShowResponse
+	(*ClusterNode)(nil),                  // 73: dominion.v1.ClusterNode
+	(*ClusterCandidate)(nil),             // 74: dominion.v1.ClusterCandidate
+	(*ClusterSetMasterRequest)(nil),      // 75: dominion.v1.ClusterSetMasterRequest
+	(*ClusterSetCandidatesRequest)(nil),  // 76: dominion.v1.ClusterSetCandidatesRequest
+	(*ClusterSetNodeRequest)(nil),        // 77: dominion.v1.ClusterSetNodeRequest
+	(*ClusterRemoveNodeRequest)(nil),     // 78: dominion.v1.ClusterRemoveNodeRequest
+	(*ClusterInstancesRequest)(nil),      // 79: dominion.v1.ClusterInstancesRequest
+	(*ClusterInstancesResponse)(nil),     // 80: dominion.v1.ClusterInstancesResponse
+	(*ClusterInstance)(nil),              // 81: dominion.v1.ClusterInstance
+	(*ClusterNIC)(nil),                   // 82: dominion.v1.ClusterNIC
+	(*ClusterInstanceRequest)(nil),       // 83: dominion.v1.ClusterInstanceRequest
+	(*ClusterRemoveInstanceRequest)(nil), // 84: dominion.v1.ClusterRemoveInstanceRequest
+	(*ClusterImportRequest)(nil),         // 85: dominion.v1.ClusterImportRequest
+	(*ClusterExportRequest)(nil),         // 86: dominion.v1.ClusterExportRequest
+	(*ClusterExportResponse)(nil),        // 87: dominion.v1.ClusterExportResponse
+	(*ClusterShowKeyRequest)(nil),        // 88: dominion.v1.ClusterShowKeyRequest
+	(*ClusterKeyResponse)(nil),           // 89: dominion.v1.ClusterKeyResponse
+	(*ClusterRotateKeyRequest)(nil),      // 90: dominion.v1.ClusterRotateKeyRequest
+	(*CertsRequest)(nil),                 // 91: dominion.v1.CertsRequest
+	(*CertsResponse)(nil),                // 92: dominion.v1.CertsResponse
+	(*PendingRequest)(nil),               // 93: dominion.v1.PendingRequest
+	(*Cert)(nil),                         // 94: dominion.v1.Cert
+	(*SignCertRequest)(nil),              // 95: dominion.v1.SignCertRequest
+	(*SignCertResponse)(nil),             // 96: dominion.v1.SignCertResponse
+	(*RejectCertRequest)(nil),            // 97: dominion.v1.RejectCertRequest
+	(*RejectCertResponse)(nil),           // 98: dominion.v1.RejectCertResponse
+	(*RevokeCertRequest)(nil),            // 99: dominion.v1.RevokeCertRequest
+	(*RevokeCertResponse)(nil),           // 100: dominion.v1.RevokeCertResponse
+	(*MovedMachine)(nil),                 // 101: dominion.v1.MovedMachine
+	(*CreateTokenRequest)(nil),           // 102: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 103: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 104: dominion.v1.Token
+	(*TokensRequest)(nil),                // 105: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 106: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 107: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 108: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 109: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 110: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 111: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 112: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 113: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 114: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 115: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 116: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 117: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 118: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 119: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 120: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 121: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 122: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 123: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 124: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 125: dominion.v1.LateResultsRequest
+	(*RecheckRequest)(nil),               // 126: dominion.v1.RecheckRequest
+	(*RedactRequest)(nil),                // 127: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 128: dominion.v1.RedactResponse
+	nil,                                  // 129: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 130: dominion.v1.JobNotes.WaitsEntry
+	nil,                                  // 131: dominion.v1.JobNotes.WarningsEntry
+	nil,                                  // 132: dominion.v1.JobNotes.OfflineEntry
+	nil,                                  // 133: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 134: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 135: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 136: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 137: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 138: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 139: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 140: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 141: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 142: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
-	9,   // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
-	16,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	136, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
-	15,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
-	15,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
-	14,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
-	10,  // 8: dominion.v1.StatusResponse.census:type_name -> dominion.v1.Census
-	11,  // 9: dominion.v1.Census.classes:type_name -> dominion.v1.MachineClass
-	12,  // 10: dominion.v1.Census.summary:type_name -> dominion.v1.TreeSummary
-	13,  // 11: dominion.v1.TreeSummary.overlords:type_name -> dominion.v1.TreeOverlord
-	14,  // 12: dominion.v1.TreeSummary.notices:type_name -> dominion.v1.Notice
-	26,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
-	19,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
-	22,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	127, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
-	19,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
-	27,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
-	28,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
-	31,  // 20: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
-	32,  // 21: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
-	33,  // 22: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	122, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
-	38,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
-	32,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	137, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
-	44,  // 27: dominion.v1.Job.checks:type_name -> dominion.v1.ResultGroup
-	39,  // 28: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
-	128, // 29: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
-	129, // 30: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	130, // 31: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
-	41,  // 32: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	43,  // 33: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	44,  // 34: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	45,  // 35: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	46,  // 36: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	42,  // 37: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
-	32,  // 38: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	32,  // 39: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	138, // 40: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	39,  // 41: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
-	32,  // 42: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	49,  // 43: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
-	51,  // 44: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	54,  // 45: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	53,  // 46: dominion.v1.GroupsResponse.coverage:type_name -> dominion.v1.Coverage
+	11,  // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
+	18,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
+	138, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	17,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
+	17,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
+	16,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
+	12,  // 8: dominion.v1.StatusResponse.census:type_name -> dominion.v1.Census
+	13,  // 9: dominion.v1.Census.classes:type_name -> dominion.v1.MachineClass
+	14,  // 10: dominion.v1.Census.summary:type_name -> dominion.v1.TreeSummary
+	15,  // 11: dominion.v1.TreeSummary.overlords:type_name -> dominion.v1.TreeOverlord
+	16,  // 12: dominion.v1.TreeSummary.notices:type_name -> dominion.v1.Notice
+	28,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
+	21,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
+	24,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
+	129, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	21,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
+	29,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
+	30,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
+	33,  // 20: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
+	34,  // 21: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
+	35,  // 22: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
+	124, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	40,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
+	34,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
+	139, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	46,  // 27: dominion.v1.Job.checks:type_name -> dominion.v1.ResultGroup
+	41,  // 28: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
+	130, // 29: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	131, // 30: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	132, // 31: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	43,  // 32: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	45,  // 33: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	46,  // 34: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	47,  // 35: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	48,  // 36: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	44,  // 37: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
+	34,  // 38: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	34,  // 39: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	140, // 40: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	41,  // 41: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
+	34,  // 42: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	51,  // 43: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
+	53,  // 44: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	56,  // 45: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	55,  // 46: dominion.v1.GroupsResponse.coverage:type_name -> dominion.v1.Coverage
 	1,   // 47: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	51,  // 48: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	65,  // 49: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	65,  // 50: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	66,  // 51: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	67,  // 52: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	66,  // 53: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	71,  // 54: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	72,  // 55: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	79,  // 56: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	80,  // 57: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	80,  // 58: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	91,  // 59: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	92,  // 60: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	102, // 61: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	102, // 62: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	49,  // 63: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	131, // 64: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	132, // 65: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	99,  // 66: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
-	133, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
-	102, // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	134, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
-	102, // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	105, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	102, // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
-	102, // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	92,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	122, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	135, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	53,  // 48: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	67,  // 49: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	67,  // 50: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	68,  // 51: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	69,  // 52: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	68,  // 53: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	73,  // 54: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	74,  // 55: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	81,  // 56: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	82,  // 57: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	82,  // 58: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	93,  // 59: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	94,  // 60: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	104, // 61: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	104, // 62: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	51,  // 63: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
+	133, // 64: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	134, // 65: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	101, // 66: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
+	135, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	104, // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	136, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	104, // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	107, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	104, // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
+	104, // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	94,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	124, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	137, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
 	2,   // 77: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	7,   // 78: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	9,   // 78: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
 	5,   // 79: dominion.v1.FleetService.AwaitChange:input_type -> dominion.v1.AwaitChangeRequest
-	17,  // 80: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	20,  // 81: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	23,  // 82: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	25,  // 83: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	29,  // 84: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	33,  // 85: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	34,  // 86: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	139, // 87: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	35,  // 88: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	36,  // 89: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	47,  // 90: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	50,  // 91: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	55,  // 92: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	57,  // 93: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	61,  // 94: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	63,  // 95: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	59,  // 96: dominion.v1.MapService.ConfirmName:input_type -> dominion.v1.ConfirmNameRequest
-	69,  // 97: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	77,  // 98: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	73,  // 99: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	74,  // 100: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	75,  // 101: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	76,  // 102: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	81,  // 103: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	81,  // 104: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	82,  // 105: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	83,  // 106: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	84,  // 107: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	86,  // 108: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	88,  // 109: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	89,  // 110: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	93,  // 111: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	95,  // 112: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	97,  // 113: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	100, // 114: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	103, // 115: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	106, // 116: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	108, // 117: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	110, // 118: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	112, // 119: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	114, // 120: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	116, // 121: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	118, // 122: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	120, // 123: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	123, // 124: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	124, // 125: dominion.v1.HistoryService.Recheck:input_type -> dominion.v1.RecheckRequest
-	125, // 126: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 127: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	8,   // 128: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	6,   // 129: dominion.v1.FleetService.AwaitChange:output_type -> dominion.v1.AwaitChangeResponse
-	18,  // 130: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	21,  // 131: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	24,  // 132: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	26,  // 133: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	30,  // 134: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	40,  // 135: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	40,  // 136: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	140, // 137: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	40,  // 138: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	37,  // 139: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	48,  // 140: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	52,  // 141: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	56,  // 142: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	58,  // 143: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	62,  // 144: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	64,  // 145: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	60,  // 146: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
-	70,  // 147: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	78,  // 148: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	68,  // 149: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	68,  // 150: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	68,  // 151: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	68,  // 152: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	68,  // 153: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	68,  // 154: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	68,  // 155: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	68,  // 156: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	85,  // 157: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	87,  // 158: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	68,  // 159: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	90,  // 160: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	94,  // 161: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	96,  // 162: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	98,  // 163: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	101, // 164: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	104, // 165: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	107, // 166: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	109, // 167: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	111, // 168: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	113, // 169: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	115, // 170: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	117, // 171: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	119, // 172: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	121, // 173: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	44,  // 174: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	44,  // 175: dominion.v1.HistoryService.Recheck:output_type -> dominion.v1.ResultGroup
-	126, // 176: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	127, // [127:177] is the sub-list for method output_type
-	77,  // [77:127] is the sub-list for method input_type
+	7,   // 80: dominion.v1.FleetService.AwaitSettled:input_type -> dominion.v1.AwaitSettledRequest
+	19,  // 81: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	22,  // 82: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	25,  // 83: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	27,  // 84: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	31,  // 85: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	35,  // 86: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	36,  // 87: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	141, // 88: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	37,  // 89: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	38,  // 90: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	49,  // 91: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	52,  // 92: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	57,  // 93: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	59,  // 94: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	63,  // 95: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	65,  // 96: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	61,  // 97: dominion.v1.MapService.ConfirmName:input_type -> dominion.v1.ConfirmNameRequest
+	71,  // 98: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	79,  // 99: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	75,  // 100: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	76,  // 101: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	77,  // 102: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	78,  // 103: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	83,  // 104: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	83,  // 105: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	84,  // 106: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	85,  // 107: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	86,  // 108: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	88,  // 109: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	90,  // 110: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	91,  // 111: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	95,  // 112: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	97,  // 113: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	99,  // 114: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	102, // 115: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	105, // 116: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	108, // 117: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	110, // 118: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	112, // 119: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	114, // 120: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	116, // 121: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	118, // 122: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	120, // 123: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	122, // 124: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	125, // 125: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	126, // 126: dominion.v1.HistoryService.Recheck:input_type -> dominion.v1.RecheckRequest
+	127, // 127: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 128: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	10,  // 129: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	6,   // 130: dominion.v1.FleetService.AwaitChange:output_type -> dominion.v1.AwaitChangeResponse
+	8,   // 131: dominion.v1.FleetService.AwaitSettled:output_type -> dominion.v1.AwaitSettledResponse
+	20,  // 132: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	23,  // 133: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	26,  // 134: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	28,  // 135: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	32,  // 136: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	42,  // 137: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	42,  // 138: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	142, // 139: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	42,  // 140: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	39,  // 141: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	50,  // 142: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	54,  // 143: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	58,  // 144: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	60,  // 145: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	64,  // 146: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	66,  // 147: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	62,  // 148: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
+	72,  // 149: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	80,  // 150: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	70,  // 151: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	70,  // 152: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	70,  // 153: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	70,  // 154: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	70,  // 155: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	70,  // 156: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	70,  // 157: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	70,  // 158: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	87,  // 159: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	89,  // 160: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	70,  // 161: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	92,  // 162: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	96,  // 163: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	98,  // 164: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	100, // 165: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	103, // 166: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	106, // 167: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	109, // 168: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	111, // 169: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	113, // 170: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	115, // 171: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	117, // 172: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	119, // 173: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	121, // 174: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	123, // 175: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	46,  // 176: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	46,  // 177: dominion.v1.HistoryService.Recheck:output_type -> dominion.v1.ResultGroup
+	128, // 178: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	128, // [128:179] is the sub-list for method output_type
+	77,  // [77:128] is the sub-list for method input_type
 	77,  // [77:77] is the sub-list for extension type_name
 	77,  // [77:77] is the sub-list for extension extendee
 	0,   // [0:77] is the sub-list for field type_name
@@ -10922,9 +11020,9 @@ func file_apipb_api_proto_init() {
 	}
 	file_apipb_node_proto_init()
 	file_apipb_rollout_proto_init()
-	file_apipb_api_proto_msgTypes[7].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[11].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[38].OneofWrappers = []any{
+	file_apipb_api_proto_msgTypes[9].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[13].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[40].OneofWrappers = []any{
 		(*CallEvent_Accepted)(nil),
 		(*CallEvent_Output)(nil),
 		(*CallEvent_Results)(nil),
@@ -10932,15 +11030,15 @@ func file_apipb_api_proto_init() {
 		(*CallEvent_Closed)(nil),
 		(*CallEvent_Recent)(nil),
 	}
-	file_apipb_api_proto_msgTypes[73].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[79].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[75].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[81].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   134,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	"dominion/call"
@@ -57,6 +58,9 @@ type Embed struct {
 type Embedded struct {
 	d      *daemon
 	parent string
+
+	mu      sync.Mutex
+	askedAt time.Time // askedAt is when the parent got the first question that it has not reacted to, or zero.
 }
 
 // NewEmbedded opens the agent's state. It has no session until Run.
@@ -97,7 +101,31 @@ func (m *Embedded) Connected() (since time.Time, ok bool) {
 
 // Ask calls one of the session's own methods at the parent: see Agent.Ask.
 func (m *Embedded) Ask(ctx context.Context, method string, args, result any) error {
-	return m.d.agent.Ask(ctx, m.parent, method, args, result)
+	if m.MeasureSilence() == 0 {
+		m.setAskedAt(time.Now())
+	}
+	err := m.d.agent.Ask(ctx, m.parent, method, args, result)
+	if ctx.Err() == nil {
+		m.setAskedAt(time.Time{})
+	}
+	return err
+}
+
+func (m *Embedded) setAskedAt(at time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.askedAt = at
+}
+
+// MeasureSilence returns how long the parent has sent nothing although it was asked. It is 0 without a session.
+func (m *Embedded) MeasureSilence() time.Duration {
+	l := m.d.agent.FindLink(m.parent)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l == nil || m.askedAt.IsZero() || l.Session().LastHeard().After(m.askedAt) {
+		return 0
+	}
+	return time.Since(m.askedAt)
 }
 
 // Pull makes one call at the parent that is answered with a stream: see

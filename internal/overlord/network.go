@@ -43,9 +43,8 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 		enrols := strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/") ||
 			strings.HasPrefix(r.URL.Path, "/"+apipbconnect.SignOnServiceName+"/")
 		joins := r.URL.Path == standbyhosts.PathKeys && serving.Bearer(r) != ""
-		isPolled := serving.IsProbe(r) || r.URL.Path == "/metrics"
-		if !isPolled && r.URL.Path != apipbconnect.FleetServiceAwaitChangeProcedure {
-			o.Activity.Wake()
+		if mayLeaveWork(r) {
+			defer o.Tasks.Wake()
 		}
 		switch {
 		case serving.IsProbe(r):
@@ -64,6 +63,16 @@ func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 			operator.ServeHTTP(w, r)
 		}
 	})
+}
+
+// mayLeaveWork reports whether the tasks run after a request. It may have changed something in memory, or its caller may
+// have edited a file.
+func mayLeaveWork(r *http.Request) bool {
+	switch r.URL.Path {
+	case "/metrics", apipbconnect.FleetServiceAwaitChangeProcedure, apipbconnect.FleetServiceAwaitSettledProcedure:
+		return false
+	}
+	return !serving.IsProbe(r)
 }
 
 // withFlatHeader saves the commands of a flat fleet the question of what they leave to sites.
@@ -148,14 +157,15 @@ func (o *Overlord) admitSession(conn *tls.Conn) *session.Session {
 
 // newServer returns the API server for the port and the socket.
 func (o *Overlord) newServer() *http.Server {
+	reporting := connect.WithInterceptors(connect.UnaryInterceptorFunc(o.ephemeral.ReportRequests))
 	opts := []connect.HandlerOption{
 		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, access.ShareInterceptor{}), connect.WithReadMaxBytes(serving.MaxRequest), connect.WithCompressMinBytes(4096),
 		connect.WithInterceptors(readrights.Guard{Access: o.access}, connect.UnaryInterceptorFunc(o.recovery.WitnessRequests)),
 		connect.WithInterceptors(connect.UnaryInterceptorFunc(o.jobs.ReviewRequests)),
-		serving.CompressAnswers(),
+		reporting, serving.CompressAnswers(),
 	}
 	mux := http.NewServeMux()
-	mux.Handle(o.Registrar.Handler())
+	mux.Handle(o.Registrar.Handler(reporting))
 	for _, part := range o.AllParts {
 		if part.Mount != nil {
 			part.Mount(mux, connect.WithHandlerOptions(opts...))

@@ -300,7 +300,7 @@ func open(
 	if err := o.hosts.AwaitStore(ctx, ln); err != nil {
 		return nil, err
 	}
-	o.Directory = directory.NewKeeper(&o.Config, &o.Fleet, o.Storage, o.Parent == nil)
+	o.Directory = directory.NewKeeper(&o.Config, &o.Fleet, o.Storage, o.Parent == nil, o.Tasks.NoteChange)
 	for _, part := range o.AllParts {
 		o.Directory.Follow(part.Life)
 	}

@@ -139,7 +139,9 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 		Routes: o.routes, Rules: o.rules, Schedules: o.schedules, OnOperatorRemoved: o.rosters.NoteRemoved,
 		Records: o.targets.Records,
 	})
-	o.ephemeral = ephemeral.New(co, ephemeral.Parts{Certs: o.certs, Presence: o.presence, Records: o.targets.Records})
+	o.ephemeral = ephemeral.New(co, ephemeral.Parts{
+		Certs: o.certs, Presence: o.presence, Records: o.targets.Records, Routes: o.routes,
+	})
 	o.uplink = uplink.New(co, uplink.Parts{
 		Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes,
 		Streams: o.streams, Rosters: o.rosters, Rules: o.rules, Schedules: o.schedules, Files: o.files,
@@ -157,7 +159,7 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 	dialer := sessiontable.NewDialer(&co.Fleet, o.dial)
 	o.fleetAPI = overview.New(co, overview.Parts{
 		Access: o.access, Maintenance: o.maintenance, Jobs: o.jobs, Reporter: o.status, Routes: o.routes,
-		Targets: o.targets, WakeDialer: dialer.Wake,
+		Targets: o.targets, AwaitTop: o.ephemeral.AwaitTop, WakeDialer: dialer.Wake,
 	})
 
 	for _, declared := range o.listParts() {
@@ -175,47 +177,18 @@ func newOverlord(co *core.Core, rl *reloads) (*Overlord, error) {
 // startParts starts the background work of all parts.
 func (o *Overlord) startParts(ctx context.Context, g *errgroup.Group) {
 	o.activeSince = time.Now()
-	o.Activity.NoteChange()
-	g.Go(func() error { o.Activity.Watch(ctx, o.IsBusy); return nil })
+	var tasks []*core.Task
 	for _, part := range o.AllParts {
 		if part.Run != nil {
 			g.Go(func() error { part.Run(ctx); return nil })
 		}
-		for _, task := range part.Tasks {
-			g.Go(func() error { o.repeatTask(ctx, task, part.Notices != nil); return nil })
+		if part.Notices != nil {
+			o.settling.watchTasks(part.Tasks)
 		}
+		tasks = append(tasks, part.Tasks...)
 	}
-}
-
-func (o *Overlord) repeatTask(ctx context.Context, task core.Task, feedsNotices bool) {
-	var wake <-chan struct{}
-	noteRun := func(time.Time) {}
-	if feedsNotices {
-		noteRun, wake = o.settling.addTask()
-	}
-
-	for failed := false; ; {
-		select {
-		case <-o.Activity.After(task.Pause):
-		case <-wake:
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
-			return
-		}
-
-		began := time.Now()
-		err := task.Do(ctx)
-		noteRun(began)
-
-		if err != nil && !failed && ctx.Err() == nil {
-			o.Log.Warn("a background task failed; retrying", "what", task.What, "error", err)
-		}
-		failed = err != nil
-		if failed {
-			o.Activity.Wake()
-		}
-	}
+	o.Tasks.NoteChange()
+	g.Go(func() error { o.RunTasks(ctx, tasks...); return nil })
 }
 
 // collectRoutes returns the session methods that the parts answer.

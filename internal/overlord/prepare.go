@@ -8,6 +8,7 @@ import (
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
+	"dominion/internal/wire/session"
 	"dominion/target"
 )
 
@@ -35,7 +36,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if o.Parent != nil {
 		_, fromParent := o.collectRoutes()
 		for i, route := range fromParent {
-			fromParent[i] = o.recovery.WitnessRoute(route)
+			fromParent[i] = o.wakeTasksAfter(o.recovery.WitnessRoute(route))
 		}
 		if err := o.uplink.StartAgent(ctx, fromParent...); err != nil {
 			return err
@@ -124,4 +125,15 @@ func (o *Overlord) loadFleet(ctx context.Context) error {
 		o.Fleet.SetCertEnd(n, c.NotAfter)
 	}
 	return nil
+}
+
+// wakeTasksAfter lets the tasks see what a call of the parent has changed in memory.
+func (o *Overlord) wakeTasksAfter(route session.Route) session.Route {
+	if answer := route.Answer; answer != nil && route.Name != session.MethodSettle {
+		route.Answer = func(ctx context.Context, s *session.Session, args []byte) (any, error) {
+			defer o.Tasks.Wake()
+			return answer(ctx, s, args)
+		}
+	}
+	return route
 }

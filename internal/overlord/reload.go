@@ -113,7 +113,7 @@ func (o *Overlord) serveReloads(ctx context.Context) {
 			return
 		case s := <-o.Config.Reload:
 			o.reload(ctx, s)
-			o.Activity.NoteChange()
+			o.Tasks.NoteChange()
 		}
 	}
 }

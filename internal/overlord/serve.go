@@ -59,7 +59,7 @@ func (o *Overlord) sessionReady(s *session.Session) {
 		s.Close(call.Revoked, "the certificate was revoked: "+reason)
 		return
 	}
-	o.Activity.NoteChange()
+	o.Tasks.NoteChange()
 	if old != nil {
 		o.Background.Go(func() { o.presence.RetireSession(old, s) })
 	}
@@ -96,8 +96,7 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		return
 	}
 	if !o.Fleet.AllowRequest(s.Peer().Name, route.Allowance, time.Now()) {
-		o.Reply(s, id, nil, call.Errorf(call.Busy, "too many requests from this machine; the limit is a burst of "+
-			"%d, then one every %s", sessiontable.AskBurst, sessiontable.AskEvery))
+		o.Reply(s, id, nil, call.Errorf(call.Busy, "too many requests from this machine; try again in a few seconds"))
 		return
 	}
 	if !o.sessions.requests.TryAcquire(1) {
@@ -109,6 +108,7 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		ctx, cancel := context.WithTimeout(o.Life, requestTimeout(c.TimeoutMs))
 		defer cancel()
 		out, err := o.handleMinionCall(ctx, s, c)
+		o.Tasks.Wake()
 		o.Reply(s, id, out, err)
 	})
 }
@@ -143,7 +143,7 @@ func (h handler) Open(s *session.Session, st *session.Stream) { h.o.jobs.OpenStr
 // Closed implements session.Handler.
 func (h handler) Closed(s *session.Session, err error) {
 	o := h.o
-	defer o.Activity.NoteChange()
+	defer o.Tasks.NoteChange()
 	o.jobs.SessionEnded(s)
 	reason := "disconnected"
 	if err != nil {

@@ -1,11 +1,12 @@
 package overlord
 
 import (
+	"context"
 	"sync"
 	"time"
 
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/sessiontable"
-	"dominion/internal/sys/await"
 )
 
 const (
@@ -18,24 +19,29 @@ const (
 // settling decides Core.IsSettled. Parts do nothing for it, so a new part cannot forget it.
 type settling struct {
 	mu      sync.Mutex
-	readyAt time.Time       // readyAt is when the machines were back and no hold was in force, or zero.
-	runs    []time.Time     // runs has the start of each task's last finished run.
-	wakers  []chan struct{} // wakers have room for one signal to each task.
+	readyAt time.Time                // readyAt is when the machines were back and no hold was in force, or zero.
+	runs    map[*core.Task]time.Time // runs has the start of each task's last finished run.
 }
 
-// addTask returns the function that a task calls after each run, and a channel that cuts its pause short.
-func (s *settling) addTask() (noteRun func(began time.Time), wake <-chan struct{}) {
+// watchTasks makes some tasks note their runs. Call it before they start.
+func (s *settling) watchTasks(tasks []*core.Task) {
+	for _, task := range tasks {
+		s.noteRun(task, time.Time{})
+		do := task.Do
+		task.Do = func(ctx context.Context) error {
+			defer s.noteRun(task, time.Now())
+			return do(ctx)
+		}
+	}
+}
+
+func (s *settling) noteRun(task *core.Task, began time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := len(s.runs)
-	s.runs = append(s.runs, time.Time{})
-	s.wakers = append(s.wakers, make(chan struct{}, 1))
-
-	return func(began time.Time) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.runs[i] = began
-	}, s.wakers[i]
+	if s.runs == nil {
+		s.runs = make(map[*core.Task]time.Time)
+	}
+	s.runs[task] = began
 }
 
 // isOver reports whether the overlord has been ready for settleTime, and every task has run in that state. It wakes
@@ -56,9 +62,9 @@ func (s *settling) isOver(isReady bool, now time.Time) bool {
 	}
 
 	haveAllRun := true
-	for i, began := range s.runs {
+	for task, began := range s.runs {
 		if began.Before(s.readyAt) {
-			await.Notify(s.wakers[i])
+			task.Wake()
 			haveAllRun = false
 		}
 	}

@@ -1,13 +1,17 @@
 package overlord
 
 import (
+	"context"
 	"testing"
 	"time"
+
+	"dominion/internal/overlord/shared/core"
 )
 
 func TestSettlingWaitsForMachinesTasksAndTime(t *testing.T) {
 	var s settling
-	noteRun, wake := s.addTask()
+	task := core.Every(time.Hour, "nothing", nil)
+	s.watchTasks([]*core.Task{task})
 	now := time.Now()
 	for _, step := range []struct {
 		name                  string
@@ -25,14 +29,16 @@ func TestSettlingWaitsForMachinesTasksAndTime(t *testing.T) {
 	} {
 		now = now.Add(step.after)
 		if step.hasRun {
-			noteRun(now)
+			s.noteRun(task, now)
 		}
 		if got := s.isOver(step.isReady, now); got != step.want {
 			t.Errorf("%s: isOver = %v; want %v", step.name, got, step.want)
 		}
 	}
 
-	if len(wake) == 0 {
+	ended, stop := context.WithCancel(t.Context())
+	stop()
+	if task.CatchUp(ended) == nil {
 		t.Error("the task with a long pause was not woken")
 	}
 }

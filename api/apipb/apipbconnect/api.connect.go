@@ -55,6 +55,9 @@ const (
 	// FleetServiceAwaitChangeProcedure is the fully-qualified name of the FleetService's AwaitChange
 	// RPC.
 	FleetServiceAwaitChangeProcedure = "/dominion.v1.FleetService/AwaitChange"
+	// FleetServiceAwaitSettledProcedure is the fully-qualified name of the FleetService's AwaitSettled
+	// RPC.
+	FleetServiceAwaitSettledProcedure = "/dominion.v1.FleetService/AwaitSettled"
 	// FleetServiceResolveProcedure is the fully-qualified name of the FleetService's Resolve RPC.
 	FleetServiceResolveProcedure = "/dominion.v1.FleetService/Resolve"
 	// FleetServiceMinionsProcedure is the fully-qualified name of the FleetService's Minions RPC.
@@ -249,6 +252,8 @@ type FleetServiceClient interface {
 	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
 	// AwaitChange waits for up to 10 s while the overlord's state has the given version.
 	AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error)
+	// AwaitSettled returns when this overlord and the connected ones below it have handled all changes so far.
+	AwaitSettled(context.Context, *apipb.AwaitSettledRequest) (*apipb.AwaitSettledResponse, error)
 	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions lists the machines that a target matches, with the state of their connections.
@@ -302,6 +307,13 @@ func NewFleetServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+FleetServiceAwaitChangeProcedure,
 			connect.WithSchema(fleetServiceMethods.ByName("AwaitChange")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		awaitSettled: connect.NewClient[apipb.AwaitSettledRequest, apipb.AwaitSettledResponse](
+			httpClient,
+			baseURL+FleetServiceAwaitSettledProcedure,
+			connect.WithSchema(fleetServiceMethods.ByName("AwaitSettled")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
@@ -400,22 +412,23 @@ func NewFleetServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 
 // fleetServiceClient implements FleetServiceClient.
 type fleetServiceClient struct {
-	status      *connect.Client[apipb.StatusRequest, apipb.StatusResponse]
-	awaitChange *connect.Client[apipb.AwaitChangeRequest, apipb.AwaitChangeResponse]
-	resolve     *connect.Client[apipb.ResolveRequest, apipb.ResolveResponse]
-	minions     *connect.Client[apipb.MinionsRequest, apipb.MinionsResponse]
-	setMinion   *connect.Client[apipb.SetMinionRequest, apipb.SetMinionResponse]
-	modules     *connect.Client[apipb.ModulesRequest, apipb.ModulesResponse]
-	ping        *connect.Client[apipb.PingRequest, apipb.PingEvent]
-	call        *connect.Client[apipb.CallRequest, apipb.CallEvent]
-	rollOut     *connect.Client[apipb.RollOutRequest, apipb.CallEvent]
-	steer       *connect.Client[apipb.SteerRequest, apipb.SteerResponse]
-	watch       *connect.Client[apipb.WatchRequest, apipb.CallEvent]
-	jobs        *connect.Client[apipb.JobsRequest, apipb.JobsResponse]
-	cancel      *connect.Client[apipb.CancelRequest, apipb.CancelResponse]
-	groups      *connect.Client[apipb.GroupsRequest, apipb.GroupsResponse]
-	setGroup    *connect.Client[apipb.SetGroupRequest, apipb.SetGroupResponse]
-	deleteGroup *connect.Client[apipb.DeleteGroupRequest, apipb.DeleteGroupResponse]
+	status       *connect.Client[apipb.StatusRequest, apipb.StatusResponse]
+	awaitChange  *connect.Client[apipb.AwaitChangeRequest, apipb.AwaitChangeResponse]
+	awaitSettled *connect.Client[apipb.AwaitSettledRequest, apipb.AwaitSettledResponse]
+	resolve      *connect.Client[apipb.ResolveRequest, apipb.ResolveResponse]
+	minions      *connect.Client[apipb.MinionsRequest, apipb.MinionsResponse]
+	setMinion    *connect.Client[apipb.SetMinionRequest, apipb.SetMinionResponse]
+	modules      *connect.Client[apipb.ModulesRequest, apipb.ModulesResponse]
+	ping         *connect.Client[apipb.PingRequest, apipb.PingEvent]
+	call         *connect.Client[apipb.CallRequest, apipb.CallEvent]
+	rollOut      *connect.Client[apipb.RollOutRequest, apipb.CallEvent]
+	steer        *connect.Client[apipb.SteerRequest, apipb.SteerResponse]
+	watch        *connect.Client[apipb.WatchRequest, apipb.CallEvent]
+	jobs         *connect.Client[apipb.JobsRequest, apipb.JobsResponse]
+	cancel       *connect.Client[apipb.CancelRequest, apipb.CancelResponse]
+	groups       *connect.Client[apipb.GroupsRequest, apipb.GroupsResponse]
+	setGroup     *connect.Client[apipb.SetGroupRequest, apipb.SetGroupResponse]
+	deleteGroup  *connect.Client[apipb.DeleteGroupRequest, apipb.DeleteGroupResponse]
 }
 
 // Status calls dominion.v1.FleetService.Status.
@@ -430,6 +443,15 @@ func (c *fleetServiceClient) Status(ctx context.Context, req *apipb.StatusReques
 // AwaitChange calls dominion.v1.FleetService.AwaitChange.
 func (c *fleetServiceClient) AwaitChange(ctx context.Context, req *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error) {
 	response, err := c.awaitChange.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AwaitSettled calls dominion.v1.FleetService.AwaitSettled.
+func (c *fleetServiceClient) AwaitSettled(ctx context.Context, req *apipb.AwaitSettledRequest) (*apipb.AwaitSettledResponse, error) {
+	response, err := c.awaitSettled.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -552,6 +574,8 @@ type FleetServiceHandler interface {
 	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
 	// AwaitChange waits for up to 10 s while the overlord's state has the given version.
 	AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error)
+	// AwaitSettled returns when this overlord and the connected ones below it have handled all changes so far.
+	AwaitSettled(context.Context, *apipb.AwaitSettledRequest) (*apipb.AwaitSettledResponse, error)
 	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
 	// Minions lists the machines that a target matches, with the state of their connections.
@@ -601,6 +625,13 @@ func NewFleetServiceHandler(svc FleetServiceHandler, opts ...connect.HandlerOpti
 		FleetServiceAwaitChangeProcedure,
 		svc.AwaitChange,
 		connect.WithSchema(fleetServiceMethods.ByName("AwaitChange")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	fleetServiceAwaitSettledHandler := connect.NewUnaryHandlerSimple(
+		FleetServiceAwaitSettledProcedure,
+		svc.AwaitSettled,
+		connect.WithSchema(fleetServiceMethods.ByName("AwaitSettled")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -700,6 +731,8 @@ func NewFleetServiceHandler(svc FleetServiceHandler, opts ...connect.HandlerOpti
 			fleetServiceStatusHandler.ServeHTTP(w, r)
 		case FleetServiceAwaitChangeProcedure:
 			fleetServiceAwaitChangeHandler.ServeHTTP(w, r)
+		case FleetServiceAwaitSettledProcedure:
+			fleetServiceAwaitSettledHandler.ServeHTTP(w, r)
 		case FleetServiceResolveProcedure:
 			fleetServiceResolveHandler.ServeHTTP(w, r)
 		case FleetServiceMinionsProcedure:
@@ -743,6 +776,10 @@ func (UnimplementedFleetServiceHandler) Status(context.Context, *apipb.StatusReq
 
 func (UnimplementedFleetServiceHandler) AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.AwaitChange is not implemented"))
+}
+
+func (UnimplementedFleetServiceHandler) AwaitSettled(context.Context, *apipb.AwaitSettledRequest) (*apipb.AwaitSettledResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.FleetService.AwaitSettled is not implemented"))
 }
 
 func (UnimplementedFleetServiceHandler) Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {

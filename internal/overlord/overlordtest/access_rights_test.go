@@ -139,7 +139,8 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	RosterService/ReadRequestFile RosterPreviewService/PreviewRoster PreviewService/PreviewSetSchedule
 	PreviewService/PreviewStages
 	ScheduleControlService/ResumeSchedule ScheduleControlService/PreviewRename CleanupService/ListRunningSteps
-	OwnerService/FindOwners HealthService/ProbeServices HealthService/ShowReadRights FleetService/AwaitChange`
+	OwnerService/FindOwners HealthService/ProbeServices HealthService/ShowReadRights FleetService/AwaitChange
+	FleetService/AwaitSettled`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

@@ -22,6 +22,7 @@ type Bubble struct {
 
 	t       *testing.T
 	network *memnet.Network
+	fleets  []*Fleet
 
 	mu      sync.Mutex
 	hosts   map[string]*Host
@@ -60,12 +61,28 @@ func (b *Bubble) Start(cfg settings.Config) *Fleet {
 	if cfg.Parent != "" {
 		cfg.Inventory = cmp.Or(cfg.Inventory, new(false)) // It would scan the real host, for seconds.
 	}
-	return startOn(b.t, host, cfg)
+	f := startOn(b.t, host, cfg)
+	b.fleets = append(b.fleets, f)
+	return f
 }
 
 // Pass lets time pass, and returns when all work that is due has been done.
 func (b *Bubble) Pass(d time.Duration) {
 	time.Sleep(d)
+	synctest.Wait()
+}
+
+// Settle returns when each running overlord has handled all changes so far, and the sites have reported theirs. It
+// takes no time, unless a link is silent or a task waits for one.
+func (b *Bubble) Settle() {
+	synctest.Wait()
+	var settling sync.WaitGroup
+	for _, f := range b.fleets {
+		if len(f.stopped) == 0 {
+			settling.Go(func() { f.Settle() })
+		}
+	}
+	settling.Wait()
 	synctest.Wait()
 }
 

@@ -251,6 +251,15 @@ func (f *Fleet) Await(n int) {
 	f.Until(fmt.Sprintf("%d machines are connected", n), func() bool { return f.Connected() == n })
 }
 
+// Settle waits until the overlord and its connected sites have handled all changes so far. It reports whether all did.
+func (f *Fleet) Settle() bool {
+	resp, err := f.Conn.Fleet.AwaitSettled(f.T.Context(), &apipb.AwaitSettledRequest{})
+	if err != nil {
+		f.T.Errorf("AwaitSettled: %v", err)
+	}
+	return resp.GetIsSettled()
+}
+
 // Until waits for a condition, and fails the test on timeout.
 func (f *Fleet) Until(what string, ok func() bool) {
 	f.T.Helper()

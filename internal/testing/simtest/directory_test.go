@@ -8,19 +8,15 @@ import (
 	"dominion/internal/testing/fleettest/memnet"
 )
 
-// newsTime covers the way of a site's news to the top.
-const newsTime = 5 * time.Second
-
 // startLiveTree starts a top, and the sites east and west.
 func startLiveTree(top *site) (east, west *site) {
 	top.start(0)
 	return top.sub("east"), top.sub("west")
 }
 
-// enrol starts a permanent machine of any name, and waits until the top knows it.
+// enrol starts a permanent machine of any name, and waits for its session.
 func (s *site) enrol(name string) *agent {
 	s.t.Helper()
-	defer time.Sleep(newsTime)
 	return s.createPool(s.root, "--name "+name).start(name)
 }
 
@@ -136,7 +132,7 @@ func TestEphemeralMachineNeverTakesAPermanentName(t *testing.T) {
 		top.root.try("cert sign app9").tells("below a sub-overlord has this name")
 
 		west.createPool(west.root, "--name app* --ephemeral 10s").startAs("app9", "beside")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		top.root.do("run app* --dry-run -- true").prints("east").lacks("west")
 	})
 }
@@ -174,7 +170,7 @@ func TestGoodbyeStopsNoRolloutButALossDoes(t *testing.T) {
 					p.start("ci1")
 					leaving := p.start("ci2")
 					p.start("ci3")
-					time.Sleep(newsTime)
+					top.bubble.Settle()
 
 					rollout := top.root.start("run ci* --batch 1 --pause 20s --shell --", ran.Line)
 					top.Until("the first stage has run", func() bool { return len(ran.Runs()) == 1 })
@@ -274,7 +270,7 @@ func TestNewcomerAtTheTopInheritsNothingFromBelow(t *testing.T) {
 		top.createPool(top.root, "--name db1").launchAs("db1", "above")
 		top.root.sees("cert pending -o json", "below a sub-overlord has this name")
 		top.root.do("cert sign db1 --replace")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		top.root.ends(3, "call @db test.ping").tells("different keys")
 		top.root.do("machines remove db1")
 		top.root.do("call @db test.ping -o json").account("db1")

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
@@ -207,8 +208,10 @@ var jobID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 func (tr *trial) play(line string) outcome {
 	words := strings.Fields(line)
 	switch words[0] {
-	case "wait":
-		tr.bubble.Pass(newsTime)
+	case "pass": // A schedule, a rule or a maintenance needs the time.
+		length, err := time.ParseDuration(words[1])
+		noError(tr.t, err)
+		tr.bubble.Pass(length)
 		return outcome{line: line}
 	case "alerts":
 		return outcome{line: "the alerts for @" + tr.other + " of a rule for @" + tr.group, seen: tr.observeAlerts()}

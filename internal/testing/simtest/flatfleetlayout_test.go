@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"dominion/internal/minion"
 )
@@ -205,7 +204,7 @@ func (l *layout) build(top *site, isTree bool) map[string]*site {
 	for _, name := range l.machines {
 		l.agents[name] = overlords[l.parent[name]].enrolWith(name, l.tier[name], l.token[name])
 	}
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 
 	// The labels of a machine are listed from its own overlord upwards. So in a flat fleet the last one wins. A tree
 	// gets them in reverse, and the highest one must win all the same.
@@ -237,7 +236,7 @@ func (l *layout) build(top *site, isTree bool) map[string]*site {
 	for _, e := range l.maintenances {
 		overlords[e.at].root.do("maintenance set --until 23:00 --reason repair", e.machine)
 	}
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 	return overlords
 }
 

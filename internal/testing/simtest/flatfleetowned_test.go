@@ -36,7 +36,7 @@ var ownedComparisons = []comparison{
 		"home: group add $ID $MACHINE", "above: group add $ID $MACHINE", "group add $ID $MACHINE,web9",
 		"fails: group remove $ID $MACHINE", "group show $ID -o json",
 		"home: group add $ID $MACHINE", "fails: group remove $ID '*!web9'", "group show $ID -o json",
-		"home: group add $ID $MACHINE", "wait", "wait", // group set asks no site, and site3 is two levels down.
+		"home: group add $ID $MACHINE",
 		"leaves: group set $ID web9", "group show $ID -o json",
 		"fails: group delete $ID", "group list -o json", "group delete $ID",
 		"home: group set $ID $MACHINE", "fails: group delete $ID", "group list -o json",
@@ -107,10 +107,10 @@ var ownedComparisons = []comparison{
 
 	// These rows are the last, because the machines leave.
 	{commands: "cert revoke", lines: []string{
-		"fails: cert revoke web5$N --reason 'disk sold'", "wait", "machines --fields name -o json",
+		"fails: cert revoke web5$N --reason 'disk sold'", "machines --fields name -o json",
 	}},
 	{commands: "machines remove", lines: []string{
-		"fails: machines remove $MACHINE --reason sold", "wait", "machines --fields name -o json",
+		"fails: machines remove $MACHINE --reason sold", "machines --fields name -o json",
 	}},
 }
 
@@ -172,9 +172,6 @@ func (tr *trial) playOwnedLine(line string) outcome {
 
 	how, rest, _ := strings.Cut(line, ": ")
 	switch how {
-	case "wait":
-		tr.bubble.Pass(newsTime)
-		return outcome{line: line}
 	case "waiting":
 		tr.overlords[home].minion(rest)
 		tr.overlords[home].root.sees("cert pending", rest)

@@ -55,7 +55,7 @@ var comparisons = []comparison{
 
 	{commands: "label list", tries: 2, lines: []string{"label list -o json", "label list $TARGET $FILTERS -o json"}},
 	{commands: "label set, label remove", tries: 2, lines: []string{
-		"label set $TARGET $FILTERS $ID=yes -o json", "wait",
+		"label set $TARGET $FILTERS $ID=yes -o json",
 		"names machines --where has(labels.$ID) --fields name -o json",
 		"label remove $TARGET $FILTERS $ID -o json", "label list -o json",
 	}},
@@ -71,9 +71,9 @@ var comparisons = []comparison{
 	{commands: "maintenance", tries: 2, lines: []string{
 		"maintenance list -o json",
 		"maintenance list $TARGET $FILTERS -o json",
-		"dave: maintenance set $TARGET $FILTERS --until 22:00 --reason $ID -o json", "wait",
+		"dave: maintenance set $TARGET $FILTERS --until 22:00 --reason $ID -o json",
 		"run * -o json --shell -- $SCRIPT",
-		"dave: maintenance set $TARGET $FILTERS --for 1s --reason $ID", "wait",
+		"dave: maintenance set $TARGET $FILTERS --for 1s --reason $ID", "pass 5s",
 	}},
 
 	// The lists get patterns, because they exit with 3 for a site's machine that is given by name or by a group.
@@ -85,18 +85,18 @@ var comparisons = []comparison{
 	}},
 	{commands: "schedule set, schedule show, schedule run, schedule sign, schedule remove", tries: 3, lines: []string{
 		"names schedule set $ID $TARGET $FILTERS -x site* --every 10s -o json --shell -- $SCRIPT",
-		"wait", "wait", "wait",
+		"pass 15s",
 		"names schedule show $ID -o json",
 		"schedule run $ID --overlap -o json", "schedule run $ID @$GROUP --overlap -o json",
 		"names schedule sign $ID -o json", "names schedule remove $ID",
 	}},
 	{commands: rulesAndAlerts, tries: 4, lines: []string{
 		"alert add webhook $URL --stored --config overlord.yaml --name $ID --group $OTHER",
-		"rule set @$GROUP $ID --when true --every 1s", "wait", "wait",
+		"rule set @$GROUP $ID --when true --every 1s", "pass 10s",
 		"rule list @$GROUP -o json", "rule sign @$GROUP",
 		"names events *!site* --open -o json", "names events $TARGET!site* --open -o json", "alerts",
 		"names events close $TARGET!site* $ID",
-		"rule remove @$GROUP $ID", "alert remove $ID --config overlord.yaml", "wait", "wait", "wait",
+		"rule remove @$GROUP $ID", "alert remove $ID --config overlord.yaml", "pass 15s",
 		"names events *!site* --open -o json",
 	}},
 	{commands: "policy check", tries: 3, lines: []string{
@@ -107,7 +107,7 @@ var comparisons = []comparison{
 
 	// This row is the last, because the machine keeps its new name.
 	{commands: "machines rename", lines: []string{
-		"names machines rename $MACHINE ${MACHINE}7", "wait",
+		"names machines rename $MACHINE ${MACHINE}7",
 		"machines ${MACHINE}7 --fields name,groups,labels -o json",
 	}},
 }

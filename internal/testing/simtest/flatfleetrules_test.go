@@ -339,7 +339,7 @@ func (r *ruledTree) checkCutLink() {
 	s, parent := r.overlords[at], r.overlords[r.layout.parent[at]]
 	r.tell("%s is cut off", at)
 	heal := s.Host.CutLink(parent.Host.Host, memnet.Reset)
-	r.bubble.Pass(newsTime)
+	r.bubble.Settle()
 
 	unheard := r.drawMachine(at)
 	if c := r.spare(topName, unheard).exits(3); !slices.Contains(findMachines(r.t, c.err.String()), at) {
@@ -418,7 +418,7 @@ func (r *ruledTree) checkWaitingWork() {
 	}
 	const wide = `- {operators: "alice, dave", methods: "@admin", targets: "*"}`
 	r.setPolicy(wide)
-	r.bubble.Pass(newsTime)
+	r.bubble.Settle()
 	for operator, l := range ran {
 		r.users[operator+":"].do("run "+strings.Join(machines, ",")+" --at +10m --overlord "+r.overlords[at].Address+
 			" --context "+operator+" --shell --", l.Line)

@@ -14,13 +14,29 @@ func TestIdleOverlordLetsItsTasksSleep(t *testing.T) {
 		s.root.do("maintenance m02 --for 5h")
 		s.bubble.Pass(3 * time.Minute)
 		exceeds := func(statements int) bool {
-			s.Faults.FailOnce("Overlord).repeatTask", statements)
+			s.Faults.FailOnce("Core).repeatTask", statements)
 			defer s.Faults.Mend()
 			s.bubble.Pass(20 * time.Minute)
 			return s.Faults.Struck()
 		}
 		if exceeds(600) || !exceeds(60) { // Tasks that are awake need more than 1,200.
 			t.Error("want 60 to 600 statements of the tasks in 20 idle minutes")
+		}
+	})
+}
+
+func TestIdleTreeLetsItsTasksSleep(t *testing.T) {
+	simulate(t, func(t *testing.T, top *site) {
+		low := startChain(top, 1)
+		low.enrolWith("web1", "", "")
+		top.bubble.Pass(3 * time.Minute)
+
+		for _, s := range []*site{top, low} {
+			s.Faults.FailOnce("Core).repeatTask", 300) // Tasks that are awake need more than 600.
+		}
+		top.bubble.Pass(10 * time.Minute)
+		if top.Faults.Struck() || low.Faults.Struck() {
+			t.Error("want at most 300 statements of each overlord's tasks in 10 idle minutes")
 		}
 	})
 }

@@ -42,7 +42,7 @@ func TestOrderWaitsForTheMachinesOfARestartedSite(t *testing.T) {
 		for i := range 10 { // Some of them return later than their site.
 			low.minion(fmt.Sprint("dc1-", i))
 		}
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		for _, line := range []string{"run * -- true", "ping *"} {
 			low.restart()
 			top.Until("the site is back", func() bool { return top.machine("dc1").GetConnected() })
@@ -157,7 +157,7 @@ func restartDuringRollout(top *site, c restartCase) {
 	}
 	mid.Await(3)
 	low.Await(2)
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 
 	victim := map[string]*site{"top": top, "mid": mid, "low": low}[c.victim]
 	l := top.slowLedger("work", 2*time.Second)

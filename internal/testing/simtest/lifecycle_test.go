@@ -127,12 +127,10 @@ func TestLifeCycle(t *testing.T) {
 		{"removed", "x1", false, (*life).remove, "", kept + " named"},
 		{"removed at every level", "x1", false, func(l *life) {
 			l.remove()
-			time.Sleep(10 * time.Second)
 			l.top.root.try("machines remove x1").exitsAsStop()
 		}, "", ""},
 		{"removed and enrolled anew", "x1", false, func(l *life) {
 			l.remove()
-			time.Sleep(10 * time.Second)
 			l.enrolAnother()
 		}, "listed schedules", working + " named"},
 		{"replaced", "x1", false, func(l *life) {

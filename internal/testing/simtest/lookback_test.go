@@ -32,7 +32,7 @@ func TestRolloutStopsAtAHarmedCanaryByDefault(t *testing.T) {
 		s.minion("m09")
 		low.Await(1)
 		s.Await(3)
-		time.Sleep(newsTime)
+		s.bubble.Settle()
 
 		for name, canary := range agents {
 			try := func(reason string, harm func()) {

@@ -14,7 +14,7 @@ func TestMovedMachineCanBeRenamed(t *testing.T) {
 		},
 		"the old site is revoked": func(f *siteLife) {
 			f.restartAt("web4", f.west, f.east)
-			f.bubble.Pass(newsTime)
+			f.bubble.Settle()
 			f.root.ends(3, "machines rename web4 web9").tells("several overlords")
 			f.root.do("machines remove west --yes")
 		},
@@ -24,10 +24,10 @@ func TestMovedMachineCanBeRenamed(t *testing.T) {
 				f := startSiteLife(top)
 				top.root.do("schedule remove tick")
 				leave(f)
-				f.bubble.Pass(newsTime)
+				f.bubble.Settle()
 
 				top.root.do("machines rename web4 web9")
-				f.bubble.Pass(newsTime)
+				f.bubble.Settle()
 				top.root.do("ping web9")
 				certs, err := os.ReadDir(filepath.Join(f.agents["web4"].State, "certs"))
 				if err != nil || len(certs) != 1 {

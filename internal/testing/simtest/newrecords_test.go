@@ -12,7 +12,7 @@ func TestOrderThatWaitedForASiteSeesItsNewLabels(t *testing.T) {
 		top.config.Policy = top.write("policy.yaml", excludingPolicy)
 		east := startTwoSites(top)
 		east.enrolWith("web5", "iron", "")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 
 		heal := east.Host.CutLink(top.Host.Host, memnet.Reset)
 		top.Until("east is away", func() bool { return !top.machine("east").GetConnected() })
@@ -23,7 +23,7 @@ func TestOrderThatWaitedForASiteSeesItsNewLabels(t *testing.T) {
 		heal()
 
 		top.bubble.Within(3*time.Minute, "the order runs", func() bool { return len(ran.Runs()) > 0 })
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		ran.ranOn("web5")
 	})
 }
@@ -34,7 +34,7 @@ func TestNewMachineGetsNoScheduleBeforeItsRecord(t *testing.T) {
 		east := startTwoSites(top)
 		top.login("alice").do("schedule set often east-* --every 10s --shell --", top.ledger("scheduled").Line)
 		east.root.do("label set east-1 env=prod")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 
 		east.minion("east-1")
 		east.minion("east-2")
@@ -67,11 +67,11 @@ func TestOrderThatWaitedBelowTheTopSeesTheNewLabelsOfADeepSite(t *testing.T) {
 		ran := top.ledger("waiting")
 		top.login("alice").do("run web1,web2 --async --wait-for 1h --shell --", ran.Line)
 		rack.root.do("label set web1 env=prod")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		heal()
 
 		top.bubble.Within(3*time.Minute, "the order runs", func() bool { return len(ran.Runs()) > 0 })
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		ran.ranOn("web2")
 	})
 }
@@ -83,16 +83,16 @@ func TestLabelOfASiteHasStoppedWaitingWorkWhenTheCommandReturns(t *testing.T) {
 				east, rack := startDeepSite(top)
 				rack.away("rack-1")
 				rack.away("rack-2")
-				time.Sleep(newsTime)
+				top.bubble.Settle()
 				ran := top.ledger("waiting")
 				top.login("alice").do("run rack-1,rack-2 --async --wait-for 1h --shell --", ran.Line)
-				time.Sleep(newsTime)
+				top.bubble.Settle()
 
 				map[string]*site{"east": east, "rack": rack}[labelling].root.do("label set rack-1 env=prod")
 				rack.minion("rack-1")
 				rack.minion("rack-2")
 
-				time.Sleep(newsTime)
+				top.bubble.Settle()
 				ran.ranOn("rack-2")
 			})
 		})
@@ -133,6 +133,6 @@ func startDeepSite(top *site) (east, rack *site) {
 	rack.enrolWith("web1", "gold", "")
 	rack.enrolWith("web2", "gold", "")
 	top.root.do("group set prod * --dynamic --where", `labels.env == "prod"`)
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 	return east, rack
 }

@@ -3,7 +3,6 @@ package simtest
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestFuncNamesTheMachinesThatItLeavesOutInOneLine(t *testing.T) {
@@ -59,7 +58,7 @@ func TestListsOfOneStoreNameTheSitesThatTheyOmit(t *testing.T) {
 		top.root.do("audit list --machine m*").neverTells("dc1")
 
 		low.Down()
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		top.root.ends(3, "job list dc1-a").prints("from-the-top").tells("the site dc1 keeps")
 	})
 }
@@ -92,7 +91,7 @@ func TestAdministrationAtTheTopNamesTheSite(t *testing.T) {
 		top.root.do("audit verify")
 		top.root.ends(3, "audit verify --fleet").prints("the machines below dc1 were not compared")
 		low.Down()
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		top.root.ends(3, "audit verify --fleet -o json").prints(`"sub_overlords": "dc1"`)
 	})
 }

@@ -2,7 +2,6 @@ package simtest
 
 import (
 	"testing"
-	"time"
 )
 
 // startOwningTree returns a top with m01, and a site with dc1-a and dc1-b.
@@ -11,7 +10,7 @@ func startOwningTree(top *site) (low *site) {
 	low = top.subLikeTop("dc1")
 	low.enrolWith("dc1-a", "", "env=prod")
 	low.enrolWith("dc1-b", "", "")
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 	return low
 }
 
@@ -21,7 +20,7 @@ func TestRemovalAtTheTopTakesNoSilentSiteForOneWithoutEntries(t *testing.T) {
 		top.root.do("group set web m01,dc1-b")
 		top.root.do("label remove dc1-b env").neverTells("dc1")
 		low.Down()
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 
 		top.root.ends(1, "label remove dc1-a env").
 			tells("no answer from dc1", "there: dominion label remove dc1-a env")
@@ -74,7 +73,7 @@ func TestLineForASiteTakesAMachineOutOfItsDynamicGroup(t *testing.T) {
 		low := startOwningTree(top)
 		low.enrolWith("dc1-c", "", "env=prod")
 		low.root.do("group set prod dc1-* --dynamic --where", `labels.env == "prod"`)
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 
 		top.root.do("group remove prod dc1-b").neverTells("keeps")
 		line := lineForSites.FindStringSubmatch(top.root.ends(1, "group remove prod dc1-a").err.String())

@@ -4,7 +4,6 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"time"
 
 	"dominion/internal/minion"
 )
@@ -37,7 +36,7 @@ func TestRuleFailsIfEveryMachineOfATreeRefusesIt(t *testing.T) {
 		east.minionWith("east-1", onlyBob)
 		deep.minionWith("deep-1", onlyBob)
 		deep.Await(1)
-		time.Sleep(2 * newsTime)
+		top.bubble.Settle()
 		for range 2 { // The sub-overlord west has no machine, and so cannot accept it.
 			top.root.try("rule set * always --when true").exits(1).tells("stored, but every machine's own")
 		}
@@ -45,7 +44,7 @@ func TestRuleFailsIfEveryMachineOfATreeRefusesIt(t *testing.T) {
 		willing := deep.minion("deep-2")
 		west.minion("west-1")
 		deep.Await(2)
-		time.Sleep(2 * newsTime)
+		top.bubble.Settle()
 		top.root.do("rule set * always --when true")
 		top.root.do("group set closed east-1,deep-1")
 		top.root.try("rule set closed one --when true").exits(1).tells("stored, but every machine's own")
@@ -67,7 +66,7 @@ func TestUnchangedRuleFailsAsSoonAsEveryMachineRefusesIt(t *testing.T) {
 		east.minion("east-1")
 		late := east.minionWith("east-2", onlyBob)
 		east.Await(2)
-		time.Sleep(2 * newsTime)
+		top.bubble.Settle()
 		top.root.do("group set closed m1,east-2")
 
 		late.Kill()
@@ -90,7 +89,7 @@ func TestUnchangedRuleFollowsAReloadedPolicy(t *testing.T) {
 		reloadWith := func(policy string) {
 			s.write("own.yaml", policy)
 			reloads <- syscall.SIGHUP
-			time.Sleep(time.Second)
+			s.bubble.Settle()
 		}
 
 		s.root.do("rule set * always --when true")
@@ -111,7 +110,7 @@ func TestRuleCountsTheMembersThatExistAtEachLevel(t *testing.T) {
 		west.minionWith("west-1", onlyBob)
 		east.Await(1)
 		west.Await(1)
-		time.Sleep(2 * newsTime)
+		top.bubble.Settle()
 
 		top.root.do("group set typo west-1,nosuch")
 		top.root.try("rule set typo one --when true").exits(1).tells("stored, but every machine's own")

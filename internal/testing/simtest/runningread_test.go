@@ -49,7 +49,7 @@ func TestRunningReadStopsWithItsRight(t *testing.T) {
 				top.appendToLog("while allowed")
 
 				withdraw(top)
-				time.Sleep(newsTime)
+				top.bubble.Settle()
 				top.appendToLog("afterwards")
 				for _, c := range stopped {
 					c.exits(3).tells("while allowed", "the policy no longer lets").neverTells("afterwards", "never started")

@@ -27,7 +27,7 @@ func startTwoSites(top *site) (east *site) {
 	east.root.do("group set eastern web2")
 	east.root.do("group set fast web* --dynamic --where", `facts.site.tier == "gold"`)
 	west.root.do("group set western web4")
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 	return east
 }
 
@@ -136,7 +136,7 @@ func TestInclusionFollowsTheLastRecordsOfASilentSite(t *testing.T) {
 				for _, ran := range waiting {
 					top.bubble.Within(5*time.Minute, "the order arrives", func() bool { return len(ran.Runs()) > 0 })
 				}
-				time.Sleep(newsTime)
+				top.bubble.Settle()
 				for _, ran := range waiting {
 					ran.ranOn("web2")
 				}
@@ -214,7 +214,7 @@ func TestWaitingWorkLosesARightByTheLabelOfASite(t *testing.T) {
 		east := startTwoSites(top)
 		east.away("east-1")
 		east.away("east-2")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 
 		alice, bob := top.login("alice"), top.login("bob")
 		ledgers := []*ledger{top.ledger("alice"), top.ledger("bob"), top.ledger("scheduled")}
@@ -223,7 +223,7 @@ func TestWaitingWorkLosesARightByTheLabelOfASite(t *testing.T) {
 		alice.do("schedule set often east-* --every 10s --shell --", ledgers[2].Line)
 
 		east.root.do("label set east-1 env=prod")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		east.minion("east-1")
 		east.minion("east-2")
 		time.Sleep(time.Minute)
@@ -262,7 +262,7 @@ func TestWaitingOrderLosesARightOnAMachineThatTheStoredDirectoryLacks(t *testing
 		west := top.subLikeTop("west")
 		east.enrolWith("late1", "gold", "")
 		east.enrolWith("late2", "gold", "")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		alice, ran := top.login("alice"), top.ledger("ran")
 		top.silence(east)
 		job := alice.do("run late* --async --wait-for 1h --shell --", ran.Line).word()

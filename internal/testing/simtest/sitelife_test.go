@@ -27,14 +27,14 @@ func startSiteLife(top *site) *siteLife {
 		"web1": top.enrolWith("web1", "", ""), "web2": f.east.enrolWith("web2", "", "env=prod"),
 		"web3": f.deep.enrolWith("web3", "", ""), "web4": f.west.enrolWith("web4", "", ""),
 	}
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 	top.root.do("schedule set tick web* --every 10s --shell --", f.runs.Line)
 	return f
 }
 
 // listRunning returns the machines that run the schedule within half a minute, after the news has spread.
 func (f *siteLife) listRunning() string {
-	f.bubble.Pass(20 * time.Second)
+	f.bubble.Settle()
 	before := f.runs.Runs()
 	f.bubble.Pass(30 * time.Second)
 
@@ -85,7 +85,7 @@ func (f *siteLife) restartAt(name string, overlords ...*site) {
 func (f *siteLife) move(name string, from, to *site) {
 	f.t.Helper()
 	f.restartAt(name, from, to)
-	time.Sleep(newsTime)
+	f.bubble.Settle()
 	if strings.Contains(to.root.do("cert pending").out.String(), name) {
 		to.root.do("cert sign --replace " + name)
 	}
@@ -203,13 +203,13 @@ func TestOnlyTheRemovalOfAnOfflineMachineSparesItsKey(t *testing.T) {
 		},
 		"removed while it is connected": func(f *siteLife) {
 			f.restartAt("web2", f.east, f.west)
-			f.bubble.Pass(newsTime)
+			f.bubble.Settle()
 			f.east.root.do("machines remove web2").lacks("MOVED")
 		},
 		"removed before it enrols elsewhere": func(f *siteLife) {
 			f.agents["web2"].stop()
 			f.east.root.do("machines remove web2").lacks("MOVED")
-			f.bubble.Pass(newsTime)
+			f.bubble.Settle()
 			f.restartAt("web2", f.west)
 			f.agents["web2"].awaitSaid("this key was revoked")
 			f.west.root.do("cert list").lacks("web2")
@@ -230,7 +230,7 @@ func TestRemovalAtACutOffSiteDoesNotLockAMovedMachineOut(t *testing.T) {
 		f := startSiteLife(top)
 		f.move("web2", f.east, f.west)
 		top.Down()
-		f.bubble.Pass(newsTime)
+		f.bubble.Settle()
 		f.east.root.do("machines remove web2").prints("the key of web2 at other overlords")
 		top.Up()
 
@@ -264,7 +264,7 @@ func TestRemovingASiteNamesWhatItCannotReach(t *testing.T) {
 		f.wantSchedule("web1 web2 web3 web4")
 		local := f.deep.ledger("local")
 		top.login("alice").do("run web3 --at +10m --context alice --overlord "+f.deep.Address+" --shell --", local.Line)
-		f.bubble.Pass(newsTime)
+		f.bubble.Settle()
 		f.east.silence(f.deep)
 		top.root.ends(3, "machines remove east").prints("MAY RUN", "on deep,web3 (could not be notified)")
 		if got := f.listRunning(); got != "web1 web3 web4" {
@@ -285,7 +285,7 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.east.enrolWith("web5", "", "").stop()
 		f.east.enrolWith("web6", "", "").stop()
 		f.east.enrolWith("web7", "", "").stop()
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		top.silence(f.east)
 		f.rebuild(f.east)
 		top.restart()

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"dominion/internal/text/nameset"
 	"dominion/target"
@@ -59,7 +58,7 @@ func growRandomTree(top *site, random *rand.Rand) (names []string) {
 		at.createPool(at.root, "--name "+name+kind).start(name)
 		names = append(names, name)
 	}
-	time.Sleep(newsTime)
+	top.bubble.Settle()
 	return names
 }
 
@@ -88,7 +87,7 @@ func checkCommands(t *testing.T, top *site, id, pattern string, want nameset.Set
 		c := top.root.try(fill(tt.line))
 		result := c
 		if tt.result != "" {
-			time.Sleep(2 * newsTime)
+			top.bubble.Settle()
 			result = top.root.try(fill(tt.result))
 		}
 

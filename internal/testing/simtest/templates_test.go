@@ -97,12 +97,12 @@ func TestOwnFileWaitsForItsMachineAndIsRerun(t *testing.T) {
 		s.start(1)
 		low := s.sub("low")
 		low.away("low-1")
-		time.Sleep(newsTime)
+		s.bubble.Settle()
 		s.write("own", "{{ .name }} {{ .vars.v }}")
 		order := "copy own m01,low-1:" + s.path("copied") + " --template --async --var v="
 
 		job := s.root.do(order + "1 --wait-for 1h").word()
-		time.Sleep(time.Second)
+		s.bubble.Settle()
 		s.wantFile("copied", "m01 1")
 		s.restart()
 		low.restart()

@@ -3,7 +3,6 @@ package simtest
 import (
 	"regexp"
 	"testing"
-	"time"
 )
 
 // undecidedNote names the machine of startLabelledTree whose site is silent.
@@ -106,7 +105,7 @@ func TestListsCoverTheTreeOrNameTheSites(t *testing.T) {
 		east.root.do("label set web1 rack=7")
 		east.root.do("group set db web1")
 		east.root.do("maintenance set web1 --for 1h")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 
 		lists := []string{"label list", "group list", "maintenance list"}
 		for _, list := range lists {
@@ -133,7 +132,7 @@ func TestTimedOrderSeesPlannedMaintenanceOfSites(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		east, _ := startLabelledTree(top)
 		east.root.do("maintenance set web1 --at +1h --for 2h")
-		time.Sleep(newsTime)
+		top.bubble.Settle()
 		top.root.do("run web* --at +2h --async -- true").tells("left out web1: in maintenance")
 	})
 }

@@ -27,12 +27,12 @@ const (
 )
 
 // Handler returns the path and the HTTP handler of EnrolService. Its callers need no certificate.
-func (r *Registrar) Handler() (path string, h http.Handler) {
+func (r *Registrar) Handler(options ...connect.HandlerOption) (path string, h http.Handler) {
 	return apipbconnect.NewEnrolServiceHandler(
 		&service{r, make(chan struct{}, maxDeciding)}, connect.WithReadMaxBytes(maxRequestBody),
 		connect.WithInterceptors(apierr.Interceptor{Internal: func(_ string, err error) {
 			r.cfg.Log.Error("enrolment request failed", "error", err)
-		}}))
+		}}), connect.WithHandlerOptions(options...))
 }
 
 // headerEphemeral has the id of the token in a request. The response repeats it if that token is ephemeral.

@@ -3,7 +3,8 @@ package session
 import "path"
 
 // MethodEphemeral tells the parent of the ephemeral machines below a sub-overlord: EphemeralArgs, answered by
-// EphemeralResult. Each session begins with the whole list, and then has the changes.
+// EphemeralResult. Each session begins with the whole list, and then has the changes. The parent
+// answers when it has fetched the news, and has reported them to its own parent.
 const MethodEphemeral = "session.ephemeral"
 
 // EphemeralArgs is a page of the whole list, or of its changes.
@@ -14,8 +15,10 @@ type EphemeralArgs struct {
 	Gone     []string           `json:"gone,omitempty"` // Gone has paths such as rack1/web7.
 	// HasNews says that the permanent machines may have changed, so that the parent asks with MethodMap.
 	HasNews bool `json:"news,omitempty"`
+	// Lists narrows HasNews to some overlords, with paths as in Changed. If it is empty, the parent asks them all.
+	Lists []string `json:"lists,omitempty"`
 	// Changed has the overlords whose records have changed, so that the parent asks with MethodDirectory. Each is a
-	// path from the sender, and "" is the sender itself. After IsFirst the parent asks them all.
+	// path from the sender, and "" is the sender itself. After IsLast the parent asks them all.
 	Changed []string `json:"changed,omitempty"`
 }
 

@@ -116,6 +116,7 @@ var methods = []Method{
 	{Name: MethodInventories, Direction: Down, Busy: briefly},
 	{Name: MethodRosters, Direction: Down, Busy: briefly},
 	{Name: MethodVouchBelow, Direction: Down, Busy: briefly},
+	{Name: MethodSettle, Direction: Down, Busy: briefly},
 }
 
 // ListMethods returns the table.

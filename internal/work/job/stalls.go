@@ -11,22 +11,18 @@ const (
 	// notice, and then waits up to 30 s. A fleet of 19,000 machines is back after 82 s.
 	returnTime = 90 * time.Second
 
-	lookEvery = time.Second     // The process looks at the clock so often, unless it is idle.
-	mostLate  = time.Second / 2 // A look that is later has followed a stall.
+	mostLate = time.Second / 2 // A look that is later has followed a stall.
 )
 
 // Stalls notices when this process has not run, as on a host that swaps or in a paused virtual machine. Afterwards
 // answers lie unread and machines have dropped their sessions, and no deadline may hold that against them.
 type Stalls struct {
 	mu      sync.Mutex
-	started time.Time     // started is when Watch began.
-	looked  time.Time     // looked is zero until Watch begins.
-	pause   time.Duration // pause is the longest time that Watch means to wait for its next look.
+	started time.Time     // started is the time of the first Look.
+	looked  time.Time     // looked is zero until then.
+	pause   time.Duration // pause is the longest time until the next Look.
 	latest  stall
 }
-
-// A Pacer is time.After for a process that may sleep longer while it is idle. It also returns the longest wait.
-type Pacer func(pause time.Duration) (over <-chan time.Time, longest time.Duration)
 
 // stall is a time in which the process did not run.
 type stall struct {
@@ -34,29 +30,22 @@ type stall struct {
 	graceEnd time.Time // graceEnd is when the machines have had their time to answer or to return.
 }
 
-// Watch looks at the clock until ctx ends. Call it when the overlord begins to accept sessions.
-func (s *Stalls) Watch(ctx context.Context, pace Pacer) {
+// Look looks at the clock, and promises the next look within a pause. Call it first when the overlord begins to accept
+// sessions.
+func (s *Stalls) Look(pause time.Duration) {
+	s.findLatest()
+
 	s.mu.Lock()
-	s.started, s.looked, s.pause = time.Now(), time.Now(), lookEvery
-	s.mu.Unlock()
-
-	for {
-		over, longest := pace(lookEvery)
-		s.mu.Lock()
-		s.pause = longest
-		s.mu.Unlock()
-
-		select {
-		case <-over:
-			s.findLatest()
-		case <-ctx.Done():
-			return
-		}
+	defer s.mu.Unlock()
+	if s.started.IsZero() {
+		s.started = time.Now()
+		s.looked = s.started
 	}
+	s.pause = pause
 }
 
-// findLatest returns the latest stall, and when Watch began. It looks at the clock itself, because after a stall the
-// timer of a deadline may fire before that of Watch.
+// findLatest returns the latest stall, and the time of the first Look. It looks at the clock itself, because after a stall the
+// timer of a deadline may fire before the next Look.
 func (s *Stalls) findLatest() (_ stall, started time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/sys/await"
 	"dominion/internal/work/job"
 )
 
@@ -69,7 +70,7 @@ func TestMachinesGetTimeAfterAStall(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				shared := new(job.Shared)
-				go shared.Stalls.Watch(t.Context(), paceEvenly)
+				go lookEachSecond(t, &shared.Stalls)
 				s := newSharedScript(t, shared, tt.request(t))
 				time.AfterFunc(4*second, func() { shared.Stalls.PretendStall(time.Minute) })
 				tt.script(s)
@@ -82,7 +83,7 @@ func TestMachinesGetTimeAfterAStall(t *testing.T) {
 func TestNextStageWaitsForItsMachinesAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared := new(job.Shared)
-		go shared.Stalls.Watch(t.Context(), paceEvenly)
+		go lookEachSecond(t, &shared.Stalls)
 		s := newSharedScript(t, shared, inStages(request(t, 5*time.Second, nil, "a", "b"), 0, "a", "b"))
 		time.AfterFunc(time.Second, func() { shared.Stalls.PretendStall(time.Minute) })
 		s.answer(2*time.Second, "a")
@@ -124,7 +125,7 @@ func TestOrderFromBeforeTheStartWaitsForReturningMachines(t *testing.T) {
 				if tt.isOlder {
 					time.Sleep(time.Minute)
 				}
-				go shared.Stalls.Watch(t.Context(), paceEvenly)
+				go lookEachSecond(t, &shared.Stalls)
 				synctest.Wait()
 
 				s := newSharedScript(t, shared, req)
@@ -143,7 +144,7 @@ func TestOrderFromBeforeTheStartWaitsForAReturningSubOverlord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shared, req := new(job.Shared), mapped(request(t, time.Minute, nil, "m"), "", hop("dc1", "m"))
 		time.Sleep(time.Minute)
-		go shared.Stalls.Watch(t.Context(), paceEvenly)
+		go lookEachSecond(t, &shared.Stalls)
 		synctest.Wait()
 
 		s := newSharedScript(t, shared, req)
@@ -163,6 +164,9 @@ func TestStageDoesNotWaitForAnOfflineMachineThatWasRefused(t *testing.T) {
 	})
 }
 
-func paceEvenly(pause time.Duration) (<-chan time.Time, time.Duration) {
-	return time.After(pause), pause
+func lookEachSecond(t *testing.T, s *job.Stalls) {
+	s.Look(time.Second)
+	for range await.Ticks(t.Context(), time.Second) {
+		s.Look(time.Second)
+	}
 }

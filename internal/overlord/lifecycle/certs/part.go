@@ -39,7 +39,7 @@ const relistEvery = 10 * time.Minute
 func (cm *Manager) watchCertificates(ctx context.Context) {
 	renew := time.Tick(keyring.RenewEvery)
 	relist := time.Tick(relistEvery)
-	look := cm.Activity.After(keyring.ClockEvery)
+	look := cm.FollowChanges(ctx, keyring.ClockEvery)
 
 	cm.ScheduleRelist() // The clock may have been wrong under an earlier process.
 	cm.CheckClock(ctx)
@@ -59,7 +59,6 @@ func (cm *Manager) watchCertificates(ctx context.Context) {
 			cm.Relist(ctx)
 		case <-look:
 			cm.CheckClock(ctx)
-			look = cm.Activity.After(keyring.ClockEvery)
 		}
 	}
 }

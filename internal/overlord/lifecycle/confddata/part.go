@@ -21,8 +21,9 @@ func (k *Keeper) Part() core.Part {
 		Run:          k.Run,
 		Arrived:      k.Arrived,
 		FromMachines: []session.Route{session.HandleOnReader(session.MethodClusterData, k.ServeData)},
-		Tasks: []core.Task{
-			core.EveryDo(10*time.Minute, "announce the cluster data again", func(context.Context) { k.AnnounceAgain() }),
+		Tasks: []*core.Task{
+			core.Every(10*time.Minute, "announce the cluster data again",
+				core.NeverFails(func(context.Context) { k.AnnounceAgain() })),
 		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewClusterServiceHandler(k, options))

@@ -28,11 +28,12 @@ const (
 type above struct {
 	spared atomic.Pointer[[]string] // spared is sorted.
 
-	session  time.Time                           // session is the start of the session that told belongs to.
-	told     map[string]session.EphemeralMachine // told is nil until the parent has the whole list.
-	tree     *directory.Directory                // tree is the directory at the time of told.
-	versions map[string]string                   // versions is the result of ListVersions at that time.
-	asked    time.Time
+	session    time.Time                           // session is the start of the session that told belongs to.
+	told       map[string]session.EphemeralMachine // told is nil until the parent has the whole list.
+	tree       *directory.Directory                // tree is the directory at the time of told.
+	versions   map[string]string                   // versions is the result of ListVersions at that time.
+	asked      time.Time
+	hasOffline bool // hasOffline reports whether told has an offline machine.
 }
 
 // spares reports whether an overlord above has a machine in maintenance.
@@ -41,7 +42,12 @@ func (a *above) spares(name string) bool {
 	return spared != nil && nameset.Contains(*spared, name)
 }
 
-// report tells the parent what has changed.
+// reportsOffline reports whether the parent must be asked for maintenances, or may have to hear that time has run out.
+func (k *Keeper) reportsOffline() bool {
+	return k.Parent != nil && (k.above.hasOffline || k.clocks.isCounting())
+}
+
+// report tells the parent what has changed. The parent answers when it has passed that on to the top.
 func (k *Keeper) report(ctx context.Context) error {
 	if k.Parent == nil {
 		return nil
@@ -57,23 +63,29 @@ func (k *Keeper) report(ctx context.Context) error {
 	}
 
 	now, tree := k.listSubtree(), k.Directory.Now()
-	hasNews := a.told == nil || !tree.HasSamePermanent(a.tree)
 	versions := k.Records.ListVersions()
-	changed := siterecords.ListChanged(a.versions, versions)
-	pages := listChanges(a.told, now)
-	hasOffline := slices.ContainsFunc(slices.Collect(maps.Values(now)), func(m session.EphemeralMachine) bool {
+	var changed, lists []string
+	if a.told != nil {
+		changed = siterecords.ListChanged(a.versions, versions)
+		lists = tree.ListChangedSites(a.tree)
+	}
+	a.hasOffline = slices.ContainsFunc(slices.Collect(maps.Values(now)), func(m session.EphemeralMachine) bool {
 		return m.IsOffline
 	})
-	isQuestionDue := hasOffline && time.Since(a.asked) >= askEvery
-	needsMessage := hasNews || len(changed) > 0 || isQuestionDue
+
+	pages := listChanges(a.told, now)
+	isQuestionDue := a.hasOffline && time.Since(a.asked) >= askEvery
+	needsMessage := len(lists) > 0 || len(changed) > 0 || isQuestionDue
 	if len(pages) == 0 && needsMessage {
 		pages = []session.EphemeralArgs{{}}
 	}
-	if len(pages) > 0 && a.told != nil {
-		pages[len(pages)-1].Changed = changed
+	if len(pages) > 0 {
+		last := &pages[len(pages)-1]
+		last.HasNews = a.told == nil || len(lists) > 0
+		last.Lists = lists
+		last.Changed = changed
 	}
 	for _, page := range pages {
-		page.HasNews = hasNews
 		if err := k.sendPage(ctx, page); err != nil {
 			a.told = nil // The parent may have taken the page.
 			return err

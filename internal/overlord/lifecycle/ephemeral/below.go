@@ -47,7 +47,7 @@ func checkPage(sub string, page session.EphemeralArgs) (put []session.EphemeralM
 	return put, gone, nil
 }
 
-// receive answers session.ephemeral.
+// receive answers session.ephemeral, once the top has the page and its news.
 func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.EphemeralArgs) (any, error) {
 	sub := s.Peer().Name
 	if !k.Fleet.IsSub(sub) {
@@ -58,18 +58,36 @@ func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.E
 		return nil, err
 	}
 
-	if page.HasNews {
-		k.Directory.Refresh()
+	before := k.Directory.ReadVersion()
+	spared, err := k.applyPage(sub, page, put, gone)
+	if err != nil {
+		return nil, err
 	}
-	k.Records.NoteNews(sub, page.Changed, page.IsFirst)
+	if page.HasNews {
+		if err := k.Routes.FetchNews(ctx, sub, page.Lists); err != nil {
+			return nil, err
+		}
+	}
+	k.Records.FetchNews(ctx, sub, page.Changed, page.IsLast)
 
+	err = k.Directory.Settle(ctx, time.Time{})
+	if page.HasNews || len(page.Changed) > 0 || k.Directory.ReadVersion() != before {
+		k.AwaitTop(ctx)
+	}
+	return session.EphemeralResult{Spared: target.Fold(spared)}, err
+}
+
+// applyPage puts a page into the directory. It returns the sub-overlord's machines that are in maintenance here or above.
+func (k *Keeper) applyPage(
+	sub string, page session.EphemeralArgs, put []session.EphemeralMachine, gone []string,
+) (spared []string, _ error) {
 	k.below.mu.Lock()
 	defer k.below.mu.Unlock()
 	reports := k.Directory.ListReports()
 	for _, m := range put {
 		reports[m.Path()] = m
 	}
-	var its, spared []string
+	var its []string
 	for at, m := range reports {
 		if !strings.HasPrefix(at, sub+"/") {
 			continue
@@ -87,7 +105,7 @@ func (k *Keeper) receive(ctx context.Context, s *session.Session, page session.E
 		delete(reports, at)
 	}
 	k.Directory.SetReports(reports)
-	return session.EphemeralResult{Spared: target.Fold(spared)}, k.Directory.Settle(ctx, time.Time{})
+	return spared, nil
 }
 
 // trackListLocked follows the pages of a whole list. After the last it returns those of had that the list lacks.

@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/presence"
 	"dominion/internal/overlord/shared/core"
+	"dominion/internal/overlord/targeting/routes"
 	"dominion/internal/overlord/targeting/siterecords"
 	"dominion/internal/wire/session"
 )
@@ -34,6 +35,8 @@ type Keeper struct {
 	below   below
 	above   above
 
+	reporting *core.Task
+
 	offlineNotice, tokenNotices atomic.Pointer[[]*apipb.Notice]
 
 	swept       time.Time       // The caller of checkTokens owns swept and recentPools.
@@ -43,13 +46,16 @@ type Keeper struct {
 // Parts are the components that a Keeper needs. All are required.
 type Parts struct {
 	Records  *siterecords.Keeper
+	Routes   *routes.Router
 	Certs    *certs.Manager
 	Presence *presence.Watcher
 }
 
 // New returns a Keeper.
 func New(co *core.Core, parts Parts) *Keeper {
-	return &Keeper{Core: co, Parts: parts, below: below{listed: make(map[string]map[string]bool)}}
+	k := &Keeper{Core: co, Parts: parts, below: below{listed: make(map[string]map[string]bool)}}
+	k.reporting = core.OnChange("report machines and labels to the parent", k.report).AlsoWhile(k.reportsOffline)
+	return k
 }
 
 // Part adds ephemeral machines to the daemon.
@@ -60,12 +66,11 @@ func (k *Keeper) Part() core.Part {
 			return k.loadOutages(ctx)
 		},
 		Admit:   k.admit,
-		IsBusy:  k.clocks.isCounting,
 		Notices: k.listNotices,
-		Tasks: []core.Task{
-			core.Every(time.Second, "retire ephemeral machines", k.tend),
-			core.Every(time.Second, "report ephemeral machines to the parent", k.report),
-			core.Every(3*time.Second, "check the tokens of ephemeral machines", k.checkTokens),
+		Tasks: []*core.Task{
+			core.OnChange("retire ephemeral machines", k.tend).AlsoWhile(k.clocks.isCounting),
+			k.reporting,
+			core.OnChange("check the tokens of ephemeral machines", k.checkTokens).AtMostEvery(3 * time.Second),
 		},
 	}
 }
@@ -75,7 +80,6 @@ func (k *Keeper) ReportsPart() core.Part {
 	return core.Part{FromMachines: []session.Route{session.HandleJSON(session.MethodEphemeral, k.receive)}}
 }
 
-// tend does the work of one second.
 func (k *Keeper) tend(ctx context.Context) error {
 	return errors.Join(k.Storage.LoadEphemeral(ctx), k.settleAssumed(ctx), k.retireOverdue(ctx))
 }

@@ -3,7 +3,6 @@ package labels
 
 import (
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -28,7 +27,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Service {
 // Part adds labels to the daemon.
 func (s *Service) Part() core.Part {
 	return core.Part{
-		Tasks: []core.Task{core.Every(time.Second, "read the labels", s.ReloadLabels)},
+		Tasks: []*core.Task{core.OnChange("read the labels", s.ReloadLabels)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewLabelServiceHandler(s, options))
 		},

@@ -42,9 +42,9 @@ func (s *Service) Part() core.Part {
 	return core.Part{
 		Life:    directory.Hooks{directory.Succeeded: s.dropMaintenance, directory.Removed: s.dropMaintenance},
 		Notices: s.Notices,
-		IsBusy:  func() bool { return s.Storage.Maintenance().IsDueWithin(2 * core.IdlePause) },
-		Tasks: []core.Task{
-			core.Every(time.Second, "start and finish maintenance periods", s.AdvanceMaintenance),
+		Tasks: []*core.Task{
+			core.OnChange("start and finish maintenance periods", s.AdvanceMaintenance).
+				AlsoAt(func() time.Time { return s.Storage.Maintenance().FindNextStep() }),
 		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewMaintenanceServiceHandler(s, options))

@@ -19,18 +19,17 @@ func (w *Watcher) Part() core.Part {
 				w.AskAgain(s)
 			}
 		},
-		IsBusy:  w.awaitsAbsent.Load,
 		Notices: w.listUnsupportedNotices,
 		Collect: w.collectMetrics,
-		Tasks: []core.Task{
-			core.Every(time.Second/2, "store presence", w.Save),
-			core.Every(time.Second, "raise events about offline machines", w.Raise),
-			core.EveryDo(5*time.Minute, "recheck the machines that refuse orders", func(context.Context) {
+		Tasks: []*core.Task{
+			core.OnChange("store presence", w.Save).AtMostEvery(core.Tick),
+			core.OnChange("raise events about offline machines", w.Raise).AlsoWhile(w.awaitsAbsent.Load),
+			core.Every(5*time.Minute, "recheck the machines that refuse orders", core.NeverFails(func(context.Context) {
 				w.Background.Go(w.CheckRefusals)
-			}),
-			core.EveryDo(10*time.Minute, "send an audit checkpoint to every machine", func(context.Context) {
+			})),
+			core.Every(10*time.Minute, "send an audit checkpoint to every machine", core.NeverFails(func(context.Context) {
 				w.Background.Go(w.ShowCheckpoints)
-			}),
+			})),
 		},
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodRefused, func(_ context.Context, s *session.Session, _ []byte) error {

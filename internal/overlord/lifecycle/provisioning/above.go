@@ -146,6 +146,7 @@ func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
 		partner.until = time.Now()
 	}
 	close(f.ready)
+	a.ns.Tasks.Wake()
 }
 
 func (a *parentFiles) remote(ctx context.Context, name string, hops int) (*provision.Remote, error) {
@@ -161,6 +162,7 @@ func (a *parentFiles) remote(ctx context.Context, name string, hops int) (*provi
 		return a.pull(ctx, name, hops, d, offset)
 	}
 	return &provision.Remote{FileInfo: info, Open: func(ctx context.Context) (provision.Body, error) {
+		context.AfterFunc(ctx, a.ns.Tasks.Wake) // keepServed waits for the content.
 		r, err := a.ns.files.Blobs.Fetch(ctx, d, info.Size, from)
 		if err != nil {
 			return nil, err

@@ -3,7 +3,6 @@ package provisioning
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -31,7 +30,7 @@ func (ns *Service) Part() core.Part {
 			return ns.Open()
 		},
 		Notices: ns.listNotices,
-		Tasks:   []core.Task{core.Every(time.Second, "cache the parent's boot files for nodes", ns.above.keepServed)},
+		Tasks:   []*core.Task{core.OnChange("cache the parent's boot files for nodes", ns.above.keepServed)},
 		FromMachines: []session.Route{
 			session.HandleOnReader(session.MethodProvisionFile, ns.ServeProvisionFile),
 			session.HandleJSON(session.MethodRestart, ns.answerRestart),

@@ -42,7 +42,7 @@ func (rn *Renamer) Part() core.Part {
 	return core.Part{
 		Notices:        rn.listNotices,
 		RestoreEffects: rn.listRestoredRenames,
-		Tasks:          []core.Task{core.Every(time.Second, "finish renames", rn.FinishRenames)},
+		Tasks:          []*core.Task{core.OnChange("finish renames", rn.FinishRenames)},
 		FromMachines:   []session.Route{session.Handle(session.MethodRename, rn.Rename)},
 	}
 }

@@ -92,23 +92,27 @@ func (s *Service) Run(ctx context.Context) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	workers.Go(func() { s.watchStore(ctx) })
-	for failed := false; ctx.Err() == nil; {
-		last, newer := s.events.Newest()
-		s.rescan() // This follows Newest, so that a file gets all events that came after it.
-		unmatched := s.matchLanes(ctx, &workers)
-		more, err := s.routeNext(ctx, last)
-		if err = errors.Join(unmatched, err, s.tidyQueues(ctx)); err != nil && !failed && ctx.Err() == nil {
-			s.Log.Error("alerts are delayed until the store is available", "error", err)
-		}
-		if failed = err != nil; more && !failed {
-			continue
-		}
-		select {
-		case <-newer:
-		case <-s.Activity.After(time.Second):
-		case <-ctx.Done():
+
+	var newer <-chan struct{}
+	hasFailed := false
+	route := func(ctx context.Context) {
+		for isDone := false; !isDone && ctx.Err() == nil; {
+			var last int64
+			last, newer = s.events.Newest()
+			s.rescan() // This follows Newest, so that a file gets all events that came after it.
+			unmatched := s.matchLanes(ctx, &workers)
+			more, err := s.routeNext(ctx, last)
+			if err = errors.Join(unmatched, err, s.tidyQueues(ctx)); err != nil && !hasFailed && ctx.Err() == nil {
+				s.Log.Error("alerts are delayed until the store is available", "error", err)
+			}
+			hasFailed = err != nil
+			isDone = hasFailed || !more
 		}
 	}
+	task := core.OnChange("queue alerts", core.NeverFails(route)).
+		AlsoOn(func() <-chan struct{} { return newer }).AlsoWhile(func() bool { return hasFailed })
+	task.Wake()
+	s.RunTasks(ctx, task)
 }
 
 // matchLanes gives each queue of the usable destinations a lane, and ends all other lanes.

@@ -8,6 +8,7 @@ import (
 
 	"dominion/internal/machine/event"
 	"dominion/internal/machine/notify"
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/sys/await"
 	"dominion/internal/text/truncate"
 )
@@ -85,11 +86,13 @@ func (s *Service) repeatUntilSent(ctx context.Context, l *lane, a notify.Alert) 
 
 func (s *Service) watchStore(ctx context.Context) {
 	var fault storeFault
-	for s.Activity.Sleep(ctx, time.Second) {
+	observe := func(context.Context) {
 		if a, due := fault.observe(s.Storage.Problem(), time.Now()); due {
 			s.tellAll(a)
 		}
 	}
+	isOpen := func() bool { return !fault.first.IsZero() }
+	s.RunTasks(ctx, core.OnChange("watch the store for an alert", core.NeverFails(observe)).AlsoWhile(isOpen))
 }
 
 // tellAll gives an alert to every lane without the store. All destinations depend on the store, so no filter applies.

@@ -18,11 +18,11 @@ import (
 // Part adds the API and the upkeep of the audit log.
 func (a *Service) Part() core.Part {
 	return core.Part{
-		Tasks: []core.Task{
-			core.Every(3*time.Second, "append pending records to the audit log",
-				func(ctx context.Context) error { return a.Storage.DB.AppendOwed(ctx) }),
-			core.Every(keyring.ClockEvery, "index the audit log",
-				func(ctx context.Context) error { return a.Storage.DB.IndexLog(ctx) }),
+		Tasks: []*core.Task{
+			core.OnChange("append pending records to the audit log",
+				func(ctx context.Context) error { return a.Storage.DB.AppendOwed(ctx) }).AtMostEvery(3 * time.Second),
+			core.OnChange("index the audit log",
+				func(ctx context.Context) error { return a.Storage.DB.IndexLog(ctx) }).AtMostEvery(keyring.ClockEvery),
 		},
 		FromMachines: []session.Route{
 			session.Handle(session.MethodRecords, func(ctx context.Context, s *session.Session, b []byte) (any, error) {

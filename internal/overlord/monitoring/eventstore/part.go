@@ -16,13 +16,13 @@ import (
 func (ek *Keeper) Part() core.Part {
 	return core.Part{
 		Notices: ek.unchecked.listNotices,
-		Tasks: []core.Task{
-			core.Every(time.Second, "raise events after maintenance", ek.RaiseHeld),
-			core.EveryDo(10*time.Minute, "prune events", ek.Prune),
-			core.Every(time.Second, "correct the events of machines whose state was reset",
+		Tasks: []*core.Task{
+			core.OnChange("raise events after maintenance", ek.RaiseHeld),
+			core.Every(10*time.Minute, "prune events", core.NeverFails(ek.Prune)),
+			core.OnChange("correct the events of machines whose state was reset",
 				func(ctx context.Context) error {
 					return ek.SettleReplays(ctx, time.Now())
-				}),
+				}).AlsoWhile(ek.hasReplays),
 		},
 		FromMachines: []session.Route{
 			session.Handle(session.MethodEvents, func(ctx context.Context, s *session.Session, b []byte) (any, error) {

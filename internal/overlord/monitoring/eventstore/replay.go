@@ -89,3 +89,9 @@ func correctionsOf(rows []store.Event, now time.Time) (out []store.Event) {
 	}
 	return out
 }
+
+func (ek *Keeper) hasReplays() bool {
+	ek.mu.Lock()
+	defer ek.mu.Unlock()
+	return len(ek.replayed) > 0
+}

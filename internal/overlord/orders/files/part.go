@@ -34,8 +34,9 @@ func NewSender(sv *Service, readable ListReadable, open OpenNodeFile) *Sender {
 func (sv *Sender) Part() core.Part {
 	return core.Part{
 		Load: func(context.Context) error { return sv.Open() },
-		Tasks: []core.Task{
-			core.EveryDo(10*time.Second, "remove secret files from the cache", func(context.Context) { sv.Blobs.DropForgotten() }),
+		Tasks: []*core.Task{
+			core.OnChange("remove secret files from the cache",
+				core.NeverFails(func(context.Context) { sv.Blobs.DropForgotten() })).AtMostEvery(10 * time.Second),
 		},
 		FromMachines: []session.Route{session.HandleOnReader(session.MethodBlob, sv.ServeBlob)},
 	}

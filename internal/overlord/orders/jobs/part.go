@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb/apipbconnect"
+	"dominion/call"
 	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/wire/session"
@@ -24,13 +25,14 @@ func (jm *Manager) Part() core.Part {
 			return jm.LoadStops(ctx)
 		},
 		Notices: jm.Notices,
-		Tasks: []core.Task{
-			core.Every(time.Second, "recheck the permissions of running jobs", jm.ReviewChanges),
-			core.Every(RetellEvery, "tell machines to stop cancelled jobs", jm.Retell),
-			core.Every(time.Second, "track the restarts of nodes", jm.followRestarts),
-			core.Every(time.Second, "store the extended deadlines", jm.storeWaited),
+		Tasks: []*core.Task{
+			core.OnChange("recheck the permissions of running jobs", jm.ReviewChanges).AlsoWhile(jm.hasOpenJobs),
+			core.OnChange("tell machines to stop cancelled jobs", jm.Retell).
+				AtMostEvery(RetellEvery).AlsoWhile(jm.hasUnconfirmedStops),
+			core.OnChange("track the restarts of nodes", jm.followRestarts).AlsoWhile(jm.hasOpenJobs),
+			core.OnChange("store the extended deadlines", jm.storeWaited).AlsoWhile(jm.hasOpenJobs),
 		},
-		IsBusy:       jm.hasOpenWork,
+		OnJobStart:   func(call.JobID) { jm.shared.Stalls.Look(busyLookPause) },
 		ReviewWork:   jm.reviewFor,
 		FromMachines: []session.Route{},
 		FromParent: []session.Route{
@@ -45,7 +47,28 @@ func (jm *Manager) Part() core.Part {
 	}
 }
 
-// hasOpenWork reports whether a job is open, or a machine has not confirmed a cancellation.
-func (jm *Manager) hasOpenWork() bool {
-	return jm.Table.Count() > 0 || len(jm.stops.unconfirmed(func(*stop, string) bool { return true })) > 0
+func (jm *Manager) hasOpenJobs() bool { return jm.Table.Count() > 0 }
+
+func (jm *Manager) hasUnconfirmedStops() bool {
+	return len(jm.stops.unconfirmed(func(*stop, string) bool { return true })) > 0
+}
+
+// HasOpenWork reports whether a job is open, or a machine has not confirmed a cancellation.
+func (jm *Manager) HasOpenWork() bool { return jm.hasOpenJobs() || jm.hasUnconfirmedStops() }
+
+// busyLookPause is the longest pause of a task that runs each second.
+const busyLookPause = time.Second + core.Tick/2
+
+// watchStalls looks at the clock each second while a job is open, and otherwise in each idle round.
+func (jm *Manager) watchStalls() {
+	isBusy := true
+	look := func(context.Context) {
+		isBusy = jm.hasOpenJobs()
+		if isBusy {
+			jm.shared.Stalls.Look(busyLookPause)
+		} else {
+			jm.shared.Stalls.Look(core.IdlePause + core.Tick)
+		}
+	}
+	jm.RunTasks(jm.Life, core.OnChange("watch for stalls", core.NeverFails(look)).AlsoWhile(func() bool { return isBusy }))
 }

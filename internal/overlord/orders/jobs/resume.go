@@ -65,7 +65,8 @@ func (jm *Manager) load(ctx context.Context, chosen func(call.JobID) bool) (load
 
 // ResumeAll starts the jobs that LoadOpen loaded, and begins to watch for stalls.
 func (jm *Manager) ResumeAll() {
-	jm.Background.Go(func() { jm.shared.Stalls.Watch(jm.Life, jm.Activity.Pace) })
+	jm.shared.Stalls.Look(busyLookPause)
+	jm.Background.Go(jm.watchStalls)
 	jm.start(jm.Table.All())
 }
 

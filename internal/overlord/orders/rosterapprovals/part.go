@@ -3,7 +3,6 @@ package rosterapprovals
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -19,9 +18,8 @@ func (k *Keeper) Part() core.Part {
 		Roster:         k,
 		Life:           directory.Hooks{directory.Retired: k.forgetPeers, directory.Removed: k.forgetPeers},
 		Notices:        k.Notices,
-		IsBusy:         k.requests.hasOpen.Load,
 		RestoreEffects: k.listRestoreEffects,
-		Tasks:          []core.Task{core.EveryDo(time.Second, "pass the roster on", k.tendPeers)},
+		Tasks:          []*core.Task{core.OnChange("pass the roster on", core.NeverFails(k.tendPeers))},
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodRoster, func(_ context.Context, s *session.Session, state []byte) error {
 				k.Learn(s, state)
@@ -41,7 +39,14 @@ func (k *Keeper) Part() core.Part {
 
 // RequestsPart adds the work that starts and ends the requests for an approval.
 func (k *Keeper) RequestsPart() core.Part {
-	return core.Part{Tasks: []core.Task{core.Every(time.Second, "maintain the requests for an approval", k.Tend)}}
+	tend := core.OnChange("maintain the requests for an approval", k.Tend).AlsoWhile(k.watchesClock)
+	return core.Part{Tasks: []*core.Task{tend}}
+}
+
+// watchesClock reports whether a request can expire, or a job can come to depend on a line for emergencies.
+func (k *Keeper) watchesClock() bool {
+	hasSignedJobs := k.newest() != nil && k.Jobs.Table.Count() > 0
+	return hasSignedJobs || k.requests.hasOpen.Load()
 }
 
 // Part adds the preview of a new roster to the daemon.

@@ -98,6 +98,7 @@ func (p *peer) Result(s *session.Session, _ uint64, body []byte) {
 		p.k.Log.Warn("a machine rejected a version of the roster", "machine", s.Peer().Name, "why", why)
 	}
 	p.inFlight.Add(-1)
+	p.k.Tasks.Wake()
 }
 
 // Lost implements session.Waiter.

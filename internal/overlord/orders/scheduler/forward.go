@@ -79,3 +79,11 @@ func (k *Keeper) Forward(ctx context.Context) (err error) {
 	}
 	return k.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.DeleteRuns(ctx, report.Runs) })
 }
+
+// findNextReport returns the end of the pause after a report, or zero if that is over. Only Forward's task calls it.
+func (k *Keeper) findNextReport() time.Time {
+	if time.Now().After(k.nextReport) {
+		return time.Time{}
+	}
+	return k.nextReport
+}

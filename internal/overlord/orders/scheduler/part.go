@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -22,10 +21,10 @@ func (k *Keeper) Part() core.Part {
 		Collect:        k.ledger.collectMetrics,
 		RestoreEffects: k.listRestoreEffects,
 		SignedWork:     k.listSignedWork,
-		Tasks: []core.Task{
-			core.Every(time.Second, "maintain the schedules", k.Tend),
-			core.Every(time.Second, "forward the results of schedules", k.Forward),
-			core.Every(time.Second, "check whether the targets of schedules have changed", k.compareDueTargets),
+		Tasks: []*core.Task{
+			core.OnChange("maintain the schedules", k.Tend),
+			core.OnChange("forward the results of schedules", k.Forward).AlsoAt(k.findNextReport),
+			core.OnChange("check whether the targets of schedules have changed", k.compareDueTargets),
 		},
 		FromMachines: []session.Route{
 			session.HandleReport(session.MethodRuns, k.answerRuns),

@@ -2,7 +2,6 @@ package access
 
 import (
 	"slices"
-	"time"
 
 	"dominion/api/apipb"
 	"dominion/internal/overlord/shared/core"
@@ -13,9 +12,9 @@ func (ac *Control) Part() core.Part {
 	return core.Part{
 		Run:     ac.RelistUnlisted,
 		Notices: func() []*apipb.Notice { return slices.Concat(ac.PolicyNotices(), ac.listNoticesAbove()) },
-		Tasks: []core.Task{
-			core.Every(time.Second, "record the policy in the store", ac.SavePolicy),
-			core.Every(time.Second, "compare the site's policy with those above", ac.findLosers),
+		Tasks: []*core.Task{
+			core.OnChange("record the policy in the store", ac.SavePolicy),
+			core.OnChange("compare the site's policy with those above", ac.findLosers),
 		},
 	}
 }

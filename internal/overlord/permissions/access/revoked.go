@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/store"
 	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
@@ -117,14 +118,17 @@ func (ac *Control) notListed(unsigned *pki.RevocationList) []pki.Revoked {
 
 // RelistUnlisted requests a new signed list whenever a revocation is missing from it, until ctx ends.
 func (ac *Control) RelistUnlisted(ctx context.Context) {
-	for ac.Activity.Sleep(ctx, relistEvery) {
-		if len(ac.notListed(ac.unsigned.Load())) == 0 {
-			continue
+	isMissing := func() bool { return len(ac.notListed(ac.unsigned.Load())) > 0 }
+	relist := func(ctx context.Context) {
+		if !isMissing() {
+			return
 		}
 		if err := ac.Registrar.Relist(ctx); err != nil {
 			ac.Log.Debug("cannot add the revoked certificates to the revocation list yet", "error", err)
 		}
 	}
+	task := core.OnChange("complete the revocation list", core.NeverFails(relist))
+	ac.RunTasks(ctx, task.AtMostEvery(relistEvery).AlsoWhile(isMissing))
 }
 
 // UnlistedWarning returns a status warning if only this overlord knows of a revocation, and "" otherwise.

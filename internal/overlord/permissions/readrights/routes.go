@@ -28,7 +28,8 @@ var decisions = []struct {
 	{routes: `EnrolService/Request SignOnService/Provider SignOnService/SignOn AdminService/RenewOperator
 		AuditService/Head ProofService/ProveRecord WatcherService/Heartbeat FleetService/Call FleetService/RollOut
 		FleetService/Steer FleetService/Cancel MaintenanceService/BeginMaintenance MaintenanceService/EndMaintenance
-		AccessService/ShowPolicy FleetService/AwaitChange ` + serving.PathFiles + " " + stream.Path},
+		AccessService/ShowPolicy FleetService/AwaitChange FleetService/AwaitSettled ` +
+		serving.PathFiles + " " + stream.Path},
 	// Their handlers work within caller.ViewOf, or narrowAnswer cuts their answers to it.
 	{routes: `FleetService/Status FleetService/Resolve FleetService/Minions FleetService/Modules FleetService/Ping
 		FleetService/Watch FleetService/Jobs FleetService/Groups HistoryService/LateResults MapService/Map

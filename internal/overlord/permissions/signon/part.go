@@ -2,7 +2,6 @@ package signon
 
 import (
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -14,7 +13,7 @@ import (
 func (s *Service) Part() core.Part {
 	return core.Part{
 		Notices: s.Notices,
-		Tasks:   []core.Task{core.Every(time.Second, "refresh the data of the single sign-on providers", s.Refresh)},
+		Tasks:   []*core.Task{core.OnChange("refresh the data of the single sign-on providers", s.Refresh)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			mux.Handle(apipbconnect.NewSignOnServiceHandler(s, options, connect.WithReadMaxBytes(MaxRequest)))
 		},

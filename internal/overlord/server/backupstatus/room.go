@@ -21,7 +21,7 @@ func Margin(total int64) int64 { return min(total/20, 1<<30) }
 func RoomPart(co *core.Core) core.Part {
 	w := &roomWatch{Core: co}
 	return core.Part{
-		Tasks:   []core.Task{core.Every(time.Minute, "check the disk space for backups", w.measure)},
+		Tasks:   []*core.Task{core.Every(time.Minute, "check the disk space for backups", w.measure)},
 		Notices: w.listNotices,
 	}
 }

@@ -3,6 +3,7 @@
 package overview
 
 import (
+	"context"
 	"net/http"
 
 	"connectrpc.com/connect"
@@ -28,6 +29,8 @@ type Parts struct {
 	Routes      *routes.Router
 	Targets     *targets.Resolver
 
+	// AwaitTop returns when the top has the changes of this overlord, or cannot be reached.
+	AwaitTop func(context.Context)
 	// WakeDialer makes the overlord dial the machines whose address has changed.
 	WakeDialer func()
 }
@@ -61,6 +64,7 @@ func (a *API) Part() core.Part {
 			session.HandleReport(session.MethodFacts, a.receiveFacts),
 			session.Handle(session.MethodInventory, a.receiveInventory),
 		},
+		FromParent: []session.Route{core.AnswerParent(session.MethodSettle, a.settleForParent)},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {
 			whole := fleetService{API: a, Reporter: a.Reporter, Manager: a.Jobs, Resolver: a.Targets}
 			mux.Handle(apipbconnect.NewFleetServiceHandler(whole, options, connect.WithReadMaxBytes(maxWithMap)))

@@ -2,7 +2,6 @@ package overview
 
 import (
 	"context"
-	"time"
 
 	"dominion/internal/overlord/lifecycle/certs"
 	"dominion/internal/overlord/lifecycle/provisioning"
@@ -44,12 +43,22 @@ func NewReporter(co *core.Core, parts ReporterParts) *Reporter {
 func (r *Reporter) Part() core.Part {
 	return core.Part{
 		Notices: r.adviseAddress,
-		Tasks: []core.Task{core.Every(time.Second, "raise events for the problems in dominion status",
-			r.RaiseNotices)},
+		Tasks: []*core.Task{
+			core.OnChange("raise events for the problems in dominion status", r.RaiseNotices).
+				AfterOthers().AlsoWhile(func() bool { return !r.IsSettled.Load() }),
+			core.OnChange("wake the tasks while the store has a problem", core.NeverFails(r.wakeTasksOnProblem)),
+		},
 		Collect: func(ctx context.Context, s *core.Scrape) {
 			r.collectProblems(ctx, s)
 			r.collectStoreSize(ctx, s)
 		},
 		ProblemsForParent: r.listOwnProblems,
+	}
+}
+
+// wakeTasksOnProblem keeps all tasks running, because nothing announces that a disk has room again.
+func (r *Reporter) wakeTasksOnProblem(context.Context) {
+	if r.Storage.Problem() != "" {
+		r.Tasks.Wake()
 	}
 }

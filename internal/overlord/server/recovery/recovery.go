@@ -73,11 +73,12 @@ func New(co *core.Core, parts Parts) *Service {
 // Run stores what is learnt about a restore, until ctx ends. It returns ErrRestored if a hold begins while work
 // is open: a new start is the one way to stop every kind of work at once.
 func (sv *Service) Run(ctx context.Context) error {
+	look := sv.FollowChanges(ctx, time.Second)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-sv.Activity.After(time.Second):
+		case <-look:
 		case <-sv.Storage.RestoreChanged():
 		}
 		restart := sv.MustRestart() // first, so that the hold which asks for it gets stored

@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"dominion/internal/overlord/shared/core"
 	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/sys/await"
 	"dominion/internal/wire/session"
@@ -85,33 +86,29 @@ func (sv *Service) WitnessRoute(route session.Route) session.Route {
 
 // WitnessChanges shows the machines a checkpoint after each change, until ctx ends.
 func (sv *Service) WitnessChanges(ctx context.Context) {
-	var rounds sync.WaitGroup
-	defer rounds.Wait()
-	rounds.Go(func() { sv.showChangesToAll(ctx) })
-
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-sv.Storage.Changes.Added():
-		case <-sv.Activity.After(time.Second): // Witnesses come and go.
-		}
-		sv.callWitnesses(sv.Storage.Changes.Count())
-	}
+	isDone := true
+	show := func(context.Context) { isDone = sv.callWitnesses(sv.Storage.Changes.Count()) }
+	toWitnesses := core.OnChange("show a change to its witnesses", core.NeverFails(show)).
+		AlsoOn(sv.Storage.Changes.Added).AlsoWhile(func() bool { return !isDone })
+	sv.RunTasks(ctx, toWitnesses, sv.newRoundTask())
 }
 
-func (sv *Service) showChangesToAll(ctx context.Context) {
+// newRoundTask returns the task that shows a checkpoint to all machines. Its pause grows with the fleet.
+func (sv *Service) newRoundTask() *core.Task {
 	var shown uint64
-	for pause := time.Second; sv.Activity.Sleep(ctx, pause); {
-		pause = time.Second
-		if count := sv.Storage.Changes.ForAll.Load(); count != shown && sv.mayShowChanges() {
-			shown = count
-			sv.Presence.ShowCheckpoints()
-
-			_, connected := sv.Fleet.Count()
-			pause = max(pause, time.Duration(connected)*pausePerMachine)
+	var pauseEnd time.Time
+	isDue := func() bool { return sv.Storage.Changes.ForAll.Load() != shown && sv.mayShowChanges() }
+	show := func(context.Context) {
+		if !isDue() || time.Now().Before(pauseEnd) {
+			return
 		}
+		shown = sv.Storage.Changes.ForAll.Load()
+		sv.Presence.ShowCheckpoints()
+
+		_, connected := sv.Fleet.Count()
+		pauseEnd = time.Now().Add(time.Duration(connected) * pausePerMachine)
 	}
+	return core.OnChange("show a change to all machines", core.NeverFails(show)).AlsoWhile(isDue)
 }
 
 // callWitnesses starts a call to each idle witness that has seen fewer changes than count. It reports whether none is

@@ -51,7 +51,7 @@ func New(co *core.Core, f *files.Service, ik *inventories.Keeper) *Cleaner {
 func (c *Cleaner) Part() core.Part {
 	return core.Part{
 		Run:   c.Run,
-		Tasks: []core.Task{core.EveryDo(10*time.Minute, "store the state of the clock", c.MarkClock)},
+		Tasks: []*core.Task{core.Every(10*time.Minute, "store the state of the clock", core.NeverFails(c.MarkClock))},
 	}
 }
 
@@ -65,12 +65,13 @@ func (c *Cleaner) Run(ctx context.Context) {
 	}
 	next := time.NewTimer(delay)
 	defer next.Stop()
+	look := c.FollowChanges(ctx, checkDiskEvery)
 
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.Activity.After(checkDiskEvery):
+		case <-look:
 		case <-next.C:
 			if db.Problem() == "" { // A problem is reported already.
 				c.logFailure(ctx, c.prune(ctx))

@@ -20,16 +20,16 @@ func (hs *Host) Part() core.Part {
 	return core.Part{
 		OnSuccess: hs.NoteMoved,
 		Load:      func(ctx context.Context) error { return errors.Join(hs.loadMove(ctx), hs.loadAdmission(ctx)) },
-		Tasks: []core.Task{
-			core.Every(admissionEvery, "store the digest of the rules of admission",
-				func(ctx context.Context) error { return hs.SaveAdmission(ctx, false) }),
-			core.EveryDo(5*time.Minute, "find the machines on this host", func(context.Context) { hs.FindHosted() }),
-			core.EveryDo(keyring.ClockEvery, "find the machines on this host, to check the policy",
-				func(context.Context) {
-					if hs.access.OwnPolicy() != nil {
-						hs.FindHosted()
-					}
-				}),
+		Tasks: []*core.Task{
+			core.OnChange("store the digest of the rules of admission",
+				func(ctx context.Context) error { return hs.SaveAdmission(ctx, false) }).AtMostEvery(admissionEvery),
+			core.Every(5*time.Minute, "find the machines on this host",
+				core.NeverFails(func(context.Context) { hs.FindHosted() })),
+			core.OnChange("find the machines on this host, to check the policy", core.NeverFails(func(context.Context) {
+				if hs.access.OwnPolicy() != nil {
+					hs.FindHosted()
+				}
+			})).AtMostEvery(keyring.ClockEvery),
 		},
 		Run: hs.KeepShared,
 		Notices: func() []*apipb.Notice {

@@ -54,13 +54,14 @@ var ErrCutOff = fmt.Errorf("the database has been unreachable for %s, and anothe
 // WatchTakeover returns an error once another host has taken over, or may have. A host without its store
 // must stop, or it would hold on to machines and operators that another host could serve.
 func (hs *Host) WatchTakeover(ctx context.Context) error {
+	look := hs.FollowChanges(ctx, time.Second)
 	for {
 		select {
 		case <-hs.Storage.DB.Fenced():
 			return ErrTakenOver
 		case <-ctx.Done():
 			return nil
-		case <-hs.Activity.After(time.Second):
+		case <-look:
 			if hs.Storage.DB.Away() > yieldAfter && hs.hasHosts() {
 				return ErrCutOff
 			}
@@ -340,7 +341,7 @@ func (hs *Host) AwaitStore(ctx context.Context, ln net.Listener) (err error) {
 	if p, ok := ln.(*port); ok && hs.Parent == nil {
 		hs.Standby = hs.newStandbyServer(p)
 	}
-	hs.Storage, err = storage.Open(ctx, hs.Config, hs.Dir, hs.Keys, hs.Log, hs.Standby.onWait(), hs.Activity.NoteChange)
+	hs.Storage, err = storage.Open(ctx, hs.Config, hs.Dir, hs.Keys, hs.Log, hs.Standby.onWait(), hs.Tasks.NoteChange)
 	if hs.Standby != nil && hs.Standby.close() && err == nil {
 		err = hs.LoadKeys() // they may have been renewed meanwhile
 	}

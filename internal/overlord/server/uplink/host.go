@@ -77,4 +77,7 @@ func (h parentHandler) ExpectOrders(jobs []call.JobID, isPartial bool) {
 func (h parentHandler) CheckEntrance(ctx context.Context) bool { return h.l.Routes.CheckEntrance(ctx) }
 
 // Opened implements agent.Host.
-func (h parentHandler) Opened() { h.l.Background.Go(h.l.CancelEndedOrders) }
+func (h parentHandler) Opened() {
+	h.l.Tasks.NoteChange()
+	h.l.Background.Go(h.l.CancelEndedOrders)
+}

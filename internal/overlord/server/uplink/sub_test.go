@@ -302,7 +302,7 @@ func newSub(t *testing.T) *sub {
 		}
 		check(t, errors.Join(co.Storage.Close(), co.Dir.Close()))
 	})
-	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage, co.Parent == nil)
+	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage, co.Parent == nil, co.Tasks.NoteChange)
 	check(t, errors.Join(co.OpenClock(t.Context()), p.Events.Open(t.Context()), ac.OpenPolicy(t.Context())))
 	co.Fleet.Load([]string{"m1", "m2", "m3"}, nil)
 	return s

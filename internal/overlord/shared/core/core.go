@@ -57,7 +57,7 @@ type Core struct {
 	Fleet  sessiontable.Fleet
 	CallID atomic.Uint64 // the last call id used on any session
 
-	Activity Activity
+	Tasks TaskList
 
 	// IsSettled is false after a start and after a hold, until all parts have had the time to find their problems
 	// again. Meanwhile, a problem that is not reported may still exist.

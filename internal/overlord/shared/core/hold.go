@@ -57,7 +57,7 @@ func hasOtherFields(p Part) bool {
 	for field, value := range reflect.ValueOf(p).Fields() {
 		switch field.Name {
 		case "Tasks", "FromMachines", "FromParent", "Notices", "Mount": // These are stopped.
-		case "Load", "IsBusy", "Collect", "RestoreEffects": // These only read.
+		case "Load", "Collect", "RestoreEffects": // These only read.
 		default:
 			if !value.IsZero() {
 				return true
@@ -74,13 +74,15 @@ func mapEach[T any](all []T, change func(T) T) (changed []T) {
 	return changed
 }
 
-func (co *Core) skipInHold(task Task) Task {
-	return Every(task.Pause, task.What, func(ctx context.Context) error {
+func (co *Core) skipInHold(task *Task) *Task {
+	do := task.Do
+	task.Do = func(ctx context.Context) error {
 		if co.Storage.Held() {
 			return nil
 		}
-		return task.Do(ctx)
-	})
+		return do(ctx)
+	}
+	return task
 }
 
 func (co *Core) refuseInHold(route session.Route) session.Route {

@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -37,7 +36,7 @@ func (c *countingPart) part() core.Part {
 		return nil
 	})
 	return core.Part{
-		Tasks:        []core.Task{core.EveryDo(time.Second, "count", func(context.Context) { c.runs.Add(1) })},
+		Tasks:        []*core.Task{core.OnChange("count", core.NeverFails(func(context.Context) { c.runs.Add(1) }))},
 		FromMachines: []session.Route{route},
 		FromParent:   []session.Route{route},
 		Notices:      func() []*apipb.Notice { return []*apipb.Notice{{Text: "overdue"}} },

@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"dominion/api/apipb"
@@ -100,13 +99,4 @@ func (all PartList) ListNotices() (notices []*apipb.Notice) {
 		}
 	}
 	return notices
-}
-
-// IsBusy reports whether the tasks must stay awake. In a tree they do, because other overlords announce no silence.
-func (co *Core) IsBusy() bool {
-	isInTree := co.Parent != nil || len(co.Fleet.Subs()) > 0
-	if isInTree || !co.IsSettled.Load() || co.Storage.Problem() != "" {
-		return true
-	}
-	return slices.ContainsFunc(co.AllParts, func(p Part) bool { return p.IsBusy != nil && p.IsBusy() })
 }

@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -21,11 +20,8 @@ type Part struct {
 	Load func(context.Context) error
 	// Run works until its context ends.
 	Run func(context.Context)
-	// Tasks are repeated while the daemon serves.
-	Tasks []Task
-	// IsBusy keeps the tasks of all parts awake. A part needs it if work becomes due by the clock alone, and cannot
-	// wait for IdlePause. A write to the store, a request and the start or end of a session wake the tasks anyway.
-	IsBusy func() bool
+	// Tasks run while the daemon serves.
+	Tasks []*Task
 
 	// Mount adds services of the API, each with the given options. Only operators reach them.
 	Mount func(mux *http.ServeMux, options connect.HandlerOption)
@@ -72,26 +68,6 @@ type Part struct {
 	ProblemsForParent func(context.Context) []*apipb.Notice
 
 	worksInHold bool
-}
-
-// Task is work that is repeated, on a goroutine of its own.
-type Task struct {
-	Pause time.Duration // Pause precedes each run, as Activity.After measures it.
-	What  string        // What names the work in the log, which gets the first of a series of failures.
-	Do    func(context.Context) error
-}
-
-// Every returns a Task.
-func Every(pause time.Duration, what string, do func(context.Context) error) Task {
-	return Task{Pause: pause, What: what, Do: do}
-}
-
-// EveryDo is Every for work that reports its own failures.
-func EveryDo(pause time.Duration, what string, do func(context.Context)) Task {
-	return Every(pause, what, func(ctx context.Context) error {
-		do(ctx)
-		return nil
-	})
 }
 
 // AnswerParent is session.Handle for Part.FromParent, where only one peer can call.

@@ -61,9 +61,9 @@ func open(t testing.TB, state string, log *slog.Logger, faults *faulttest.Faults
 	must(t, err)
 	co.Trust, err = pki.NewTrust(co.Keys.RootCert)
 	must(t, err)
-	co.Storage, err = storage.Open(store.WithInjector(t.Context(), faults), cfg, dir, co.Keys, co.Log, nil, nil)
+	co.Storage, err = storage.Open(store.WithInjector(t.Context(), faults), cfg, dir, co.Keys, co.Log, nil, co.Tasks.NoteChange)
 	must(t, err)
-	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage, co.Parent == nil)
+	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage, co.Parent == nil, co.Tasks.NoteChange)
 	must(t, co.OpenClock(t.Context()))
 	return co, func() { must(t, errors.Join(co.Storage.Close(), dir.Close())) }
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 	"dominion/internal/text/truncate"
 	"dominion/internal/trust/pki"
@@ -147,7 +146,7 @@ func (w waiter) queueAnswer(output []byte, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.answers = append(d.answers, answer{w.peer, output, err})
-	await.Notify(d.wake)
+	d.answering.Wake()
 }
 
 // takeAnswersLocked applies the queued answers, and returns their peers.
@@ -162,6 +161,9 @@ func (d *Sender) takeAnswersLocked() (peers []*peer) {
 			d.applyAnswerLocked(a.peer, a.output, a.err)
 			peers = append(peers, a.peer)
 		}
+	}
+	if len(peers) > 0 { // The part has heard of confirmations, and a failed call must be repeated.
+		d.co.Tasks.Wake()
 	}
 	return peers
 }

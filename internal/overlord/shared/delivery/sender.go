@@ -32,7 +32,8 @@ type Sender struct {
 	co   *core.Core
 	kind Kind
 	pace *rate.Limiter
-	wake chan struct{} // wake has room for one signal that there are answers.
+
+	answering *core.Task
 
 	sending      sync.Mutex // sending is held while the functions of the Kind run.
 	version      any
@@ -40,7 +41,7 @@ type Sender struct {
 	wasHeld      bool    // wasHeld reports whether compose is from PrepareInHold.
 	fleetVersion uint64
 	peers        map[*session.Session]*peer
-	unsettled    map[*peer]bool     // unsettled has the only peers that a second without changes looks at.
+	unsettled    map[*peer]bool     // unsettled has the only peers that a run without changes looks at.
 	withheld     map[*peer]*Message // withheld has the confirmations that wait for other sessions of the same name.
 	isUnsettled  atomic.Bool        // isUnsettled reports whether unsettled had a peer after the last look.
 
@@ -52,21 +53,19 @@ type Sender struct {
 
 // New returns a Sender.
 func New(co *core.Core, kind Kind) *Sender {
-	return &Sender{
-		co: co, kind: kind, pace: rate.NewLimiter(bytesPerSecond, bytesPerSecond), wake: make(chan struct{}, 1),
+	d := &Sender{
+		co: co, kind: kind, pace: rate.NewLimiter(bytesPerSecond, bytesPerSecond),
 		unsettled: make(map[*peer]bool), withheld: make(map[*peer]*Message), repeats: make(map[string]bool),
 	}
+	d.answering = core.OnDemand("handle the confirmations of "+kind.Subject, core.NeverFails(d.handleAnswers))
+	return d
 }
 
 // AddTo returns a part with the Sender's background work and its notice.
 func (d *Sender) AddTo(part core.Part) core.Part {
-	part.Tasks = append(part.Tasks, core.Task{What: "send " + d.kind.Subject, Do: d.workOneSecond})
-
-	isOwnBusy := part.IsBusy
-	part.IsBusy = func() bool {
-		hasOwnWork := isOwnBusy != nil && isOwnBusy()
-		return hasOwnWork || d.isUnsettled.Load()
-	}
+	part.Tasks = append(part.Tasks,
+		core.OnChange("send "+d.kind.Subject, d.sendAndReport).AlsoWhile(d.isUnsettled.Load).LeavesRunning(d.Await),
+		d.answering)
 
 	listOwn := part.Notices
 	part.Notices = func() (own []*apipb.Notice) {
@@ -105,6 +104,7 @@ func (d *Sender) Repeat(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.repeats[name] = true
+	d.co.Tasks.Wake()
 }
 
 // listSessions alone decides which sessions get state. Fleet.Version must change when its result does.
@@ -118,23 +118,18 @@ func (d *Sender) listSessions() []*session.Session {
 // isComposeCurrent reports whether messages are prepared, and no hold has begun or ended since.
 func (d *Sender) isComposeCurrent() bool { return d.compose != nil && d.wasHeld == d.co.Storage.Held() }
 
-// workOneSecond looks for changes once, and then handles answers as they come.
-func (d *Sender) workOneSecond(ctx context.Context) error {
+func (d *Sender) sendAndReport(ctx context.Context) error {
+	defer d.publishNotice()
 	_, err := d.sendChanges(ctx)
-	d.publishNotice()
-	for over := d.co.Activity.After(time.Second); ; {
-		select {
-		case <-d.wake:
-			d.sending.Lock()
-			for _, p := range d.takeAnswersLocked() {
-				d.serveLocked(p)
-			}
-			d.sending.Unlock()
-		case <-over:
-			return err
-		case <-ctx.Done():
-			return err
-		}
+	return err
+}
+
+// handleAnswers looks only at the peers that have answered.
+func (d *Sender) handleAnswers(context.Context) {
+	d.sending.Lock()
+	defer d.sending.Unlock()
+	for _, p := range d.takeAnswersLocked() {
+		d.serveLocked(p)
 	}
 }
 

@@ -45,6 +45,7 @@ func onSite(t *testing.T, test func(*testing.T, *site)) {
 			},
 		})
 		s.part = s.AddTo(core.Part{})
+		go co.RunTasks(t.Context(), s.answering)
 		test(t, s)
 	})
 }
@@ -52,7 +53,8 @@ func onSite(t *testing.T, test func(*testing.T, *site)) {
 // run does the background work of so many seconds.
 func (s *site) run(seconds int) (err error) {
 	for range seconds {
-		err = s.part.Tasks[0].Do(s.t.Context())
+		err = s.sendAndReport(s.t.Context())
+		time.Sleep(time.Second)
 	}
 	return err
 }

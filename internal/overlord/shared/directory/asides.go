@@ -123,6 +123,7 @@ func (k *Keeper) finishLocked(last, next *Directory) *Directory {
 	next.asides = next.findAsides(own, next.findOtherNames(k.keys, k.storage.Renames()))
 	k.last.Store(next)
 	k.storage.SetForeignMaintenance(next.collectForeignPeriods())
+	k.onChange()
 	return next
 }
 

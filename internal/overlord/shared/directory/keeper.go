@@ -24,8 +24,7 @@ type Keeper struct {
 	hooks   []Hooks
 	isTop   bool
 
-	// Outdated has a value when the sub-overlords should be asked for their machines.
-	Outdated chan struct{}
+	onChange func()
 
 	last atomic.Pointer[Directory]
 
@@ -47,9 +46,10 @@ type stamp struct {
 	maintenance                        *storage.Maintenance
 }
 
-// NewKeeper returns a Keeper that knows only the own machines until Load.
-func NewKeeper(cfg *settings.Config, f *sessiontable.Fleet, s *storage.Storage, isTop bool) *Keeper {
-	k := &Keeper{config: cfg, fleet: f, storage: s, isTop: isTop, Outdated: make(chan struct{}, 1)}
+// NewKeeper returns a Keeper that knows only the own machines until Load. It calls onChange, under its lock, after each
+// new directory.
+func NewKeeper(cfg *settings.Config, f *sessiontable.Fleet, s *storage.Storage, isTop bool, onChange func()) *Keeper {
+	k := &Keeper{config: cfg, fleet: f, storage: s, isTop: isTop, onChange: onChange}
 	k.restart(sources{})
 	s.OnStripped = func(ctx context.Context, names nameset.Set) error {
 		return k.Announce(ctx, Change{Kind: Succeeded, Names: names})
@@ -198,17 +198,30 @@ func (k *Keeper) SetReports(reports Reports) {
 	})
 }
 
-// Refresh has the sub-overlords asked for their machines soon.
-func (k *Keeper) Refresh() {
-	select {
-	case k.Outdated <- struct{}{}:
-	default:
+// ReadVersion returns a value that changes with the directory, and with this overlord's own machines, labels, groups and
+// maintenances. It builds nothing.
+func (k *Keeper) ReadVersion() any {
+	type version struct {
+		stamp
+		last *Directory
 	}
+	return version{stamp: k.readStamp(), last: k.Last()}
 }
 
-// HasSamePermanent reports whether two directories agree in all that the parent asks for.
-func (d *Directory) HasSamePermanent(other *Directory) bool {
+// ListChangedSites returns the sorted paths of the overlords whose permanent machines differ from those in an older
+// directory. The path of this overlord is "".
+func (d *Directory) ListChangedSites(old *Directory) (paths []string) {
+	if d == old {
+		return nil
+	}
 	isOwn := func(m Machine) bool { return m.Via == "" && !m.IsEphemeral }
-	return d == other || maps.EqualFunc(d.sites, other.sites, Site.equal) &&
-		d.accepted.selectNames(isOwn).Equal(other.accepted.selectNames(isOwn))
+	if !d.accepted.selectNames(isOwn).Equal(old.accepted.selectNames(isOwn)) {
+		paths = append(paths, "")
+	}
+	for via, site := range d.sites { // A site that has gone is a change of its parent.
+		if last, wasKnown := old.sites[via]; !wasKnown || !site.equal(last) {
+			paths = append(paths, via)
+		}
+	}
+	return nameset.Sort(paths)
 }

@@ -67,6 +67,20 @@ const (
 // NewAskLimiter returns the rate limiter for one peer's requests.
 func NewAskLimiter() *rate.Limiter { return rate.NewLimiter(rate.Every(AskEvery), AskBurst) }
 
+// A site's commands wait for its reports, so these may come much more often. Even if each takes CallTimeout, one site
+// cannot take all of the overlord's room for requests.
+const (
+	churnBurst = 50
+	churnEvery = 200 * time.Millisecond
+)
+
+func newLimiterFor(kind session.Allowance) *rate.Limiter {
+	if kind == session.Churn {
+		return rate.NewLimiter(rate.Every(churnEvery), churnBurst)
+	}
+	return NewAskLimiter()
+}
+
 // AllowRequest counts a minion's request and reports whether it is within the rate limit.
 func (f *Fleet) AllowRequest(name string, kind session.Allowance, now time.Time) bool {
 	f.mu.Lock()
@@ -76,7 +90,7 @@ func (f *Fleet) AllowRequest(name string, kind session.Allowance, now time.Time)
 		return false
 	}
 	if m.asks[kind] == nil {
-		m.asks[kind] = NewAskLimiter()
+		m.asks[kind] = newLimiterFor(kind)
 	}
 	return m.asks[kind].AllowN(now, 1)
 }

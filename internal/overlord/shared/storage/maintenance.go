@@ -102,14 +102,25 @@ func (k *Storage) Maintenance() *Maintenance { return k.maintenance.now.Load() }
 // IsEmpty reports whether there is no period, not even a planned one.
 func (m *Maintenance) IsEmpty() bool { return len(m.periods) == 0 }
 
-// IsDueWithin reports whether a period begins or ends within some time.
-func (m *Maintenance) IsDueWithin(d time.Duration) bool {
-	soon := time.Now().Add(d)
-	isDue := func(_ string, p maintenance.Period) bool {
-		beginsSoon := p.IsPlanned && p.Since.Before(soon)
-		return beginsSoon || p.Until.Before(soon)
+// FindNextStep returns when a period is next announced, begins or ends, or zero. The time is past if that is overdue.
+func (m *Maintenance) FindNextStep() time.Time {
+	var steps []time.Time
+	for _, periods := range m.periods {
+		for _, p := range periods {
+			switch notice := p.Since.Add(-maintenanceLead); {
+			case !p.IsPlanned:
+				steps = append(steps, p.Until)
+			case notice.After(m.made):
+				steps = append(steps, notice)
+			default:
+				steps = append(steps, p.Since)
+			}
+		}
 	}
-	return len(m.periods.Select(isDue)) > 0
+	if len(steps) == 0 {
+		return time.Time{}
+	}
+	return slices.MinFunc(steps, time.Time.Compare)
 }
 
 // SelectOpen returns the periods whose time is not over.

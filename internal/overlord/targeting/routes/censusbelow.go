@@ -114,12 +114,14 @@ func outlineSize(path delegation.Path, name string) int {
 	return size
 }
 
-// rememberNames keeps the names of a survey's censuses for the next survey, in place of all earlier ones.
+// rememberNames keeps the names of a survey's censuses for the next survey. A site without one keeps its last.
 func (rt *Router) rememberNames(s *survey) {
 	known := make(map[string]knownNames)
 	for _, sub := range s.subs {
 		if sub.report != nil && sub.report.classes != nil {
 			known[sub.via] = sub.report.known
+		} else {
+			known[sub.via] = rt.recallNames(sub.via)
 		}
 	}
 	rt.knownNames.Store(&known)

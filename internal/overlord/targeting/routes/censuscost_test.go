@@ -52,11 +52,11 @@ func TestIdleTreeIsSurveyedOnlyOnce(t *testing.T) {
 			surveys.Add(1)
 			return answer(ctx, method, args)
 		}, nil)
-		top.Directory.Refresh()
+		top.surveys.ofTree.Wake()
 
 		ctx, stop := context.WithTimeout(t.Context(), 10*time.Minute+time.Second)
 		defer stop()
-		top.followSites(ctx)
+		top.RunTasks(ctx, top.surveys.ofTree, top.surveys.ofNews)
 		if known := top.Directory.Last().ListBelow("site").Len(); surveys.Load() != 1 || known != 10 {
 			t.Errorf("%d surveys, %d machines; want 1 and 10", surveys.Load(), known)
 		}

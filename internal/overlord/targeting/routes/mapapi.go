@@ -43,6 +43,7 @@ type Router struct {
 	access  *access.Control
 	targets *targets.Resolver
 
+	surveys  surveys
 	index    mapIndex
 	scopes   scopes
 	trees    scopes                                     // trees has a parent's orders without their routes.
@@ -56,7 +57,9 @@ type Router struct {
 
 // New returns a Router, which loads the map on first use.
 func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Router {
-	return &Router{Core: co, access: ac, targets: tr}
+	rt := &Router{Core: co, access: ac, targets: tr}
+	rt.prepareSurveys()
+	return rt
 }
 
 // Map implements MapServiceHandler.

@@ -17,15 +17,15 @@ import (
 func (rt *Router) Part() core.Part {
 	return core.Part{
 		Life: directory.Hooks{directory.Arrived: rt.compareKeys, directory.Removed: rt.dropAwaited},
-		Run:  rt.followSites,
 		Arrived: func(s *session.Session) {
 			if s.Peer().Role == pki.Overlord {
-				rt.Directory.Refresh()
+				rt.surveys.ofTree.Wake()
 			}
 		},
 		Notices: rt.Notices,
-		Tasks: []core.Task{
-			core.Every(time.Second, "store the list of machines below sub-overlords", rt.settleDirectory),
+		Tasks: []*core.Task{
+			rt.surveys.ofTree, rt.surveys.ofNews,
+			core.OnChange("store the list of machines below sub-overlords", rt.settleDirectory),
 			core.Every(time.Minute, "check the names in the tree", rt.CheckMap),
 		},
 		FromMachines: []session.Route{session.HandleJSON(session.MethodMoves, rt.answerMoves)},

@@ -11,12 +11,8 @@ import (
 	"dominion/internal/text/nameset"
 )
 
-const (
-	// retrySurvey is the pause before sub-overlords are asked again that have not answered.
-	retrySurvey = time.Minute
-	// firstListTime is how long after its arrival a sub-overlord's first list of machines is awaited.
-	firstListTime = 3 * time.Second
-)
+// firstListTime is how long after its arrival a sub-overlord's first list of machines is awaited.
+const firstListTime = 3 * time.Second
 
 // LoadDirectory reads the map and the stored directory.
 func (rt *Router) LoadDirectory(ctx context.Context) error {
@@ -40,7 +36,7 @@ func (rt *Router) settleDirectory(ctx context.Context) error {
 func (rt *Router) compareKeys(_ context.Context, c directory.Change) error {
 	isShared := func(name string) bool { return rt.Directory.Last().IsBelow(name) && rt.Directory.Now().IsOwn(name) }
 	if slices.ContainsFunc(c.Names.List(), isShared) {
-		rt.Directory.Refresh()
+		rt.surveys.ofTree.Wake()
 	}
 	return nil
 }
@@ -52,26 +48,6 @@ func (rt *Router) dropAwaited(ctx context.Context, c directory.Change) error {
 	}
 	rt.Directory.DropAwaited(c.Names)
 	return rt.settleDirectory(ctx)
-}
-
-// followSites surveys the tree whenever the directory may be out of date.
-func (rt *Router) followSites(ctx context.Context) {
-	for isComplete := true; ctx.Err() == nil; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-rt.Directory.Outdated:
-		case <-time.After(retrySurvey):
-			if isComplete {
-				continue
-			}
-		}
-
-		began := time.Now()
-		s, err := rt.surveyTree(ctx, surveyOptions{wait: listWait, total: listTotal})
-		isComplete = err == nil && !slices.ContainsFunc(s.subs, func(sub *station) bool { return sub.report == nil })
-		_ = await.Sleep(ctx, min(4*time.Since(began), time.Second)) // A wave of enrolments must not take a whole core.
-	}
 }
 
 // AwaitFirstLists waits for the sub-overlords that have just connected to this process for the first time. Until they

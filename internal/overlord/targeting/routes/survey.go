@@ -33,6 +33,7 @@ type surveyOptions struct {
 	ask   session.MapArgs // It has only Details, Facts and Groups.
 	wait  time.Duration   // It limits the silence of a sub-overlord.
 	total time.Duration   // It limits the whole survey.
+	only  *siteNews       // If it is not nil, the other sub-overlords count as silent.
 }
 
 // survey is the tree as the overlords report it now. Behind an overlord that did not answer it has the machines of
@@ -202,9 +203,12 @@ func (p *prober) probe(ctx context.Context, path delegation.Path) (delegation.An
 	p.mu.Unlock()
 
 	if r == nil && err == nil {
-		if len(path) == 0 {
+		switch {
+		case len(path) == 0:
 			r, err = p.askSelf(ctx)
-		} else {
+		case p.opt.only != nil && !p.opt.only.covers(via):
+			err = errNoNews
+		default:
 			r, err = p.askBelow(ctx, path)
 		}
 	}

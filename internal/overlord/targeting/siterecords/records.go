@@ -79,7 +79,7 @@ func New(co *core.Core, ac *access.Control, sources *groupsource.Sources) *Keepe
 // StoringPart adds the storing of what sub-overlords have confirmed.
 func (k *Keeper) StoringPart() core.Part {
 	const what = "store what sub-overlords have confirmed"
-	return core.Part{Tasks: []core.Task{core.Every(time.Second, what, k.storeConfirmations)}}
+	return core.Part{Tasks: []*core.Task{core.OnChange(what, k.storeConfirmations)}}
 }
 
 // Part adds the records to the daemon.
@@ -92,10 +92,11 @@ func (k *Keeper) Part() core.Part {
 			sending.Go(func() { k.sendCopiesOnDemand(ctx) })
 			k.followSites(ctx)
 		},
-		Tasks: []core.Task{
-			core.Every(time.Second, "read the keys and the group sources", k.noteOwnState),
-			core.Every(time.Second, "take back this site's labels, groups and policy", k.TakeBackUnlessHeld),
-			core.EveryDo(time.Second, "ask machines at which sites they are", k.askForVouchers),
+		Tasks: []*core.Task{
+			core.OnChange("read the keys and the group sources", k.noteOwnState),
+			core.OnChange("take back this site's labels, groups and policy", k.TakeBackUnlessHeld),
+			core.OnChange("ask machines at which sites they are", core.NeverFails(k.askForVouchers)).
+				AlsoWhile(func() bool { return len(k.vouchers) > 0 }),
 		},
 		Life: directory.Hooks{
 			directory.Arrived: func(context.Context, directory.Change) error {
@@ -107,7 +108,8 @@ func (k *Keeper) Part() core.Part {
 		},
 		Arrived: func(s *session.Session) {
 			if s.Peer().Role == pki.Overlord {
-				k.NoteNews(s.Peer().Name, nil, true)
+				k.markOutdated(s.Peer().Name, nil, true)
+				k.wakeUp()
 				k.SendCopiesSoon()
 			}
 		},
@@ -126,24 +128,30 @@ func (k *Keeper) Part() core.Part {
 	})
 }
 
-// NoteNews has some overlords of a branch asked soon. changed has their paths from the sub-overlord, as it says.
-func (k *Keeper) NoteNews(sub string, changed []string, isWholeBranch bool) {
-	if len(changed) == 0 && !isWholeBranch {
-		return
-	}
+// FetchNews asks the overlords of a branch whose records have changed or are missing, and waits for them. changed has
+// their paths from the sub-overlord, as it says. A failure is repeated in the background.
+func (k *Keeper) FetchNews(ctx context.Context, sub string, changed []string, isWholeBranch bool) {
+	defer k.wakeUp()
+	k.Refresh(ctx, k.markOutdated(sub, changed, isWholeBranch))
+}
 
+// markOutdated returns the paths of the overlords in a branch that have news, or have never answered.
+func (k *Keeper) markOutdated(sub string, changed []string, isWholeBranch bool) (paths []string) {
 	named := nameset.Of(changed...)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, via := range k.Directory.Now().ListSites() {
 		branch, below, _ := strings.Cut(via, "/")
-		if branch == sub && (isWholeBranch || named.Has(below)) {
-			s := k.findSiteLocked(via)
+		if branch != sub {
+			continue
+		}
+		if s := k.findSiteLocked(via); isWholeBranch || named.Has(below) || s.finished == 0 {
 			s.isOutdated = true
 			s.failures = 0
+			paths = append(paths, via)
 		}
 	}
-	k.wakeUp()
+	return paths
 }
 
 func (k *Keeper) wakeUp() {

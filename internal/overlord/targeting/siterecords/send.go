@@ -18,7 +18,7 @@ import (
 // copies is the state of the copies that go down.
 type copies struct {
 	sender *delivery.Sender
-	wake   chan struct{} // wake has a value when a change should not wait for the sender's next second.
+	wake   chan struct{} // wake has a value when a change should not wait for the sender's pause.
 
 	building sync.Mutex
 	built    *offer
