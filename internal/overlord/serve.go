@@ -108,7 +108,6 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		ctx, cancel := context.WithTimeout(o.Life, requestTimeout(c.TimeoutMs))
 		defer cancel()
 		out, err := o.handleMinionCall(ctx, s, c)
-		o.Tasks.Wake()
 		o.Reply(s, id, out, err)
 	})
 }

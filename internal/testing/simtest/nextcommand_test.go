@@ -25,8 +25,9 @@ func TestTopSeesEachChangeOfASiteWithTheNextCommand(t *testing.T) {
 			simulate(t, func(_ *testing.T, top *site) {
 				low := startChain(top, depth)
 				low.enrolWith("web0", "", "")
+				alice := top.login("alice")
 				for round := range night.Or(3, 200) {
-					followOneMachine(top, low, round)
+					followOneMachine(top, low, alice, round)
 					top.bubble.Pass(time.Minute) // A site may ask its parent for a revocation only so often.
 				}
 			})
@@ -35,7 +36,7 @@ func TestTopSeesEachChangeOfASiteWithTheNextCommand(t *testing.T) {
 }
 
 // followOneMachine changes a machine at a site in each way, and gives an order at the top right after each change.
-func followOneMachine(top, low *site, round int) {
+func followOneMachine(top, low *site, operator *user, round int) {
 	name, renamed := fmt.Sprint("web-a", round), fmt.Sprint("web-b", round)
 	wantPinged := func(target string, machines ...string) {
 		top.t.Helper()
@@ -53,7 +54,7 @@ func followOneMachine(top, low *site, round int) {
 	low.root.do("maintenance end", name)
 	top.root.do("run web-* -o json -- true").account(name)
 
-	low.root.do("machines rename", name, renamed)
+	operator.do("machines rename --context alice --overlord", low.Address, name, renamed)
 	wantPinged("web*", renamed, "web0")
 
 	agent.stop()
@@ -102,7 +103,7 @@ func TestSiteWithoutALinkAnswersAtOnce(t *testing.T) {
 					}
 
 					heal()
-					top.root.sees("call web* test.ping", "web2")
+					top.root.sees("call web* test.ping", "web[0,1,2]")
 				})
 			})
 		}
@@ -114,7 +115,7 @@ func TestSettlingTakesNoTimeUnlessASiteIsSilent(t *testing.T) {
 		mid := startChain(top, 1)
 		low := mid.subLikeTop("site2")
 		low.enrolWith("web1", "", "")
-		top.root.do("rule set web* always --when true")
+		top.root.do("rule set * always --when true")
 		top.root.do("schedule set yearly web1 --cron @yearly -- true")
 
 		began := time.Now()

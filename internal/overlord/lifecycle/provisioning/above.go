@@ -146,7 +146,6 @@ func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
 		partner.until = time.Now()
 	}
 	close(f.ready)
-	a.ns.Tasks.Wake()
 }
 
 func (a *parentFiles) remote(ctx context.Context, name string, hops int) (*provision.Remote, error) {

@@ -5,6 +5,7 @@ package recovery
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -72,25 +73,20 @@ func New(co *core.Core, parts Parts) *Service {
 
 // Run stores what is learnt about a restore, until ctx ends. It returns ErrRestored if a hold begins while work
 // is open: a new start is the one way to stop every kind of work at once.
-func (sv *Service) Run(ctx context.Context) error {
-	look := sv.FollowChanges(ctx, time.Second)
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-look:
-		case <-sv.Storage.RestoreChanged():
-		}
+func (sv *Service) Run(ctx context.Context) (err error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	save := func(ctx context.Context) error {
 		restart := sv.MustRestart() // first, so that the hold which asks for it gets stored
-		if err := sv.Storage.SaveRestore(ctx); err != nil {
-			sv.Log.Debug("cannot store the state of the restore yet", "error", err)
-			continue
-		}
-		if err := sv.uniteLists(ctx); err != nil {
-			sv.Log.Debug("cannot store the recovered revocations yet", "error", err)
+		if notSaved := sv.Storage.SaveRestore(ctx); notSaved != nil {
+			return fmt.Errorf("store the state of the restore: %w", notSaved)
 		}
 		if restart {
-			return ErrRestored
+			err = ErrRestored
+			defer stop()
 		}
+		return sv.uniteLists(ctx)
 	}
+	sv.RunTasks(ctx, core.OnChange("store what is known about a restore", save).AlsoOn(sv.Storage.RestoreChanged))
+	return err
 }

@@ -98,7 +98,7 @@ func TestReturnedRevocationsAreEnforcedUntilTheyCanBeStored(t *testing.T) {
 			t.Error("the operator is admitted")
 		}
 		o.wantNotices("not yet in a signed list: 1")
-		o.wantLogged("cannot store the recovered revocations yet")
+		o.wantLogged("merge the revocation lists")
 		o.faults.Mend()
 		if settle(); o.Access.Revocations().Number() != 4 || len(done) > 0 {
 			t.Errorf("list %d, Run has ended: %v; want list 4", o.Access.Revocations().Number(), len(done) > 0)

@@ -65,13 +65,37 @@ type Core struct {
 
 	// Life ends with the daemon. Work that outlives a request uses it, and runs in Background.
 	Life       context.Context //nolint:containedctx // a job belongs to no request
-	Background sync.WaitGroup
+	Background Background
 	Stopping   chan struct{} // closed when the daemon begins to stop
 }
 
+// Background runs the work that outlives a request. The zero value wakes no tasks.
+type Background struct {
+	running sync.WaitGroup
+	tasks   *TaskList
+}
+
+// Go starts some work, and then lets the tasks see what that has changed in memory.
+func (b *Background) Go(work func()) {
+	b.running.Go(func() {
+		work()
+		if b.tasks != nil {
+			b.tasks.Wake()
+		}
+	})
+}
+
+// Wait returns when all work has finished.
+func (b *Background) Wait() { b.running.Wait() }
+
 // New returns a Core for an open state directory, without keys and store.
 func New(cfg settings.Config, dir *pki.Dir, log *slog.Logger) *Core {
-	return &Core{Config: cfg, Dir: dir, Log: limit.Log(log), Metrics: prometheus.NewRegistry(), Started: time.Now(), Stopping: make(chan struct{})}
+	co := &Core{
+		Config: cfg, Dir: dir, Log: limit.Log(log), Metrics: prometheus.NewRegistry(), Started: time.Now(),
+		Stopping: make(chan struct{}),
+	}
+	co.Background.tasks = &co.Tasks
+	return co
 }
 
 // Actor returns the overlord's own name in the audit log.
