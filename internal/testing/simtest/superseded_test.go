@@ -59,6 +59,42 @@ func TestResumedRolloutSkipsOnlyWhatANewerOrderHasSet(t *testing.T) {
 	})
 }
 
+// The cache has the manifest of neither newer copy: that of a closed file leaves it, and a list carries its own.
+func TestOlderOrderIsComparedWithWhatANewerCopyHasWritten(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start(2)
+		low := s.sub("low")
+		low.minion("low-1")
+		low.minion("low-2")
+		low.Await(2)
+		s.root.sees("ping low-2", "low-2")
+		conf := s.path("conf")
+		s.write("closed", "same")
+		s.write("list.yaml", "- {copy: closed, to: "+conf+"}")
+
+		for _, prefix := range []string{"m0", "low-"} {
+			machine := prefix + "2"
+			overtake := func(method, value, newer string) *command {
+				job := s.root.do("call "+prefix+"*", method, conf, value, "--batch=1", "--confirm", "--async").word()
+				s.bubble.Pass(time.Second)
+				s.root.do(newer)
+				s.bubble.Pass(time.Second)
+				s.root.do("job resume " + job)
+				return s.root.try("job watch " + job)
+			}
+			copyClosed := "copy closed " + machine + ":" + conf
+
+			for _, newer := range []string{copyClosed, "steps list.yaml " + machine} {
+				overtake("file.write", "same", newer).exits(0)
+				overtake("file.write", "older", newer).exits(3).tells("would undo the newer job")
+				s.wantFile("conf", "same")
+			}
+			overtake("file.chmod", "mode=0644", copyClosed+" --mode 0600").exits(3).tells("would undo the newer job")
+			overtake("file.chmod", "mode=0644", copyClosed+" --mode 0600 --private").exits(3)
+		}
+	})
+}
+
 func TestChangesThatWaitedForASiteRunInTheirOrder(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(0)

@@ -194,6 +194,9 @@ func (p *Plan) FindSettings() {
 	if call.Private(p.Salt) {
 		setting.HideDigests(p.Settings, p.ID.String())
 	}
+	if p.Steps != nil { // A list carries the manifests of its small copies.
+		setting.AttachManifests(p.Settings, func(put *callargs.PutIn) []byte { return p.Steps.Files[put.Manifest] })
+	}
 
 	switch {
 	case len(p.Settings) == 0:

@@ -26,7 +26,12 @@ type Setting struct {
 	AlwaysRuns bool `json:"always_runs,omitempty"`
 	// Copy is set for copy.put, whose other items are in its manifest.
 	Copy *callargs.PutIn `json:"copy,omitempty"`
+	// Manifest is the text of that manifest, or empty; see AttachManifests.
+	Manifest []byte `json:"manifest,omitempty"`
 }
+
+// maxAttached limits the bytes of the manifests that are stored with one job. It is enough for about 700 files.
+const maxAttached = 128 << 10
 
 const (
 	content = "content " // The item is all that a path is: a file's bytes, a link's target, a directory, or nothing.
@@ -34,6 +39,8 @@ const (
 	absent    = "absent"
 	present   = "present"
 	directory = "directory"
+
+	byManifest = "manifest " // The value of a copy is this and the digest of its manifest.
 )
 
 // arguments has the fields of all methods that set something.
@@ -93,6 +100,24 @@ func HideDigests(list []Setting, unique string) {
 	for i, s := range list {
 		if strings.Contains(s.Value, "sha256:") {
 			list[i].Value = unique
+			list[i].Manifest = nil
+		}
+	}
+}
+
+// AttachManifests gives copies the text of their manifests, so that the settings say what each one has written after
+// its files have left the cache. read returns nil for a manifest that it lacks. A copy with hidden digests gets none.
+func AttachManifests(list []Setting, read func(*callargs.PutIn) []byte) {
+	room := int64(maxAttached)
+	for _, s := range list {
+		room -= int64(len(s.Manifest))
+	}
+
+	for i, s := range list {
+		lacksManifest := s.Copy != nil && s.Value == byManifest+s.Copy.Manifest && s.Manifest == nil
+		if lacksManifest && s.Copy.ManifestSize > 0 && s.Copy.ManifestSize <= room {
+			list[i].Manifest = read(s.Copy)
+			room -= int64(len(list[i].Manifest))
 		}
 	}
 }
@@ -160,7 +185,7 @@ func (l *lister) addCopy(method string, args []byte) {
 	if method == callargs.MethodPut && json.Unmarshal(args, put) == nil {
 		put.Path = l.Path
 		put.Guard = callargs.Guard{} // Its commands may contain secrets, and a Setting is stored.
-		value := "manifest " + put.Manifest
+		value := byManifest + put.Manifest
 		if put.Manifests != nil { // Such a copy counts as one that may write anything at its destination.
 			value = "manifests " + digest(string(args))
 			put.Manifests = nil

@@ -2,6 +2,7 @@ package setting
 
 import (
 	"crypto/sha256"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,7 +23,7 @@ func readManifest(put *callargs.PutIn) *blob.Manifest {
 	m := &blob.Manifest{Entries: []blob.Entry{{Path: ".", Type: blob.Dir}}}
 	for _, name := range strings.Split(put.Manifest, "") {
 		sum := blob.Digest(sha256.Sum256([]byte(name)))
-		m.Entries = append(m.Entries, blob.Entry{Path: name, Type: blob.File, Digest: &sum, Mode: 0o644})
+		m.Entries = append(m.Entries, blob.Entry{Path: name, Type: blob.File, Size: 1, Digest: &sum, Mode: 0o644})
 	}
 	return m
 }
@@ -82,6 +83,14 @@ func TestOlderOrderUndoesOnlyTheSameItem(t *testing.T) {
 		{copyBoth, "copy.put path=/d/a manifest=lost", true},
 		{copyBoth, "copy.put path=/d/c manifest=lost", false},
 		{"copy.put path=/d manifest=lost", "file.write path=/d/c content=new", true},
+		{"file.chmod path=/d/a mode=644", "copy.put path=/d/a manifest=lost mode=0600", true},
+		{"file.chmod path=/d/a mode=644", "copy.put path=/d manifest=lost mode=0600", true},
+		{"file.chmod path=/d/a mode=644", "copy.put path=/d manifest=lost mode=source", true},
+		{"file.chmod path=/d/a mode=600", "copy.put path=/d manifest=lost mode=0600", false},
+		{"file.chmod path=/d/a mode=644", "copy.put path=/d manifest=lost", false},
+		{"file.chown path=/d/a owner=ann", "copy.put path=/d manifest=lost owner=bob", true},
+		{"file.chown path=/d/a owner=ann", "copy.put path=/d manifest=lost group=ops", false},
+		{"copy.put path=/d manifest=lost group=ops", "file.chown path=/d/a group=web", true},
 
 		{"service.start name=a", "service.stop name=a.service", true},
 		{"service.start name=a", "service.disable name=a", false},
@@ -119,6 +128,51 @@ func TestOlderOrderUndoesOnlyTheSameItem(t *testing.T) {
 		if got := NewOlder(parse(tt.older), readManifest).Undoes(parse(tt.newer)); got != tt.undoes {
 			t.Errorf("%q undoes %q: %t; want %t", tt.older, tt.newer, got, tt.undoes)
 		}
+	}
+}
+
+func TestAttachedManifestCountsUntilDigestsAreHidden(t *testing.T) {
+	newer := List("copy.put", []byte(`{"path":"/d","manifest":"sha256:00","manifest_size":200}`))
+	read := func(*callargs.PutIn) []byte {
+		text, err := readManifest(&callargs.PutIn{Manifest: "ab"}).Append(nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	emptyCache := func(*callargs.PutIn) *blob.Manifest { return nil }
+	isUndoneBy := func(older string) bool { return NewOlder(parse(older), emptyCache).Undoes(newer) }
+
+	AttachManifests(newer, read)
+	if isUndoneBy("file.write path=/d/a content=a") || isUndoneBy("file.write path=/d/c content=c") {
+		t.Error("the same content, or another file, undoes the copy")
+	}
+	if !isUndoneBy("file.write path=/d/a content=old") {
+		t.Error("other content does not undo the copy")
+	}
+
+	HideDigests(newer, "job")
+	AttachManifests(newer, read)
+	if newer[0].Manifest != nil {
+		t.Errorf("hidden settings have the manifest %s", newer[0].Manifest)
+	}
+}
+
+func TestManifestsOfOneJobShareALimit(t *testing.T) {
+	var list []Setting
+	for _, size := range []int64{-1, maxAttached + 1, maxAttached - 1, 2, 1} {
+		list = append(list, Setting{Value: byManifest + "a", Copy: &callargs.PutIn{Manifest: "a", ManifestSize: size}})
+	}
+	for range 2 {
+		AttachManifests(list, func(put *callargs.PutIn) []byte { return make([]byte, put.ManifestSize) })
+	}
+
+	var got []int
+	for _, s := range list {
+		got = append(got, len(s.Manifest))
+	}
+	if want := []int{0, 0, maxAttached - 1, 0, 1}; !slices.Equal(got, want) {
+		t.Errorf("the attached manifests have %v bytes; want %v", got, want)
 	}
 }
 

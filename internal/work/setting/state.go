@@ -1,6 +1,7 @@
 package setting
 
 import (
+	"bytes"
 	"maps"
 	"path"
 	"slices"
@@ -13,7 +14,7 @@ import (
 	"dominion/internal/work/callargs"
 )
 
-// A ManifestReader returns the manifest of a copy, or nil if that is no longer to be had.
+// A ManifestReader returns the manifest of a copy that has none attached, or nil if that is no longer to be had.
 type ManifestReader func(*callargs.PutIn) *blob.Manifest
 
 // state is what some calls leave behind, when each has run in its turn.
@@ -22,15 +23,16 @@ type state struct {
 	trees  []tree // A later tree covers an earlier one.
 }
 
-// tree gives a value to all content below a path that has none of its own.
+// tree gives the value of a path's item to all items of that kind below the path that have none of their own.
 type tree struct {
-	path, value string
+	item, value string
 	spared      filepattern.Excludes
 }
 
 func (t tree) covers(item string) bool {
-	name, isContent := strings.CutPrefix(item, content)
-	return isContent && turn.IsWithin(name, t.path) && !t.spared.Covers(strings.TrimPrefix(name, t.path+"/"), false)
+	kind, top, _ := strings.Cut(t.item, " ")
+	name, isOfKind := strings.CutPrefix(item, kind+" ")
+	return isOfKind && turn.IsWithin(name, top) && !t.spared.Covers(strings.TrimPrefix(name, top+"/"), false)
 }
 
 func (s *state) find(item string) string {
@@ -53,29 +55,55 @@ func (s *state) addTree(t tree) {
 func newState(list []Setting, read ManifestReader) *state {
 	s := &state{values: make(map[string]string)}
 	for _, one := range list {
-		var manifest *blob.Manifest
-		if one.Copy != nil {
-			manifest = read(one.Copy)
+		switch {
+		case one.Copy != nil:
+			if manifest := findManifest(one, read); manifest != nil {
+				s.addCopy(one.Copy, manifest)
+			} else {
+				s.addUnknownCopy(one)
+			}
+		case one.Value == absent && strings.HasPrefix(one.Item, content):
+			s.setRecursively(one)
+		default:
+			s.values[one.Item] = one.Value
 		}
-		if manifest != nil {
-			s.addCopy(one.Copy, manifest)
-			continue
-		}
-
-		// Without its manifest, a copy may have written anything at its destination.
-		name, isContent := strings.CutPrefix(one.Item, content)
-		if isContent && (one.Value == absent || one.Copy != nil) {
-			s.addTree(tree{path: name, value: one.Value})
-		}
-		s.values[one.Item] = one.Value
 	}
 	return s
+}
+
+func findManifest(one Setting, read ManifestReader) *blob.Manifest {
+	if attached, err := blob.ReadManifest(bytes.NewReader(one.Manifest)); err == nil {
+		return attached
+	}
+	return read(one.Copy)
+}
+
+// setRecursively sets an item of a path, and of all below that path.
+func (s *state) setRecursively(one Setting) {
+	s.addTree(tree{item: one.Item, value: one.Value})
+	s.values[one.Item] = one.Value
+}
+
+// addUnknownCopy adds a copy without a manifest. It may have written anything at its destination, with the mode, the
+// owner and the group of its arguments.
+func (s *state) addUnknownCopy(one Setting) {
+	put := one.Copy
+	var l lister
+	l.set(one.Item, one.Value)
+	l.addAccess(put.Path, put.Mode, put.Owner, put.Group)
+	if put.Mode == "source" {
+		l.set("mode "+put.Path, one.Value)
+	}
+
+	for _, each := range l.list {
+		s.setRecursively(each)
+	}
 }
 
 func (s *state) addCopy(put *callargs.PutIn, manifest *blob.Manifest) {
 	if put.Delete {
 		spared, _ := filepattern.ParseExcludes(put.Spare) // The method reports the error.
-		s.addTree(tree{path: put.Path, value: absent, spared: spared})
+		s.addTree(tree{item: content + put.Path, value: absent, spared: spared})
 	}
 
 	var l lister

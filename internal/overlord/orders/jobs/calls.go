@@ -372,6 +372,7 @@ func (jm *Manager) Start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 	if err := jm.Table.reserve(jm.Config.MaxJobs, ticketOf(p)); err != nil {
 		return nil, err
 	}
+	jm.files.AttachManifests(p)
 	away := jm.Fleet.AwayOf(p)
 	if err := jm.Storage.BeginJob(ctx, p, rec, audit.NewNote(jm.Methods.LineOf(p), p.Comment), away); err != nil {
 		jm.Table.release(ticketOf(p))
