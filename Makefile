@@ -164,7 +164,8 @@ screenshots: setup bin/dominion
 
 # internal/testing/repotest/runner/plan.go divides the tests among these parts.
 NIGHT_TESTS = libraries commands overlord modules fleets trees thief transfers backups time patching upgrades random \
-  waiting topologies contract ephemeral boot reimage distributions packages manual partners
+  waiting rights restrictions flatfleet restores simulations \
+  topologies contract ephemeral boot reimage distributions packages manual partners
 NIGHT = $(addprefix night-,checks $(NIGHT_TESTS) promises benchmarks fuzz)
 
 ## night: all tests at full size, in parts of at most 25 minutes; make night-PART runs one, make night-parts lists them

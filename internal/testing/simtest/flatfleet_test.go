@@ -19,43 +19,41 @@ import (
 	"dominion/target"
 )
 
-// The flat fleet is the specification of a tree.
-func TestTreeBehavesAsAFlatFleet(t *testing.T) {
+// forEachLayout runs a subtest for each of some random trees.
+func forEachLayout(t *testing.T, test func(t *testing.T, l *layout, random *rand.Rand)) {
 	seed := night.Seed(t)
 	for round := range night.Or[uint64](2, 40) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, round))
-			l := drawLayout(random)
-
-			var cases []comparedCase
-			var flat, tree [][]outcome
-			var allowed verdicts
-			simulate(t, func(_ *testing.T, top *site) {
-				top.config.Policy = top.write("policy.yaml", comparedPolicy)
-				allowed = startComparedFleet(top, l, false).findVerdicts()
-			})
-			checkRestrictions(t, l, allowed, rand.New(rand.NewPCG(seed, ^round)))
-
-			simulate(t, func(_ *testing.T, top *site) {
-				top.config.Policy = top.write("policy.yaml", comparedPolicy)
-				f := startComparedFleet(top, l, false)
-				cases = f.drawCases(random)
-				flat = f.playAll(cases)
-			})
-			simulate(t, func(_ *testing.T, top *site) {
-				top.config.Policy = top.write("policy.yaml", comparedPolicy)
-				tree = startComparedFleet(top, l, true).playAll(cases)
-			})
-			if t.Failed() {
-				return
-			}
-
-			t.Logf("the layout:\n%s", l)
-			for i, c := range cases {
-				compareOutcomes(t, c, flat[i], tree[i])
-			}
+			test(t, drawLayout(random), random)
 		})
 	}
+}
+
+// The flat fleet is the specification of a tree.
+func TestTreeBehavesAsAFlatFleet(t *testing.T) {
+	forEachLayout(t, func(t *testing.T, l *layout, random *rand.Rand) {
+		var cases []comparedCase
+		var flat, tree [][]outcome
+		simulate(t, func(_ *testing.T, top *site) {
+			top.config.Policy = top.write("policy.yaml", comparedPolicy)
+			f := startComparedFleet(top, l, false)
+			cases = f.drawCases(random)
+			flat = f.playAll(cases)
+		})
+		simulate(t, func(_ *testing.T, top *site) {
+			top.config.Policy = top.write("policy.yaml", comparedPolicy)
+			tree = startComparedFleet(top, l, true).playAll(cases)
+		})
+		if t.Failed() {
+			return
+		}
+
+		t.Logf("the layout:\n%s", l)
+		for i, c := range cases {
+			compareOutcomes(t, c, flat[i], tree[i])
+		}
+	})
 }
 
 // dependsOnMachines matches the usage errors that say something about the machines of a target.

@@ -72,18 +72,40 @@ type ruledTree struct {
 	story   []string
 }
 
-func checkRestrictions(t *testing.T, l *layout, allowed verdicts, random *rand.Rand) {
-	for _, property := range []struct {
-		name  string
-		check func(*ruledTree)
-	}{
-		{"operators use any overlord", (*ruledTree).checkEveryOverlord},
-		{"events spare the same machines", (*ruledTree).checkEvents},
-		{"a site that is cut off decides as before", (*ruledTree).checkCutLink},
-		{"a site adds no right", (*ruledTree).checkSiteAddsNoRight},
-		{"waiting work follows the policy", (*ruledTree).checkWaitingWork},
-		{"no operator gets the host above a denied machine", (*ruledTree).checkHosts},
-	} {
+// restriction is a property of a tree.
+type restriction struct {
+	name  string
+	check func(*ruledTree)
+}
+
+func TestTreeGivesTheRightsOfAFlatFleet(t *testing.T) {
+	forEachLayout(t, func(t *testing.T, l *layout, random *rand.Rand) {
+		checkRestrictions(t, l, random, []restriction{
+			{"operators use any overlord", (*ruledTree).checkEveryOverlord},
+			{"a site adds no right", (*ruledTree).checkSiteAddsNoRight},
+			{"waiting work follows the policy", (*ruledTree).checkWaitingWork},
+			{"no operator gets the host above a denied machine", (*ruledTree).checkHosts},
+		})
+	})
+}
+
+func TestTreeKeepsItsRestrictionsThroughChangesAndOutages(t *testing.T) {
+	forEachLayout(t, func(t *testing.T, l *layout, random *rand.Rand) {
+		checkRestrictions(t, l, random, []restriction{
+			{"events spare the same machines", (*ruledTree).checkEvents},
+			{"a site that is cut off decides as before", (*ruledTree).checkCutLink},
+		})
+	})
+}
+
+func checkRestrictions(t *testing.T, l *layout, random *rand.Rand, properties []restriction) {
+	var allowed verdicts
+	simulate(t, func(_ *testing.T, top *site) {
+		top.config.Policy = top.write("policy.yaml", comparedPolicy)
+		allowed = startComparedFleet(top, l, false).findVerdicts()
+	})
+
+	for _, property := range properties {
 		t.Run(property.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, top *site) {
 				top.config.Policy = top.write("policy.yaml", comparedPolicy)
