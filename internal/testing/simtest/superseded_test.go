@@ -249,6 +249,12 @@ func (f *overtaking) giveInStages() {
 }
 
 func (f *overtaking) giveForApproval() {
+	const maxPending = 20 // The overlord refuses further requests of one operator.
+	pending := slices.DeleteFunc(slices.Clone(f.held), func(c heldChange) bool { return c.request == "" })
+	if len(pending) == maxPending {
+		return
+	}
+
 	c := f.draw()
 	asked := decode[struct{ Job, Request string }](f.alice.do(c.lineFor(c.machine) + " --async -o jsonl"))[0]
 	c.job, c.request = asked.Job, asked.Request
