@@ -49,7 +49,7 @@ func TestPushedModuleIsKnownAtTheTopAtOnce(t *testing.T) {
 		low := top.sub("mid").sub("low")
 		low.minionWith("low-1", minion.Config{ModulesDir: low.makeDir("pushed"), ModulesPush: true})
 		top.root.sees("call low-1 test.ping", "low-1")
-		top.bubble.Settle()
+		top.bubble.Pass(2 * time.Second) // The enrolment has begun a batch.
 
 		const methods = `[{"name": "get", "doc": "B.", "effect": "read"}]`
 		for i, name := range []string{"first", "second"} {
@@ -58,7 +58,9 @@ func TestPushedModuleIsKnownAtTheTopAtOnce(t *testing.T) {
 			noError(t, os.Chmod(top.write(name, script), 0o700))
 			top.root.do("module push low-1 --yes-count 1 ./" + name)
 
-			time.Sleep(time.Duration(i) * 5 * time.Second) // An agent reports its modules at most so often.
+			if i > 0 { // A change that follows another one waits for its batch.
+				top.bubble.Settle()
+			}
 			top.root.do("call low-1 " + name + ".get")
 		}
 	})

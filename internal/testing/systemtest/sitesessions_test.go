@@ -105,7 +105,7 @@ func (s *site) awaitMachinesBelow() {
 	}
 }
 
-// awaitKnown waits until this overlord has heard of some machines, which their sites report with a delay.
+// awaitKnown waits until some machines have enrolled, and this overlord has heard of them.
 func (s *site) awaitKnown(names string) {
 	s.t.Helper()
 	s.until("the overlord knows "+names, func() bool {

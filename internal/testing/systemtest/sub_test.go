@@ -48,8 +48,6 @@ func tree(t *testing.T, binary string) (top, mid, low *site) {
 	top.await(2)
 	mid.await(2)
 	low.await(1)
-	mid.awaitKnown("low-1")
-	top.awaitKnown("mid-1,low-1")
 	return top, mid, low
 }
 

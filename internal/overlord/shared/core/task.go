@@ -119,6 +119,9 @@ func (t *Task) AfterOthers() *Task {
 // Wake makes the task run at once.
 func (t *Task) Wake() { t.request(true) }
 
+// WakeAfterPause makes the task run as after a change.
+func (t *Task) WakeAfterPause() { t.request(false) }
+
 // request asks for a run. It returns the number of that run.
 func (t *Task) request(isUrgent bool) (run uint64) {
 	t.mu.Lock()

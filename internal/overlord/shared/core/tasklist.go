@@ -38,7 +38,7 @@ func (l *TaskList) raiseLocked() {
 	l.version++
 	for _, t := range l.tasks {
 		if t.trigger == byChange {
-			t.request(false)
+			t.WakeAfterPause()
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (l *TaskList) remove(tasks []*Task) {
 func (l *TaskList) notifyReaders() {
 	for _, t := range l.list() {
 		if t.readsOthers {
-			t.request(false)
+			t.WakeAfterPause()
 		}
 	}
 }

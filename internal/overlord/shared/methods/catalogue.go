@@ -17,7 +17,6 @@ import (
 	"dominion/call"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/shared/core"
-	"dominion/internal/sys/await"
 	"dominion/internal/sys/retry"
 	"dominion/internal/wire/session"
 	"dominion/module"
@@ -53,8 +52,9 @@ type Catalogue struct {
 	asking   map[offerDigest]chan struct{}
 	last     map[string]string // by machine: its last digest, if that offer is not known yet
 	made     *offered          // cached result of compose; nil: stale
-	telling  bool              // a goroutine runs sendChanges
-	isUntold bool              // the offers have changed since the last update for the parent
+	toldAt   time.Time         // when an update for the parent was last sent at once
+
+	telling *core.Task
 }
 
 // New returns a catalogue of the built-in methods.
@@ -63,6 +63,7 @@ func New(co *core.Core) (c *Catalogue, err error) {
 		Core: co, builtin: make(map[string]bool), pulls: make(chan struct{}, offerPulls), offers: make(map[offerDigest]*offer),
 		machines: make(map[string]offerDigest), asking: make(map[offerDigest]chan struct{}), last: make(map[string]string),
 	}
+	c.telling = core.OnDemand("tell the parent of the methods below", core.NeverFails(c.sendOffers))
 	list := minion.Modules(nil, nil)
 	for _, m := range list {
 		c.builtin[m.Name] = true
@@ -390,36 +391,21 @@ func nameFolder(by map[offerDigest][]string) func([]offerDigest) string {
 	}
 }
 
-// tellParent schedules an update of the offers for the parent. The caller holds c.mu.
+// tellParent sends the offers at once, so that a call can follow a module's push. It batches the changes that follow. The
+// caller holds c.mu.
 func (c *Catalogue) tellParent() {
 	if c.Parent == nil || c.Parent.Agent == nil {
 		return
 	}
-	c.isUntold = true
-	if !c.telling {
-		c.telling = true
-		c.Background.Go(c.sendChanges)
+	if time.Since(c.toldAt) < belowGather {
+		c.telling.WakeAfterPause()
+		return
 	}
+	c.toldAt = time.Now()
+	c.telling.Wake()
 }
 
-// sendChanges tells the parent at once, so that a call can follow a module's push. It batches the changes that follow.
-func (c *Catalogue) sendChanges() {
-	for c.takeUntoldChange() {
-		c.Parent.Agent.OfferBelow(c.Life, c.below())
-		if await.Sleep(c.Life, belowGather) != nil {
-			return
-		}
-	}
-}
-
-// takeUntoldChange reports whether the parent lacks a change. If it lacks none, the caller must stop sending.
-func (c *Catalogue) takeUntoldChange() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.telling = c.isUntold
-	c.isUntold = false
-	return c.telling
-}
+func (c *Catalogue) sendOffers(ctx context.Context) { c.Parent.Agent.OfferBelow(ctx, c.below()) }
 
 // below returns the offered methods in the form that the parent gets.
 func (c *Catalogue) below() []module.Below {

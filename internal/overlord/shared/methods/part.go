@@ -10,6 +10,7 @@ import (
 // Part adds the methods that machines offer to the daemon.
 func (c *Catalogue) Part() core.Part {
 	return core.Part{
+		Tasks:        []*core.Task{c.telling},
 		Arrived:      c.Arrived,
 		FromMachines: []session.Route{session.HandleJSON(session.MethodOffer, c.receiveOffer)},
 	}
