@@ -285,7 +285,7 @@ func TestMachinesOfARebuiltSiteAreUnreachableUntilTheyReturn(t *testing.T) {
 		f.east.enrolWith("web5", "", "").stop()
 		f.east.enrolWith("web6", "", "").stop()
 		f.east.enrolWith("web7", "", "").stop()
-		top.bubble.Settle()
+		top.bubble.Pass(11 * time.Second) // A run of the schedule begins, and awaits them.
 		top.silence(f.east)
 		f.rebuild(f.east)
 		top.restart()

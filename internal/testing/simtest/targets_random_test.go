@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dominion/internal/text/nameset"
 	"dominion/target"
@@ -96,4 +97,5 @@ func checkCommands(t *testing.T, top *site, id, pattern string, want nameset.Set
 			t.Errorf("it covers %q and names %q; want %q: %s\n%s", covered, named, want, c, result)
 		}
 	}
+	top.bubble.Pass(5 * time.Second) // The maintenance expires.
 }

@@ -40,7 +40,6 @@ func (k *Keeper) compareDueTargets(ctx context.Context) error {
 		isStale := last.number != k.plan.Load().number || time.Since(last.at) > compareEvery
 		return (e.isLive() || e.awaitsSigner()) && isStale && !time.Now().Before(last.notBefore)
 	})
-	k.publishNotices()
 	return nil
 }
 
