@@ -3,8 +3,8 @@ GO ?= go
 VERSION ?= $(shell tools/version.sh --dirty 2>/dev/null || echo unknown)
 
 # The commit of the last release, and the version that its program reports. The tests read these lines too.
-LAST_RELEASE = 4938506c
-LAST_RELEASE_VERSION = 0.5.0+373.g4938506
+LAST_RELEASE = 9862f20e
+LAST_RELEASE_VERSION = 0.6.0+300.g9862f20
 
 # With the same settings everywhere, programs, tests, linters and other checkouts share what Go
 # has compiled. Without cgo the program is static, and runs with any C library.

@@ -33,7 +33,7 @@ func createSigningKey(t *testing.T) string {
 }
 
 // lastPackage is the version of the last release's package.
-const lastPackage = "0.6.0"
+const lastPackage = "0.7.0"
 
 // packageRelease packs the last release's program with its own scripts and units, and returns the deb.
 func packageRelease(t *testing.T) string {

@@ -50,9 +50,9 @@
 	[ -e "$program" ] || program=/usr/local/bin/dominion
 
 	# It stays, unless the overlord would refuse it. A build may not tell its release, but each supported one has this flag.
-	if ! "$program" help run 2>/dev/null | grep -q -e --healthy-for; then
+	if ! "$program" help run 2>/dev/null | grep -q -e --one-per; then
 		if systemctl is-enabled --quiet dominion-overlord 2>/dev/null; then
-			fail "an overlord on this machine uses $program, which is too old; upgrade the overlord by hand, first to 0.6.0"
+			fail "an overlord on this machine uses $program, which is too old; upgrade the overlord by hand, first to 0.7.0"
 		fi
 		command -v curl >/dev/null || fail "curl is not installed; install it, or the dominion package"
 		echo "downloading $program" >&2

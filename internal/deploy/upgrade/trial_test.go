@@ -77,7 +77,7 @@ func TestPrepareRefusesBadProgramsAndLeavesNothing(t *testing.T) {
 		{"no version", script(":", "echo {}", ":"), "did not print a valid version", nil},
 		{"an endless version", script("printf %0501d 0", "echo {}", ":"), "did not print a valid version", nil},
 		{"a crash", script("echo no libc >&2; exit 1", "echo {}", ":"), "run here: exit status 1: no libc", nil},
-		{"an unsupported release", script("echo 0.5.0", "echo {}", ":"), "version 0.5.0, but 0.6.0 or later", nil},
+		{"an unsupported release", script("echo 0.6.0", "echo {}", ":"), "version 0.6.0, but 0.7.0 or later", nil},
 		{"an unknown key", script("echo v2", "echo bad key >&2; exit 2", ":"), "configuration: exit status 2: bad key", nil},
 		{"no settings", script("echo v2", "echo hello", ":"), "rejects the configuration", nil},
 	} {
@@ -97,7 +97,7 @@ func TestPrepareRefusesBadProgramsAndLeavesNothing(t *testing.T) {
 
 func TestPrepareAcceptsSupportedReleases(t *testing.T) {
 	t.Parallel()
-	for _, version := range []string{"0.5.0+373.g4938506", "0.6.0", "devel"} {
+	for _, version := range []string{"0.6.0+300.g9862f20", "0.7.0", "devel"} {
 		program := script("echo "+version, "echo {}", ":")
 		trial, err := Prepare(t.Context(), installAgent(t), sumOf(program), fromText(program))
 		if err != nil {

@@ -119,13 +119,13 @@ func TestUpgradeChangesNothingUntilItsTrialCanBegin(t *testing.T) {
 	try(good, "is older than job", func(env *module.Env, _ *upgrade.Input) {
 		env.Job = call.NewJobID(time.Now().Add(-2 * time.Hour))
 	})
-	try("#!/bin/sh\n[ $# = 2 ] && echo 0.6.0 || echo '{}'\n", "0.7.0 was installed after this order for version 0.6.0",
+	try("#!/bin/sh\n[ $# = 2 ] && echo 0.7.0 || echo '{}'\n", "0.8.0 was installed after this order for version 0.7.0",
 		func(env *module.Env, _ *upgrade.Input) {
 			env.Job = call.NewJobID(time.Now().Add(-30 * time.Minute))
-			env.Version = "0.7.0"
+			env.Version = "0.8.0"
 		})
 	try("#!/bin/sh\nexit 1\n", "does not run here", same)
-	try("#!/bin/sh\necho 0.2.0\n", "0.6.0 or later is required; nothing was changed", same)
+	try("#!/bin/sh\necho 0.2.0\n", "0.7.0 or later is required; nothing was changed", same)
 	PutFile(t, brokenConfig, "")
 	try(good, "would fail to restart", same)
 	WantNil(t, os.Remove(brokenConfig))

@@ -11,6 +11,6 @@
 //
 // make test fails if a method has no row. make test-system runs the first row of each method and those marked guard,
 // and make night-contract runs all. As root, you can run one module's rows with DOMINION_NIGHT=1 go test -tags system
-// ./internal/testing/contracttest -run Contract/mount. DOMINION_CONTRACT_PROGRAM=$PWD/bin/dominion-4938506c runs them
+// ./internal/testing/contracttest -run Contract/mount. DOMINION_CONTRACT_PROGRAM=$PWD/bin/dominion-9862f20e runs them
 // with a release, to show that a row finds its bug.
 package contracttest

@@ -41,30 +41,10 @@ func TestFleetReleasedPackages(t *testing.T) {
 
 // These lists have the intended breaks since the last release. Empty them when there is a new one.
 var (
-	intendedGoBreaks = []string{
-		`^\./api/\w+/\w+connect\..*: changed from func\(.*connect\.Request\[`,
-		`^\./api/apipb/apipbconnect\.MapService(Client|Handler)\.ConfirmName: added`,
-		`^\./api/apipb\.\(?\*?MovedMachine\)?\.(Get)?(Groups|Labels|Maintenances|Sites): removed`,
-		`^\./api/apipb/apipbconnect\.HistoryService(Client|Handler)\.Recheck: added`,
-		`^\./api/apipb/apipbconnect\.FleetService(Client|Handler)\.AwaitChange: added`,
-		`^\./api/apipb/apipbconnect\.PreviewService(Client|Handler)\.PreviewStages: added`,
-		`^\./api/apipb\.\(?\*?Accepted\)?\.(Get)?Warnings: removed`,
-		`^\./call\.TooYoung: removed`,
-		`^\./client\.\(\*Conn\)\.SelectRerun: removed`,
-		`^\./client\.JobInfo: old is comparable, new is not`,
-		`^\./client\.(\(\*Conn\)\.(Needs|Can\w+)|\(\*Pings\)\.Unmeasured|TreeLevel): removed`,
-	}
-	intendedAliasBreaks  = []string{`policy\.Policy\.(HasTeamsOrConditions|LimitsReading)$`, `policy\.Sites\.FindGroup$`}
-	intendedPythonBreaks = []string{
-		`Client\.changes has the default limit=1000 is gone`,
-		`^func\.minion\.host\.__main__\.BUILT_IN is gone`,
-		`\.(Minions|Groups)\.__init__ takes _(unused|options) is gone`, // These were the names of **kwargs.
-	}
-	intendedKeyBreaks = []string{
-		`^the json key (outdated|limits_reading|readers_policy|lost_(labels|groups|maintenances|at_sites)) is gone`,
-		`^the field bytes,[3-6],\S+ of apipb\.MovedMachine is gone`,
-		`^the field bytes,5,\S+ of apipb\.Accepted is gone`,
-	}
+	intendedGoBreaks     []string
+	intendedAliasBreaks  []string
+	intendedPythonBreaks []string
+	intendedKeyBreaks    = []string{`^the json key (has_strings|takes_none|reading) is gone`}
 )
 
 // wantOnlyIntendedBreaks wants each break to match one of the patterns, and each pattern to match a break.
