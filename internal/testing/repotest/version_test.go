@@ -83,3 +83,21 @@ func TestEveryReleaseHasAVersionAChangelogAndStoredData(t *testing.T) {
 		}
 	}
 }
+
+// pip builds the package from its folder, where it cannot run tools/version.sh.
+func TestPythonPackageHasTheVersionOfASourceWithoutGit(t *testing.T) {
+	t.Parallel()
+	named, err := os.ReadFile(filepath.Join(top, "VERSION"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	project, err := os.ReadFile(filepath.Join(top, "clients/python/pyproject.toml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	want := `version = "` + strings.NewReplacer("+", "+0", "-", "", "\n", "").Replace(string(named)) + `"`
+	if !strings.Contains(string(project), "\n"+want) {
+		t.Errorf("clients/python/pyproject.toml lacks the line %s", want)
+	}
+}

@@ -49,7 +49,18 @@ func fileText(t *testing.T, path string) string {
 // Scripts for Func's client, and for ours, reach machines through two layers of sub-overlords.
 func TestFleetPython(t *testing.T) {
 	t.Parallel()
-	modules := filepath.Join(program.Source(t), "clients/python")
+	runPythonScripts(t, program.Source(t))
+}
+
+// The package of the last release passes its own tests with today's program. They include set_schedule.
+func TestFleetReleasedPythonPackage(t *testing.T) {
+	t.Parallel()
+	runPythonScripts(t, program.LastReleaseSource(t))
+}
+
+// runPythonScripts runs the scripts of a source's Python package, with that package.
+func runPythonScripts(t *testing.T, source string) {
+	modules := filepath.Join(source, "clients/python")
 	top, _, _ := tree(t, program.Today(t))
 	top.root.run("map", "build").exits(0)
 	for _, want := range glob(t, modules+"/tests/*.out", 9) {
