@@ -3,18 +3,19 @@ package store
 import (
 	"context"
 	"database/sql"
-	"time"
 
 	"dominion/internal/store/column"
 	"dominion/internal/store/engine"
 	"dominion/internal/store/meta"
 	"dominion/internal/store/scan"
 	"dominion/internal/store/schema"
-	"dominion/internal/wire/enrol"
 )
 
 // format is the format version that this program writes. CONTRIBUTING.md lists them.
-const format = 8
+const format = 9
+
+// schemaWithFamilies is the schema of release 0.7.0.
+const schemaWithFamilies = 17
 
 // metaFormat holds the format version of a store that is new, or whose upgrade has been checked or accepted.
 var metaFormat = meta.NewKey[int64]("format", meta.Decimal, meta.Fail)
@@ -43,13 +44,15 @@ func FindOlder(ctx context.Context, e engine.Engine, conn *sql.Conn) (*Older, er
 		return nil, err
 	}
 
-	const schemaWithFamilies = 17
 	older := &Older{Table: meta.On(conn), q: scan.On(conn), schema: version}
 	if version < schemaWithFamilies {
 		older.Table = meta.OnUnmigrated(conn)
 	}
 	return older, nil
 }
+
+// IsBeforeOldest reports whether the store is of a release before release.Oldest.
+func (o *Older) IsBeforeOldest() bool { return o.schema < schemaWithFamilies }
 
 // Enrolled is a name with an unrevoked certificate. Of Minion it has the name, version, LastSeen and Away.
 type Enrolled struct {
@@ -75,15 +78,6 @@ func (o *Older) ListEnrolled(ctx context.Context) ([]Enrolled, error) {
 		err := s.Scan(&e.Role, &e.Name, &e.AgentVersion, column.Time(&e.LastSeen), &e.Away, &e.Boot)
 		return e, err
 	}, query)
-}
-
-// ListOperators returns the operators' certificates that are valid at a time. They have only a name and DER.
-func (o *Older) ListOperators(ctx context.Context, at time.Time) ([]enrol.Cert, error) {
-	return scan.All(ctx, o.q, func(s scan.Row) (enrol.Cert, error) {
-		var c enrol.Cert
-		err := s.Scan(&c.Identity.Name, &c.DER)
-		return c, err
-	}, "SELECT name, der FROM certs WHERE role = 'operator' AND revoked_ms = 0 AND not_after_ms > $1", column.Millis(at))
 }
 
 // migrate brings the store to this program's format, unless Options.CheckOlder objects.

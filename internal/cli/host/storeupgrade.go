@@ -26,8 +26,7 @@ func (a *app) storeUpgradeCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "upgrade", Short: "Accept what an upgrade of the overlord changes",
 		Long: `An overlord checks the store of an earlier release before it changes it. If the
-upgrade would lock machines out, or let orders reach more machines, it names
-them and exits.
+upgrade would lock machines out, or skips a release, it says so and exits.
 
 Upgrade prints the same findings, and fails if there are any. With --yes it
 accepts them for good, so that the overlord starts. Run it on the overlord's

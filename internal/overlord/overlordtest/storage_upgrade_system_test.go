@@ -20,16 +20,16 @@ func TestStandbyPassesTheGateAtItsStartAndNeverAtATakeover(t *testing.T) {
 	location, _, _ := strings.Cut(store, "?")
 	database := path.Base(location)
 	isMarked := func() bool {
-		return strings.TrimSpace(server.SQL(database, "SELECT count(*) FROM meta WHERE name = 'format'")) == "1"
+		return strings.TrimSpace(server.SQL(database, "SELECT count(*) FROM meta WHERE name = 'format' AND value <> '8'")) == "1"
 	}
 	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: store, Autosign: fleettest.Config().Autosign})
 	enrolAndStop(t, f, "m01")
 	cfg := another(t, f, store)
 
-	server.SQL(database, unmarkStore+downgradeM01)
-	wantGated(t, cfg, "m01 (0.3.0, ")
+	server.SQL(database, markAsLastRelease+downgradeM01)
+	wantGated(t, cfg, "m01 (0.6.0, ")
 
-	server.SQL(database, "UPDATE minions SET agent_version = '0.6.0'")
+	server.SQL(database, "UPDATE minions SET agent_version = '0.7.0'")
 	_, end := standBy(t, cfg)
 	defer end()
 	if isMarked() {

@@ -25,11 +25,12 @@ import (
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/wire/session"
+	"dominion/internal/wire/session/sessiontest"
 )
 
 const (
-	unmarkStore  = "DELETE FROM meta WHERE name = 'format';"
-	downgradeM01 = "UPDATE minions SET agent_version = '0.3.0' WHERE name = 'm01';"
+	markAsLastRelease = "UPDATE meta SET value = '8' WHERE name = 'format';"
+	downgradeM01      = "UPDATE minions SET agent_version = '0.6.0' WHERE name = 'm01';"
 )
 
 // editStore runs SQL on the file of a stopped overlord.
@@ -83,7 +84,7 @@ func hasUnsupportedNotice(t *testing.T, f *fleettest.Fleet, name string) bool {
 		t.Fatal(err)
 	}
 	for _, n := range st.Notices {
-		if n.Level == apipb.NoticeWarning && strings.Contains(n.Text, "before 0.6.0: "+name) {
+		if n.Level == apipb.NoticeWarning && strings.Contains(n.Text, "before 0.7.0: "+name) {
 			return true
 		}
 	}
@@ -95,15 +96,15 @@ func TestOlderStoreWithAnOldAgentStaysUnchanged(t *testing.T) {
 	f := fleettest.Start(t, fleettest.Config())
 	enrolAndStop(t, f, "m01")
 	f.Down()
-	editStore(t, f, unmarkStore+downgradeM01)
+	editStore(t, f, markAsLastRelease+downgradeM01)
 	cfg := *f.Settings()
 	before, err := os.ReadFile(cfg.StoreAddress())
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	wantGated(t, cfg, "m01 (0.3.0, ")
-	if _, err := storage.CheckUpgrade(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "m01 (0.3.0, ") {
+	wantGated(t, cfg, "m01 (0.6.0, ")
+	if _, err := storage.CheckUpgrade(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "m01 (0.6.0, ") {
 		t.Errorf("CheckUpgrade = %v; want the same refusal", err)
 	}
 	if after, _ := os.ReadFile(cfg.StoreAddress()); !bytes.Equal(before, after) {
@@ -125,65 +126,32 @@ func TestGateIsPassedOnceAndIgnoresRevokedMachines(t *testing.T) {
 	enrolAndStop(t, f, "m01")
 	enrolAndStop(t, f, "m02")
 	f.Down()
-	editStore(t, f, unmarkStore+downgradeM01+"UPDATE certs SET revoked_ms = 1 WHERE name = 'm01';")
+	editStore(t, f, markAsLastRelease+downgradeM01+"UPDATE certs SET revoked_ms = 1 WHERE name = 'm01';")
 	f.Up()
 
 	f.Down()
-	editStore(t, f, "UPDATE minions SET agent_version = '0.3.0';")
+	editStore(t, f, "UPDATE minions SET agent_version = '0.6.0';")
 	f.Up()
 	if !hasUnsupportedNotice(t, f, "m02") {
 		t.Error("status does not warn of m02")
 	}
 }
 
-func TestOlderStoreWithASiteNeedsOneFleetOnce(t *testing.T) {
-	t.Parallel()
-	top := fleettest.Start(t, settings.Config{Name: "top"})
-	site := fleettest.Start(t, settings.Config{
-		Name: "dc2", Parent: top.Address, Pin: top.Pin, Token: tokenFor(t, top, "overlord", "dc2"),
-	})
-	top.Await(1)
-	top.Down()
-	editStore(t, top, unmarkStore)
-	wantGated(t, *top.Settings(), "one fleet with this overlord: dc2\n")
-
-	inherited := filepath.Join(top.State, statedir.Inherited)
-	if err := os.WriteFile(inherited, []byte(`{"one_fleet":true}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := storage.CheckUpgrade(t.Context(), *top.Settings()); err != nil {
-		t.Errorf("with the inherited key: %v", err)
-	}
-	if err := os.Remove(inherited); err != nil {
-		t.Fatal(err)
-	}
-
-	top.Settings().OneFleet = true
-	top.Up()
-	top.Down()
-	top.Settings().OneFleet = false
-	top.Up()
-
-	site.Down() // A site without sites of its own needs no key.
-	editStore(t, site, unmarkStore)
-	site.Up()
-}
-
 func TestUnsupportedAgentIsDeniedAndShownOfflineUntilItIsReplaced(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	old := overlordtest.DialRaw(t, f, "m01", "")
-	old.Send(session.TypeHello, 0, &fleetpb.Hello{AgentVersion: "0.3.0"})
+	old.Send(session.TypeHello, 0, sessiontest.AddFeatures(&fleetpb.Hello{AgentVersion: "0.6.0"}))
 	var goaway fleetpb.Goaway
 	old.Until(session.TypeGoaway, &goaway, nil)
 	if call.Code(goaway.Code) != call.Denied || !strings.Contains(goaway.Reason, "dominion install m01") {
 		t.Fatalf("the agent gets %v; want denied, with the cure", &goaway)
 	}
 
-	f.Until("the version is stored", func() bool { return listMachine(t, f, "m01").AgentVersion == "0.3.0" })
+	f.Until("the version is stored", func() bool { return listMachine(t, f, "m01").AgentVersion == "0.6.0" })
 	for _, when := range []string{"at once", "after a restart"} {
 		m := listMachine(t, f, "m01")
-		if m.Connected || !strings.Contains(m.String(), "version 0.3.0 is refused") {
+		if m.Connected || !strings.Contains(m.String(), "version 0.6.0 is refused") {
 			t.Errorf("%s: the machine is listed as %v", when, m)
 		}
 		if !hasUnsupportedNotice(t, f, "m01") {
@@ -196,5 +164,16 @@ func TestUnsupportedAgentIsDeniedAndShownOfflineUntilItIsReplaced(t *testing.T) 
 	new(overlordtest.FakeMinion).Connect(t, f, "m01")
 	if hasUnsupportedNotice(t, f, "m01") {
 		t.Error("status still warns of a machine that is connected")
+	}
+}
+
+func TestAgentWithoutFeaturesIsDeniedWhateverItsVersion(t *testing.T) {
+	t.Parallel()
+	old := overlordtest.DialRaw(t, fleettest.Start(t, fleettest.Config()), "m01", "")
+	old.Send(session.TypeHello, 0, &fleetpb.Hello{AgentVersion: "devel"})
+	var goaway fleetpb.Goaway
+	old.Until(session.TypeGoaway, &goaway, nil)
+	if call.Code(goaway.Code) != call.Denied {
+		t.Fatalf("the agent gets %v; want denied", &goaway)
 	}
 }

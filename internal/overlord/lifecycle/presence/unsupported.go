@@ -19,7 +19,8 @@ import (
 // RefuseUnsupported returns an error for a peer from before release.Oldest. The machine then shows as offline with that
 // reason. The code is Denied, because a peer that hears Revoked stops trying.
 func (w *Watcher) RefuseUnsupported(s *session.Session) error {
-	if s.PeerHas(session.FeatureProbe) {
+	// The feature also tells the age of some builds whose version does not.
+	if s.PeerHas(session.FeatureProbe) && !release.IsUnsupported(s.PeerHello().AgentVersion) {
 		return nil
 	}
 

@@ -97,8 +97,7 @@ type Config struct {
 	// always do. Only `true` is accepted. See docs/migrate/from-func.md.
 	// Default: none. Example: `true`.
 	Delegate bool `yaml:"delegate"`
-	// A tree of overlords always behaves as one fleet, so only `true` is accepted. An overlord with sub-overlords reads
-	// this key once, when it upgrades its store. See docs/operate/upgrade.md.
+	// Has no effect, because a tree of overlords always behaves as one fleet. Only `true` is accepted.
 	// Default: none. Example: `true`.
 	OneFleet bool `yaml:"one_fleet"`
 	// Has no effect, because views always include the machines below sub-overlords. Only `true` is accepted.

@@ -52,13 +52,11 @@ func (c *Config) refuseFalseSwitches() error {
 	return nil
 }
 
-// ListOrderKeys returns the order keys that c writes or has inherited. A host of release 0.6.0 behaves like this one
-// only if it inherits one_fleet and strict_orders, so they are always there.
+// ListOrderKeys returns the order keys that c writes or has inherited.
 func (c *Config) ListOrderKeys() OrderKeys {
-	on := json.RawMessage("true")
-	keys := OrderKeys{"one_fleet": on, "strict_orders": on}
+	keys := make(OrderKeys)
 	if c.Delegate {
-		keys["delegate"] = on
+		keys["delegate"] = json.RawMessage("true")
 	}
 	if c.written["guard"] {
 		keys["guard"], _ = json.Marshal(c.Guard) // An int cannot fail.
@@ -66,10 +64,9 @@ func (c *Config) ListOrderKeys() OrderKeys {
 	return keys
 }
 
-// InheritOrderKeys takes guard, delegate and one_fleet from another host, unless c writes them itself. It skips a value
-// that it cannot read.
+// InheritOrderKeys takes guard and delegate from another host, unless c writes them itself. It skips a value that it
+// cannot read.
 func (c *Config) InheritOrderKeys(other OrderKeys) {
-	c.OneFleet = c.OneFleet || string(other["one_fleet"]) == "true"
 	c.Delegate = c.Delegate || string(other["delegate"]) == "true"
 
 	var guard int

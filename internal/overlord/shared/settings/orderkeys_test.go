@@ -48,25 +48,6 @@ func TestSwitchesAreAcceptedOnlyIfTrue(t *testing.T) {
 	}
 }
 
-func TestOneFleetIsSetOnlyIfItIsWrittenOrInherited(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		file, inherited string
-		want            bool
-	}{
-		{file: "", inherited: "", want: false},
-		{file: "", inherited: "false", want: false},
-		{file: "", inherited: "true", want: true},
-		{file: "one_fleet: true", inherited: "false", want: true},
-	} {
-		c := loadText(t, tt.file)
-		c.InheritOrderKeys(OrderKeys{"one_fleet": json.RawMessage(tt.inherited)})
-		if c.OneFleet != tt.want {
-			t.Errorf("OneFleet is %t with the file %q, after inheriting %q", c.OneFleet, tt.file, tt.inherited)
-		}
-	}
-}
-
 func TestHostInheritsDelegateOnlyIfItIsWrittenAsTrue(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]bool{
@@ -84,15 +65,6 @@ func TestHostInheritsDelegateOnlyIfItIsWrittenAsTrue(t *testing.T) {
 		if err := c.Check(); err != nil || c.Delegate != want {
 			t.Errorf("after inheriting %s, delegate is %t, %v; want %t", text, c.Delegate, err, want)
 		}
-	}
-}
-
-func TestOtherHostsAreToldOfOneFleetAndStrictOrders(t *testing.T) {
-	t.Parallel()
-	c := loadText(t, "")
-	const want = `{"one_fleet":true,"strict_orders":true}`
-	if got, err := json.Marshal(c.ListOrderKeys()); err != nil || string(got) != want {
-		t.Errorf("the keys are %s, %v; want %s", got, err, want)
 	}
 }
 

@@ -1,10 +1,7 @@
 package storage
 
 import (
-	"cmp"
 	"context"
-	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -12,16 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/overlord/shared/upgradegate"
 	"dominion/internal/store"
 	"dominion/internal/store/snapshot"
-	"dominion/internal/text/nameset"
 	"dominion/internal/trust/pki"
-	"dominion/internal/trust/policy"
 )
 
 // CheckUpgrade judges the store of cfg as the overlord's next start would, and writes nothing. The overlord may be
@@ -37,17 +31,12 @@ func CheckUpgrade(ctx context.Context, cfg settings.Config) (warnings []string, 
 	if older == nil {
 		return nil, err
 	}
-	return judgeUpgrade(ctx, cfg, older)
+	return judgeUpgrade(ctx, older)
 }
 
-func judgeUpgrade(ctx context.Context, cfg settings.Config, older *store.Older) (warnings []string, err error) {
+func judgeUpgrade(ctx context.Context, older *store.Older) (warnings []string, err error) {
 	fleet, err := readOlderFleet(ctx, older)
 	if err != nil {
-		return nil, err
-	}
-	fleet.IsOneFleet = cfg.OneFleet || hasInheritedOneFleet(cfg.State)
-
-	if fleet.Readers, err = listFormerReaders(ctx, cfg, older); err != nil {
 		return nil, err
 	}
 
@@ -65,6 +54,8 @@ func readOlderFleet(ctx context.Context, older *store.Older) (fleet upgradegate.
 	if err := errors.Join(enrolledErr, sitesErr, ephemeralErr); err != nil {
 		return fleet, err
 	}
+
+	fleet.SkipsOldest = older.IsBeforeOldest()
 
 	poolOf := make(map[string]string)
 	emptyPools := make(map[string]bool)
@@ -96,37 +87,6 @@ func readOlderFleet(ctx context.Context, older *store.Older) (fleet upgradegate.
 	return fleet, nil
 }
 
-// listFormerReaders returns the operators who may read less than everything, if the policy has no key read.
-func listFormerReaders(ctx context.Context, cfg settings.Config, older *store.Older) (names []string, _ error) {
-	p, _ := policy.Load(cmp.Or(cfg.Policy, filepath.Join(cfg.State, statedir.Policy))) // The start reports an error.
-	hasRead := func(l policy.Written) bool { return l.Keys["read"] != "" }
-	if p == nil || slices.ContainsFunc(p.ListLines(), hasRead) {
-		return nil, nil
-	}
-	if _, err := os.Stat(filepath.Join(cfg.State, statedir.Parent)); err == nil { // Only the top knows the operators.
-		return []string{"all who connect to this site, except those with @admin"}, nil
-	}
-
-	certs, err := older.ListOperators(ctx, time.Now())
-	for _, c := range certs {
-		leaf, _ := x509.ParseCertificate(c.DER) // A damaged one has no teams.
-		name := c.Identity.Name
-		_, isLimited := policy.Limit(name)
-		isExempt := isLimited || name == "root" // These could not read everything, or still can.
-		if !isExempt && p.ViewOf(policy.SubjectOf(name, leaf)) != nil {
-			names = append(names, name)
-		}
-	}
-	return nameset.Sort(names), err
-}
-
-// hasInheritedOneFleet reports whether a standby host has taken one_fleet: true from the host that it joined.
-func hasInheritedOneFleet(state string) bool {
-	var keys settings.OrderKeys
-	text, _ := os.ReadFile(filepath.Join(state, statedir.Inherited)) // Only a host that has joined has the file.
-	return json.Unmarshal(text, &keys) == nil && string(keys["one_fleet"]) == "true"
-}
-
 // A gate checks the upgrade of an older store once in a start. A host that stands by passes it when it begins to wait,
 // so that a takeover never fails for it.
 type gate struct {
@@ -140,7 +100,7 @@ func (g *gate) checkOlder(ctx context.Context, older *store.Older) error {
 	if g.hasPassed {
 		return nil
 	}
-	return g.noteVerdict(judgeUpgrade(ctx, g.cfg, older))
+	return g.noteVerdict(judgeUpgrade(ctx, older))
 }
 
 // checkBeforeWaiting returns only a refusal. If the store cannot be read, the next call tries again.

@@ -17,10 +17,8 @@ type Fleet struct {
 	Machines []Machine
 	// EmptyPools are the pools whose machines have all retired. The store has no version of those.
 	EmptyPools []string
-	// IsOneFleet reports whether the overlord has run with one_fleet: true.
-	IsOneFleet bool
-	// Readers are the operators who could read everything because no policy line has the key read, and no longer can.
-	Readers []string
+	// SkipsOldest reports whether the overlord itself last ran a release before release.Oldest.
+	SkipsOldest bool
 }
 
 // Machine is an enrolled machine or sub-overlord.
@@ -36,18 +34,14 @@ type Machine struct {
 // Refusal is the error of an upgrade that needs consent.
 type Refusal struct {
 	unsupported []Machine // These last ran a release that the overlord refuses.
-	sites       []string  // These would become part of one fleet.
-	readers     []string  // These would lose rights to read.
+	skipsOldest bool
 }
 
 // Judge returns the reasons against the upgrade, or nil. The warnings name what the store cannot tell.
 func Judge(f Fleet) (refusal *Refusal, warnings []string) {
-	r := Refusal{readers: f.Readers}
+	r := Refusal{skipsOldest: f.SkipsOldest}
 	var unknown []Machine
 	for _, m := range f.Machines {
-		if m.IsSite && !f.IsOneFleet {
-			r.sites = append(r.sites, m.Name)
-		}
 		switch {
 		case release.IsUnsupported(m.Version):
 			r.unsupported = append(r.unsupported, m)
@@ -63,81 +57,58 @@ func Judge(f Fleet) (refusal *Refusal, warnings []string) {
 	for _, pool := range f.EmptyPools {
 		warnings = append(warnings, "cannot tell the release of the pool "+pool+", which has no machines now"+effect)
 	}
-	if len(r.unsupported) == 0 && len(r.sites) == 0 && len(r.readers) == 0 {
+	if len(r.unsupported) == 0 && !r.skipsOldest {
 		return nil, warnings
 	}
 	return &r, warnings
 }
 
-// Summary names the reasons in one line.
+// Summary names the reason in one line.
 func (r *Refusal) Summary() string {
-	var reasons []string
-	if len(r.unsupported) > 0 {
-		reasons = append(reasons, "machines last ran a release before "+release.Oldest)
+	who := "machines"
+	if r.skipsOldest {
+		who = "the overlord"
 	}
-	if len(r.sites) > 0 {
-		reasons = append(reasons, "it has sites, but not one_fleet: true")
-	}
-	if len(r.readers) > 0 {
-		reasons = append(reasons, "operators would lose rights to read")
-	}
-	return "this release does not start on the overlord's store, because " + strings.Join(reasons, ", and ")
+	return "this release does not start on the overlord's store, because " + who + " last ran a release before " +
+		release.Oldest
 }
 
 // Effects names what the upgrade does to whom.
 func (r *Refusal) Effects() string {
 	var paragraphs []string
+	if r.skipsOldest {
+		paragraphs = append(paragraphs, skippingEffect)
+	}
 	if len(r.unsupported) > 0 {
 		lines := strings.Join(describeMachines(r.unsupported), "\n  ")
 		paragraphs = append(paragraphs, fmt.Sprintf(unsupportedEffect, lines))
-	}
-	if len(r.sites) > 0 {
-		paragraphs = append(paragraphs, fmt.Sprintf(sitesEffect, target.Fold(r.sites)))
-	}
-	if len(r.readers) > 0 {
-		paragraphs = append(paragraphs, fmt.Sprintf(readersEffect, strings.Join(r.readers, ", ")))
 	}
 	return strings.Join(paragraphs, "\n\n")
 }
 
 // Error has the summary, the effects, and the steps to take.
 func (r *Refusal) Error() string {
-	steps := "Before you upgrade:"
+	steps := firstStep
 	if len(r.unsupported) > 0 {
 		steps += unsupportedSteps
-	}
-	if len(r.sites) > 0 {
-		steps += sitesStep
-	}
-	if len(r.readers) > 0 {
-		steps += readersStep
 	}
 	return fmt.Sprintf("%s. Nothing was changed.\n\n%s\n\n%s\n\nOr accept these effects with: "+
 		"dominion store upgrade --yes", r.Summary(), r.Effects(), steps)
 }
 
 const (
+	skippingEffect = `The upgrade skips the checks of release ` + release.Oldest + `, whose changelog has these changes:
+  Orders to a pattern or group, shared rules and alerts will reach the machines of sites.
+  If no line of the policy has the key read, operators will see little but their own jobs.`
 	unsupportedEffect = `The overlord will refuse these machines. They will get no order, cancellation or revocation:
   %s`
+
+	firstStep = `Before you upgrade:
+  * Run release ` + release.Oldest + ` on this overlord and on each site.`
 	unsupportedSteps = `
-  * Install release ` + release.Oldest + ` on this overlord and on each site.
-  * With its command, find all machines: dominion map build
-  * Then upgrade the agents: dominion upgrade '*' --delegate
+  * With its command, upgrade the agents: dominion upgrade '*'
   * Rebuild the capsules, images and user data that contain the program.
   * Remove the machines that are gone: dominion machines remove NAME`
-
-	sitesEffect = `These sites will be one fleet with this overlord: %s
-  Orders to a pattern or group, also from scripts, will reach their machines.
-  Shared rules and alerts will apply to their machines.
-  If this overlord has a policy, a site without one will refuse operators.`
-	sitesStep = `
-  * Check scripts, rules and the sites' policies. Then write one_fleet: true into overlord.yaml.`
-
-	readersEffect = `These operators can read everything, because no line of the policy has the key read: %s
-  They will see their own jobs, and the names of the machines that their lines cover.
-  They will not see other people's jobs, the audit log, labels, events or the whole status.`
-	readersStep = `
-  * Give the key read to those who need it, as in: - {operators: alice, read: "*", targets: "*"}`
 )
 
 // describeMachines returns one line for the machines that share a kind, a version and the day of their last session.
