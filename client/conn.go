@@ -74,7 +74,7 @@ func EndpointFromEnv() Endpoint {
 // The names, ids and addresses in each answer are validated. An invalid row of a list is left out and reported to the
 // function of OnNotice. If the result would be wrong without that row, or there is none, the request fails.
 //
-// If the overlord runs a release before 0.6.0, every request fails with the code Denied, and changes nothing.
+// If the overlord runs a release before 0.7.0, every request fails with the code Denied, and changes nothing.
 type Conn struct {
 	Fleet apipbconnect.FleetServiceClient
 	Admin apipbconnect.AdminServiceClient

@@ -249,6 +249,7 @@ func (f *fakeOverlord) handler() http.Handler {
 		mux.Handle(apipbconnect.NewClusterServiceHandler(f.cluster, opt))
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(apipb.LevelHeader, "5")
 		if f.front != nil {
 			f.front(mux).ServeHTTP(w, r)
 			return

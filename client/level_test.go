@@ -88,7 +88,7 @@ func TestUnsupportedOverlordIsRefusedBeforeAnyChange(t *testing.T) {
 		"read": "Groups Status", "missing service": "FindOwners Status",
 		"change": "Status", "order": "Status", "upload": "Status",
 	} {
-		o := &levelOverlord{level: 4}
+		o := &levelOverlord{level: 5} // Release 0.6.0 has this level, but sends no header.
 		conn := o.connect(t)
 		for range 2 { // A caller may ignore the first error.
 			err := levelRequests[name](t.Context(), conn)
@@ -106,15 +106,13 @@ func TestUnsupportedOverlordIsRefusedBeforeAnyChange(t *testing.T) {
 func TestLevelCostsAtMostOneRequest(t *testing.T) {
 	for _, tt := range []struct {
 		level      uint32
-		hasHeader  bool
 		work, want string
 	}{
-		{5, true, "read change change", "Groups DeleteGroup DeleteGroup"},
-		{6, true, "read change", "Groups DeleteGroup"},
-		{5, true, "change change read", "Status DeleteGroup DeleteGroup Groups"},
-		{5, false, "read change read", "Groups Status DeleteGroup Groups"},
+		{5, "read change change", "Groups DeleteGroup DeleteGroup"},
+		{6, "read change", "Groups DeleteGroup"},
+		{5, "change change read", "Status DeleteGroup DeleteGroup Groups"},
 	} {
-		o := &levelOverlord{level: tt.level, hasHeader: tt.hasHeader}
+		o := &levelOverlord{level: tt.level, hasHeader: true}
 		conn := o.connect(t)
 		for name := range strings.FieldsSeq(tt.work) {
 			if err := levelRequests[name](t.Context(), conn); err != nil {

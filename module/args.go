@@ -123,7 +123,7 @@ func (s *spec) takesWord(i int, word string) bool {
 	return true
 }
 
-// refuseName avoids the words of noField, which a command of 0.6.0 blames on the agent's age.
+// refuseName returns the error for a word that names an unknown field.
 func (s *spec) refuseName(word, more string) error {
 	name, _, _ := strings.Cut(word, "=")
 	return s.invalid("unknown field %s; %s%s", quote(name), s.known(), more)

@@ -53,10 +53,7 @@ func ParseWords(ctx context.Context, stdin io.Reader, versions []module.Schema, 
 		words[i] = strings.TrimSuffix(word, value) + content
 	}
 
-	words, err := passModeOn(source, versions, words)
-	if err != nil {
-		return nil, err
-	}
+	words = passModeOn(source, versions, words)
 	args, err := module.ParseArgsOf(versions, words)
 	if err != nil {
 		return nil, err
@@ -102,29 +99,21 @@ func statSource(stdin io.Reader, file string) (info fs.FileInfo) {
 }
 
 // passModeOn keeps a new file as closed as the source of its content, unless the words name a mode.
-func passModeOn(source fs.FileInfo, versions []module.Schema, words []string) ([]string, error) {
+func passModeOn(source fs.FileInfo, versions []module.Schema, words []string) []string {
 	namesMode := func(word string) bool {
 		return strings.HasPrefix(word, "mode=") || strings.HasPrefix(word, "new_mode=")
 	}
 	if source == nil || !strings.HasPrefix(versions[0].Name, "file.") || slices.ContainsFunc(words, namesMode) {
-		return words, nil
+		return words
 	}
 
-	var mode, problem string
 	switch isPipe := source.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0; {
 	case isPipe:
-		mode = callargs.UnknownMode
-		problem = "content from a pipe has no mode"
+		return append(words, "new_mode="+callargs.UnknownMode)
 	case source.Mode().IsRegular() && closedfile.HasClosedMode(source.Mode()):
-		mode = fmt.Sprintf("%04o", source.Mode()&0o644)
-		problem = fmt.Sprintf("not every user can read %s, but they could read a new copy", source.Name())
-	default:
-		return words, nil
+		return append(words, fmt.Sprintf("new_mode=%04o", source.Mode()&0o644))
 	}
-	if _, isKnown := versions[0].Field("new_mode"); !isKnown {
-		return nil, Usagef("%s; add mode=, or upgrade the overlord", problem)
-	}
-	return append(words, "new_mode="+mode), nil
+	return words
 }
 
 // fileField finds a field that takes @FILE. All versions that declare it must agree, so that

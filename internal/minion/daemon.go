@@ -187,7 +187,8 @@ func (d *daemon) openAgent() error {
 		Modules: d.listModules, Parts: d.listParts(), Dir: d.dir, Own: d.own, Journal: d.jobs,
 		Policy: pol, Roster: d.cfg.roster, IsRosterPinned: d.isRosterPinned,
 		Host: d.embed.Host, OnRevocations: d.embed.OnRevocations, KeepRoster: d.embed.KeepRoster,
-		MaxRunning: d.cfg.running, MaxQueued: d.cfg.queued, MaxStreams: d.cfg.streams, Resolve: resolveSubject,
+		OnUnsupported: d.embed.OnUnsupported,
+		MaxRunning:    d.cfg.running, MaxQueued: d.cfg.queued, MaxStreams: d.cfg.streams, Resolve: resolveSubject,
 		Credit: session.NewPool(0), Heartbeat: d.clock, Status: d.started.Status, Changed: d.changed,
 		Version: d.cfg.version, Now: d.cfg.Now, Log: d.log,
 	}

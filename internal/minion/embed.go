@@ -35,6 +35,8 @@ type Embed struct {
 	Certificate func() *tls.Certificate
 	// OnRevocations is as in agent.Options.
 	OnRevocations func(signed []byte, list *pki.RevocationList)
+	// OnUnsupported is as in agent.Options.
+	OnUnsupported func(context.Context)
 	// KeepRoster gets each version of the roster, or nil, and returns the newest serial. It may be nil.
 	KeepRoster func(encoded []byte) uint64
 	// OnRefused is called when the parent refuses the certificate. It must not block, and may be nil.

@@ -29,7 +29,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := o.prepareRegistrar(); err != nil {
 		return err
 	}
-	if err := errors.Join(o.access.LoadRevocations(ctx), o.access.LoadLimits(ctx), o.rosters.Load(ctx)); err != nil {
+	if err := errors.Join(o.access.LoadRevocations(ctx), o.access.LoadStanding(ctx), o.rosters.Load(ctx)); err != nil {
 		return err
 	}
 	if o.Parent != nil {

@@ -40,7 +40,7 @@ func TestResolveTellsOfUnknownAndUnjudgedMachines(t *testing.T) {
 	}
 }
 
-// Commands of release 0.6.0 act on these fields.
+// The API documents these fields.
 func TestStatusSaysThatATreeIsOneFleet(t *testing.T) {
 	t.Parallel()
 	top := started(t, settings.Config{Name: "top"})

@@ -18,9 +18,6 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 	}
 
 	out := &fleetpb.Hello{AgentVersion: o.Config.Version, TimeMs: time.Now().UnixMilli()}
-	if o.Fleet.IsSub(s.Peer().Name) {
-		out.Features = append(out.Features, session.FeaturePatience)
-	}
 	if len(hello.JournalId) > 0 { // the minion keeps the first birth time that it gets
 		out.JournalBirthMs = sessiontable.JournalBirth(hello, time.Now()).UnixMilli()
 	}

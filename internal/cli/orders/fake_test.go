@@ -147,7 +147,11 @@ func (f *fakeOverlord) start(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle(apipbconnect.NewFleetServiceHandler(f, connect.WithInterceptors(&apierr.Interceptor{})))
 	mux.Handle(apipbconnect.NewHistoryServiceHandler(f))
-	srv := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)}
+	withLevel := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(apipb.LevelHeader, "5")
+		mux.ServeHTTP(w, r)
+	})
+	srv := &http.Server{Handler: withLevel, ReadHeaderTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

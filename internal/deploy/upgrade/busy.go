@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/text/errtext"
 	"dominion/internal/wire/stream"
 	"dominion/internal/work/journal"
 )
@@ -51,7 +50,7 @@ func listJobs(jobs []OtherJob) string {
 			kind = "a tunnel"
 		}
 		if j.Operator != "" {
-			kind += errtext.OfOperator + j.Operator
+			kind += " of operator/" + j.Operator
 		}
 		names = append(names, fmt.Sprintf("%s (job %s)", kind, j.ID))
 	}
@@ -65,12 +64,12 @@ func listJobs(jobs []OtherJob) string {
 func (p Patience) StillBusy(jobs []OtherJob) error {
 	var advice []string
 	if slices.ContainsFunc(jobs, OtherJob.isStream) {
-		advice = append(advice, errtext.EndStreamsAdvice)
+		advice = append(advice, "--end-streams ends terminals and tunnels")
 	}
 	if slices.ContainsFunc(jobs, func(j OtherJob) bool { return !j.isStream() }) {
 		advice = append(advice, "see dominion job list, or raise --wait-idle")
 	}
-	return fmt.Errorf("%s%s: %s; %s", errtext.StillBusy, p.Wait, listJobs(jobs), strings.Join(advice, "; "))
+	return fmt.Errorf("other jobs still run after %s: %s; %s", p.Wait, listJobs(jobs), strings.Join(advice, "; "))
 }
 
 // ListWork names the running jobs in an agent's state directory, except terminals and tunnels, which may never end.

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"dominion/internal/text/errtext"
 )
 
 func TestOnlyStreamsAreEndedAndOnlyAfterTheWait(t *testing.T) {
@@ -29,8 +27,8 @@ func TestAdviceFitsTheJobsThatStillRun(t *testing.T) {
 		job          OtherJob
 		kind, advice string
 	}{
-		{terminal, "a terminal (job", errtext.EndStreamsAdvice},
-		{tunnel, "a tunnel (job", errtext.EndStreamsAdvice},
+		{terminal, "a terminal (job", "--end-streams"},
+		{tunnel, "a tunnel (job", "--end-streams"},
 		{OtherJob{Method: "command.run"}, "command.run (job", "see dominion job list, or raise --wait-idle"},
 	} {
 		got := Patience{}.StillBusy([]OtherJob{tt.job}).Error()

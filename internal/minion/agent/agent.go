@@ -80,6 +80,8 @@ type Options struct {
 	// OnRevocations is called with each newer list, signed and parsed, once it is in force here. It must
 	// not block. May be nil.
 	OnRevocations func(signed []byte, list *pki.RevocationList)
+	// OnUnsupported is called before the agent refuses an overlord for its release. It may be nil.
+	OnUnsupported func(context.Context)
 	// Host is the overlord in whose process the agent is embedded; nil: none.
 	Host Host
 	// Credit is the process's pool of stream windows; nil: one per session.
@@ -111,20 +113,21 @@ type Options struct {
 // An Agent carries out orders for one machine. It has no goroutine or timer of its own until Run. Sessions run on
 // their callers' goroutines, and each running call has one.
 type Agent struct {
-	name       string
-	version    string
-	now        func() time.Time
-	log        *slog.Logger
-	status     func(text string) // see Options.Status
-	opt        session.Options   // a template; ServeAndTell adds the per-session fields
-	trust      *pki.Trust
-	save       saveFunc
-	drainLimit time.Duration // how long Drain waits for cancelled calls
-	onList     func(signed []byte, list *pki.RevocationList)
-	host       Host
-	ownChain   func(overlord string) []*x509.Certificate // may be nil
-	changed    chan<- struct{}                           // see Options.Changed
-	draining   chan struct{}                             // Drain closes it.
+	name          string
+	version       string
+	now           func() time.Time
+	log           *slog.Logger
+	status        func(text string) // see Options.Status
+	opt           session.Options   // a template; ServeAndTell adds the per-session fields
+	trust         *pki.Trust
+	save          saveFunc
+	drainLimit    time.Duration // how long Drain waits for cancelled calls
+	onList        func(signed []byte, list *pki.RevocationList)
+	onUnsupported func(context.Context)
+	host          Host
+	ownChain      func(overlord string) []*x509.Certificate // may be nil
+	changed       chan<- struct{}                           // see Options.Changed
+	draining      chan struct{}                             // Drain closes it.
 
 	parts    []Hooks
 	features []string
@@ -202,17 +205,18 @@ func New(opt Options) (*Agent, error) {
 func applyOptions(name string, opt Options) *Agent {
 	a := &Agent{
 		name: name, version: opt.Version, now: opt.Now, log: opt.Log, trust: opt.Trust, save: opt.save,
-		opt:        session.Options{Credit: opt.Credit, Heartbeat: opt.Heartbeat, Stats: opt.Stats, Log: opt.Log},
-		own:        recorder{log: opt.Own, carried: opt.CarriedLog},
-		streams:    streams{max: opt.MaxStreams, certificate: opt.StreamCertificate},
-		features:   session.ListFeatures(),
-		status:     opt.Status,
-		onList:     opt.OnRevocations,
-		host:       opt.Host,
-		ownChain:   opt.OwnChain,
-		changed:    opt.Changed,
-		drainLimit: CancelTime,
-		draining:   make(chan struct{}),
+		opt:           session.Options{Credit: opt.Credit, Heartbeat: opt.Heartbeat, Stats: opt.Stats, Log: opt.Log},
+		own:           recorder{log: opt.Own, carried: opt.CarriedLog},
+		streams:       streams{max: opt.MaxStreams, certificate: opt.StreamCertificate},
+		features:      []string{session.FeatureProbe},
+		status:        opt.Status,
+		onList:        opt.OnRevocations,
+		onUnsupported: opt.OnUnsupported,
+		host:          opt.Host,
+		ownChain:      opt.OwnChain,
+		changed:       opt.Changed,
+		drainLimit:    CancelTime,
+		draining:      make(chan struct{}),
 	}
 	a.reports.offer = NewStateReport(session.MethodOffer, a.sendOffer)
 	a.reports.refusal = NewStateReport(session.MethodRefused, a.sendRefusal)

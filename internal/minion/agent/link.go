@@ -12,6 +12,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/text/errtext"
+	"dominion/internal/text/release"
 	"dominion/internal/text/truncate"
 	"dominion/internal/wire/session"
 )
@@ -106,6 +107,9 @@ func (l *Link) hello(s *session.Session, peer *fleetpb.Hello) (*fleetpb.Hello, e
 		}
 	}
 	l.agent.listLost.Store(false) // the overlord has sent its list, or has none
+	if err := l.refuseUnsupported(peer.AgentVersion); err != nil {
+		return nil, err
+	}
 	if peer.JournalBirthMs > 0 {
 		l.birth = time.UnixMilli(peer.JournalBirthMs)
 		l.takeBirth()
@@ -114,6 +118,19 @@ func (l *Link) hello(s *session.Session, peer *fleetpb.Hello) (*fleetpb.Hello, e
 	_ = l.takeHead(peer.LogHead) // l.audit keeps the error for this session's calls
 	l.told = nil                 // empty memories would accept any log
 	return nil, nil
+}
+
+// refuseUnsupported returns an error for an overlord from before release.Oldest, which would withhold rosters, stops
+// and policies from this agent.
+func (l *Link) refuseUnsupported(version string) error {
+	if !release.IsUnsupported(version) {
+		return nil
+	}
+	if l.agent.onUnsupported != nil {
+		l.agent.onUnsupported(l.ctx)
+	}
+	return call.Errorf(call.Denied, "overlord/%s has version %.64q, but %s or later is required; upgrade it",
+		l.peer, version, release.Oldest)
 }
 
 // ready is called when the session can be used.

@@ -14,7 +14,7 @@ import (
 
 // Part is one capability of an agent. Only Open is required.
 type Part struct {
-	// Features go into HELLO, after session.ListFeatures.
+	// Features go into HELLO, after session.FeatureProbe.
 	Features []string
 	// Files declares all that the part keeps in the state directory.
 	Files []statefile.Entry

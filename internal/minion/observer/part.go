@@ -36,7 +36,7 @@ type Sources struct {
 func Part(opt PartOptions) agent.Part {
 	part := agent.Part{Files: []statefile.Entry{fileBook.Entry}, Methods: listMethods, Open: opt.open}
 	if !opt.IsOff {
-		part.Features = []string{session.FeatureInventory, session.FeatureSources}
+		part.Features = []string{session.FeatureInventory}
 	}
 	return part
 }

@@ -331,7 +331,7 @@ func TestOnlyTheHostCallsBuiltInModules(t *testing.T) {
 	s, _ := newPythonSet(t)
 	s.writeSource(t, "heir.py", "from cpu import CpuModule\nclass Heir(CpuModule):\n"+
 		"    def get(self): return self.usage()\n")
-	// The package of the last release lets its children inherit the pipes.
+	// An older package lets its children inherit the pipes.
 	s.writeSource(t, "child.py", "import os\n"+class("get",
 		`os.set_inheritable(3, True); os.set_inheritable(4, True); `+
 			`return os.system("""echo '{"method":"cpu.usage"}' >&3; read answer <&4""") == 0`))

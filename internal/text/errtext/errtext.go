@@ -10,15 +10,8 @@ import (
 // MapAdvice ends the warning about a map that an overlord cannot read.
 const MapAdvice = "; mend it, or write a fresh one: dominion map build"
 
-// A command of 0.6.0 looks for these words in an upgrade that has failed because the agent was busy.
-const (
-	StillBusy        = "other jobs still run after "
-	OfOperator       = " of operator/"
-	EndStreamsAdvice = "--end-streams ends terminals and tunnels"
-)
-
-// Journals, held requests, audit records and reports on schedules have no place for a kind, and the last release reads
-// the cause of a result from its detail. So today's programs write these words too.
+// Journals, held requests, audit records and reports on schedules have no place for a kind, and neither has the result
+// that a machine sends. So today's programs write these words too.
 const (
 	CancelledBefore = "cancelled before "         // the start for a cancelled call that never began
 	Withdrawn       = "withdrawn by the operator" // the end for a call withdrawn for whatever reason

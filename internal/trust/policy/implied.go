@@ -39,8 +39,7 @@ func ListCalls(method string, args []byte) []Call {
 
 // ListGuardCalls returns the calls that the arguments of a guarded change stand for. validate and apply are calls of
 // command.run, whose argv is /bin/sh, -c and the line as it was signed. Each unit of reload and restart is a call of
-// that method of the module service, with the change's dry_run. It also returns the further call of a package's file,
-// which an overlord of 0.6.0 does not judge either.
+// that method of the module service, with the change's dry_run. It also returns the further call of a package's file.
 func ListGuardCalls(method string, args []byte) []Call {
 	if TakesGuard(method) {
 		return readFields(method, args).listGuardCalls()

@@ -208,9 +208,9 @@ func FuzzOpenEvidence(f *testing.F) {
 }
 
 func FuzzParseState(f *testing.F) {
-	f.Add(roster.State{Serial: 1, Problem: "a\nb", IsTooOld: true}.Encode())
+	f.Add(roster.State{Serial: 1, Problem: "a\nb", IsAway: true}.Encode())
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if s := roster.ParseState(text); s.IsTooOld || s.IsAway || len(s.Problem+s.Digest) > 500 {
+		if s := roster.ParseState(text); s.IsAway || len(s.Problem+s.Digest) > 500 {
 			t.Fatalf("ParseState = %+v", s)
 		}
 	})

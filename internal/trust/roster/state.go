@@ -56,7 +56,6 @@ type State struct {
 	Kept uint64 `json:"kept,omitempty"`
 
 	// Only overlords set the rest.
-	IsTooOld  bool `json:"too_old,omitempty"` // A sub-overlord of 0.6.0 reports an agent without rosters so.
 	IsAway    bool `json:"away,omitempty"`
 	IsUnknown bool `json:"unknown,omitempty"`
 	IsForeign bool `json:"foreign,omitempty"` // The overlord lacks the version.

@@ -4,19 +4,9 @@ import "slices"
 
 // Features that an agent names in its HELLO, and that an overlord looks for.
 const (
-	FeatureProbe     = "probe"     // The agent is of a supported release. An overlord refuses any other.
+	FeatureProbe     = "probe"     // Every agent names it. An overlord refuses any other.
 	FeatureInventory = "inventory" // The agent keeps an inventory, and calls MethodInventory.
-	FeatureSources   = "sources"   // Its inventory has the sections sources, unfinished, security and lists.
 )
-
-// ListFeatures returns the words in the HELLO of every agent. An overlord of release 0.6.0 withholds from an agent
-// whatever one of them stands for, unless the agent names it.
-func ListFeatures() []string {
-	return []string{
-		FeatureProbe, "at", "backlog", "changes", "cleanup", "conditions", "early_streams", "hints",
-		"lists", "roster", "rule_stops", "rules", "schedules", "stop", "strings", "used-slots",
-	}
-}
 
 // PeerHas reports whether the peer's HELLO named a feature.
 func (s *Session) PeerHas(feature string) bool {

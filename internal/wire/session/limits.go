@@ -6,8 +6,9 @@ const MethodLimits = "session.limits"
 
 // LimitsArgs announces the version of a sub-overlord's copy, and may have a part of it.
 type LimitsArgs struct {
-	PolicyLimits
-	// SendsCopies reports whether a copy comes, now or after a hold.
+	// NeedsCopy is always true. Without it, a sub-overlord of 0.7.0 that has no copy yet would admit every operator.
+	NeedsCopy bool `json:"calls,omitempty"`
+	// SendsCopies reports whether a copy comes, now or after a hold. It is false below an unsupported overlord.
 	SendsCopies bool `json:"copies,omitempty"`
 
 	Version     string `json:"version,omitempty"`     // Version is a digest of the whole copy.
@@ -17,9 +18,9 @@ type LimitsArgs struct {
 	From string `json:"from,omitempty"`
 }
 
-// LimitsResult says what a sub-overlord has stored and enforces. One that takes no copies leaves it empty.
+// LimitsResult says what a sub-overlord has stored and enforces.
 type LimitsResult struct {
-	TakesCopies bool   `json:"copies,omitempty"`
+	TakesCopies bool   `json:"copies,omitempty"` // TakesCopies is always true. A parent of 0.7.0 needs it.
 	Version     string `json:"version,omitempty"`
 	Revocations uint64 `json:"revocations,omitempty"`
 	// Unconfirmed has the sites below it that lack their present copy.
@@ -44,21 +45,4 @@ type PartArgs struct {
 const (
 	MethodCopy       = "session.copy"       // MethodCopy lets a restored parent read a sub-overlord's copy.
 	MethodOwnRecords = "session.ownrecords" // MethodOwnRecords returns what the top has last heard from a site.
-)
-
-// PolicyLimits says what the policies above a sub-overlord restrict.
-type PolicyLimits struct {
-	Calls   bool `json:"calls,omitempty"`   // An overlord above has a policy.
-	Reading bool `json:"reading,omitempty"` // One has rights to read.
-}
-
-// PolicyState says how a sub-overlord treats operators who connect to it.
-type PolicyState string
-
-// The states.
-const (
-	PolicyCopied PolicyState = "copied" // It enforces its copy of the policies above.
-	PolicyOwn    PolicyState = "own"    // Only its own policy decides.
-	PolicyOpen   PolicyState = "open"   // It has no policy, and allows everything.
-	PolicyClosed PolicyState = "closed" // It refuses them because of PolicyLimits.
 )

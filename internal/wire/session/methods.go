@@ -229,8 +229,6 @@ type MapResult struct {
 
 	// Problems are those of the overlord itself, on the first page after MapArgs.Details. Nil means unknown.
 	Problems []MapProblem `json:"problems,omitzero"`
-	// Policy is on the first page.
-	Policy PolicyState `json:"policy,omitempty"`
 	// Pending counts the requests for a certificate, on the first page after MapArgs.Pending. Nil means unknown.
 	Pending *uint32 `json:"pending,omitempty"`
 

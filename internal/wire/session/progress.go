@@ -1,8 +1,5 @@
 package session
 
-// FeaturePatience is in the HELLO of an overlord that waits beyond the timeout of a question while bytes arrive.
-const FeaturePatience = "patience"
-
 // Progress returns a number that changes whenever bytes arrive, even in the middle of a frame.
 func (s *Session) Progress() uint32 { return s.wire.received.Load() }
 

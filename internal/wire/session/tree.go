@@ -17,8 +17,6 @@ type MapDetail struct {
 
 	Labels      map[string]string `json:"labels,omitempty"`
 	Maintenance *MapMaintenance   `json:"maintenance,omitempty"`
-	// HasStrings is always true. An overlord of release 0.6.0 passes it on to its commands.
-	HasStrings *bool `json:"has_strings,omitempty"`
 }
 
 // MapMaintenance is the maintenance of a machine at its own overlord.

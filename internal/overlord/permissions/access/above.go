@@ -2,17 +2,16 @@ package access
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 
-	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/directory"
 	"dominion/internal/store"
 	"dominion/internal/store/meta"
+	"dominion/internal/text/release"
 	"dominion/internal/trust/policy"
 	"dominion/internal/wire/session"
 )
@@ -20,31 +19,25 @@ import (
 // An operator's certificate is valid at every overlord. So an operator who connects to a site must pass the policies of
 // all overlords above it, of which the site has a copy, and its own.
 
-var (
-	// metaLimits holds the limits that the parent sent last. They matter only to a site without a copy.
-	metaLimits   = meta.NewKey[session.PolicyLimits]("limits_above", meta.JSON, meta.Fail)
-	metaStanding = meta.NewKey[Standing]("site_standing", meta.JSON, meta.Fail)
-)
+var metaStanding = meta.NewKey[Standing]("site_standing", meta.JSON, meta.Fail)
 
 // Standing is what a site has yet to get from above. The zero value is that of a site that has everything.
 type Standing struct {
-	// LacksCopy is set for a new site until it has its copy, or knows that its parent sends none.
+	// LacksCopy is set for a new or restored site until it has its copy.
 	LacksCopy bool `json:"lacks_copy,omitempty"`
 	// LacksOwn is set while the top may have marks or a policy of this site that the store has lost.
 	LacksOwn bool `json:"lacks_own,omitempty"`
 	// TakenBack is the position of the records that the site has last taken back.
 	TakenBack session.LogPosition `json:"taken_back,omitzero"`
-	// Earlier is the digest of the policy that decided alone until the first copy, while somebody loses by that.
-	Earlier string `json:"earlier,omitempty"`
+	// HasUnsupportedAbove is set while an overlord above is older than release.Oldest, and so sends no copies.
+	HasUnsupportedAbove bool `json:"unsupported_above,omitempty"`
 }
 
 // above is the state of a site.
 type above struct {
-	limits   atomic.Pointer[session.PolicyLimits]
 	standing atomic.Pointer[Standing]
 	changing sync.Mutex // changing is held while the standing is stored.
 	combined atomic.Pointer[combinedPolicy]
-	losers   atomic.Pointer[losers]
 }
 
 // combinedPolicy caches the policy for the operators of a site.
@@ -109,34 +102,11 @@ func parsePolicyAbove(owner string, text []byte) *policy.Policy {
 	return p
 }
 
-// LimitsForSubs returns what a sub-overlord without a copy needs to know.
-func (ac *Control) LimitsForSubs() session.PolicyLimits {
-	hasPolicy := ac.above.limits.Load().Calls || ac.OwnPolicy() != nil
-	return session.PolicyLimits{Calls: hasPolicy, Reading: hasPolicy}
-}
-
-// LoadLimits reads what the parent said last, which holds while it is away.
-func (ac *Control) LoadLimits(ctx context.Context) error {
-	limits, _, limitsErr := metaLimits.Get(ctx, ac.Storage.DB)
-	standing, _, standingErr := metaStanding.Get(ctx, ac.Storage.DB)
-	ac.above.limits.Store(&limits)
+// LoadStanding reads this site's standing.
+func (ac *Control) LoadStanding(ctx context.Context) error {
+	standing, _, err := metaStanding.Get(ctx, ac.Storage.DB)
 	ac.above.standing.Store(&standing)
-	return errors.Join(limitsErr, standingErr)
-}
-
-// InheritLimits takes the limits of the parent. They hold even if the store fails, and the parent then repeats them.
-func (ac *Control) InheritLimits(ctx context.Context, limits session.PolicyLimits) error {
-	ac.above.limits.Store(&limits)
-	switch stored, _, err := metaLimits.Get(ctx, ac.Storage.DB); {
-	case errors.Is(err, meta.ErrDamaged):
-		ac.Log.Warn("replacing the stored policy limits from the parent, which are damaged", "error", err)
-	case err != nil || stored == limits:
-		return err
-	}
-	return ac.Storage.DB.Update(store.Important(ctx), func(tx *store.Tx) error {
-		_, err := tx.Audit(&auditpb.Record{Actor: ac.Actor(), Action: "parent.limits", Subject: ac.Config.Name})
-		return errors.Join(err, metaLimits.Set(ctx, tx, limits))
-	})
+	return err
 }
 
 // Standing returns this site's standing.
@@ -159,15 +129,22 @@ func (ac *Control) ChangeStanding(ctx context.Context, change func(*Standing)) e
 	return err
 }
 
-// checkLimitsAbove returns an error if this overlord must serve no operator over the network.
-func (ac *Control) checkLimitsAbove() error {
-	switch standing := ac.Standing(); {
-	case standing.LacksCopy || standing.LacksOwn:
+// AwaitsRecords reports whether this overlord is a site that has yet to get its copy, or its own records.
+func (ac *Control) AwaitsRecords() bool {
+	standing := ac.Standing()
+	hasNoCopy := ac.Parent != nil && ac.Directory.Last().Copy == nil
+	return hasNoCopy || standing.LacksCopy || standing.LacksOwn
+}
+
+// checkCopy returns an error if this overlord must serve no operator over the network.
+func (ac *Control) checkCopy() error {
+	switch {
+	case ac.Standing().HasUnsupportedAbove:
+		return call.Errorf(call.Denied, "overlord/%s serves only root on its host, because an overlord above it runs "+
+			"a release before %s; upgrade that overlord", ac.Config.Name, release.Oldest)
+	case ac.AwaitsRecords():
 		return call.Errorf(call.Unavailable, "overlord/%s has not yet got the policy and the labels from its parent, "+
 			"so it serves only root on its host; see there: dominion status", ac.Config.Name)
-	case ac.above.limits.Load().Calls && ac.Policy() == nil && ac.Directory.Last().Copy == nil:
-		return call.Errorf(call.Denied, "overlord/%s has no copy of the policy above it, so it serves only root and "+
-			"the parent; go through the parent, or upgrade the overlords above", ac.Config.Name)
 	}
 	return nil
 }

@@ -23,7 +23,6 @@ import (
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
 	"dominion/internal/trust/roster"
-	"dominion/internal/wire/session"
 )
 
 // Control authenticates peers and decides what each operator may do.
@@ -61,10 +60,8 @@ func New(co *core.Core, m *methods.Catalogue) *Control {
 		Core: co, LogLimit: audit.NewMeter(time.Now), methods: m, uid: uint32(os.Getuid()),
 		deniedTotal: co.Counter("dominion_denied_total", "Requests and orders refused by role or policy."),
 	}
-	ac.above.limits.Store(new(session.PolicyLimits))
 	ac.above.standing.Store(new(Standing))
 	ac.above.combined.Store(new(combinedPolicy))
-	ac.above.losers.Store(new(losers))
 	ac.revlist.Store(&revocations{list: pki.NewRevocations()})
 	ac.view.Store(new(View))
 	return ac
@@ -95,7 +92,7 @@ func (ac *Control) callerOf(r *http.Request) (caller.Caller, error) {
 		return caller.Caller{}, call.Errorf(call.Denied, "overlord/%s has no policy, so it refuses single sign-on",
 			ac.Config.Name)
 	}
-	if err := ac.checkLimitsAbove(); err != nil {
+	if err := ac.checkCopy(); err != nil {
 		return caller.Caller{}, err
 	}
 	address, _, _ := net.SplitHostPort(r.RemoteAddr) // It is empty after an error.

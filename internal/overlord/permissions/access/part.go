@@ -15,7 +15,6 @@ func (ac *Control) Part() core.Part {
 		Notices: func() []*apipb.Notice { return slices.Concat(ac.PolicyNotices(), ac.listNoticesAbove()) },
 		Tasks: []core.Task{
 			core.Every(time.Second, "record the policy in the store", ac.SavePolicy),
-			core.Every(time.Second, "compare the site's policy with those above", ac.findLosers),
 		},
 	}
 }

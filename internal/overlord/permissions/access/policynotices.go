@@ -65,7 +65,7 @@ func (ac *Control) PolicyNotices() (out []*apipb.Notice) {
 		add(apipb.NoticeInfo, "%s, 1 line, in force since %s", source, stamp(since))
 	case p.Digest() != "":
 		add(apipb.NoticeInfo, "%s, %d lines, in force since %s", source, p.Lines(), stamp(since))
-	case ac.checkLimitsAbove() != nil || ac.Policy() != nil:
+	case ac.checkCopy() != nil || ac.Policy() != nil:
 	case p == nil && since.IsZero():
 		add(apipb.NoticeAdvice, "none, so every operator may do everything; to limit them, create %s", path)
 	case p == nil:

@@ -19,10 +19,10 @@ import (
 	"dominion/internal/wire/mapchoice"
 )
 
-// APILevel tells clients which fields of their requests this overlord understands. They refuse a level below 5.
+// APILevel tells clients which fields of their requests this overlord understands.
 const APILevel = 5
 
-// WithLevel adds APILevel to the answers of h, which saves a client the question.
+// WithLevel adds APILevel to the answers of h. A client refuses an overlord that does not.
 func WithLevel(h http.Handler) http.Handler {
 	level := strconv.Itoa(APILevel)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -38,7 +38,7 @@ func (r *Reporter) Status(ctx context.Context, req *apipb.StatusRequest) (*apipb
 	brief := &apipb.StatusResponse{
 		Level: APILevel, DelegateViews: subs > 0, SubOverlords: uint64(subs),
 		Name: r.Config.Name, Delegate: delegates,
-		OneFleet: true, StrictOrders: true, // A command of release 0.6.0 acts safely only if it reads these.
+		OneFleet: true, StrictOrders: true,
 	}
 	began := time.Now()
 	if req.Brief {

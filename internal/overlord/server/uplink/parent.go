@@ -122,7 +122,7 @@ func (l *Link) StartAgent(ctx context.Context, fromParent ...session.Route) erro
 	p := l.Parent
 	agent, err := minion.NewEmbedded(minion.Embed{
 		Name: l.Config.Name, State: filepath.Join(l.Dir.Path(), statedir.Agent), Parent: p.Name, Addresses: strings.Split(p.Address, ","), Trust: l.Trust, Key: l.Keys.Sub.TLS,
-		Certificate: l.Keys.Server.Load, OnRevocations: l.onParentList,
+		Certificate: l.Keys.Server.Load, OnRevocations: l.onParentList, OnUnsupported: l.onUnsupportedParent,
 		Host: parentHandler{l, fromParent}, Fleet: parentHandler{l: l},
 		Events: l.Events.ParentFeed(), Confd: l.Config.Confd, Terminal: l.Config.Terminal,
 		ModulesDir: l.Config.ModulesDir, ModulesPush: l.Config.ModulesPush, ModulesMemory: l.Config.ModulesMemory, Checks: l.Config.Checks, Version: l.Config.Version, Log: l.Log.With("part", "agent"),
@@ -147,6 +147,13 @@ func (l *Link) StartAgent(ctx context.Context, fromParent ...session.Route) erro
 	}
 	p.Agent = agent
 	return nil
+}
+
+// onUnsupportedParent shuts operators out, because such a parent would never replace the copy of its policy.
+func (l *Link) onUnsupportedParent(ctx context.Context) {
+	if err := l.Access.ChangeStanding(ctx, func(s *access.Standing) { s.HasUnsupportedAbove = true }); err != nil {
+		l.Log.Warn("cannot store that the parent is too old; trying again", "error", err)
+	}
 }
 
 // Timing of a sub-overlord's renewals.

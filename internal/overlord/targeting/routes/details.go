@@ -31,7 +31,7 @@ func (rt *Router) Machines(ctx context.Context, names []string, facts, certs boo
 	out := make([]*apipb.Minion, len(names))
 	for i, n := range names {
 		m := rows[n]
-		m.HasStringFunctions = true // A command of release 0.6.0 warns of a machine without it.
+		m.HasStringFunctions = true
 		out[i] = m
 		st, ok := rt.Fleet.State(n)
 		if !ok {
@@ -74,7 +74,7 @@ func (rt *Router) addDetails(ctx context.Context, machines []session.MapMachine,
 			SinceMs: m.SinceMs, LastSeenMs: m.LastSeenMs, CertExpiresMs: m.CertExpiresMs,
 			Version: m.AgentVersion, Address: m.Address, DialAddress: m.DialAddress,
 			Cloned: m.Cloned, Refusing: m.Connected && !st.Refusal.Since.IsZero(),
-			Facts: m.Facts, FactsAtMs: m.FactsAtMs, Labels: m.Labels, HasStrings: &m.HasStringFunctions,
+			Facts: m.Facts, FactsAtMs: m.FactsAtMs, Labels: m.Labels,
 		}
 		if p := m.Maintenance; p != nil {
 			machines[i].Detail.Maintenance = maintenanceOf(p)

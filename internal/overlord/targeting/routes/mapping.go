@@ -67,7 +67,6 @@ func (rt *Router) mapPage(ctx context.Context, in session.MapArgs) (out session.
 		return out, err
 	}
 
-	out.Policy = rt.access.ReportPolicyState()
 	if in.Pending {
 		out.Pending = rt.countPending(ctx)
 	}

@@ -59,15 +59,13 @@ func (rt *Router) answerMoves(ctx context.Context, s *session.Session, in sessio
 	return rt.askForMoves(ctx, in)
 }
 
-// askForMoves lets the highest overlord answer that knows the method.
+// askForMoves lets the top answer.
 func (rt *Router) askForMoves(ctx context.Context, in session.MovesArgs) (out session.MovesResult, _ error) {
 	ctx, stop := context.WithTimeout(ctx, movesTime)
 	defer stop()
 	if rt.Parent != nil {
 		err := rt.Parent.Agent.Ask(ctx, session.MethodMoves, in, &out)
-		if call.CodeOf(err) != call.NotFound {
-			return out, err
-		}
+		return out, err
 	}
 	if len(rt.Fleet.Subs()) == 0 {
 		return out, nil

@@ -213,7 +213,7 @@ func (s *site) joinPeer(name string, p peer) *uplink {
 	}
 	near := must(session.New(server, &session.Options{
 		Answer: true, Handler: sub, Ready: func(*session.Session) { ready.Done() },
-		Hello: greet(&fleetpb.Hello{Features: []string{session.FeaturePatience}}),
+		Hello: greet(new(fleetpb.Hello)),
 	}))
 	far := must(session.New(client, &session.Options{
 		Handler: sub, Hello: greet(&fleetpb.Hello{AgentVersion: p.version}),

@@ -57,7 +57,6 @@ type report struct {
 	groups   map[string][]string  // The key is a machine's name.
 	detailed bool
 	problems []session.MapProblem
-	policy   session.PolicyState
 	pending  *uint32 // pending counts the requests for a certificate. It is nil if that is unknown.
 
 	// These are set only for a census.
@@ -302,7 +301,6 @@ func (p *prober) keepPage(path delegation.Path, r *report, page session.MapResul
 		r.problems = limitProblems(page.Problems)
 		size += len(r.problems) * maxProblemText
 	}
-	r.policy = cmp.Or(r.policy, page.Policy)
 	r.pending = cmp.Or(r.pending, page.Pending)
 	r.machines, r.detailed = append(r.machines, page.Machines...), page.Detailed
 	if err := p.spend(branch, size); err != nil || !p.opt.ask.Groups {

@@ -90,9 +90,7 @@ func TestNoticesNameConflictsButNoStaleMap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		top, _ := mixedTree(t)
 		const clash = ": 1 name cannot be routed, because machines with different keys share it"
-		wantLines(t, "the summary", noticeLines(must(top.summary()).Notices), apipb.NoticeWarning+clash+": twin",
-			apipb.NoticeAdvice+": mid: the policy, labels and maintenances of this overlord do not apply to operators "+
-				"who connect there")
+		wantLines(t, "the summary", noticeLines(must(top.summary()).Notices), apipb.NoticeWarning+clash+": twin")
 
 		check(t, top.CheckMap(t.Context()))
 		wantLines(t, "the status", noticeLines(top.Notices()), apipb.NoticeWarning+clash)

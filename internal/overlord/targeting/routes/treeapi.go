@@ -53,12 +53,8 @@ func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb
 		out.Below += uint64(len(places))
 	}
 	out.Below -= uint64(len(s.tree.Self.Below))
-	policies := make(map[string]session.PolicyState)
 	seesRequests := caller.ViewOf(ctx).HasAll(policy.Facts)
 	for _, sub := range s.subs {
-		if sub.report != nil {
-			policies[sub.via] = sub.report.policy
-		}
 		o := &apipb.TreeOverlord{Path: sub.via, Machines: uint64(len(sub.node.Below)), Problem: sub.problem}
 		o.Brief = detailed && sub.report != nil && !sub.report.detailed
 		o.Connected = uint64(sub.connected)
@@ -68,7 +64,6 @@ func (a TreeAPI) summarize(ctx context.Context, s *survey, detailed bool) *apipb
 		out.Overlords = append(out.Overlords, o)
 	}
 	narrowSummary(ctx, s, out)
-	out.Notices = append(out.Notices, a.access.ListSiteNotices(ctx, policies)...)
 	if detailed {
 		out.Notices = append(out.Notices, a.listSubNotices(ctx, s)...)
 	}

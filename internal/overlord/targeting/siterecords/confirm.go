@@ -28,13 +28,12 @@ const confirmTime = 3 * time.Second
 // metaConfirmed has a row for each direct sub-overlord that has answered an offer.
 var metaConfirmed = meta.NewFamily[confirmation]("site_confirmed/", meta.JSON, meta.Warn)
 
-// confirmation is the last word of a direct sub-overlord that had its copy, or that takes none.
+// confirmation is the last word of a direct sub-overlord that had its copy.
 type confirmation struct {
 	Site        string    `json:"site"`
 	Version     string    `json:"version"`
 	Revocations uint64    `json:"revocations"`
-	Policy      string    `json:"policy,omitempty"` // Policy is the digest of this overlord's policy in that copy.
-	TakesNone   bool      `json:"takes_none,omitempty"`
+	Policy      string    `json:"policy,omitempty"`      // Policy is the digest of this overlord's policy in that copy.
 	Unconfirmed string    `json:"unconfirmed,omitempty"` // Unconfirmed has the folded sites below it that lack theirs.
 	At          time.Time `json:"at"`
 	// IsMissed reports whether a change has waited for the site in vain since. Machines that come and go also change
@@ -44,9 +43,6 @@ type confirmation struct {
 
 // isBehind reports whether a site may lack something of an offer. One that has never answered does.
 func (c confirmation) isBehind(o *offer) bool {
-	if c.TakesNone || !o.sendsCopies {
-		return false
-	}
 	if !o.isReady {
 		return true
 	}
@@ -67,7 +63,7 @@ func (k *Keeper) noteConfirmation(sub, policy string, got session.LimitsResult) 
 	defer k.copies.mu.Unlock()
 	k.copies.confirmed[sub] = confirmation{
 		Site: sub, Version: got.Version, Revocations: got.Revocations, At: time.Now(),
-		Unconfirmed: target.Fold(selectValidNames(got.Unconfirmed)), Policy: policy, TakesNone: !got.TakesCopies,
+		Unconfirmed: target.Fold(selectValidNames(got.Unconfirmed)), Policy: policy,
 	}
 }
 
@@ -137,7 +133,7 @@ func (k *Keeper) listUnconfirmedNotices() []*apipb.Notice {
 	policy := k.access.OwnPolicy().Digest()
 	var sites []string
 	for sub, c := range k.copies.confirmed {
-		hasOldPolicy := !c.TakesNone && c.Policy != policy // A restart changes it without waiting for anybody.
+		hasOldPolicy := c.Policy != policy // A restart changes it without waiting for anybody.
 		isOffline := k.Fleet.Session(sub) == nil && time.Since(k.Started) > confirmTime
 		if c.IsMissed || hasOldPolicy && isOffline {
 			sites = append(sites, sub)
@@ -243,7 +239,6 @@ func (k *Keeper) listUnconfirmed(paths []string, since time.Time) (unconfirmed [
 func (k *Keeper) IsSiteBehind() bool {
 	return slices.ContainsFunc(k.Fleet.Subs(), func(sub string) bool {
 		c := k.findConfirmation(sub)
-		isBehind := c.Revocations < k.access.Revocations().Number() || c.Unconfirmed != ""
-		return isBehind && !c.TakesNone
+		return c.Revocations < k.access.Revocations().Number() || c.Unconfirmed != ""
 	})
 }

@@ -31,7 +31,7 @@ type received struct {
 	mu     sync.Mutex
 	text   []byte          // text has the parts that have come.
 	stored *directory.Copy // stored may be behind the copy in force.
-	// isCurrent reports whether the parent has announced the stored version to this process, or sends no copies.
+	// isCurrent reports whether the parent has announced the stored version to this process.
 	isCurrent atomic.Bool
 }
 
@@ -52,7 +52,7 @@ func (k *Keeper) receiveLimits(
 	ctx context.Context, _ *session.Session, in session.LimitsArgs,
 ) (session.LimitsResult, error) {
 	c, err := k.takeCopy(ctx, in)
-	if err = errors.Join(err, k.access.InheritLimits(ctx, in.PolicyLimits)); err != nil {
+	if err != nil {
 		return session.LimitsResult{}, err
 	}
 
@@ -60,18 +60,24 @@ func (k *Keeper) receiveLimits(
 	if c != nil {
 		out.Version = c.Version
 	}
-	hasAnnounced := c != nil && c.Version == in.Version
-	isCurrent := !in.SendsCopies || hasAnnounced
+	isCurrent := c != nil && c.Version == in.Version
 	k.received.isCurrent.Store(isCurrent)
+	if !in.SendsCopies {
+		return out, k.access.ChangeStanding(ctx, func(s *access.Standing) { s.HasUnsupportedAbove = true })
+	}
 	if !isCurrent {
 		return out, nil
 	}
-	if err := k.access.ChangeStanding(ctx, func(s *access.Standing) { s.LacksCopy = false }); err != nil {
+	err = k.access.ChangeStanding(ctx, func(s *access.Standing) {
+		s.LacksCopy = false
+		s.HasUnsupportedAbove = false
+	})
+	if err != nil {
 		return session.LimitsResult{}, err
 	}
 
 	// Each level leaves the one above the time to pass its answer on.
-	waiting, stop := context.WithTimeout(ctx, 2*confirmTime/3/time.Duration(max(len(c.ListLevels()), 1)))
+	waiting, stop := context.WithTimeout(ctx, 2*confirmTime/3/time.Duration(len(c.Levels)))
 	defer stop()
 	_ = k.TakeBackUnlessHeld(waiting) // A task repeats it.
 	for k.access.Revocations().Number() < in.Revocations && await.Sleep(waiting, 5*time.Millisecond) == nil {
@@ -135,11 +141,6 @@ func (k *Keeper) storeCopyLocked(ctx context.Context) error {
 	stored, c := k.received.stored, k.Directory.Last().Copy
 	if c == stored {
 		return nil
-	}
-	if own := k.access.OwnPolicy().Digest(); stored == nil && !k.access.Standing().LacksCopy {
-		if err := k.access.ChangeStanding(ctx, func(s *access.Standing) { s.Earlier = own }); err != nil {
-			return err
-		}
 	}
 
 	record := &auditpb.Record{Actor: "overlord/" + k.Parent.Name, Action: storage.ActionCopy, Subject: k.Config.Name}

@@ -38,7 +38,6 @@ type offer struct {
 // offerStamp identifies all that an offer is made from.
 type offerStamp struct {
 	stamp
-	limits      session.PolicyLimits
 	revocations uint64
 	sendsCopies bool
 	isReady     bool // isReady is false while this overlord's data may be those of a backup.
@@ -72,12 +71,9 @@ func (k *Keeper) readOfferStamp() offerStamp {
 	now := offerStamp{stamp: k.readStampLocked()}
 	k.own.mu.Unlock()
 
-	standing := k.access.Standing()
-	now.limits = k.access.LimitsForSubs()
 	now.revocations = k.access.Revocations().Number()
-	now.sendsCopies = k.Parent == nil || now.directory.Copy != nil || standing.LacksCopy
-	isComplete := !standing.LacksCopy && !standing.LacksOwn
-	now.isReady = now.sendsCopies && isComplete && k.checkMayShareRecords() == nil
+	now.sendsCopies = !k.access.Standing().HasUnsupportedAbove
+	now.isReady = now.sendsCopies && !k.access.AwaitsRecords() && k.checkMayShareRecords() == nil
 	return now
 }
 
@@ -160,7 +156,7 @@ type transfer struct {
 
 func (k *Keeper) newTransfer(o *offer, sub string) *delivery.Message {
 	t := &transfer{k: k, sub: sub, copy: o.branches[sub], policy: o.policy.Digest()}
-	t.args = session.LimitsArgs{PolicyLimits: o.limits, SendsCopies: o.sendsCopies}
+	t.args = session.LimitsArgs{NeedsCopy: true, SendsCopies: o.sendsCopies}
 	if t.copy != nil {
 		t.args.Version = t.copy.version
 		t.args.Revocations = o.revocations
@@ -202,9 +198,6 @@ func (t *transfer) receiveAnswer(answer []byte) (delivery.Outcome, error) {
 
 	isInProgress := t.text != nil && got.Version == t.args.From && t.offset < len(t.text)
 	switch {
-	case !got.TakesCopies:
-		t.k.noteConfirmation(t.sub, "", got)
-		return delivery.Confirmed, nil
 	case t.copy == nil:
 		return delivery.Confirmed, nil
 	case got.Version == t.copy.version:

@@ -65,8 +65,6 @@ func (k *Keeper) fetchLost(ctx context.Context) (*directory.Records, error) {
 		return k.Parent.Agent.Ask(ctx, session.MethodOwnRecords, session.PartArgs{Offset: offset}, into)
 	})
 	switch {
-	case call.CodeOf(err) == call.NotFound: // No overlord above keeps anything for its sites.
-		return nil, nil
 	case err != nil:
 		return nil, call.Errorf(call.Unavailable, "overlord/%s has yet to get its own labels, groups and policy from "+
 			"the top: %s", k.Config.Name, call.DetailOf(err))

@@ -13,6 +13,8 @@
 //   - API routes stay. Programs compile with the public packages: TestFleetReleasedPackages, TestFleetOutsideModule
 //   - Fields and methods behind the aliases of client stay: TestFleetReleasedAliases
 //   - Python scripts find their names and parameters: TestFleetReleasedPythonNames
+//   - Its Python package works with today's program: TestFleetReleasedPythonPackage
+//   - Going back leaves no right open: TestFleetGoingBackLeavesNoRightOpen
 //   - Mixed fleets work: TestFleetReleasedPeersWorkWithNewOverlord, TestFleetReleasedOverlordWorksWithNewPeers
 //   - The manual's lines upgrade a running fleet: TestUpgradeKeepsRunningFleet in packaging
 //

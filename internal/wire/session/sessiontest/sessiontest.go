@@ -41,9 +41,9 @@ func (OnCall) Open(*session.Session, *session.Stream) {}
 // Closed implements session.Handler.
 func (OnCall) Closed(*session.Session, error) {}
 
-// AddFeatures gives a hand-made HELLO the feature words of every agent, without which an overlord refuses it.
+// AddFeatures gives a hand-made HELLO the feature of every agent, without which an overlord refuses it.
 func AddFeatures(hello *fleetpb.Hello) *fleetpb.Hello {
-	hello.Features = append(session.ListFeatures(), hello.Features...)
+	hello.Features = append([]string{session.FeatureProbe}, hello.Features...)
 	return hello
 }
 

@@ -53,7 +53,6 @@ func findArgumentMistakes(method string, args []byte, isFile func(string) bool) 
 	case "file.append", "file.replace":
 		c.checkContent(isFile)
 	case "file.block":
-		c.checkGuardAsValue()
 		c.checkContent(isFile)
 		if c.getText("content") == "" && !c.isTrue("absent") {
 			c.add("content is empty, so the block's lines are removed; specify content, or absent=true to remove it")

@@ -2,7 +2,6 @@ package calls
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 
@@ -14,8 +13,6 @@ import (
 var (
 	// hiddenStatus matches the end of a line whose exit status is not that of its check.
 	hiddenStatus = lazyregexp.New(`(?:[^|]\| *(?:cat|head|tail|tee)\b[^|&;]*|(?:\|\||;) *(?:true|:|echo\b[^|&;]*))$`)
-	// guardWord matches an argument of a guarded change as it is typed.
-	guardWord = lazyregexp.New(`^(validate|reload|restart|apply|must_reconnect)=`)
 	// unitChange matches a command that reloads or restarts a unit.
 	unitChange = lazyregexp.New(`\bsystemctl +(?:reload|restart)\b`)
 	// agentRestart matches a command that takes the agent down.
@@ -54,16 +51,6 @@ func (c *argumentCheck) checkGuard(args []byte) {
 	if changesNetwork(g) && !g.MustReconnect {
 		c.add("a bad network or firewall setting would cut the machine off for good; add --must-reconnect, or the " +
 			"field must_reconnect")
-	}
-}
-
-// checkGuardAsValue reports an argument that has become the value of a block's free field, because the overlord's
-// schema lacks it.
-func (c *argumentCheck) checkGuardAsValue() {
-	for _, field := range slices.Sorted(maps.Keys(c.fields)) {
-		if m := guardWord().FindStringSubmatch(c.getText(field)); m != nil && field != "content" {
-			c.add(m[1] + " was taken as the value of " + field + ", so the change is not guarded; upgrade the overlord")
-		}
 	}
 }
 

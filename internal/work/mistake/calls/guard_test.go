@@ -40,14 +40,3 @@ func TestGuardThatGuardsLessIsAMistake(t *testing.T) {
 		}
 	}
 }
-
-func TestGuardInTheNameOfABlockIsAMistake(t *testing.T) {
-	for args, want := range map[string]int{
-		`{"content":"restart=always","name":"restart"}`: 0,
-		`{"content":"x","name":"reload=nginx"}`:         1,
-	} {
-		if texts, _ := findArgumentMistakes("file.block", []byte(args), isLocalFile); len(texts) != want {
-			t.Errorf("%s has the mistakes %q; want %d", args, texts, want)
-		}
-	}
-}
