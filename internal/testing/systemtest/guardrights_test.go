@@ -82,7 +82,7 @@ func (p guardProbe) awaitScheduledRun() {
 
 func startWithPolicy(t *testing.T, binary, lines string) *site {
 	s := newSite(t, binary)
-	s.up("--autosign", "m*", "--config", s.writeOverlordConfig(keyOfSetup+"policy: "+s.write("policy.yaml", lines)))
+	s.up("--autosign", "m*", "--config", s.writeOverlordConfig("policy: "+s.write("policy.yaml", lines)))
 	return s
 }
 
@@ -199,8 +199,6 @@ func checkGuardInRoster(t *testing.T) {
 	p.wantRun()
 }
 
-const notJudged = "upgrade the overlord and its sub-overlords"
-
 func checkGuardBelowReleasedTop(t *testing.T) {
 	s := startWithPolicy(t, program.LastRelease(t), writesOnly)
 	s.install(program.Today(t))
@@ -209,25 +207,26 @@ func checkGuardBelowReleasedTop(t *testing.T) {
 	s.awaitAnswers("low-1,m01")
 	p, alice := newGuardProbe(s), s.login("alice")
 
-	// This overlord knows no such arguments, so no order with them begins.
 	for _, machine := range []string{"m01", "low-1"} {
-		p.wantRefused(alice, machine, 2)
-		alice.ends(2, "schedule set deploy "+machine+" --every 10s --steps steps.yaml").tells("validate")
+		p.wantRefused(alice, machine, 1, "command.run")
 	}
+
+	s.setPolicy(writesOnly + runsCommands)
+	alice.do("schedule set deploy low-1 --every 10s --steps steps.yaml")
+	p.awaitScheduledRun()
 }
 
 func checkGuardBelowReleasedSite(t *testing.T) {
-	s := startWithPolicy(t, program.Today(t), writesOnly+runsCommands)
-	low := s.subWith(s, "low", program.LastRelease(t), keyOfSetup)
+	s := startWithPolicy(t, program.Today(t), writesOnly)
+	low := s.subWith(s, "low", program.LastRelease(t), "")
 	low.install(program.Today(t))
 	low.minion("low-1")
 	s.awaitAnswers("low-1")
 	p, alice := newGuardProbe(s), s.login("alice")
+	p.wantRefused(alice, "low-1", 1, "command.run")
 
-	p.wantRefused(alice, "low-1", 3, notJudged)
-	p.wantScheduleRefused(alice, "low-1", notJudged)
-
-	low.restartToday()
+	s.setPolicy(writesOnly + runsCommands)
+	alice.do("schedule set deploy low-1 --every 10s --steps steps.yaml")
 	p.awaitScheduledRun()
 }
 

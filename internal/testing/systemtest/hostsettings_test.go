@@ -82,7 +82,7 @@ func TestFleetReleasedHostJoinsAndIsJoined(t *testing.T) {
 	for _, binaries := range [][2]string{{today, released}, {released, today}} {
 		url := pgtest.New(t).Database()
 		first, second := newSite(t, binaries[0]), newSite(t, binaries[1])
-		first.up("--store", url, "--config", first.configWith("one_fleet: true\nstrict_orders: true\n"))
+		first.up("--store", url, "--config", first.configWith("one_fleet: true\nguard: 7\n"))
 		joinAsStandby(second, first, url)
 		first.root.run("status").exits(0).lacks("different values")
 	}

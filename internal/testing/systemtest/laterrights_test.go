@@ -21,7 +21,7 @@ func checkPatternsOfModules(t *testing.T) {
 	defer server.Close()
 	s := startWithPolicy(t, program.Today(t), modulePatterns)
 	s.minion("m01")
-	low := s.subWith(s, "low", program.LastRelease(t), keyOfSetup)
+	low := s.subWith(s, "low", program.LastRelease(t), "")
 	low.install(program.Today(t))
 	low.minion("low-1")
 	s.awaitAnswers("low-1,m01")
@@ -35,15 +35,13 @@ func checkPatternsOfModules(t *testing.T) {
 	alice.try("call m01 func.yumcmd_install", `args=["`+s.dir+`/absent.deb"]`).exits(3).tells("need an order of that method")
 
 	s.setPolicy(modulePatterns + "- {operators: alice, methods: 'network.http,command.run', targets: '*'}\n")
-	for _, line := range []string{probes, installs, "steps good.yaml m01"} {
-		alice.ends(3, strings.Replace(line, "m01", "low-1", 1)).tells(notJudged)
-	}
 	if requests.Load() != 0 {
 		t.Error("a refused probe has reached the server")
 	}
 
 	alice.ends(3, installs).tells("no such file")
+	alice.ends(3, strings.Replace(installs, "m01", "low-1", 1)).tells("no such file")
 	s.write("bad.yaml", "- {call: network.http, with: {url: '"+server.URL+"', contains: ready}}")
-	alice.do("steps good.yaml m01")
+	alice.do("steps good.yaml m01,low-1")
 	alice.ends(3, "steps bad.yaml m01").prints("does not contain")
 }

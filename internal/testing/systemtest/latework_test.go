@@ -143,7 +143,7 @@ func TestFleetLateWorkRunsOnceInAMixedFleet(t *testing.T) {
 					t.Errorf("the log of %s has %q; want each command once", w.machine, log)
 				}
 			}
-			s.root.ends(s.expectVerifyStatus(c.top), "audit verify --fleet")
+			s.root.ends(3, "audit verify --fleet")
 		})
 	}
 }

@@ -14,10 +14,10 @@ import (
 )
 
 // startReleasedTree starts a top with a policy, and sites and machines of the last release.
-func startReleasedTree(t *testing.T, topProgram, keys, policy string) *labelledFleet {
+func startReleasedTree(t *testing.T, topProgram, policy string) *labelledFleet {
 	f := &labelledFleet{site: newSite(t, topProgram)}
-	f.up("--config", f.writeOverlordConfig(keys+"policy: "+f.write("policy.yaml", policy)))
-	f.addSites(program.LastRelease(t), keys)
+	f.up("--config", f.writeOverlordConfig("policy: "+f.write("policy.yaml", policy)))
+	f.addSites(program.LastRelease(t), "")
 	f.addMachines()
 	return f
 }
@@ -125,20 +125,12 @@ func TestFleetUpgradeWidensNoTargetAndNoRight(t *testing.T) {
 	random := rand.New(rand.NewPCG(night.Seed(t), 0))
 	cases := drawCases(random)
 	t.Logf("the policy:\n%s", cases.policy)
-	f := startReleasedTree(t, program.LastRelease(t), keysForSites, cases.policy)
+	f := startReleasedTree(t, program.LastRelease(t), cases.policy)
 	f.scatterLabelsAndGroups(random)
 	for i := range strings.Count(cases.policy, "\n") {
 		cases.operators = append(cases.operators, f.login(fmt.Sprint("user", i)))
 	}
 	rights := cases.listRights()
-
-	// The key one_fleet widens targets, which is why the upgrade demands it first. It must widen no right.
-	for _, s := range []*site{f.site, f.east, f.deep} {
-		s.overlord.stop()
-		s.shell("printf '" + keyOfSetup + "' >>overlord.yaml")
-		s.up()
-	}
-	f.awaitMachines()
 	reached := cases.listReached(f.root)
 
 	f.restartToday()
@@ -156,10 +148,9 @@ func TestFleetUpgradeWidensNoTargetAndNoRight(t *testing.T) {
 	wantNothingNew(t, "after the upgrade of the sites", rights, cases.listRights())
 }
 
-// The sites of the last release need not have one_fleet.
 func TestFleetExclusionsWorkBelowAReleasedSite(t *testing.T) {
 	t.Parallel()
-	f := startReleasedTree(t, program.Today(t), keysForSites, policyThatExcludes)
+	f := startReleasedTree(t, program.Today(t), policyThatExcludes)
 	f.root.do("call web*,db*!@prod test.ping -o json").account("db1", "web1", "web3")
 	f.root.do("call web*,db* -x @prod test.ping -o json").account("db1", "web1", "web3")
 
@@ -177,17 +168,17 @@ func TestFleetExclusionsWorkBelowAReleasedSite(t *testing.T) {
 
 func TestFleetRolloutLimitsWithTheLastRelease(t *testing.T) {
 	t.Parallel()
-	t.Run("its overlord refuses them", func(t *testing.T) {
+	t.Run("its overlord takes them", func(t *testing.T) {
 		s := startSite(t, program.LastRelease(t), 1)
 		root := s.user("today", "DOMINION_STATE="+s.state)
 		root.binary = program.Today(t)
 		root.do("call * test.ping --batch 1")
-		root.try("call * test.ping --one-per facts.os").exits(1).tells("upgrade it")
-		root.try("call * test.ping --batch 1 --not-after +1h").exits(1).tells("upgrade it")
+		root.do("call * test.ping --one-per facts.os")
+		root.do("call * test.ping --batch 1 --not-after +1h")
 	})
 
 	t.Run("they hold below its sites", func(t *testing.T) {
-		f := startReleasedTree(t, program.Today(t), keysForSites, "[]")
+		f := startReleasedTree(t, program.Today(t), "[]")
 		f.root.do("label set web1,web2 pair=a")
 		f.east.root.do("label set db1,db2,web3 pair=b")
 		f.root.do("call web*,db* test.ping --one-per labels.pair --not-after +1h")

@@ -27,8 +27,8 @@ func TestFleetReleasedPeersWorkWithNewOverlord(t *testing.T) {
 	t.Parallel()
 	released, today := program.LastRelease(t), program.Today(t)
 	s := newSite(t, released)
-	s.up("--autosign", "m*", "--config", s.writeOverlordConfig(provisioning+keyOfSetup))
-	low := s.subWith(s, "low", released, keyOfSetup)
+	s.up("--autosign", "m*", "--config", s.writeOverlordConfig(provisioning))
+	low := s.subWith(s, "low", released, "")
 	s.minion("m01")
 	m02 := s.minion("m02")
 	low.minion("low-1")
@@ -74,7 +74,7 @@ func TestFleetReleasedPeersWorkWithNewOverlord(t *testing.T) {
 func TestFleetReleasedOverlordWorksWithNewPeers(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, program.LastRelease(t))
-	s.up("--autosign", "m*", "--config", s.writeOverlordConfig(keyOfSetup))
+	s.up("--autosign", "m*")
 	s.away("m01")
 
 	s.install(program.Today(t))
@@ -83,9 +83,6 @@ func TestFleetReleasedOverlordWorksWithNewPeers(t *testing.T) {
 	s.sub(s, "low").minion("low-1")
 	s.useMixedFleet(s.login("alice"))
 }
-
-// keyOfSetup is the line that the last release's setup writes into overlord.yaml at every level.
-const keyOfSetup = "one_fleet: true\n"
 
 // restartToday stops an overlord, and starts today's program on its state.
 func (s *site) restartToday() {
@@ -119,16 +116,8 @@ func (s *site) useMixedFleet(u *user) {
 		rule := "mixed-" + strings.ToLower(rand.Text()[:8])
 		u.do("rule set * " + rule + " --when true --every 1s")
 		u.sees("events --open m02", rule)
-		u.run("audit", "verify", "--fleet").exits(s.expectVerifyStatus(binary))
+		u.run("audit", "verify", "--fleet").exits(3) // It covers no site's log.
 	}
-}
-
-// expectVerifyStatus returns the exit status of a program's audit verify --fleet in a tree.
-func (s *site) expectVerifyStatus(binary string) int {
-	if binary == program.LastRelease(s.t) {
-		return 0
-	}
-	return 3
 }
 
 // outputs runs commands as a script does, and returns the paths and types of their JSON values. It checks their exit
@@ -148,8 +137,7 @@ func (s *site) outputs(job string) map[string]bool {
 		"audit show " + job: 0, "job list": 0, "job show " + job: 0, "job results " + job: 0, "run m02 true": 0, "call m02 test.ping --dry-run": 0,
 		"call m02 test.add 1": 2, "ping m02,nosuch": 3, "call m02 test.fail broken": 3, "run m02 false": 3, "call nosuch* test.ping": 4,
 		"rule list": 0, "events": 0, "operator list": 0, "node status": 0, "ping m02": 0,
-		"audit verify --fleet":   s.expectVerifyStatus(s.root.binary),
-		"run m02 --batch 1 true": 0, "call m02 agent.program": 0,
+		"audit verify --fleet": 3, "run m02 --batch 1 true": 0, "call m02 agent.program": 0,
 	}
 	for _, line := range slices.Backward(slices.Sorted(maps.Keys(lines))) { // The audit log then has the failed calls.
 		status := lines[line]
@@ -187,7 +175,7 @@ func isScalar(value any) bool {
 }
 
 // removedFlags has the flags that were removed on purpose since the last release. Empty it when there is a new one.
-var removedFlags = []string{"copy --checksum", "upgrade --upload-dir", "schedule set --dry-run"}
+var removedFlags []string
 
 // Today's program takes every command and flag that the release offers, under each of the program's names.
 func TestFleetReleasedCommandsAndFlags(t *testing.T) {

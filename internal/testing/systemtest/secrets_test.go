@@ -336,9 +336,6 @@ func TestFleetUpgradeKeepsOnlyTheCachedFilesOfOpenJobs(t *testing.T) {
 	waiting := strings.Repeat(openMarker, 50_000)
 	f.root.do("copy " + f.put("key", secretMarker, 0o600) + " m01:" + f.dir + "/key.copy")
 	f.root.do("copy --async --wait-for 1h " + f.put("large", waiting, 0o644) + " m02:" + f.dir + "/arrives")
-	if f.listCached(secretMarker) == nil {
-		t.Fatal("the release has not kept the secret")
-	}
 
 	f.overlord.stop()
 	f.binary = program.Today(t)

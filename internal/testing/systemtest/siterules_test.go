@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -30,8 +29,8 @@ type ruledFleet struct {
 	users      map[string]*user
 }
 
-func startRuledFleet(t *testing.T) *ruledFleet {
-	f := &ruledFleet{site: newSite(t, program.Today(t)), agents: make(map[string]*daemon), users: make(map[string]*user)}
+func startRuledFleet(t *testing.T, binary string) *ruledFleet {
+	f := &ruledFleet{site: newSite(t, binary), agents: make(map[string]*daemon), users: make(map[string]*user)}
 	f.up("--config", f.writeOverlordConfig("policy: "+f.write("policy.yaml", lineOfAlice+otherLines)))
 	f.root.do("group set prod * --dynamic --where", `"env" in labels && labels.env == "prod"`)
 	f.east = f.subWith(f.site, "east", f.binary, "")
@@ -109,7 +108,7 @@ func TestFleetRestrictionsOfTheTopHoldAtEverySite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			scene(startRuledFleet(t))
+			scene(startRuledFleet(t, program.Today(t)))
 		})
 	}
 	t.Run("a site with its own administrator is upgraded", upgradeAdministeredSite)
@@ -276,43 +275,24 @@ func (f *ruledFleet) claimForeignMachine() {
 	}
 }
 
-// upgradeAdministeredSite follows the changelog.
+// upgradeAdministeredSite upgrades the top and then the site. Nobody's rights change.
 func upgradeAdministeredSite(t *testing.T) {
 	t.Parallel()
-	const readers = "- {operators: '*', read: '*', targets: '*'}\n"
-	const lineOfErin = "- {operators: erin, methods: '@admin', targets: '*'}\n"
-	f := &ruledFleet{site: newSite(t, program.LastRelease(t)), agents: make(map[string]*daemon)}
-	f.up("--config", f.writeOverlordConfig(keysForSites+keyOfSetup+"policy: "+f.write("policy.yaml", lineOfAlice+readers)))
-	f.root.do("group set prod db1")
-	f.east = f.subWith(f.site, "east", f.binary, keysForSites+keyOfSetup)
-	f.east.overlord.stop()
-	f.east.write("overlord/policy.yaml", lineOfErin+readers+"- {operators: 'alice,root', methods: '*', targets: '*'}\n")
-	f.east.up()
-	f.enrol("db1", f.east)
-	f.enrol("web1", f.east)
-	f.enrol("web2", f.site)
-	f.users = map[string]*user{"alice": f.login("alice"), "erin": f.login("erin")}
-	f.awaitRights("alice", f.east, "db1 web1", "db1 web1")
-
-	f.restartToday()
-	f.root.sees("status", "east: the policy, labels and maintenances of this overlord do not apply")
-	f.reloadWith(lineOfAlice + otherLines).exits(0)
-	wantAdministrator := func() {
+	f := startRuledFleet(t, program.LastRelease(t))
+	f.root.do("label set db1 env=prod")
+	wantRights := func() {
 		f.awaitRights("erin", f.east, "db1 web1 web2", "db1 web1")
 		f.order("erin", f.east, "token create --name web7").exits(0)
+		f.awaitRights("alice", f.east, "db1 web1", "web1")
+		f.awaitRights("bob", f.site, "web2", "web2")
 		f.wantDenied("erin", f.site, "web2")
 		f.order("erin", f.site, "token create --name web7").exits(1).tells("denied")
 	}
-	wantAdministrator()
+	wantRights()
+
+	f.restartToday()
+	wantRights()
 
 	f.east.restartToday()
-	f.awaitRights("alice", f.east, "db1 web1", "web1")
-	f.east.root.sees("status", "alice")
-	f.root.sees("status", "operators of east have lost rights")
-	wantAdministrator()
-
-	f.east.removeFile("overlord/policy.yaml")
-	f.east.root.do("reload --without-policy " + strconv.Itoa(f.east.overlord.pid()))
-	wantAdministrator()
-	f.wantDenied("alice", f.east, "db1")
+	wantRights()
 }

@@ -24,6 +24,7 @@ import (
 	"dominion/internal/testing/fleettest/clock"
 	"dominion/internal/testing/fleettest/inbox"
 	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/text/release"
 )
 
 // The tests TestFleetUpgradeKeeps… open data that the releases have written. See testdata/stored/README.md.
@@ -229,8 +230,8 @@ func (f *storedFleet) configure(s *site, keys string) {
 	if s == f.low {
 		keys += agentKeys
 	}
-	if !isBefore(f.release, "0.6.0") {
-		keys += keyOfSetup
+	if f.release == "0.6.0" { // Its setup wrote this line at every level.
+		keys += "one_fleet: true\n"
 	}
 	s.write("overlord.yaml", keys)
 	s.write("agent.yaml", agentKeys)
@@ -326,7 +327,7 @@ func (f *storedFleet) upgradeTop() {
 	if policy := f.findPolicyWithoutRead(); policy != "" {
 		f.write("policy.yaml", policy+allRead)
 		if c := f.reload(f.overlord); strings.Contains(c.err.String(), "low did not confirm it") {
-			c.exits(3) // The top cannot know the release of a site that is down.
+			c.exits(3) // That site is down.
 		} else {
 			c.exits(0)
 		}
@@ -349,11 +350,9 @@ func (f *storedFleet) upgradeLow() {
 	f.awaitLow()
 }
 
-// acceptUpgrade passes the check for agents that are too old, and for lost rights to read. Other data must start without
-// that.
+// acceptUpgrade passes the check for a release that is too old. Other data must start without that.
 func (f *storedFleet) acceptUpgrade(s *site) {
-	losesRights := s == f.site && f.findPolicyWithoutRead() != ""
-	if !isBefore(f.release, "0.6.0") && !losesRights {
+	if !f.isUnsupported() {
 		return
 	}
 
@@ -363,6 +362,8 @@ func (f *storedFleet) acceptUpgrade(s *site) {
 	}
 	s.root.do("store upgrade --yes", flags...)
 }
+
+func (f *storedFleet) isUnsupported() bool { return isBefore(f.release, release.Oldest) }
 
 // wantRefusal starts today's overlord without acceptUpgrade. It must name some words, and leave the store as it is.
 func (f *storedFleet) wantRefusal(words ...string) {

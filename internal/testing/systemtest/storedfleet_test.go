@@ -47,12 +47,12 @@ func fillFleet(f *storedFleet) {
 func checkFleet(f *storedFleet) {
 	alice, bob, ran := f.user("alice"), f.user("bob"), f.ledger("waiting")
 	noError(f.t, os.Remove(ran.path))
-	if isBefore(f.release, "0.6.0") {
+	if f.isUnsupported() {
 		machines := []string{"m[01-02] (", "m03 ("}
 		if isBefore(f.release, "0.2.0") { // These stores do not tell which machines were online.
 			machines = []string{"m[01-03] ("}
 		}
-		f.wantRefusal(append(machines, "low (", "one fleet with this overlord: low", "store upgrade --yes")...)
+		f.wantRefusal(append(machines, "low (", "will reach the machines of sites", "store upgrade --yes")...)
 	}
 	f.upgradeTop()
 	f.upgradeLow()

@@ -38,8 +38,11 @@ func TestFleetUpgradeKeepsState(t *testing.T) {
 func fillState(f *storedFleet) {
 	f.shell("ssh-keygen -q -t ecdsa -N '' -C bob -f login")
 	s := newUpgradedSite(f)
-	policy := s.write("policy.yaml", "- {operators: '*', methods: '*,overlord.roster', targets: '*'}")
-	s.startTop("policy: " + policy + "\n")
+	policy := "- {operators: '*', methods: '*,overlord.roster', targets: '*'}"
+	if !isBefore(f.release, "0.7.0") {
+		policy += allRead
+	}
+	s.startTop("policy: " + s.write("policy.yaml", policy) + "\n")
 	s.write("db1.yaml", "inventory: off\n")
 	s.write("web1.yaml", "inventory_skip: [packages, ports, updates, kernel, services, users, keys]\n")
 	s.startMachine("db1")
@@ -61,7 +64,9 @@ func fillState(f *storedFleet) {
 func checkState(f *storedFleet) {
 	s := newUpgradedSite(f)
 	chat := s.serveWeb(nil)
-	f.wantRefusal("no line of the policy has the key read: alice, bob", `read: "*"`)
+	if f.isUnsupported() {
+		f.wantRefusal("no line of the policy has the key read")
+	}
 	s.upgradeTop()
 	s.startMachine("web1")
 
@@ -144,8 +149,12 @@ func (s *upgradedSite) storeRoster() {
 	}
 	s.bob.do("roster sign --yes", s.alice.do("roster init --quorum 2 -o json", keepers...).readKey("digest"))
 	s.safe.do("roster adopt db1")
+	approval := "approvals: 1, approvers: 'alice,bob,safe'"
+	if isBefore(s.release, "0.7.0") {
+		approval = "approvals: 1"
+	}
 	s.editRoster("policy", `[{operators: '*', methods: '@look', targets: '*'},
-  {operators: '*', methods: '*', targets: '*', approvals: 1}]`).prints("version 2 is in force")
+  {operators: '*', methods: '*', targets: '*', `+approval+`}]`).prints("version 2 is in force")
 	s.safe.do("roster status")
 }
 
