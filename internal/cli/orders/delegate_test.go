@@ -159,6 +159,7 @@ func TestRerunByTheMap(t *testing.T) {
 				return errors.Join(send(takenOver()),
 					send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: &apipb.ResultGroup{
 						Names: "web1", Status: uint32(call.Unreachable), Code: uint32(call.NoSession), Detail: "unreachable behind dc1: away", Count: 1,
+						Cause: string(call.NotDelegated),
 					}}}),
 					send(&apipb.CallEvent{Event: &apipb.CallEvent_Closed{Closed: &apipb.Closed{Counts: &apipb.Counts{Targeted: 1, Unreachable: 1}}}}))
 			}

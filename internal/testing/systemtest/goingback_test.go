@@ -80,7 +80,7 @@ func TestFleetSitesBelowAnUnsupportedTopServeOnlyRoot(t *testing.T) {
 
 	f.overlord.stop()
 	f.binary = relabelAsUnsupported(t)
-	f.up()
+	f.launch()
 	f.agents["web4"].awaitSaid("or later is required; upgrade it")
 	f.write("policy.yaml", otherLines)
 	sites := map[string]*site{"web1": f.east, "web3": deep}

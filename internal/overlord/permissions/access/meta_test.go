@@ -7,5 +7,5 @@ import (
 )
 
 func TestMetaValuesAreStoredAsReleased(t *testing.T) {
-	metatest.CheckReleased(t, metaLimits, `{"calls":true,"reading":true}`)
+	metatest.CheckReleased(t, metaStanding, `{"lacks_copy":true,"lacks_own":true}`)
 }
