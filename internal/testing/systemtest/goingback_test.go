@@ -87,7 +87,7 @@ func TestFleetSitesBelowAnUnsupportedTopServeOnlyRoot(t *testing.T) {
 	for machine, s := range sites {
 		s.root.sees("status", refusal)
 		f.order("alice", s, "call -o jsonl "+machine+" test.ping").exits(1).tells(refusal)
-		s.root.do("call " + machine + " test.ping")
+		s.root.do("machines").prints(machine)
 	}
 
 	f.overlord.stop()
