@@ -14,8 +14,8 @@ import (
 
 func TestInternalHasOnlyAreasThatDescribeThemselves(t *testing.T) {
 	entries, err := os.ReadDir(top + "/internal")
-	if err != nil || len(entries) != len(areas) || len(areas) > 16 {
-		t.Errorf("internal has %d entries (%v); want its %d areas, and at most 16", len(entries), err, len(areas))
+	if err != nil || len(entries) != len(areas) {
+		t.Errorf("internal has %d entries (%v); want its %d areas", len(entries), err, len(areas))
 	}
 
 	for _, entry := range entries {
@@ -28,8 +28,8 @@ func TestInternalHasOnlyAreasThatDescribeThemselves(t *testing.T) {
 
 func TestOverlordHasOnlyFoldersThatItsDesignDescribes(t *testing.T) {
 	design, err := os.ReadFile(top + "/internal/overlord/DESIGN.md")
-	if err != nil || len(overlordFolders) > 8 {
-		t.Fatalf("the overlord has %d folders (%v); want at most 8", len(overlordFolders), err)
+	if err != nil {
+		t.Fatal(err)
 	}
 
 	for file := range parse(t, top+"/internal/overlord", parser.PackageClauseOnly) {

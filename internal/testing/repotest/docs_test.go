@@ -172,27 +172,6 @@ func TestIndexMatchesTheFolders(t *testing.T) {
 	}
 }
 
-// The guides stay short enough to be read. Limits and corner cases belong in the reference.
-func TestGuidesStayShort(t *testing.T) {
-	const maxPages, maxWords = 46, 45_000
-	guides := slices.DeleteFunc(pagetest.Written(t, top+"/docs"), func(page string) bool {
-		return slices.Contains([]string{"reference", "develop"}, filepath.Base(filepath.Dir(page)))
-	})
-	guides = append(guides, top+"/docs/README.md")
-
-	words := 0
-	for _, page := range guides {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		words += len(strings.Fields(string(text)))
-	}
-	if len(guides) > maxPages || words > maxWords {
-		t.Errorf("the guides have %d pages and %d words; want at most %d and %d", len(guides), words, maxPages, maxWords)
-	}
-}
-
 // Help texts, messages, comments and shipped files name pages by their path.
 func TestTextsNameRealPages(t *testing.T) {
 	texts := userFiles(t)

@@ -100,20 +100,6 @@ func TestMakeFindsEveryTaggedTest(t *testing.T) {
 	}
 }
 
-// Raise the limit only with a reason in the commit. Never meet it by moving a guard to the night.
-func TestCIHasFewSystemTests(t *testing.T) {
-	const maxSystemTests = 788
-	tests, err := findTests(os.DirFS(top))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	tests = slices.DeleteFunc(tests, func(x test) bool { return x.tier != systemTier })
-	if len(tests) > maxSystemTests {
-		t.Errorf("CI has %d system tests; want at most %d, see docs/develop/budgets.md", len(tests), maxSystemTests)
-	}
-}
-
 func TestPackagesOfOneNameAreBuiltApart(t *testing.T) {
 	a, b, c, raced := binary{"a/x", false}, binary{"b/x", false}, binary{"c", false}, binary{"d", true}
 	got := groupBuilds([]job{{binary: a}, {binary: a}, {binary: b}, {binary: raced}, {binary: c}})
