@@ -1,6 +1,6 @@
 //go:build linux
 
-package modules_test
+package guarded_test
 
 import (
 	"bytes"
@@ -29,6 +29,8 @@ import (
 	"dominion/internal/work/callargs"
 	"dominion/module"
 )
+
+type args map[string]any
 
 type result struct {
 	callargs.GuardOut
