@@ -22,6 +22,7 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/store/templatetest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -97,7 +98,8 @@ func openIdle(t *testing.T, cfg settings.Config) *idle {
 	cfg, err := cfg.WithDefaults()
 	must(t, err)
 	o := new(idle)
-	o.Overlord, err = open(store.WithInjector(t.Context(), &o.faults), cfg, &reloads{started: cfg}, o.log.logger(), nil)
+	ctx := store.WithInjector(templatetest.Use(t.Context(), t), &o.faults)
+	o.Overlord, err = open(ctx, cfg, &reloads{started: cfg}, o.log.logger(), nil)
 	must(t, err)
 	o.Life = t.Context()
 	t.Cleanup(func() {

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
+	"dominion/internal/store/templatetest"
 	"dominion/internal/testing/fleettest/freeport"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
@@ -102,7 +103,7 @@ func startedAt(t testing.TB, cfg settings.Config, listen string) (o *Overlord, s
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	if o, err = open(ctx, cfg, &reloads{started: cfg}, slog.New(slog.NewTextHandler(t.Output(), nil)), nil); err != nil {
+	if o, err = open(templatetest.Use(ctx, t), cfg, &reloads{started: cfg}, slog.New(slog.NewTextHandler(t.Output(), nil)), nil); err != nil {
 		cancel()
 		t.Fatal(err)
 	}

@@ -259,6 +259,9 @@ func linkExisting(ctx context.Context, e engine.Engine, mayCreate func() error) 
 			if err := mayCreate(); err != nil {
 				return nil, err
 			}
+			if err := copyTemplate(ctx, f); err != nil {
+				return nil, err
+			}
 		}
 	}
 	l, err := e.Connect(ctx)

@@ -25,6 +25,7 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/store/templatetest"
 	"dominion/internal/sys/sockets"
 	"dominion/internal/testing/fleettest/freeport"
 	"dominion/internal/testing/fleettest/wait"
@@ -125,6 +126,9 @@ func (f *Fleet) Up() {
 		}
 	}
 	ctx, stop := context.WithCancel(store.WithInjector(context.WithoutCancel(f.T.Context()), &f.Faults))
+	if !Exists(cfg.State) { // A test that has removed only the store may have left its write-ahead log.
+		ctx = templatetest.Use(ctx, f.T)
+	}
 	stopped := make(chan error, 1)
 	f.stop, f.stopped = stop, stopped
 

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/store/templatetest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/enrol"
@@ -61,7 +62,8 @@ func open(t testing.TB, state string, log *slog.Logger, faults *faulttest.Faults
 	must(t, err)
 	co.Trust, err = pki.NewTrust(co.Keys.RootCert)
 	must(t, err)
-	co.Storage, err = storage.Open(store.WithInjector(t.Context(), faults), cfg, dir, co.Keys, co.Log, nil, nil)
+	ctx := store.WithInjector(templatetest.Use(t.Context(), t), faults)
+	co.Storage, err = storage.Open(ctx, cfg, dir, co.Keys, co.Log, nil, nil)
 	must(t, err)
 	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage, co.Parent == nil)
 	must(t, co.OpenClock(t.Context()))
