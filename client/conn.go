@@ -24,6 +24,7 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/sys/hostroot"
 	"dominion/internal/sys/sockets"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
@@ -148,7 +149,7 @@ type Conn struct {
 // once a sixth of its life is over, now and until Close. Unless a renewal is due, Dial sends nothing,
 // so only the first request shows whether the overlord answers.
 func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
-	c, err := open(e, sockets.From(ctx))
+	c, err := open(ctx, e)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +164,8 @@ func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 }
 
 // open chooses between the socket and a context.
-func open(e Endpoint, network sockets.Network) (*Conn, error) {
+func open(ctx context.Context, e Endpoint) (*Conn, error) {
+	network, usual := sockets.From(ctx), hostroot.Path(ctx, DefaultState)
 	if e.State == "" && e.Overlord == "" && e.Context == "" {
 		e.State, e.Context = input.ChooseFleet(os.Getenv)
 	}
@@ -178,14 +180,14 @@ func open(e Endpoint, network sockets.Network) (*Conn, error) {
 		return nil, err
 	}
 	if e.Overlord == "" && e.Context == "" {
-		if _, err := os.Stat(filepath.Join(DefaultState, Socket)); err == nil {
-			return openSocket(DefaultState, network), nil
+		if _, err := os.Stat(filepath.Join(usual, Socket)); err == nil {
+			return openSocket(usual, network), nil
 		}
 	}
 	oc, err := FindContext(dir, e.Context, e.Overlord)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && e.Overlord == "" && e.Context == "":
-		return openSocket(DefaultState, network), nil // its error names the missing socket
+		return openSocket(usual, network), nil // its error names the missing socket
 	case err != nil:
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"dominion/internal/cli"
 	"dominion/internal/sys/login"
 )
 
@@ -17,8 +18,13 @@ import (
 var version string
 
 func main() {
+	os.Exit(runProgram(context.Background(), program()))
+}
+
+// runProgram runs this process's command line, and returns the exit status.
+func runProgram(ctx context.Context, p *cli.Program) int {
 	if login.Main() {
-		os.Exit(1)
+		return 1
 	}
-	os.Exit(program().Run(context.Background(), filepath.Base(os.Args[0]), os.Args[1:]))
+	return p.Run(ctx, filepath.Base(os.Args[0]), os.Args[1:])
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -32,9 +33,13 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	programs := map[string]func(){"dominion": main}
-	for _, n := range program().Names() {
-		programs[n.Name] = main
+	p := program()
+	p.Root = os.Getenv("HOST_ROOT")
+	run := func() { os.Exit(runProgram(context.Background(), p)) }
+
+	programs := map[string]func(){"dominion": run}
+	for _, n := range p.Names() {
+		programs[n.Name] = run
 	}
 	testscript.Main(m, programs)
 }
@@ -67,7 +72,8 @@ func runScripts(t *testing.T, dir string) {
 			env.Values[fleetKey{}] = &scriptFleet{minions: make(map[string]*fleettest.Minion), subs: make(map[string]*fleettest.Fleet)}
 			env.Setenv("HOME", filepath.Join(env.WorkDir, "home"))
 			env.Setenv("XDG_CONFIG_HOME", "")
-			env.Setenv("GORACE", "atexit_sleep_ms=0") // otherwise each command ends a second late
+			env.Setenv("HOST_ROOT", filepath.Join(env.WorkDir, "host")) // Default paths lead there.
+			env.Setenv("GORACE", "atexit_sleep_ms=0")                   // otherwise each command ends a second late
 			env.Setenv("DOMINION_STATE", filepath.Join(env.WorkDir, "nowhere"))
 			lab, err := filepath.Abs("../../confd/testdata/config.data")
 			if err != nil {

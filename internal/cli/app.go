@@ -20,6 +20,7 @@ import (
 	"dominion/client"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
+	"dominion/internal/sys/hostroot"
 	"dominion/internal/text/input"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/policy"
@@ -176,7 +177,7 @@ func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
 	if a.State == "" && endpoint.State != "" && a.Getenv("DOMINION_CONTEXT") != "" {
 		a.Note("dominion: DOMINION_CONTEXT is ignored, because DOMINION_STATE is set; unset one of them")
 	}
-	conn, err := client.Dial(ctx, endpoint)
+	conn, err := client.Dial(hostroot.With(ctx, a.Program.Root), endpoint)
 	if err != nil {
 		return nil, err
 	}

@@ -55,6 +55,9 @@ func BadConfig(err error) error {
 	return Usagef("%v", err)
 }
 
+// HostPath returns a default path, which is below [Program.Root] in tests.
+func (a *App) HostPath(path string) string { return a.Program.Root + path }
+
 // DaemonState returns --state, else DOMINION_STATE, else "".
 func (a *App) DaemonState() string {
 	if a.State != "" {
@@ -73,5 +76,5 @@ func (a *App) StateDir() string {
 			return state
 		}
 	}
-	return client.DefaultState
+	return a.HostPath(client.DefaultState)
 }

@@ -16,6 +16,10 @@ import (
 type Program struct {
 	Version string
 	Parts   []Part
+
+	// Root goes before the default paths that commands read, such as /etc/dominion/overlord.yaml. Tests set it, so that
+	// they use none of the host's.
+	Root string
 }
 
 // Part is what one package adds to the program. Each field may be empty.

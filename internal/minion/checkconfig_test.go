@@ -25,7 +25,8 @@ func TestMachineLimitsItsChecks(t *testing.T) {
 		}
 	}
 	asNobody := "ran as nobody"
-	if os.Getuid() != 0 {
+	const nobody = 65534
+	if uid := os.Getuid(); uid != 0 && uid != nobody {
 		asNobody = "cannot switch to user nobody"
 	}
 	for _, tt := range []struct{ checks, order, want string }{

@@ -143,6 +143,8 @@ type Config struct {
 
 	// Token is a join token. It takes precedence over TokenFile.
 	Token string `yaml:"-"`
+	// Root goes before the default directories. Tests set it, so that they use none of the host's.
+	Root string `yaml:"-"`
 	// ProxyLogin is USER:PASSWORD. It takes precedence over ProxyLoginFile.
 	ProxyLogin string `yaml:"-"`
 	// Version of the agent, shown by agent.version and in HELLO. Empty: "devel".
@@ -278,7 +280,7 @@ func (c Config) check() (settings, error) {
 	if err := s.setName(c.Name); err != nil {
 		return settings{}, err
 	}
-	s.State = cmp.Or(s.State, DefaultState)
+	s.State = cmp.Or(s.State, c.Root+DefaultState)
 	s.policy = cmp.Or(s.policy, filepath.Join(s.State, filePolicy.Name))
 	s.version = cmp.Or(s.version, "devel")
 	for _, a := range c.Overlords {
@@ -352,11 +354,11 @@ func (s *settings) setProxy(c Config) error {
 
 func (s *settings) setModules(c Config) error {
 	s.modulesDir, s.modulesPush = c.ModulesDir, c.ModulesPush
-	s.modulesDir = cmp.Or(s.modulesDir, site.DefaultDir)
+	s.modulesDir = cmp.Or(s.modulesDir, c.Root+site.DefaultDir)
 	if !filepath.IsAbs(s.modulesDir) {
 		return fmt.Errorf("modules_dir: %q is not an absolute path", s.modulesDir)
 	}
-	if s.factsDir = cmp.Or(c.FactsDir, facts.DefaultDir); !filepath.IsAbs(s.factsDir) {
+	if s.factsDir = cmp.Or(c.FactsDir, c.Root+facts.DefaultDir); !filepath.IsAbs(s.factsDir) {
 		return fmt.Errorf("facts_dir: %q is not an absolute path", s.factsDir)
 	}
 	if s.checks = c.Checks.plugins(c.ChecksDir); !filepath.IsAbs(s.checks.Dir) {

@@ -22,6 +22,7 @@ func TestConfigFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.Root = t.TempDir()
 	s, err := c.check()
 	if err != nil {
 		t.Fatal(err)
@@ -57,13 +58,14 @@ func TestConfigCheck(t *testing.T) {
 		{"bad address of confd", "confd", Config{Name: "web1", Overlords: []string{"dc1"}, Confd: Confd{Listen: "a b"}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			tt.c.Root = t.TempDir()
 			err := tt.c.Check()
 			if err == nil || !strings.HasPrefix(err.Error(), tt.key+": ") {
 				t.Errorf("Check = %v; want an error that begins with the key %s", err, tt.key)
 			}
 		})
 	}
-	if err := (Config{Overlords: []string{"dc1"}}).Check(); err != nil {
+	if err := (Config{Overlords: []string{"dc1"}, Root: t.TempDir()}).Check(); err != nil {
 		t.Errorf("a configuration with only an overlord: %v", err)
 	}
 }

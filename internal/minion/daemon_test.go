@@ -30,8 +30,10 @@ import (
 func start(t *testing.T, cfg Config) (listening net.Addr, stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
+	cfg.Root = t.TempDir()
+	cfg.Inventory = new(false) // It would scan the real host.
 	if cfg.ModulesDir == "" {
-		cfg.ModulesDir = filepath.Join(cfg.State, "modules.d") // and not this machine's
+		cfg.ModulesDir = filepath.Join(cfg.State, "modules.d")
 	}
 	ready, result := make(chan net.Addr, 1), make(chan error, 1)
 	cfg.Ready = func(a net.Addr) { ready <- a }
@@ -197,6 +199,7 @@ func TestRunRefusesBadState(t *testing.T) {
 	o.Peer()
 	run := func(change func(*Config)) error {
 		c := cfg
+		c.Root = t.TempDir()
 		change(&c)
 		ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 		defer cancel()

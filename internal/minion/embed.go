@@ -49,6 +49,7 @@ type Embed struct {
 	ModulesPush   bool
 	ModulesMemory int
 	Inventory     *bool
+	Root          string       // as in Config
 	Version       string       // of the agent; empty: "devel"
 	Log           *slog.Logger // nil: silent
 }
@@ -64,7 +65,7 @@ func NewEmbedded(e Embed) (*Embedded, error) {
 	c := Config{
 		Name: e.Name, State: e.State, Overlords: e.Addresses, Confd: e.Confd, Terminal: e.Terminal, Version: e.Version,
 		ModulesDir: e.ModulesDir, ModulesPush: e.ModulesPush, ModulesMemory: e.ModulesMemory, Checks: e.Checks,
-		Inventory: e.Inventory,
+		Inventory: e.Inventory, Root: e.Root,
 	}
 	s, err := c.check()
 	if err != nil {

@@ -23,7 +23,7 @@ func embedding(t *testing.T, f *Fleet, addr string) Embed {
 	return Embed{
 		Name: "web1", State: c.State, Parent: "dc1", Addresses: []string{addr}, Trust: f.Trust, Host: newAttentive(),
 		Key: cert.PrivateKey.(*ecdsa.PrivateKey), Certificate: func() *tls.Certificate { return &cert },
-		Confd: c.Confd, ModulesDir: c.ModulesDir,
+		Confd: c.Confd, ModulesDir: c.ModulesDir, Root: t.TempDir(),
 	}
 }
 

@@ -20,6 +20,7 @@ func TestConfigOfFunc(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := good
+			c.Root = t.TempDir()
 			tt.change(&c)
 			err := c.Check()
 			if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.HasPrefix(err.Error(), tt.want)) {

@@ -37,6 +37,7 @@ func FuzzConfig(f *testing.F) {
 		if err != nil {
 			return
 		}
+		c.Root = "/nonexistent"
 		if s, err := c.check(); err == nil {
 			if s.Name != strings.ToLower(s.Name) || s.running < 1 || s.queued < 1 {
 				t.Fatalf("accepted %+v", s)

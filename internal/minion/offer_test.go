@@ -215,6 +215,7 @@ func TestModulesConfig(t *testing.T) {
 		{Config{ModulesMemory: -1}, "modules_memory_mb: -1 is not between"},
 	} {
 		test.cfg.Name, test.cfg.Overlords = "web1", []string{"dc1"}
+		test.cfg.Root = t.TempDir()
 		if err := test.cfg.Check(); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%v; want %q", err, test.want)
 		}

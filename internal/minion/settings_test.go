@@ -14,7 +14,9 @@ import (
 
 func settingsOf(t *testing.T, text string) (settings, error) {
 	t.Helper()
-	return Must[Config](t)(config.Parse[Config]("minion.yaml", []byte("listen: 127.0.0.1\n"+text))).check()
+	c := Must[Config](t)(config.Parse[Config]("minion.yaml", []byte("listen: 127.0.0.1\n"+text)))
+	c.Root = t.TempDir()
+	return c.check()
 }
 
 func TestInvalidKeyIsNamed(t *testing.T) {

@@ -17,7 +17,7 @@ func configIn(t testing.TB, f *Fleet, overlords ...string) Config {
 	return Config{
 		Name: "web1", State: filepath.Join(dir, "state"), Overlords: overlords, Pin: pki.Pin(f.Root.Cert),
 		ModulesDir: filepath.Join(dir, "modules.d"), ChecksDir: filepath.Join(dir, "checks"),
-		Confd: Confd{Listen: candidate.Off},
+		Confd: Confd{Listen: candidate.Off}, Root: dir,
 	}
 }
 

@@ -11,7 +11,9 @@ import (
 // opened is an overlord that does not serve.
 func opened(t *testing.T) *Overlord {
 	t.Helper()
-	cfg, err := settings.Config{State: filepath.Join(t.TempDir(), "state"), Name: "overlord"}.WithDefaults()
+	cfg, err := settings.Config{
+		Root: t.TempDir(), State: filepath.Join(t.TempDir(), "state"), Name: "overlord",
+	}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}

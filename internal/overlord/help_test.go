@@ -81,6 +81,7 @@ func (l *logBuffer) await(t *testing.T, text string) {
 // freshConfig returns the configuration of an overlord that has never run. All its ports are on loopback.
 func freshConfig(t *testing.T) settings.Config {
 	return settings.Config{
+		Root:  t.TempDir(),
 		State: filepath.Join(t.TempDir(), "state"), Name: "overlord", Listen: "127.0.0.1:0",
 		Provision: settings.ProvisionConfig{Listen: "127.0.0.1:0"},
 	}
@@ -95,6 +96,7 @@ type idle struct {
 
 func openIdle(t *testing.T, cfg settings.Config) *idle {
 	t.Helper()
+	cfg.Root = t.TempDir()
 	cfg, err := cfg.WithDefaults()
 	must(t, err)
 	o := new(idle)

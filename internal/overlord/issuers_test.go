@@ -19,7 +19,9 @@ import (
 // its directory lacks. Who removes them all, because a key was stolen, is rid of them.
 func TestIssuersAreInTheStore(t *testing.T) {
 	t.Parallel()
-	cfg, err := settings.Config{State: filepath.Join(t.TempDir(), "dc1"), Name: "dc1", Listen: "127.0.0.1:0"}.WithDefaults()
+	cfg, err := settings.Config{
+		Root: t.TempDir(), State: filepath.Join(t.TempDir(), "dc1"), Name: "dc1", Listen: "127.0.0.1:0",
+	}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}

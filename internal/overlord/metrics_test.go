@@ -81,7 +81,10 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	var agent sync.WaitGroup
-	cfg := minion.Config{Name: "m1", State: filepath.Join(t.TempDir(), "m"), Overlords: []string{address}, Pin: o.Keys.Pin()}
+	cfg := minion.Config{
+		Name: "m1", State: filepath.Join(t.TempDir(), "m"), Overlords: []string{address}, Pin: o.Keys.Pin(),
+		Root: t.TempDir(), Inventory: new(false),
+	}
 	t.Cleanup(agent.Wait)
 	moves("minions minions_connected handshakes_answered_total handshakes_total audit_records", func() { agent.Go(func() { minion.Run(t.Context(), cfg, nil) }) })
 

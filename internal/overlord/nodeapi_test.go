@@ -21,7 +21,10 @@ import (
 // tokens too, and the log says who was denied.
 func TestNodesAndPolicy(t *testing.T) {
 	t.Parallel()
-	cfg, err := settings.Config{State: filepath.Join(t.TempDir(), "state"), Name: "overlord", Provision: settings.ProvisionConfig{Enabled: true}}.WithDefaults()
+	cfg, err := settings.Config{
+		Root: t.TempDir(), State: filepath.Join(t.TempDir(), "state"), Name: "overlord",
+		Provision: settings.ProvisionConfig{Enabled: true},
+	}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +99,10 @@ func TestNodesAndPolicy(t *testing.T) {
 // a certificate.
 func TestNodeNamesAreNobodysElse(t *testing.T) {
 	t.Parallel()
-	cfg, err := settings.Config{State: filepath.Join(t.TempDir(), "state"), Name: "n0001", Provision: settings.ProvisionConfig{Enabled: true}}.WithDefaults()
+	cfg, err := settings.Config{
+		Root: t.TempDir(), State: filepath.Join(t.TempDir(), "state"), Name: "n0001",
+		Provision: settings.ProvisionConfig{Enabled: true},
+	}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}

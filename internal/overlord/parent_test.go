@@ -98,6 +98,10 @@ func startedAt(t testing.TB, cfg settings.Config, listen string) (o *Overlord, s
 	if cfg.Listen = listen; cfg.State == "" {
 		cfg.State = filepath.Join(t.TempDir(), cfg.Name)
 	}
+	cfg.Root = t.TempDir()
+	if cfg.Parent != "" {
+		cfg.Inventory = new(false) // It would scan the real host.
+	}
 	cfg, err := cfg.WithDefaults()
 	if err != nil {
 		t.Fatal(err)

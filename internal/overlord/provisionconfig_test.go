@@ -57,7 +57,10 @@ func TestProvisionStatedirIsNotTheState(t *testing.T) {
 		}
 	}
 	// The daemon looks itself, too: the configuration may have been checked before a link was made.
-	cfg := settings.Config{State: state, Name: "x", Listen: "127.0.0.1:0", Provision: settings.ProvisionConfig{Enabled: true, Statedir: filepath.Dir(state)}}
+	cfg := settings.Config{
+		Root: t.TempDir(), State: state, Name: "x", Listen: "127.0.0.1:0",
+		Provision: settings.ProvisionConfig{Enabled: true, Statedir: filepath.Dir(state)},
+	}
 	if err := Run(t.Context(), cfg, nil); err == nil || !strings.Contains(err.Error(), "contains it") {
 		t.Errorf("the overlord starts: %v", err)
 	}

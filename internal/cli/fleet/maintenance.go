@@ -226,11 +226,11 @@ func (m *maintaining) listAtOverlord(ctx context.Context, cmd *cobra.Command, co
 
 // runHere works on the agent of this machine, without an overlord.
 func (m *maintaining) runHere() error {
-	cfg, _, err := cli.LoadConfig("", minion.DefaultConfig, minion.LoadConfig)
+	cfg, _, err := cli.LoadConfig("", m.a.HostPath(minion.DefaultConfig), minion.LoadConfig)
 	if err != nil {
 		return err
 	}
-	state := cmp.Or(m.a.DaemonState(), cfg.State, minion.DefaultState)
+	state := cmp.Or(m.a.DaemonState(), cfg.State, m.a.HostPath(minion.DefaultState))
 	own, err := agent.OpenMaintenance(state)
 	if err != nil {
 		return err

@@ -103,7 +103,7 @@ do not match are not in the answer.`,
 	fl.StringVar(&c.filter, "filter", "", "call only machines whose facts match all terms of `EXPR`")
 	fl.StringVar(&c.filterOr, "filteror", "", "call only machines whose facts match at least one term of `EXPR`")
 	markSelectors(fl, "filter", "filteror")
-	fl.StringVar(&c.forced, "async-methods", funcForced, "read force_async from `FILE`")
+	fl.StringVar(&c.forced, "async-methods", c.a.HostPath(funcForced), "read force_async from `FILE`")
 	if err := fl.MarkHidden("async-methods"); err != nil {
 		panic(err) // a bug: the flag does not exist
 	}

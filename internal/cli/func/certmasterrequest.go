@@ -39,7 +39,7 @@ scripts that enrol a machine before its agent starts.`,
 	cmd.Flags().StringVar(&hostname, "hostname", "", "`NAME` to ask for (default: name in the configuration, or the host name)")
 	cmd.Flags().StringVar(&file, "config", "", "configuration `FILE` (default /etc/dominion/minion.yaml)")
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
-		cfg, _, err := cli.LoadConfig(file, minion.DefaultConfig, minion.LoadConfig)
+		cfg, _, err := cli.LoadConfig(file, a.HostPath(minion.DefaultConfig), minion.LoadConfig)
 		if err == nil {
 			err = a.request(ctx, cfg, hostname)
 		}

@@ -179,12 +179,12 @@ func (c *funcCheck) clock(who string, there time.Time) {
 }
 
 func (c *funcCheck) checkAgent(ctx context.Context) {
-	cfg, err := minion.LoadConfig(minion.DefaultConfig)
+	cfg, err := minion.LoadConfig(c.a.HostPath(minion.DefaultConfig))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.reportProblem("%v", err)
 	}
 	state := c.agent
-	for _, other := range []string{cfg.State, minion.DefaultState} {
+	for _, other := range []string{cfg.State, c.a.HostPath(minion.DefaultState)} {
 		state = cmp.Or(state, other)
 	}
 	if _, err := os.ReadDir(state); err != nil {

@@ -65,7 +65,7 @@ It stays in the foreground. dominion-minion.service starts the agent at boot.`,
 
 // aboutMinion prints the local agent's modules. If all is set, it adds configuration, ACLs and facts.
 func (a *app) aboutMinion(ctx context.Context, f *host.MinionFlags, all bool) error {
-	cfg, path, err := cli.LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
+	cfg, path, err := cli.LoadConfig(f.Config, a.HostPath(minion.DefaultConfig), minion.LoadConfig)
 	if err != nil {
 		return err
 	}

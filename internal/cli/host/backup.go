@@ -103,15 +103,16 @@ To restore a backup (disaster recovery), see: dominion help backups`,
 // findBackupState completes the paths by which a backup finds its overlord.
 func (a *app) findBackupState(opt *backuparchive.Options) error {
 	opt.State, opt.Config, opt.Version = absolute(a.DaemonState()), absolute(opt.Config), a.Program.Version
+	opt.Root = a.Program.Root
 	if opt.State == "" && opt.Config != "" {
 		cfg, err := settings.LoadConfig(opt.Config)
 		if err != nil {
 			return cli.BadConfig(err)
 		}
-		opt.State = absolute(cmp.Or(cfg.State, settings.DefaultState))
+		opt.State = absolute(cmp.Or(cfg.State, a.HostPath(settings.DefaultState)))
 	}
 	if opt.State == "" {
-		opt.State = backuparchive.StateOfDefaultConfig()
+		opt.State = backuparchive.StateOfDefaultConfig(opt.Root)
 	}
 	return nil
 }

@@ -51,10 +51,10 @@ would keep this release from starting on it; see dominion store upgrade.`,
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, files []string) error {
 		usual := len(files) == 0
 		if usual {
-			files = []string{settings.DefaultConfig, minion.DefaultConfig}
+			files = []string{a.HostPath(settings.DefaultConfig), a.HostPath(minion.DefaultConfig)}
 			// An overlord without a configuration file still has a store and a policy.
-			lone := filepath.Join(cmp.Or(a.DaemonState(), settings.DefaultState), statedir.Policy)
-			if _, err := os.Stat(settings.DefaultConfig); errors.Is(err, fs.ErrNotExist) && kind == "" {
+			lone := filepath.Join(cmp.Or(a.DaemonState(), a.HostPath(settings.DefaultState)), statedir.Policy)
+			if _, err := os.Stat(a.HostPath(settings.DefaultConfig)); errors.Is(err, fs.ErrNotExist) && kind == "" {
 				if err := a.checkStoreUpgrade(ctx, settings.Config{}); err != nil {
 					return err
 				}
@@ -106,6 +106,7 @@ func (a *app) checkConfig(ctx context.Context, kind, file string) error {
 		if err = cmp.Or(err, cfg.Misread); err != nil {
 			return cli.BadConfig(err)
 		}
+		cfg.Root = a.Program.Root
 		if err := cmp.Or(cfg.Check(), cli.CheckLoginFile("proxy_login_file", cfg.ProxyLoginFile)); err != nil {
 			return cli.BadConfig(config.Locate(file, err))
 		}

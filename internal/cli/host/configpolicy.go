@@ -29,7 +29,7 @@ func (a *app) checkOverlordPolicy(ctx context.Context, file string, cfg settings
 		return a.showPolicyWarnings(file, nil, err)
 	}
 	warnings = append(warnings, cfg.SSO.FindMistakes()...)
-	state := cmp.Or(cfg.State, settings.DefaultState)
+	state := cmp.Or(cfg.State, a.HostPath(settings.DefaultState))
 	p, err := minion.LoadPolicy(cmp.Or(cfg.Policy, filepath.Join(state, statedir.Policy)))
 	if p == nil && err == nil && cfg.Policy != "" {
 		warnings = append(warnings, "the overlord would not start, because the policy file "+
@@ -40,7 +40,7 @@ func (a *app) checkOverlordPolicy(ctx context.Context, file string, cfg settings
 	}
 	if p != nil {
 		var unknown []string
-		dir, offered := cmp.Or(cfg.ModulesDir, site.DefaultDir), offeredMethods(ctx, state)
+		dir, offered := cmp.Or(cfg.ModulesDir, a.HostPath(site.DefaultDir)), offeredMethods(ctx, state)
 		unknown, err = minion.UnknownMethods(p, dir, offered)
 		modules := site.Names(dir)
 		for _, s := range offered {
@@ -92,7 +92,9 @@ func (a *app) checkPolicyFile(ctx context.Context, file string) error {
 	} else if p == nil {
 		return cmp.Or(err, errors.New("file not found: "+file))
 	}
-	cfg, _, _ := cli.LoadConfig("", settings.DefaultConfig, settings.LoadConfig) // Without it, the defaults count.
+	// Without the file, the defaults count.
+	cfg, _, _ := cli.LoadConfig("", a.HostPath(settings.DefaultConfig), settings.LoadConfig)
+	cfg.Root = a.Program.Root
 	cfg.State, cfg.Policy = cmp.Or(a.DaemonState(), cfg.State), file
 	return a.checkOverlordPolicy(ctx, file, cfg)
 }

@@ -49,7 +49,7 @@ a login. To see why a check fails, and all other problems, run: dominion status`
 		if wantsReady {
 			path = serving.PathReady
 		}
-		state := cmp.Or(a.DaemonState(), backuparchive.StateOfDefaultConfig())
+		state := cmp.Or(a.DaemonState(), backuparchive.StateOfDefaultConfig(a.Program.Root))
 
 		ctx, stop := context.WithTimeoutCause(ctx, healthTimeout, errors.New("timeout after 20s"))
 		defer stop()

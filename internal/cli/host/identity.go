@@ -34,11 +34,11 @@ enrols the machine again:
   sudo dominion minion reset`,
 		Args: cli.Args(0, 0, "flags only"),
 		RunE: a.Action(func(context.Context, *cobra.Command, []string) error {
-			cfg, _, err := cli.LoadConfig("", minion.DefaultConfig, minion.LoadConfig)
+			cfg, _, err := cli.LoadConfig("", a.HostPath(minion.DefaultConfig), minion.LoadConfig)
 			if err != nil {
 				return err
 			}
-			state := cmp.Or(a.DaemonState(), cfg.State, minion.DefaultState)
+			state := cmp.Or(a.DaemonState(), cfg.State, a.HostPath(minion.DefaultState))
 			if err := os.RemoveAll(filepath.Join(state, install.AttemptFile)); err != nil {
 				return err
 			}

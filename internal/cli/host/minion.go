@@ -75,7 +75,8 @@ func StartMinion(ctx context.Context, a *cli.App, f *MinionFlags) error {
 		return runAsInit()
 	}
 	load := func(locate func(string) string) (minion.Config, error) {
-		cfg, path, err := cli.LoadConfig(f.Config, minion.DefaultConfig, func(path string) (minion.Config, error) {
+		usual := a.HostPath(minion.DefaultConfig)
+		cfg, path, err := cli.LoadConfig(f.Config, usual, func(path string) (minion.Config, error) {
 			return minion.LoadConfig(locate(path))
 		})
 		if cfg.File = absolute(path); err != nil {
@@ -115,6 +116,7 @@ func MinionConfig(a *cli.App, cfg *minion.Config, f *MinionFlags) error {
 			*to = v
 		}
 	}
+	cfg.Root = a.Program.Root
 	set(&cfg.State, a.DaemonState())
 	set(&cfg.Name, f.Name)
 	set(&cfg.Pin, f.pin)

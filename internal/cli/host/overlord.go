@@ -74,7 +74,7 @@ stops the overlord at once.`,
 		if os.Getpid() == 1 {
 			return runAsInit()
 		}
-		cfg, path, err := cli.LoadConfig(f.config, settings.DefaultConfig, settings.LoadConfig)
+		cfg, path, err := cli.LoadConfig(f.config, a.HostPath(settings.DefaultConfig), settings.LoadConfig)
 		if err != nil {
 			return err
 		}
@@ -137,6 +137,7 @@ func (a *app) overlordConfig(cfg *settings.Config, f *overlordFlags) {
 			*to = v
 		}
 	}
+	cfg.Root = a.Program.Root
 	set(&cfg.State, a.DaemonState())
 	set(&cfg.Name, f.name)
 	set(&cfg.Listen, f.listen)
@@ -186,6 +187,7 @@ func (a *app) checkOverlordConfig(ctx context.Context, file string) error {
 	if err != nil {
 		return cli.BadConfig(err)
 	}
+	cfg.Root = a.Program.Root
 	if err := cmp.Or(cfg.Check(), cli.CheckLoginFile("parent_proxy_login_file", cfg.ParentProxyLoginFile)); err != nil {
 		return cli.BadConfig(config.Locate(file, err))
 	}

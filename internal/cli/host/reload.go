@@ -129,7 +129,7 @@ func (a *app) findDaemons(ctx context.Context, words []string) (pids []int, err 
 		}
 		return pid
 	}
-	state := cmp.Or(a.DaemonState(), settings.DefaultState)
+	state := cmp.Or(a.DaemonState(), a.HostPath(settings.DefaultState))
 	if pid := mainPID("dominion-overlord.service"); pid > 0 {
 		pids = append(pids, pid)
 	} else if conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(state, statedir.Socket)); err == nil {

@@ -39,7 +39,7 @@ host. The overlord of the earlier release may still be running.`,
 		Args: cli.Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
-		cfg, _, err := cli.LoadConfig(file, settings.DefaultConfig, settings.LoadConfig)
+		cfg, _, err := cli.LoadConfig(file, a.HostPath(settings.DefaultConfig), settings.LoadConfig)
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ host. The overlord of the earlier release may still be running.`,
 			}
 			cfg.Store = url
 		}
-		cfg.State = cmp.Or(a.DaemonState(), cfg.State, settings.DefaultState)
+		cfg.State = cmp.Or(a.DaemonState(), cfg.State, a.HostPath(settings.DefaultState))
 		return a.upgradeStore(ctx, cfg, yes)
 	})
 	fl := cmd.Flags()
@@ -81,7 +81,7 @@ func (a *app) upgradeStore(ctx context.Context, cfg settings.Config, yes bool) e
 
 // checkStoreUpgrade fails if the overlord of cfg has a store on which this program would not start.
 func (a *app) checkStoreUpgrade(ctx context.Context, cfg settings.Config) error {
-	cfg.State = cmp.Or(a.DaemonState(), cfg.State, settings.DefaultState)
+	cfg.State = cmp.Or(a.DaemonState(), cfg.State, a.HostPath(settings.DefaultState))
 	if !storage.HasStore(cfg) {
 		return nil
 	}

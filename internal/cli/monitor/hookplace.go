@@ -72,8 +72,8 @@ func (h *hooks) findPlace(ctx context.Context) (*hookPlace, error) {
 		return nil, cli.Usagef("--config is for the overlord's host; it cannot be used with --overlord or --context")
 	}
 	e := h.a.Endpoint()
-	_, noConfig := os.Stat(settings.DefaultConfig)
-	_, noState := os.Stat(settings.DefaultState)
+	_, noConfig := os.Stat(h.a.HostPath(settings.DefaultConfig))
+	_, noState := os.Stat(h.a.HostPath(settings.DefaultState))
 	named, host := h.config != "" || e.State != "", noConfig == nil || noState == nil
 	if named && h.a.Overlord == "" && h.a.Context == "" || e == (client.Endpoint{}) && host && os.Geteuid() == 0 {
 		return h.openHost(ctx, e.State)
@@ -101,15 +101,15 @@ func (h *hooks) findPlace(ctx context.Context) (*hookPlace, error) {
 
 // openHost finds the files of this host, and the overlord that reads them if it runs.
 func (h *hooks) openHost(ctx context.Context, state string) (*hookPlace, error) {
-	cfg, _, err := cli.LoadConfig(h.config, settings.DefaultConfig, settings.LoadConfig)
+	cfg, _, err := cli.LoadConfig(h.config, h.a.HostPath(settings.DefaultConfig), settings.LoadConfig)
 	if err != nil {
 		return nil, err
 	}
-	p, dir := new(hookPlace), filepath.Clean(cmp.Or(cfg.Hooks.Dir, hook.DefaultDir))
+	p, dir := new(hookPlace), filepath.Clean(cmp.Or(cfg.Hooks.Dir, h.a.HostPath(hook.DefaultDir)))
 	if p.site, err = cfg.Hooks.Site(); err != nil {
 		return nil, cli.Usagef("%v", err)
 	}
-	conn, err := client.Dial(ctx, client.Endpoint{State: cmp.Or(state, cfg.State, settings.DefaultState)})
+	conn, err := client.Dial(ctx, client.Endpoint{State: cmp.Or(state, cfg.State, h.a.HostPath(settings.DefaultState))})
 	if err != nil {
 		return nil, err
 	}

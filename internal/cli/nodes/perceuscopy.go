@@ -80,11 +80,11 @@ func (s *siteImport) copyEtc(ctx context.Context) error {
 		return nil
 	}
 
-	if s.conn != nil && s.target.HasLostEtc(etc) {
+	if s.conn != nil && s.target.HasLostEtc(s.a.HostPath(etc)) {
 		s.reportGap(s.inputs.FindUsers(etc), "files", etc, didDiffer, "the earlier copy is lost, with what scripts "+
 			"have recorded in it, such as which nodes they have installed")
 	}
-	outcomes, stale, err := s.target.CopyEtc(ctx, etc, plan.Files)
+	outcomes, stale, err := s.target.CopyEtc(ctx, s.a.HostPath(etc), plan.Files)
 	if err != nil {
 		return err
 	}

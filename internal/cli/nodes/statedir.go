@@ -33,12 +33,13 @@ func (f *statedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 		return p.GetProvision().GetStatedir(), nil
 	}
 	state := a.StateDir()
-	c, err := settings.LoadConfig(settings.DefaultConfig)
+	c, err := settings.LoadConfig(a.HostPath(settings.DefaultConfig))
+	configured := cmp.Or(c.State, a.HostPath(settings.DefaultState))
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 	case err != nil:
 		return "", err
-	case filepath.Clean(cmp.Or(c.State, settings.DefaultState)) == filepath.Clean(state) && c.Provision.Statedir != "":
+	case filepath.Clean(configured) == filepath.Clean(state) && c.Provision.Statedir != "":
 		return c.Provision.Statedir, nil
 	}
 	return filepath.Join(state, "perceus"), nil

@@ -73,7 +73,7 @@ that was written for Func.`, maxModule>>10),
 		}
 		return map[string]any{"name": name, "content": module.Bytes(b), "digest": site.DigestOf(b)}, nil
 	})
-	cmd.Flags().StringVar(&dir, "dir", site.DefaultDir, "local `DIR` that contains NAME")
+	cmd.Flags().StringVar(&dir, "dir", a.HostPath(site.DefaultDir), "local `DIR` that contains NAME")
 	cmd.Flags().StringVar(&name, "name", "", "`NAME` of the module (default: the file's name)")
 	return cmd
 }

@@ -207,7 +207,7 @@ func newConfigWithoutHooks(t *testing.T) settings.Config {
 // startProbedAgent runs an agent whose systemd is played by read, until the test ends.
 func startProbedAgent(t *testing.T, f *fleettest.Fleet, cfg minion.Config, read prober.Reader) {
 	t.Helper()
-	cfg.State, cfg.ModulesDir, cfg.Pin, cfg.Overlords = t.TempDir()+"/m", t.TempDir(), f.Pin, []string{f.Address}
+	cfg.State, cfg.Root, cfg.Pin, cfg.Overlords = t.TempDir()+"/m", t.TempDir(), f.Pin, []string{f.Address}
 	cfg.Confd.Listen = "127.0.0.1:0"
 	if cfg.Inventory == nil {
 		cfg.Inventory = new(false)

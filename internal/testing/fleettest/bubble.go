@@ -57,9 +57,6 @@ func (b *Bubble) Start(cfg settings.Config) *Fleet {
 	cfg.State = cmp.Or(cfg.State, filepath.Join(b.Dir, cmp.Or(cfg.Name, "overlord")))
 	host := b.Host(cfg.State)
 	cfg.Listen = cmp.Or(cfg.Listen, host.Address(51235))
-	if cfg.Parent != "" {
-		cfg.Inventory = cmp.Or(cfg.Inventory, new(false)) // It would scan the real host, for seconds.
-	}
 	return startOn(b.t, host, cfg)
 }
 

@@ -87,7 +87,11 @@ func startOn(t testing.TB, host *Host, cfg settings.Config) *Fleet {
 		cfg.State = filepath.Join(t.TempDir(), "overlord")
 	}
 	cfg.Name = cmp.Or(cfg.Name, "overlord")
+	cfg.Root = t.TempDir()
 	cfg.Blobs.KeepFree = cmp.Or(cfg.Blobs.KeepFree, 64<<20) // A developer's disk often has less than a tenth free.
+	if cfg.Parent != "" {
+		cfg.Inventory = cmp.Or(cfg.Inventory, new(false)) // It would scan the real host, for seconds.
+	}
 	if cfg.Listen == "" {
 		cfg.Listen = freeport.Address(t, "tcp")
 	}
@@ -204,10 +208,11 @@ func (f *Fleet) Enrol(name string, cfg minion.Config) *Minion {
 		cfg.State = filepath.Join(f.T.TempDir(), name)
 	}
 	cfg.Name, cfg.Pin = name, f.Pin
+	cfg.Root = f.cfg.Root
 	// Its reports would use up the faults that tests inject.
 	cfg.Inventory = cmp.Or(cfg.Inventory, new(false))
 	cfg.Confd.Listen = cmp.Or(cfg.Confd.Listen, "127.0.0.1:0")                     // many fleets cannot share port 1814
-	cfg.ModulesDir = cmp.Or(cfg.ModulesDir, filepath.Join(cfg.State, "modules.d")) // not the host's own; it need not exist
+	cfg.ModulesDir = cmp.Or(cfg.ModulesDir, filepath.Join(cfg.State, "modules.d")) // it need not exist
 	if len(cfg.Overlords) == 0 && cfg.Listen == "" {
 		cfg.Overlords = []string{f.Address}
 	}

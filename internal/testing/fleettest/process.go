@@ -105,7 +105,7 @@ func (p *overlordPart) run(ctx context.Context) error {
 	go tuning.RareCollections(ctx)
 	go tuning.ReturnIdleMemory(ctx)
 	cfg := settings.Config{
-		State: p.State, Name: p.Name, Listen: p.Listen, Parent: p.Parent, Pin: p.Pin, Token: p.Token,
+		State: p.State, Root: p.State, Name: p.Name, Listen: p.Listen, Parent: p.Parent, Pin: p.Pin, Token: p.Token,
 		Ready: func(address string) { fmt.Println("ready", address) },
 	}
 	if p.Autosign != "" {

@@ -11,7 +11,6 @@ import (
 
 	"dominion/internal/minion"
 	"dominion/internal/overlord/shared/settings"
-	"dominion/internal/sys/hook"
 	"dominion/internal/testing/fleettest"
 )
 
@@ -47,9 +46,7 @@ func newSite(t *testing.T, b *fleettest.Bubble, name, autosign string) *site {
 	cfg.Name, cfg.State, cfg.File = name, s.path("overlord"), file
 	cfg.Autosign = []settings.AutosignRule{{Names: autosign}}
 	cfg.Reload, cfg.Reread = s.reloads, func() (settings.Config, error) { return *s.Settings(), nil }
-	if !fleettest.Exists(hook.DefaultDir) {
-		cfg.Hooks.Dir = "" // Checking a folder each second would double the cost of idle time.
-	}
+	cfg.Hooks.Dir = "" // Checking a folder that exists would double the cost of idle time.
 	s.config = cfg
 
 	s.root = &user{site: s, host: b.Host(s.config.State), home: s.makeDir("home-root"), state: s.config.State}

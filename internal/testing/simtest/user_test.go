@@ -49,6 +49,7 @@ func (u *user) start(line string, more ...string) *command {
 	c := &command{t: t, line: "dominion " + strings.Join(words, " "), done: make(chan struct{})}
 	env := map[string]string{"DOMINION_STATE": u.state, "DOMINION_CONTEXT": u.login}
 	program, free := newProgram()
+	program.Root = u.site.path("host")
 	app := cli.NewApp(program, null, null, null, func(name string) string { return env[name] })
 	app.Stdout, app.Stderr = bufio.NewWriter(&c.out), &c.err
 

@@ -47,7 +47,7 @@ func (hk *Keeper) Part() core.Part { return core.Part{Run: hk.Run, Notices: hk.L
 
 // Prepare sets Runner from the configuration, and warns of stray programs.
 func (hk *Keeper) Prepare() {
-	hk.Runner = hook.New(cmp.Or(hk.Config.Hooks.Dir, hook.DefaultDir), hk.Log)
+	hk.Runner = hook.New(cmp.Or(hk.Config.Hooks.Dir, hk.Config.Root+hook.DefaultDir), hk.Log)
 	hk.Runner.Must = hk.Config.Hooks.Dir != ""
 	if state, err := filepath.Abs(hk.Config.State); err == nil {
 		hk.Runner.Env = []string{"DOMINION_STATE=" + state} // so that dominion, called by a hook, finds this overlord

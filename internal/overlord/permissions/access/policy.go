@@ -77,7 +77,8 @@ func (ac *Control) OwnPolicy() *policy.Policy { return ac.policy.Load() }
 // ListWarnings describes the methods and groups of a policy that neither this overlord nor its machines know. The
 // policy is the one in force, or comes from BindPolicy.
 func (ac *Control) ListWarnings(p *policy.Policy) []string {
-	unknown := p.Unknown(ac.methods.Schemas(), site.Names(cmp.Or(ac.Config.ModulesDir, site.DefaultDir)))
+	modulesDir := cmp.Or(ac.Config.ModulesDir, ac.Config.Root+site.DefaultDir)
+	unknown := p.Unknown(ac.methods.Schemas(), site.Names(modulesDir))
 	return append(unknown, p.UnknownGroups()...)
 }
 

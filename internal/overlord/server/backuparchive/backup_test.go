@@ -110,6 +110,7 @@ func quiet(int64, int64, string) {}
 
 func (h *host) backUp(opt backuparchive.Options) (*backuparchive.Made, error) {
 	opt.State, opt.Progress, opt.Note = h.State, quiet, h.t.Logf
+	opt.Root = h.Settings().Root
 	return backuparchive.Make(h.t.Context(), opt)
 }
 

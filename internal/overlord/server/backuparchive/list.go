@@ -131,11 +131,11 @@ func namedPaths(cfg settings.Config, places backupstatus.Places) []string {
 // usualPaths returns the folders that count without being named, if they exist. nodes is as in lister.
 func usualPaths(cfg settings.Config, config, nodes string) []string {
 	paths := []string{
-		cmp.Or(cfg.Hooks.Dir, hook.DefaultDir), cmp.Or(cfg.Groups.Dir, groupsource.DefaultDir),
-		cmp.Or(cfg.ModulesDir, site.DefaultDir),
+		cmp.Or(cfg.Hooks.Dir, cfg.Root+hook.DefaultDir), cmp.Or(cfg.Groups.Dir, cfg.Root+groupsource.DefaultDir),
+		cmp.Or(cfg.ModulesDir, cfg.Root+site.DefaultDir),
 	}
 	if _, err := os.Lstat(filepath.Join(nodes, nodescript.EtcMark)); err == nil {
-		paths = append(paths, nodescript.EtcDir)
+		paths = append(paths, cfg.Root+nodescript.EtcDir)
 	}
 	if config == settings.DefaultConfig {
 		for _, unit := range []string{"dominion-overlord.service", "dominion-backup.service", backupstatus.Timer} {

@@ -34,6 +34,7 @@ type Options struct {
 	File       string          // It is the archive's absolute path. Empty means the next daily one.
 	Output     io.Writer       // Output gets the archive if it is set. File then only names it in messages.
 	Recipients []age.Recipient // They add to the keys of the configuration. With any, the archive is encrypted.
+	Root       string          // Root is as in settings.Config.
 	Capsules   bool
 	Version    string                           // It is the version of this program.
 	Progress   snapshot.Progress                // Required.
@@ -201,9 +202,9 @@ func (mk *maker) findPlaces() error {
 	if mk.Config != "" {
 		p.Config = mk.Config
 	}
-	if p.Config == "" && !recorded && StateOfDefaultConfig() == mk.State {
-		if _, err := os.Stat(settings.DefaultConfig); err == nil {
-			p.Config = settings.DefaultConfig
+	if p.Config == "" && !recorded && StateOfDefaultConfig(mk.Root) == mk.State {
+		if _, err := os.Stat(mk.Root + settings.DefaultConfig); err == nil {
+			p.Config = mk.Root + settings.DefaultConfig
 		}
 	}
 	if p.Config != "" {
@@ -222,16 +223,18 @@ func (mk *maker) findPlaces() error {
 			delete(p.StoreFiles, parameter)
 		}
 	}
+	mk.cfg.Root = mk.Root
 	mk.places, mk.cfg.State, mk.cfg.Store = p, mk.State, pgurl.WithFiles(p.Store, p.StoreFiles)
 	return nil
 }
 
-// StateOfDefaultConfig returns the state directory of the overlord that the service runs.
-func StateOfDefaultConfig() string {
-	if cfg, err := settings.LoadConfig(settings.DefaultConfig); err == nil && cfg.State != "" {
+// StateOfDefaultConfig returns the state directory of the overlord that the service runs. root is as in
+// settings.Config.
+func StateOfDefaultConfig(root string) string {
+	if cfg, err := settings.LoadConfig(root + settings.DefaultConfig); err == nil && cfg.State != "" {
 		return backupstatus.Places{}.Abs(cfg.State)
 	}
-	return settings.DefaultState
+	return root + settings.DefaultState
 }
 
 // tag tells this overlord on this host from all others that may write to one folder.

@@ -139,7 +139,7 @@ func TestSubOverlordKeepsListsFromBelowForItsParent(t *testing.T) {
 	withSite(t, func(t *testing.T, o *site) {
 		// The agent does not run, so it dials nobody.
 		up, err := minion.NewEmbedded(minion.Embed{
-			Name: "dc1", State: filepath.Join(t.TempDir(), "agent"), ModulesDir: t.TempDir(), Parent: "top",
+			Name: "dc1", State: filepath.Join(t.TempDir(), "agent"), Root: t.TempDir(), Parent: "top",
 			Addresses: []string{"127.0.0.1:1"}, Trust: o.Trust, Certificate: o.Keys.Server.Load,
 			Key: o.Keys.Server.Load().PrivateKey.(*ecdsa.PrivateKey),
 		})

@@ -99,7 +99,9 @@ func freshHost(t *testing.T) *testHost {
 	dir, err := pki.OpenDir(filepath.Join(t.TempDir(), "state"))
 	must(t, err)
 	t.Cleanup(func() { dir.Close() })
-	cfg := settings.Config{State: dir.Path(), Name: overlordID.Name, Listen: "127.0.0.1:0"}
+	cfg := settings.Config{
+		Root: t.TempDir(), State: dir.Path(), Name: overlordID.Name, Listen: "127.0.0.1:0",
+	}
 	return hostOf(t, core.New(cfg, dir, slog.New(slog.DiscardHandler)))
 }
 

@@ -41,7 +41,7 @@ type Host struct {
 // New returns a Host. serve runs the session of a machine that has waited for the takeover.
 func New(co *core.Core, ac *access.Control, m *methods.Catalogue, serve func(*tls.Conn)) *Host {
 	hs := &Host{Core: co, access: ac, methods: m, serve: serve}
-	hs.admission.hooksDir = cmp.Or(co.Config.Hooks.Dir, hook.DefaultDir)
+	hs.admission.hooksDir = cmp.Or(co.Config.Hooks.Dir, co.Config.Root+hook.DefaultDir)
 	hs.NoteAdmission(co.Config)
 	return hs
 }

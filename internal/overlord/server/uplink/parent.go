@@ -126,8 +126,8 @@ func (l *Link) StartAgent(ctx context.Context, fromParent ...session.Route) erro
 		Host: parentHandler{l, fromParent}, Fleet: parentHandler{l: l},
 		Events: l.Events.ParentFeed(), Confd: l.Config.Confd, Terminal: l.Config.Terminal,
 		ModulesDir: l.Config.ModulesDir, ModulesPush: l.Config.ModulesPush, ModulesMemory: l.Config.ModulesMemory, Checks: l.Config.Checks, Version: l.Config.Version, Log: l.Log.With("part", "agent"),
-		KeepRoster: l.Rosters.Inherit,
-		Inventory:  l.Config.Inventory, OnRefused: func() { await.Notify(l.refused) }, Dialer: l.Config.ParentDialer(),
+		KeepRoster: l.Rosters.Inherit, Root: l.Config.Root,
+		Inventory: l.Config.Inventory, OnRefused: func() { await.Notify(l.refused) }, Dialer: l.Config.ParentDialer(),
 	})
 	if err != nil {
 		return err

@@ -267,7 +267,9 @@ type sub struct {
 func newSub(t *testing.T) *sub {
 	t.Helper()
 	s := &sub{t: t, top: newParent(t)}
-	cfg := settings.Config{State: filepath.Join(t.TempDir(), "mid"), Name: "mid", ModulesDir: t.TempDir()}
+	cfg := settings.Config{
+		Root: t.TempDir(), State: filepath.Join(t.TempDir(), "mid"), Name: "mid", ModulesDir: t.TempDir(),
+	}
 	cfg.Confd.Listen = "127.0.0.1:0"
 	log := slog.New(slog.NewTextHandler(s, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	co := core.New(must(cfg.WithDefaults()), must(pki.OpenDir(cfg.State)), log)

@@ -51,7 +51,7 @@ func OpenAt(t testing.TB, state string, log *slog.Logger) (co *core.Core, shut f
 
 func open(t testing.TB, state string, log *slog.Logger, faults *faulttest.Faults) (co *core.Core, shut func()) {
 	t.Helper()
-	cfg, err := settings.Config{State: state, Name: "overlord"}.WithDefaults()
+	cfg, err := settings.Config{State: state, Root: t.TempDir(), Name: "overlord"}.WithDefaults()
 	must(t, err)
 	dir, err := pki.OpenDir(state)
 	must(t, err)

@@ -176,6 +176,8 @@ type Config struct {
 	Token string `yaml:"-"`
 	// File is the path that the configuration was read from, or empty.
 	File string `yaml:"-"`
+	// Root goes before the default directories. Tests set it, so that they use none of the host's.
+	Root string `yaml:"-"`
 	// InContainer reports whether the process runs in the overlord's container image.
 	InContainer bool `yaml:"-"`
 	// Version of the program, shown to clients. Empty: "devel".
@@ -267,7 +269,7 @@ func (c Config) Check() error {
 
 // WithDefaults validates the configuration and returns it with the defaults filled in.
 func (c Config) WithDefaults() (Config, error) {
-	c.State = cmp.Or(c.State, DefaultState)
+	c.State = cmp.Or(c.State, c.Root+DefaultState)
 	c.Listen = cmp.Or(c.Listen, ":"+DefaultPort)
 	c.LogLevel = cmp.Or(c.LogLevel, "info")
 	c.Grace = cmp.Or(c.Grace, Duration(30*time.Second))

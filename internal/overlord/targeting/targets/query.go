@@ -2,6 +2,7 @@
 package targets
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -36,7 +37,8 @@ type Resolver struct {
 func New(co *core.Core, ac *access.Control) *Resolver {
 	g := co.Config.Groups
 	sources := groupsource.New(groupsource.Options{
-		Dir: g.Dir, Life: time.Duration(g.Life), Timeout: time.Duration(g.Timeout),
+		Dir:  cmp.Or(g.Dir, co.Config.Root+groupsource.DefaultDir),
+		Life: time.Duration(g.Life), Timeout: time.Duration(g.Timeout),
 		IsMachine: func(name string) bool { return len(co.Directory.Last().Find(name)) > 0 },
 	})
 	return &Resolver{
