@@ -50,5 +50,8 @@ func migrate(ctx context.Context, file sqlite.File) error {
 	if err == nil {
 		err = store.AcceptUpgrade(ctx, meta.On(link.Raw()))
 	}
+	if err == nil { // Closing would leave the tables in the write-ahead log.
+		_, err = link.Raw().ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)")
+	}
 	return errors.Join(err, link.Close())
 }
