@@ -243,7 +243,11 @@ func checkCall(method string, words []string, byFlag bool) error {
 	return err
 }
 
-// parseCommand returns the first dominion command of a shell line with its flags parsed, or nil.
+// sharedRoot serves all calls of parseCommand. A tree of commands takes megabytes, and cobra never frees one.
+var sharedRoot = sync.OnceValue(func() *cobra.Command { return newApp().Root() })
+
+// parseCommand returns the first dominion command of a shell line with its flags parsed, or nil. The command is valid
+// until the next call.
 func parseCommand(line string) (*cobra.Command, error) {
 	args := shellWord.FindAllString(line, -1)
 	at := slices.Index(args, "dominion")
@@ -254,7 +258,7 @@ func parseCommand(line string) (*cobra.Command, error) {
 	if end := slices.IndexFunc(args, func(w string) bool { return strings.Contains("|;<>()", w) || w == "#" || w == "&&" || w == "&" }); end >= 0 {
 		args = args[:end]
 	}
-	root := newApp().Root()
+	root := sharedRoot()
 	if len(args) > 0 && slices.Contains(root.ValidArgs, args[0]) { // An older program has its own grammar.
 		return nil, nil
 	}
@@ -272,6 +276,7 @@ func parseCommand(line string) (*cobra.Command, error) {
 	}
 	c.InitDefaultHelpFlag()
 	c.InheritedFlags() // adds them to Flags
+	c.Flags().VisitAll(func(f *pflag.Flag) { f.Changed = false })
 	err = c.Flags().ParseAll(args, func(f *pflag.Flag, _ string) error {
 		f.Changed = true
 		typed := func(w string) bool {

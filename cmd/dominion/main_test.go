@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +34,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // With the default, the collector takes a quarter of the CPU time, also in the commands.
+
 	p := program()
 	p.Root = os.Getenv("HOST_ROOT")
 	run := func() { os.Exit(runProgram(context.Background(), p)) }
