@@ -187,6 +187,9 @@ func TestTextsNameRealPages(t *testing.T) {
 
 	named := regexp.MustCompile(`\bdocs/[\w/-]+\.md`)
 	for path, text := range texts {
+		if !strings.Contains(text, "docs/") { // The expression is slow.
+			continue
+		}
 		for _, page := range named.FindAllString(text, -1) {
 			if _, err := os.Stat(top + "/" + page); err != nil {
 				t.Errorf("%s names %s, which is not there", path, page)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,11 @@ import (
 
 // top is the repository.
 const top = "../../.."
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // The parsed files stay in use, so a collection frees little.
+	m.Run()
+}
 
 // parsed has a function for each root and mode, which parses the files once for all tests.
 var parsed sync.Map

@@ -101,6 +101,16 @@ func findNightPart(t test) string {
 	return "-"
 }
 
+// isInNightPart reports whether findNightPart returns target. It first asks only that part, which rules out most tests.
+func isInNightPart(t test, target string) bool {
+	for _, part := range nightParts {
+		if "night-"+part.name == target {
+			return part.matches(t.String()) && findNightPart(t) == target
+		}
+	}
+	return false
+}
+
 // A job is one process of a test binary. It runs one system test, or the unit tests of a package.
 type job struct {
 	binary
@@ -122,12 +132,17 @@ func (j job) title() string {
 
 // chooseBinary returns the binary in which a make target runs a test, and whether it runs the test at all.
 func chooseBinary(target string, t test) (binary, bool) {
-	b := binary{dir: t.dir(), race: !isExemptFromRace(t.String())}
 	if target == partnersTarget && usesPartner(t.String()) {
 		return binary{dir: t.dir()}, findNightPart(t) != "-" // The test's own part has the race detector.
 	}
-	if target != string(systemTier) {
-		return b, findNightPart(t) == target
+	isNight := target != string(systemTier)
+	if isNight && !isInNightPart(t, target) {
+		return binary{}, false
+	}
+
+	b := binary{dir: t.dir(), race: !isExemptFromRace(t.String())}
+	if isNight {
+		return b, true
 	}
 	b.race = b.race && slices.Contains(concurrentPackages, b.dir)
 	return b, t.tier == systemTier || t.tier == unitTier && b.race
