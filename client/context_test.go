@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"io/fs"
@@ -13,12 +14,16 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/sys/hostroot"
 	"dominion/internal/trust/pki"
 )
 
+// withoutHost returns a context in which Dial cannot find an overlord that runs on this host.
+func withoutHost(t *testing.T) context.Context { return hostroot.With(t.Context(), t.TempDir()) }
+
 func status(t *testing.T, e client.Endpoint) error {
 	t.Helper()
-	conn, err := client.Dial(t.Context(), e)
+	conn, err := client.Dial(withoutHost(t), e)
 	if err != nil {
 		return err
 	}
@@ -224,7 +229,7 @@ func TestDamagedContexts(t *testing.T) {
 			dir := contexts(t)
 			f.login(t, dir, "lab", "127.0.0.1:1", time.Now())
 			tt.spoil(t, filepath.Join(dir, "lab"))
-			_, err := client.Dial(t.Context(), client.Endpoint{Contexts: dir})
+			_, err := client.Dial(withoutHost(t), client.Endpoint{Contexts: dir})
 			if err == nil || !strings.Contains(err.Error(), tt.words) || !strings.Contains(err.Error(), "lab") {
 				t.Errorf("Dial = %v; want one about lab and %q", err, tt.words)
 			}
@@ -249,7 +254,7 @@ func TestLoginKeys(t *testing.T) {
 	if err != nil || second.Equal(first) {
 		t.Errorf("a new login took the old key (%v)", err)
 	}
-	conn, err := client.Dial(t.Context(), client.Endpoint{Contexts: dir})
+	conn, err := client.Dial(withoutHost(t), client.Endpoint{Contexts: dir})
 	if err != nil {
 		t.Fatalf("the old context does not work while a login is on its way: %v", err)
 	}

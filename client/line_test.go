@@ -201,7 +201,7 @@ func TestReconnectTLS(t *testing.T) {
 			f.order = func(n int) string { return map[bool]string{true: "lost"}[n == 1] }
 			dir := contexts(t)
 			f.login(t, dir, "prod", f.tls(t, f.overlord2(t)), time.Now())
-			conn, err := client.Dial(t.Context(), client.Endpoint{Contexts: dir})
+			conn, err := client.Dial(withoutHost(t), client.Endpoint{Contexts: dir})
 			if err != nil {
 				t.Fatal(err)
 			}

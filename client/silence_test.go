@@ -319,7 +319,7 @@ func TestSilentTLS(t *testing.T) {
 	r := newRelay(t, f.tls(t, f.overlord2(t)))
 	dir := contexts(t)
 	f.login(t, dir, "prod", r.addr, time.Now())
-	conn, err := client.Dial(t.Context(), client.Endpoint{Contexts: dir})
+	conn, err := client.Dial(withoutHost(t), client.Endpoint{Contexts: dir})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func (b *tab) checkTables(name string) {
 func checkTablesWithLongNames(t *testing.T) {
 	const name = "mail01.production.frankfurt1.datacentre.example.org"
 	f := fleettest.Start(t, newConfigWithoutHooks(t))
-	f.Enrol(name, minion.Config{Inventory: new(true), InventorySkip: []string{"ports", "updates"}})
+	f.Enrol(name, minion.Config{Inventory: new(true), InventorySkip: []string{"keys", "ports", "updates"}})
 	f.Await(1)
 	setGroup(t, f.Conn, "production_mail_servers_frankfurt", name)
 	labels := map[string]string{"owner": "platform_engineering_team", "ticket": strings.Repeat("x", 60)}

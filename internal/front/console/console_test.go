@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/cookiejar"
@@ -39,7 +40,16 @@ import (
 
 func TestMain(m *testing.M) {
 	fleettest.Play()
-	os.Exit(m.Run())
+
+	config, err := os.MkdirTemp("", "config") // The developer's logins and known machines stay unread.
+	if err == nil {
+		err = os.Setenv("XDG_CONFIG_HOME", config)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(config)
+	m.Run()
 }
 
 // visitor is the operator's browser, without its scripts.

@@ -342,7 +342,7 @@ func TestMachinePageShowsOnlyWhatTheOperatorMayRead(t *testing.T) {
 	f.Down()
 	f.Up()
 	startProbedAgent(t, f, minion.Config{
-		Name: "m01", Inventory: new(true), InventorySkip: []string{"ports", "updates"},
+		Name: "m01", Inventory: new(true), InventorySkip: []string{"keys", "ports", "updates"},
 		Events: []rules.Rule{{
 			Name: config.Text{Value: "overheated"}, When: config.Text{Value: "uptime > 0.0"},
 			Every: config.Duration(time.Second),

@@ -168,7 +168,7 @@ func TestLongFailureShowsItsEnd(t *testing.T) {
 func TestMachinePageMarksItAndShowsItsChanges(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 0)
-	f.Enrol("m01", minion.Config{Inventory: new(true), InventorySkip: []string{"ports", "updates"}})
+	f.Enrol("m01", minion.Config{Inventory: new(true), InventorySkip: []string{"keys", "ports", "updates"}})
 	f.Await(1)
 	v := startConsole(t, Options{Conn: f.Conn})
 	job, _ := v.post("/order", "target=m01&seen=1&do=send&method=track.add&arg.paths=/etc/passwd")

@@ -90,7 +90,7 @@ func TestReloadOfApproval(t *testing.T) {
 	cfg.Reload = hup
 	cfg.Reread = func() (settings.Config, error) {
 		c, err := settings.LoadConfig(file)
-		c.Name, c.State = cfg.Name, cfg.State
+		c.Name, c.State, c.Root = cfg.Name, cfg.State, filepath.Dir(file)
 		return c, err
 	}
 	s := &overlordtest.Site{Fleet: fleettest.Start(t, cfg), Statedir: cfg.Provision.Statedir}
