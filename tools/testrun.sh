@@ -6,8 +6,18 @@ set -eu
 # Where root can mount, and 8 GB are free, the temporary folder is in memory, so that no test waits for a busy disk.
 # make night uses the disk.
 can_use_memory() {
+	can_spare_memory && unshare -m mount -t tmpfs tmpfs "${TMPDIR:-/tmp}" 2>/dev/null
+}
+
+can_spare_memory() {
 	free=$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo 2>/dev/null || echo 0) # Only Linux has it.
-	[ -z "${DOMINION_NIGHT:-}" ] && [ "$free" -gt 8000000 ] && unshare -m mount -t tmpfs tmpfs "${TMPDIR:-/tmp}" 2>/dev/null
+	[ -z "${DOMINION_NIGHT:-}" ] && [ "$free" -gt 8000000 ]
+}
+
+# Other users have /dev/shm. In containers it is often small, and runs no programs.
+can_use_shm() {
+	can_spare_memory && [ -w /dev/shm ] && ! grep -q ' /dev/shm .*noexec' /proc/mounts &&
+		[ "$(df -Pk /dev/shm | awk 'NR == 2 { print $4 }')" -gt 4000000 ]
 }
 
 # The folder's name is short, because paths of sockets have 107 bytes at most.
@@ -20,6 +30,9 @@ elif [ "$1" = quick ]; then
 		TMPDIR=$folder DOMINION_TEST_SHARED=$folder exec tools/small-host.sh "$0" "$@"
 	fi
 else
+	if [ -z "${TMPDIR:-}" ] && [ "$(id -u)" != 0 ] && can_use_shm; then
+		TMPDIR=/dev/shm
+	fi
 	TMPDIR=$(mktemp -d "${TMPDIR:-/tmp}/XXX")
 	trap 'if [ "$(uname)" = Linux ]; then rm -rf --one-file-system "$TMPDIR"; else rm -rfx "$TMPDIR"; fi' EXIT
 	trap 'exit 130' HUP INT TERM

@@ -63,7 +63,11 @@ func newMachine(t *testing.T, state string) *machine {
 func onEachDisk(t *testing.T, test func(*testing.T, *machine)) {
 	t.Run("one disk", func(t *testing.T) { test(t, newMachine(t, t.TempDir())) })
 	t.Run("two disks", func(t *testing.T) {
-		state, err := os.MkdirTemp("/dev/shm", "guarded") //nolint:usetesting // It must be another file system.
+		other := "/dev/shm"
+		if strings.HasPrefix(t.TempDir(), other) {
+			other = "/tmp"
+		}
+		state, err := os.MkdirTemp(other, "guarded") //nolint:usetesting // It must be another file system.
 		if err != nil {
 			t.Skipf("SKIPPED there is no second file system: %v", err)
 		}
