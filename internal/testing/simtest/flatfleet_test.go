@@ -22,7 +22,7 @@ import (
 // The flat fleet is the specification of a tree.
 func TestTreeBehavesAsAFlatFleet(t *testing.T) {
 	seed := night.Seed(t)
-	for round := range night.Or[uint64](2, 40) {
+	for round := range night.Or[uint64](1, 40) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, round))
 			l := drawLayout(random)

@@ -134,7 +134,7 @@ func TestRolloutSurvivesTheRestartOfAnyOverlordAtARandomMoment(t *testing.T) {
 	}
 	cases := []restartCase{betweenStages}
 	random := rand.New(rand.NewPCG(night.Seed(t), 0))
-	for range night.Or(4, 70) {
+	for range night.Or(2, 70) {
 		cases = append(cases, drawRestartCase(random))
 	}
 

@@ -44,7 +44,7 @@ func TestPartnersAreNeverDownTogether(t *testing.T) {
 	seed := night.Seed(t)
 	simulate(t, func(t *testing.T, s *site) {
 		f := startPairedFleet(s, seed)
-		rounds := night.Or(16, 60) // A round adds a label, and a machine can have 64.
+		rounds := night.Or(8, 60) // A round adds a label, and a machine can have 64.
 		for round := 0; round < rounds && !t.Failed(); round++ {
 			f.playRound(round)
 		}

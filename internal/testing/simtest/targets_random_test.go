@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/text/nameset"
 	"dominion/target"
 )
@@ -27,7 +28,7 @@ func findNames(t *testing.T, text string) (names nameset.Set) {
 }
 
 func TestEveryCommandCoversATargetOrNamesTheRest(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range night.Or[uint64](2, 6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			simulate(t, func(t *testing.T, top *site) {
 				random := rand.New(rand.NewPCG(seed, 1))
