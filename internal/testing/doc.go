@@ -5,7 +5,8 @@
 //
 // make test has the same tests as go test ./..., and writes only to the checkout, the temporary folder and Go's
 // caches. As root, a few of its tables also try files of another owner. Outside Linux it runs only the tests that
-// need no daemon.
+// need no daemon. If 8 GB of memory are free, the temporary folder is in memory: root mounts one, and other users get
+// one in /dev/shm unless they set TMPDIR.
 //
 // The other tiers install Debian packages (tools/setup.sh), with DHCP servers, PostgreSQL, Apache, nginx and sshd
 // among them. Setup starts and enables none, and leaves existing services as they were. After Ctrl-C, an installation
@@ -40,6 +41,22 @@
 //
 // Go fetches the toolchain that go.mod names; GOTOOLCHAIN=local keeps yours, and make warns if that is older. Raise
 // that line when a release of Go fixes a vulnerability. make release and make night-checks always use that toolchain.
+//
+// # The host's directories
+//
+// A test must pass on a host that runs Dominion, Func or Perceus, and must not disturb them. So each default path, such
+// as /etc/dominion/hooks.d, has a prefix that only tests set: Root in the Config of a daemon and in cli.Program, and
+// package hostroot for the client. Packages fleettest and coretest, the command scripts and simtest set it. They also
+// turn off the agents' inventories, which would read the host's accounts and packages. A test that builds its own
+// Config does both itself.
+//
+// # What a test costs
+//
+// Compiling and linking take about a third of the CPU time of make test. A package with tests is compiled a second
+// time and linked, which takes about five seconds if it imports the overlord's core.
+//
+// A new store begins as a copy of a migrated one: see package templatetest. A long random test plays a few rounds in
+// make test, and the others at night: see night.Or.
 //
 // # Timeouts
 //
