@@ -22,6 +22,7 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/store/templatetest"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
 	"dominion/internal/wire/enrol"
@@ -80,6 +81,7 @@ func (l *logBuffer) await(t *testing.T, text string) {
 // freshConfig returns the configuration of an overlord that has never run. All its ports are on loopback.
 func freshConfig(t *testing.T) settings.Config {
 	return settings.Config{
+		Root:  t.TempDir(),
 		State: filepath.Join(t.TempDir(), "state"), Name: "overlord", Listen: "127.0.0.1:0",
 		Provision: settings.ProvisionConfig{Listen: "127.0.0.1:0"},
 	}
@@ -94,10 +96,12 @@ type idle struct {
 
 func openIdle(t *testing.T, cfg settings.Config) *idle {
 	t.Helper()
+	cfg.Root = t.TempDir()
 	cfg, err := cfg.WithDefaults()
 	must(t, err)
 	o := new(idle)
-	o.Overlord, err = open(store.WithInjector(t.Context(), &o.faults), cfg, &reloads{started: cfg}, o.log.logger(), nil)
+	ctx := store.WithInjector(templatetest.Use(t.Context(), t), &o.faults)
+	o.Overlord, err = open(ctx, cfg, &reloads{started: cfg}, o.log.logger(), nil)
 	must(t, err)
 	o.Life = t.Context()
 	t.Cleanup(func() {

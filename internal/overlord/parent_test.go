@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/shared/settings"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
+	"dominion/internal/store/templatetest"
 	"dominion/internal/testing/fleettest/freeport"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/pki"
@@ -97,12 +98,16 @@ func startedAt(t testing.TB, cfg settings.Config, listen string) (o *Overlord, s
 	if cfg.Listen = listen; cfg.State == "" {
 		cfg.State = filepath.Join(t.TempDir(), cfg.Name)
 	}
+	cfg.Root = t.TempDir()
+	if cfg.Parent != "" {
+		cfg.Inventory = new(false) // It would scan the real host.
+	}
 	cfg, err := cfg.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	if o, err = open(ctx, cfg, &reloads{started: cfg}, slog.New(slog.NewTextHandler(t.Output(), nil)), nil); err != nil {
+	if o, err = open(templatetest.Use(ctx, t), cfg, &reloads{started: cfg}, slog.New(slog.NewTextHandler(t.Output(), nil)), nil); err != nil {
 		cancel()
 		t.Fatal(err)
 	}

@@ -207,7 +207,7 @@ func newConfigWithoutHooks(t *testing.T) settings.Config {
 // startProbedAgent runs an agent whose systemd is played by read, until the test ends.
 func startProbedAgent(t *testing.T, f *fleettest.Fleet, cfg minion.Config, read prober.Reader) {
 	t.Helper()
-	cfg.State, cfg.ModulesDir, cfg.Pin, cfg.Overlords = t.TempDir()+"/m", t.TempDir(), f.Pin, []string{f.Address}
+	cfg.State, cfg.Root, cfg.Pin, cfg.Overlords = t.TempDir()+"/m", t.TempDir(), f.Pin, []string{f.Address}
 	cfg.Confd.Listen = "127.0.0.1:0"
 	if cfg.Inventory == nil {
 		cfg.Inventory = new(false)
@@ -342,7 +342,7 @@ func TestMachinePageShowsOnlyWhatTheOperatorMayRead(t *testing.T) {
 	f.Down()
 	f.Up()
 	startProbedAgent(t, f, minion.Config{
-		Name: "m01", Inventory: new(true), InventorySkip: []string{"ports", "updates"},
+		Name: "m01", Inventory: new(true), InventorySkip: []string{"keys", "ports", "updates"},
 		Events: []rules.Rule{{
 			Name: config.Text{Value: "overheated"}, When: config.Text{Value: "uptime > 0.0"},
 			Every: config.Duration(time.Second),

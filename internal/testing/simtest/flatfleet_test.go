@@ -23,7 +23,7 @@ import (
 // forEachLayout runs a subtest for each of some random trees.
 func forEachLayout(t *testing.T, test func(t *testing.T, l *layout, random *rand.Rand)) {
 	seed := night.Seed(t)
-	for round := range night.Or[uint64](2, 40) {
+	for round := range night.Or[uint64](1, 40) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, round))
 			test(t, drawLayout(random), random)

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/overlord/shared/storage"
 	"dominion/internal/store"
 	"dominion/internal/store/faulttest"
+	"dominion/internal/store/templatetest"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 	"dominion/internal/wire/enrol"
@@ -50,7 +51,7 @@ func OpenAt(t testing.TB, state string, log *slog.Logger) (co *core.Core, shut f
 
 func open(t testing.TB, state string, log *slog.Logger, faults *faulttest.Faults) (co *core.Core, shut func()) {
 	t.Helper()
-	cfg, err := settings.Config{State: state, Name: "overlord"}.WithDefaults()
+	cfg, err := settings.Config{State: state, Root: t.TempDir(), Name: "overlord"}.WithDefaults()
 	must(t, err)
 	dir, err := pki.OpenDir(state)
 	must(t, err)
@@ -61,7 +62,8 @@ func open(t testing.TB, state string, log *slog.Logger, faults *faulttest.Faults
 	must(t, err)
 	co.Trust, err = pki.NewTrust(co.Keys.RootCert)
 	must(t, err)
-	co.Storage, err = storage.Open(store.WithInjector(t.Context(), faults), cfg, dir, co.Keys, co.Log, nil, co.Tasks.NoteChange)
+	ctx := store.WithInjector(templatetest.Use(t.Context(), t), faults)
+	co.Storage, err = storage.Open(ctx, cfg, dir, co.Keys, co.Log, nil, co.Tasks.NoteChange)
 	must(t, err)
 	co.Directory = directory.NewKeeper(&co.Config, &co.Fleet, co.Storage, co.Parent == nil, co.Tasks.NoteChange)
 	must(t, co.OpenClock(t.Context()))

@@ -1,6 +1,6 @@
 //go:build linux
 
-package modules_test
+package guarded_test
 
 import (
 	"bytes"
@@ -29,6 +29,8 @@ import (
 	"dominion/internal/work/callargs"
 	"dominion/module"
 )
+
+type args map[string]any
 
 type result struct {
 	callargs.GuardOut
@@ -61,7 +63,11 @@ func newMachine(t *testing.T, state string) *machine {
 func onEachDisk(t *testing.T, test func(*testing.T, *machine)) {
 	t.Run("one disk", func(t *testing.T) { test(t, newMachine(t, t.TempDir())) })
 	t.Run("two disks", func(t *testing.T) {
-		state, err := os.MkdirTemp("/dev/shm", "guarded") //nolint:usetesting // It must be another file system.
+		other := "/dev/shm"
+		if strings.HasPrefix(t.TempDir(), other) {
+			other = "/tmp"
+		}
+		state, err := os.MkdirTemp(other, "guarded") //nolint:usetesting // It must be another file system.
 		if err != nil {
 			t.Skipf("SKIPPED there is no second file system: %v", err)
 		}
