@@ -41,7 +41,9 @@ func TestFleetReleasedPackages(t *testing.T) {
 
 // These lists have the intended breaks since the last release. Empty them when there is a new one.
 var (
-	intendedGoBreaks     []string
+	intendedGoBreaks = []string{
+		`^\./api/apipb/apipbconnect\.FleetService(Client|Handler)\.AwaitSettled: added`,
+	}
 	intendedAliasBreaks  []string
 	intendedPythonBreaks []string
 	intendedKeyBreaks    = []string{`^the json key (has_strings|takes_none|reading) is gone`}
