@@ -54,6 +54,7 @@ func (b *bundleFlags) write(ctx context.Context, cmd *cobra.Command, _ []string)
 
 	files := support.Collect(ctx, support.Sources{
 		Version: b.a.Program.Version, Dial: b.a.Dial, State: b.a.DaemonState(), Include: b.include, Wait: bundleWait,
+		Root: b.a.Program.Root,
 	})
 	if err := cmp.Or(ctx.Err(), support.WriteArchive(out, files), out.Sync(), out.Close()); err != nil {
 		return errors.Join(fmt.Errorf("write %s: %w", b.file, err), os.Remove(b.file))

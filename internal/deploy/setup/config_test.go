@@ -30,6 +30,7 @@ func checkSample[T interface{ Check() error }](t *testing.T, name string) {
 }
 
 func TestSamples(t *testing.T) {
+	t.Setenv("HOME", t.TempDir()) // The store's URL leads to ~/.pgpass.
 	checkSample[settings.Config](t, "overlord.yaml")
 	checkSample[minion.Config](t, "minion.yaml")
 }

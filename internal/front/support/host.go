@@ -32,10 +32,10 @@ const (
 func listHostSources(s Sources) []source {
 	return []source{
 		{"host.txt", func(context.Context) ([]byte, error) { return describeHost(s.Version), nil }},
-		{"state.txt", func(context.Context) ([]byte, error) { return describeStates(s.State) }},
+		{"state.txt", func(context.Context) ([]byte, error) { return describeStates(s.State, s.Root) }},
 		{"services.txt", describeServices},
-		{"overlord.yaml", func(context.Context) ([]byte, error) { return readConfig(settings.DefaultConfig) }},
-		{"minion.yaml", func(context.Context) ([]byte, error) { return readConfig(minion.DefaultConfig) }},
+		{"overlord.yaml", func(context.Context) ([]byte, error) { return readConfig(s.Root + settings.DefaultConfig) }},
+		{"minion.yaml", func(context.Context) ([]byte, error) { return readConfig(s.Root + minion.DefaultConfig) }},
 		{"overlord.log", func(ctx context.Context) ([]byte, error) { return readJournal(ctx, overlordUnit) }},
 		{"minion.log", func(ctx context.Context) ([]byte, error) { return readJournal(ctx, minionUnit) }},
 	}
@@ -54,12 +54,14 @@ func describeHost(version string) []byte {
 }
 
 // describeStates describes the given state directory, or else those of both daemons.
-func describeStates(given string) ([]byte, error) {
+func describeStates(given, root string) ([]byte, error) {
 	dirs := []string{given}
 	if given == "" {
-		overlord, _ := settings.LoadConfig(settings.DefaultConfig) // readConfig reports the errors.
-		agent, _ := minion.LoadConfig(minion.DefaultConfig)
-		dirs = []string{cmp.Or(overlord.State, settings.DefaultState), cmp.Or(agent.State, minion.DefaultState)}
+		overlord, _ := settings.LoadConfig(root + settings.DefaultConfig) // readConfig reports the errors.
+		agent, _ := minion.LoadConfig(root + minion.DefaultConfig)
+		dirs = []string{
+			cmp.Or(overlord.State, root+settings.DefaultState), cmp.Or(agent.State, root+minion.DefaultState),
+		}
 	}
 
 	var out bytes.Buffer

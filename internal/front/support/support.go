@@ -24,6 +24,7 @@ type Sources struct {
 	Version string                                      // Version is that of this program.
 	Dial    func(context.Context) (*client.Conn, error) // Dial is required.
 	State   string                                      // State is a daemon's directory; empty means the usual ones.
+	Root    string                                      // Root goes before the usual paths. Tests set it.
 	Include []string                                    // Include names further logs and .yaml configurations.
 	Wait    time.Duration                               // Wait limits the whole collection.
 }

@@ -160,6 +160,7 @@ func TestBundleIsWrittenWhileTheOverlordHangs(t *testing.T) {
 			t.Fatalf("the host is not described: %v, %v", files[4].Err, files[5].Err)
 		}
 		files = Collect(t.Context(), Sources{
+			Root:  t.TempDir(),
 			State: state, Wait: wait, Include: []string{filepath.Join(state, client.Socket)},
 			Dial: func(ctx context.Context) (*client.Conn, error) {
 				return client.Dial(ctx, client.Endpoint{State: "."})

@@ -269,6 +269,7 @@ func newSub(t *testing.T) *sub {
 	s := &sub{t: t, top: newParent(t)}
 	cfg := settings.Config{
 		Root: t.TempDir(), State: filepath.Join(t.TempDir(), "mid"), Name: "mid", ModulesDir: t.TempDir(),
+		Inventory: new(false), // It would scan the real host.
 	}
 	cfg.Confd.Listen = "127.0.0.1:0"
 	log := slog.New(slog.NewTextHandler(s, &slog.HandlerOptions{Level: slog.LevelDebug}))
