@@ -10,8 +10,8 @@ func TestFuncNamesTheMachinesThatItLeavesOutInOneLine(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
 		startOwningTree(top)
 		for _, line := range []string{
-			"func * ping", "func * call test ping", "func * list_minions", "func * grep nothing", "func-down-hosts",
-			"func m*;dc1-* ping",
+			"func * ping", "func * call test ping", "func * list_minions", "func-down-hosts", "func m*;dc1-* ping",
+			"func * grep -m test -m users nothing", // Other modules would search the real host, for seconds.
 		} {
 			c := top.root.do(line).lacks("dc1-").tells("dc1-a,dc1-b; add --delegate")
 			if strings.Count(c.err.String(), "--delegate") != 1 {
