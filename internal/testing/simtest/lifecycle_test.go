@@ -11,6 +11,7 @@ import (
 
 	"dominion/internal/cli"
 	"dominion/internal/minion"
+	"dominion/internal/testing/fleettest/night"
 )
 
 // statesOfParts says which states of TestLifeCycle each part of the overlord keeps under a machine's name. Text in
@@ -113,7 +114,7 @@ func (l *life) rename() {
 func TestLifeCycle(t *testing.T) {
 	const kept = "labels groups rights maintenance"
 	const working = "listed " + kept + " schedules events"
-	for _, tt := range []struct {
+	ways := []struct {
 		way, name   string
 		isEphemeral bool
 		act         func(*life)
@@ -151,8 +152,12 @@ func TestLifeCycle(t *testing.T) {
 			l.retire()
 			l.pool.startAs("x1", "successor")
 		}, "listed schedules", "listed schedules"},
-	} {
+	}
+	for row, tt := range ways {
 		for depth, want := range []string{tt.own, tt.below, tt.below} {
+			if depth > 0 && !night.Samples(row, len(ways), depth-1, 2) {
+				continue
+			}
 			t.Run(fmt.Sprintf("%s/depth %d", tt.way, depth), func(t *testing.T) {
 				simulate(t, func(t *testing.T, top *site) {
 					l := beginLife(top, depth, tt.isEphemeral)
