@@ -280,7 +280,8 @@ func TestWaitOutlivesCertificate(t *testing.T) {
 		wait time.Duration
 		ok   bool
 	}{{0, true}, {day, true}, {3 * day, false}} {
-		c, err := client.New(withoutHost(t), "web1", client.Options{Endpoint: client.Endpoint{Contexts: dir}, Wait: tt.wait})
+		opt := client.Options{Endpoint: client.Endpoint{Contexts: dir}, Wait: tt.wait}
+		c, err := client.New(withoutHost(t), "web1", opt)
 		if err != nil {
 			t.Fatal(err)
 		}

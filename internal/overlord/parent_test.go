@@ -107,7 +107,8 @@ func startedAt(t testing.TB, cfg settings.Config, listen string) (o *Overlord, s
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	if o, err = open(templatetest.Use(ctx, t), cfg, &reloads{started: cfg}, slog.New(slog.NewTextHandler(t.Output(), nil)), nil); err != nil {
+	log := slog.New(slog.NewTextHandler(t.Output(), nil))
+	if o, err = open(templatetest.Use(ctx, t), cfg, &reloads{started: cfg}, log, nil); err != nil {
 		cancel()
 		t.Fatal(err)
 	}

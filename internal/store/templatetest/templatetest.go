@@ -1,4 +1,4 @@
-// Package templatetest spares tests the migrations of a new store, which cost more than the rest of an overlord's start.
+// Package templatetest spares tests the migrations of a new store, which are most of an overlord's start.
 package templatetest
 
 import (

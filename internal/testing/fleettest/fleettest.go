@@ -84,7 +84,7 @@ func Start(t testing.TB, cfg settings.Config) *Fleet {
 func startOn(t testing.TB, host *Host, cfg settings.Config) *Fleet {
 	t.Helper()
 	if cfg.State == "" {
-		cfg.State = filepath.Join(t.TempDir(), "overlord")
+		cfg.State = chooseState(t)
 	}
 	cfg.Name = cmp.Or(cfg.Name, "overlord")
 	cfg.Root = t.TempDir()
@@ -99,6 +99,23 @@ func startOn(t testing.TB, host *Host, cfg settings.Config) *Fleet {
 	f.Up()
 	t.Cleanup(f.end)
 	return f
+}
+
+// chooseState returns a path for a new state directory that leaves room for that of the socket.
+func chooseState(t testing.TB) string {
+	t.Helper()
+	const maxSocketPath = 107
+	state := filepath.Join(t.TempDir(), "overlord")
+	if len(filepath.Join(state, client.Socket)) <= maxSocketPath {
+		return state
+	}
+
+	dir, err := os.MkdirTemp("", "fleet") //nolint:usetesting // TempDir has the name of the test, which is too long.
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return filepath.Join(dir, "overlord")
 }
 
 // logger writes warnings to the test's output, or everything if DOMINION_TEST_LOG is set.
