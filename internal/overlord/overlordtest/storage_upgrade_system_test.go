@@ -20,7 +20,7 @@ func TestStandbyPassesTheGateAtItsStartAndNeverAtATakeover(t *testing.T) {
 	location, _, _ := strings.Cut(store, "?")
 	database := path.Base(location)
 	isMarked := func() bool {
-		return strings.TrimSpace(server.SQL(database, "SELECT count(*) FROM meta WHERE name = 'format' AND value <> '8'")) == "1"
+		return strings.TrimSpace(server.SQL(database, "SELECT value FROM meta WHERE name = 'format'")) != "8"
 	}
 	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: store, Autosign: fleettest.Config().Autosign})
 	enrolAndStop(t, f, "m01")

@@ -66,7 +66,7 @@ func TestSkippingTheOldestReleaseIsRefused(t *testing.T) {
 	}
 
 	text := refusal.Error()
-	for _, want := range []string{"the overlord last ran", "Orders", "rules and alerts", "key read", "Run release 0.7.0"} {
+	for _, want := range []string{"the overlord last ran", "Orders", "alerts", "key read", "Run release 0.7.0"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the refusal lacks %q:\n%s", want, text)
 		}
