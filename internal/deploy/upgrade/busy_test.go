@@ -27,8 +27,8 @@ func TestAdviceFitsTheJobsThatStillRun(t *testing.T) {
 		job          OtherJob
 		kind, advice string
 	}{
-		{terminal, "a terminal (job", "--end-streams"},
-		{tunnel, "a tunnel (job", "--end-streams"},
+		{terminal, "a terminal (job", "--end-streams ends terminals and tunnels"},
+		{tunnel, "a tunnel (job", "--end-streams ends terminals and tunnels"},
 		{OtherJob{Method: "command.run"}, "command.run (job", "see dominion job list, or raise --wait-idle"},
 	} {
 		got := Patience{}.StillBusy([]OtherJob{tt.job}).Error()

@@ -6,7 +6,7 @@ import "time"
 func (s *Stalls) PretendStall(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.latest, s.looked = noteLook(s.latest, time.Now().Add(-d), time.Now(), lookEvery), time.Now()
+	s.latest, s.looked = noteLook(s.latest, time.Now().Add(-d), time.Now(), time.Second), time.Now()
 }
 
 // NoPartners completes a wire for rollouts without --one-per, which use none of its methods.

@@ -22,7 +22,7 @@ func TestGraceFollowsTheLengthOfAStall(t *testing.T) {
 		{"a long stall", stall{}, time.Hour, stall{now, now.Add(90 * second)}},
 		{"a short stall does not shorten the grace", long, 2 * second, stall{now, long.graceEnd}},
 	} {
-		if got := noteLook(tt.latest, now.Add(-tt.gap), now, lookEvery); got != tt.want {
+		if got := noteLook(tt.latest, now.Add(-tt.gap), now, time.Second); got != tt.want {
 			t.Errorf("%s: noteLook = %v; want %v", tt.name, got, tt.want)
 		}
 	}
