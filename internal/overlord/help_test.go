@@ -96,11 +96,16 @@ type idle struct {
 
 func openIdle(t *testing.T, cfg settings.Config) *idle {
 	t.Helper()
+	return openIdleWith(templatetest.Use(t.Context(), t), t, cfg)
+}
+
+func openIdleWith(ctx context.Context, t *testing.T, cfg settings.Config) *idle {
+	t.Helper()
 	cfg.Root = t.TempDir()
 	cfg, err := cfg.WithDefaults()
 	must(t, err)
 	o := new(idle)
-	ctx := store.WithInjector(templatetest.Use(t.Context(), t), &o.faults)
+	ctx = store.WithInjector(ctx, &o.faults)
 	o.Overlord, err = open(ctx, cfg, &reloads{started: cfg}, o.log.logger(), nil)
 	must(t, err)
 	o.Life = t.Context()

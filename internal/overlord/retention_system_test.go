@@ -27,7 +27,7 @@ func openOnSmallDisk(t *testing.T) (o *idle, leaveFree func(int64)) {
 	disk, cfg := smalldisk.New(t, "64m"), freshConfig(t)
 	cfg.State = filepath.Join(disk, "state")
 	cfg.Hooks.Dir = t.TempDir()
-	o = openIdle(t, cfg)
+	o = openIdleWith(t.Context(), t, cfg) // A copy of the template would have a smaller write-ahead log.
 	synctest.Wait()
 	return o, func(bytes int64) {
 		free, _, _ := diskfree.Of(disk)

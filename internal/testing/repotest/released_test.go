@@ -44,7 +44,7 @@ var (
 	intendedGoBreaks = []string{
 		`^\./api/apipb/apipbconnect\.FleetService(Client|Handler)\.AwaitSettled: added`,
 	}
-	intendedAliasBreaks  []string
+	intendedAliasBreaks  = []string{`\.(ListLosers|IsTooOld) undefined`} // No document shows them.
 	intendedPythonBreaks []string
 	intendedKeyBreaks    = []string{`^the json key (has_strings|takes_none|reading) is gone`}
 )

@@ -51,6 +51,7 @@ func (b *busyTree) askAndFetch() {
 	top.root.do("ping --delegate low-1")
 	top.root.do("call --delegate low-1 test.ping --batch 1 --healthy-for 1s")
 	low.root.do("group set db low-1")
+	top.settle()
 	top.root.do("call --delegate @db agent.inventory").prints("low-1", "stored: true")
 	top.root.do("inventory --delegate low-1 users root").prints("low-1")
 

@@ -105,6 +105,15 @@ func (s *site) awaitMachinesBelow() {
 	}
 }
 
+// settle waits until this overlord and its connected sites have handled all changes so far.
+func (s *site) settle() {
+	s.t.Helper()
+	s.until("the overlord has settled", func() bool {
+		resp, err := s.conn.Fleet.AwaitSettled(s.t.Context(), &apipb.AwaitSettledRequest{})
+		return err == nil && resp.IsSettled
+	})
+}
+
 // awaitKnown waits until some machines have enrolled, and this overlord has heard of them.
 func (s *site) awaitKnown(names string) {
 	s.t.Helper()

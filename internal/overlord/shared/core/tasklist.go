@@ -116,7 +116,7 @@ func (l *TaskList) notifyReaders() {
 	}
 }
 
-// RunTasks runs some tasks until ctx ends. A task can be started only once.
+// RunTasks runs some tasks until ctx ends.
 func (co *Core) RunTasks(ctx context.Context, tasks ...*Task) {
 	co.Tasks.add(tasks)
 	defer co.Tasks.remove(tasks)

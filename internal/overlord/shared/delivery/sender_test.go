@@ -45,13 +45,18 @@ func onSite(t *testing.T, test func(*testing.T, *site)) {
 			},
 		})
 		s.part = s.AddTo(core.Part{})
-		go co.RunTasks(t.Context(), s.answering)
 		test(t, s)
 	})
 }
 
 // run does the background work of so many seconds.
 func (s *site) run(seconds int) (err error) {
+	ctx, stop := context.WithCancel(s.t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() { s.co.RunTasks(ctx, s.answering) })
+
 	for range seconds {
 		err = s.sendAndReport(s.t.Context())
 		time.Sleep(time.Second)
