@@ -62,6 +62,21 @@ func followOneMachine(top, low *site, operator *user, round int) {
 	wantPinged("web*", "web0")
 }
 
+func TestTopLeavesOutNoEphemeralMachineThatHasJustConnected(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		low := startChain(top, 2)
+		ci := low.createPool(low.root, "--name ci* --ephemeral 1h")
+		first := ci.start("ci1")
+		top.root.do("call ci* test.ping -o json").account("ci1")
+
+		first.stop()
+		top.bubble.Pass(time.Minute)
+		top.root.ends(4, "call ci* test.ping").tells("offline")
+		ci.start("ci1")
+		top.root.do("call ci* test.ping -o json").account("ci1")
+	})
+}
+
 func TestSiteWaitsForNoSilentNeighbour(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
 		mid := startChain(top, 1)

@@ -24,9 +24,11 @@ const (
 	askEvery = 4 * time.Second
 )
 
-// above is what a sub-overlord and its parent have told each other. Except for spared, the caller of report owns it.
+// above is what a sub-overlord and its parent have told each other. Except for its atomic fields, the caller of report
+// owns it.
 type above struct {
-	spared atomic.Pointer[[]string] // spared is sorted.
+	spared      atomic.Pointer[[]string] // spared is sorted.
+	isConfirmed atomic.Bool              // isConfirmed reports whether the last report has reached the parent.
 
 	session    time.Time                           // session is the start of the session that told belongs to.
 	told       map[string]session.EphemeralMachine // told is nil until the parent has the whole list.
@@ -53,6 +55,8 @@ func (k *Keeper) report(ctx context.Context) error {
 		return nil
 	}
 	a := &k.above
+	isConfirmed := false
+	defer func() { a.isConfirmed.Store(isConfirmed) }()
 	since, isConnected := k.Parent.Agent.Connected()
 	if !since.Equal(a.session) {
 		a.session = since
@@ -93,6 +97,7 @@ func (k *Keeper) report(ctx context.Context) error {
 	}
 	a.told, a.tree = now, tree
 	a.versions = versions
+	isConfirmed = true
 	return nil
 }
 
@@ -122,9 +127,10 @@ func (k *Keeper) listSubtree() map[string]session.EphemeralMachine {
 		if !isInFleet { // It was revoked.
 			continue
 		}
+		isExpected := k.Storage.Ephemeral.IsAwaited(m.Name) || k.isArriving(m.Name, state.Since)
 		all[m.Name] = session.EphemeralMachine{
 			Name: m.Name, AfterMs: m.After.Milliseconds(), SinceMs: m.Since.UnixMilli(), IsSuccessor: m.IsSuccessor,
-			IsOffline: state.Session == nil && !k.Storage.Ephemeral.IsAwaited(m.Name), HasStopped: state.HasStopped(),
+			IsOffline: state.Session == nil && !isExpected, HasStopped: state.HasStopped(),
 		}
 	}
 	return all

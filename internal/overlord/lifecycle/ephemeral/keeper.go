@@ -65,7 +65,7 @@ func (k *Keeper) Part() core.Part {
 			k.loadReturns()
 			return k.loadOutages(ctx)
 		},
-		Admit:   k.admit,
+		Admit:   k.admitAndReport,
 		Notices: k.listNotices,
 		Tasks: []*core.Task{
 			core.OnChange("retire ephemeral machines", k.tend).AlsoWhile(k.clocks.isCounting),

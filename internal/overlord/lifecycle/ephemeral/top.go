@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+
+	"dominion/internal/wire/session"
 )
 
 const (
@@ -31,18 +33,40 @@ func (k *Keeper) ReportRequests(next connect.UnaryFunc) connect.UnaryFunc {
 	}
 }
 
+// admitAndReport lets the session of an ephemeral machine begin only when the top has heard of it, because orders there
+// leave out one that is offline.
+func (k *Keeper) admitAndReport(ctx context.Context, s *session.Session) error {
+	if err := k.admit(ctx, s); err != nil {
+		return err
+	}
+	name := s.Peer().Name
+	if _, isEphemeral := k.Storage.Ephemeral.Own(name); isEphemeral && k.Fleet.Session(name) == nil {
+		ctx, stop := context.WithTimeout(ctx, silenceTime)
+		defer stop()
+		k.AwaitTop(ctx)
+	}
+	return nil
+}
+
+// isArriving reports whether admitAndReport is at work for a machine that has been offline since some time.
+func (k *Keeper) isArriving(name string, left time.Time) bool {
+	return k.clocks.hasArrived(name, left) && k.clocks.hasArrived(name, time.Now().Add(-silenceTime))
+}
+
 // AwaitTop returns when the top has all that this overlord knows now, or a link on the way is down. Without a link, the
-// next session brings the news.
-func (k *Keeper) AwaitTop(ctx context.Context) {
+// next session brings the news. It reports whether the parent, if there is one, has confirmed them.
+func (k *Keeper) AwaitTop(ctx context.Context) (isConfirmed bool) {
 	if !k.Parent.Status().GetConnected() {
-		return
+		return k.Parent == nil
 	}
 	ctx, stop := context.WithTimeout(ctx, topTime)
 	defer stop()
 
 	firstSign, stopFirst := context.WithTimeout(ctx, silenceTime-k.Parent.Agent.MeasureSilence())
 	defer stopFirst()
-	if k.reporting.RunNow(firstSign) != nil && k.Parent.Agent.MeasureSilence() == 0 {
-		_ = k.reporting.CatchUp(ctx) // The report goes on after the timeout.
+	err := k.reporting.RunNow(firstSign)
+	if err != nil && k.Parent.Agent.MeasureSilence() == 0 {
+		err = k.reporting.CatchUp(ctx)
 	}
+	return err == nil && k.above.isConfirmed.Load()
 }

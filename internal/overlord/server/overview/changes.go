@@ -32,7 +32,8 @@ func (a *API) findVersion() (version uint64, changed <-chan struct{}) {
 	version, changed = a.Tasks.FindLastChange()
 	isInTree := a.Parent != nil || len(a.Fleet.Subs()) > 0
 	isUnsure := !a.IsSettled.Load() || a.Storage.Problem() != ""
-	if version == 0 || isInTree || isUnsure || a.Jobs.HasOpenWork() {
+	mayChangeUnseen := isInTree || isUnsure || a.Jobs.HasOpenWork()
+	if version == 0 || mayChangeUnseen {
 		return 0, nil
 	}
 	return uint64(a.Started.UnixNano()) + version, changed

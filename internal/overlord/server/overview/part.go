@@ -30,7 +30,7 @@ type Parts struct {
 	Targets     *targets.Resolver
 
 	// AwaitTop returns when the top has the changes of this overlord, or cannot be reached.
-	AwaitTop func(context.Context)
+	AwaitTop func(context.Context) (isConfirmed bool)
 	// WakeDialer makes the overlord dial the machines whose address has changed.
 	WakeDialer func()
 }

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// passTime is how long one pass waits for the tasks, and then for the sub-overlords.
+	// passTime is how long one pass waits for the tasks, and then for the sub-overlords. All passes together
+	// get twice as long.
 	passTime = 5 * time.Second
 	// mostPasses ends the wait on an overlord whose state changes all the time.
 	mostPasses = 20
@@ -21,10 +22,11 @@ const (
 // AwaitSettled implements FleetServiceHandler.
 func (a *API) AwaitSettled(ctx context.Context, req *apipb.AwaitSettledRequest) (*apipb.AwaitSettledResponse, error) {
 	if req.OnlyTop {
-		a.AwaitTop(ctx)
-		return &apipb.AwaitSettledResponse{IsSettled: true}, nil
+		return &apipb.AwaitSettledResponse{IsSettled: a.AwaitTop(ctx)}, nil
 	}
 
+	ctx, stop := context.WithTimeout(ctx, 2*passTime)
+	defer stop()
 	for range mostPasses {
 		pass := a.settleOnce(ctx)
 		if pass.IsLate || !pass.HasChanged {

@@ -187,6 +187,10 @@ func (t *Task) runOnce(ctx context.Context, readVersion func() uint64) error {
 	t.mu.Lock()
 	t.isWanted = false
 	t.isUrgent = false
+	select {
+	case <-t.wake: // This run answers it.
+	default:
+	}
 	t.begun++
 	t.mu.Unlock()
 
@@ -219,7 +223,8 @@ func (t *Task) awaitTurn(ctx context.Context, last pastRun) (isRoutine bool) {
 	if t.findSignal != nil {
 		signal = t.findSignal()
 	}
-	regular := t.findRegularTime()
+	now := time.Now()
+	regular := t.findRegularTime(now)
 	due := earlier(regular, t.findOwnTime(last))
 	for {
 		isWanted, isUrgent := t.readRequests()
@@ -227,15 +232,16 @@ func (t *Task) awaitTurn(ctx context.Context, last pastRun) (isRoutine bool) {
 			return false
 		}
 		if isWanted {
-			due = earlier(due, t.findTimeAfterPause(last, time.Now()))
+			due = earlier(due, t.findTimeAfterPause(last, now))
 		}
 
 		var timer <-chan time.Time
 		if !due.IsZero() {
-			timer = time.After(time.Until(due))
+			timer = time.After(due.Sub(now))
 		}
 		select {
 		case <-t.wake:
+			now = time.Now()
 		case <-timer:
 			return !isWanted && due.Equal(regular)
 		case <-signal:
@@ -253,8 +259,7 @@ func (t *Task) readRequests() (isWanted, isUrgent bool) {
 }
 
 // findRegularTime returns when the task runs although nothing has happened, or zero. All tasks share the idle round.
-func (t *Task) findRegularTime() time.Time {
-	now := time.Now()
+func (t *Task) findRegularTime(now time.Time) time.Time {
 	switch t.trigger {
 	case byChange:
 		return now.Add(IdlePause - time.Duration(now.UnixNano())%IdlePause)
