@@ -31,7 +31,7 @@ var readTemplate = sync.OnceValues(func() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }() // It is a temporary folder.
 
 	file := sqlite.File(filepath.Join(dir, "store.db"))
 	if err := migrate(context.Background(), file); err != nil {
