@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/api/apipb"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
 )
@@ -34,6 +35,7 @@ func (s *site) lieTo(u *user, old, lie string) string {
 		defer resp.Body.Close()
 		body, _ := io.ReadAll(resp.Body)
 		w.Header().Set("Content-Type", resp.Header.Get("Content-Type"))
+		w.Header().Set(apipb.LevelHeader, resp.Header.Get(apipb.LevelHeader))
 		w.WriteHeader(resp.StatusCode)
 		w.Write(bytes.ReplaceAll(body, []byte(old), []byte(lie)))
 	}))
