@@ -125,7 +125,7 @@ func awaitNewName(ctx context.Context, o *jobview.Ordering, old, name string) er
 		if err != nil || len(found.docs) != 1 || found.docs[0].Name != name || !found.docs[0].Connected {
 			continue
 		}
-		// The rename is done, whatever becomes of this wait.
+		// The rename is done. A parent that is late fails the command by apipb.UnconfirmedHeader.
 		_, _ = o.Sender.Conn.Fleet.AwaitSettled(ctx, &apipb.AwaitSettledRequest{OnlyTop: true})
 		o.View.Tell("%s is now %s", old, name)
 		return nil

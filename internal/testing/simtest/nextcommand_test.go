@@ -125,6 +125,27 @@ func TestSiteWithoutALinkAnswersAtOnce(t *testing.T) {
 	}
 }
 
+func TestChangeIsIncompleteIfAParentThatHasAnsweredDoesNotConfirmIt(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		mid := startChain(top, 1)
+		low := mid.subLikeTop("site2")
+		low.minion("x1")
+		low.root.sees("cert pending", "x1")
+		top.bubble.Settle()
+
+		// The parent asks for the news, and is lost while it waits for the top.
+		healTop := mid.Host.CutLink(top.Host.Host, memnet.Silence)
+		signing := low.root.start("cert sign x1")
+		top.bubble.Pass(time.Second)
+		healMid := low.Host.CutLink(mid.Host.Host, memnet.Silence)
+		signing.wait().exits(3).tells("the change is made, but site1 did not confirm it")
+
+		healTop()
+		healMid()
+		top.root.sees("call x* test.ping", "x1: ok")
+	})
+}
+
 func TestSettlingTakesNoTimeUnlessASiteIsSilent(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
 		mid := startChain(top, 1)

@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"dominion/api/apipb"
 	"dominion/internal/wire/session"
 )
 
@@ -54,7 +55,8 @@ func (k *Keeper) isArriving(name string, left time.Time) bool {
 }
 
 // AwaitTop returns when the top has all that this overlord knows now, or a link on the way is down. Without a link, the
-// next session brings the news. It reports whether the parent, if there is one, has confirmed them.
+// next session brings the news. It reports whether the parent, if there is one, has confirmed them. If a parent that is
+// alive takes too long, the answer to the request of ctx says so.
 func (k *Keeper) AwaitTop(ctx context.Context) (isConfirmed bool) {
 	if !k.Parent.Status().GetConnected() {
 		return k.Parent == nil
@@ -65,8 +67,14 @@ func (k *Keeper) AwaitTop(ctx context.Context) (isConfirmed bool) {
 	firstSign, stopFirst := context.WithTimeout(ctx, silenceTime-k.Parent.Agent.MeasureSilence())
 	defer stopFirst()
 	err := k.reporting.RunNow(firstSign)
-	if err != nil && k.Parent.Agent.MeasureSilence() == 0 {
-		err = k.reporting.CatchUp(ctx)
+	if err != nil && k.Parent.Agent.MeasureSilence() > 0 {
+		return false
 	}
-	return err == nil && k.above.isConfirmed.Load()
+	if err != nil && k.reporting.CatchUp(ctx) != nil {
+		if request, ok := connect.CallInfoForHandlerContext(ctx); ok {
+			request.ResponseHeader().Set(apipb.UnconfirmedHeader, k.Parent.Name)
+		}
+		return false
+	}
+	return k.above.isConfirmed.Load()
 }
