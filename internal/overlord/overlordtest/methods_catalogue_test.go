@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/overlord/overlordtest"
+	"dominion/internal/sys/sockets"
 	"dominion/internal/testing/fleettest"
 	"dominion/internal/testing/fleettest/night"
 	"dominion/internal/testing/fleettest/wait"
@@ -76,7 +77,11 @@ func (m *offering) connect(t *testing.T, f *fleettest.Fleet, name string, digest
 	t.Helper()
 	root, issuing := overlordtest.ReadAuthority(t, f, "root"), overlordtest.ReadAuthority(t, f, "issuing")
 	cert := overlordtest.Mint(t, issuing, root, "dominion://minion/"+name)
-	conn, err := session.Dial(t.Context(), f.Address, session.ClientTLS(session.TLSOptions{
+	ctx := t.Context()
+	if f.Host != nil {
+		ctx = sockets.WithNetwork(ctx, sockets.Simulate(f.Host.NewProcess()))
+	}
+	conn, err := session.Dial(ctx, f.Address, session.ClientTLS(session.TLSOptions{
 		Certificate: func() (*tls.Certificate, error) { return &cert, nil },
 		Verify:      func(tls.ConnectionState) error { return nil },
 	}))
@@ -143,7 +148,11 @@ func offered(t *testing.T, f *fleettest.Fleet, method string) string {
 
 func TestOffersAreAskedForOnce(t *testing.T) {
 	t.Parallel()
-	f := fleettest.Start(t, fleettest.Config())
+	fleettest.Simulate(t, checkOffersAreAskedForOnce) // The overlord asks another machine after some seconds.
+}
+
+func checkOffersAreAskedForOnce(t *testing.T, b *fleettest.Bubble) {
+	f := b.Start(fleettest.Config())
 	const n = 8
 	var asked atomic.Int32
 	hold := make(chan struct{})

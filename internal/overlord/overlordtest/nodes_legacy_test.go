@@ -150,8 +150,7 @@ func TestLegacyServesAWholeClusterAtOnce(t *testing.T) {
 				}
 				defer c.Close()
 				conns[i] = c
-			}
-			for i, c := range conns {
+				// The overlord waits only some seconds for a request. Its scripts take far longer than this loop.
 				_, _ = fmt.Fprintf(c, "init nodeid=%s\n\x00", macOf(i)) // A failure shows in the answer.
 			}
 			missed := 0

@@ -135,7 +135,7 @@ func TestOverlordWaitsForTheUndoOfAStoppedChange(t *testing.T) {
 		s.root.try(write+"--timeout 10s", apply).exits(3).prints("undone: true")
 
 		job := s.root.do(write+"--async", apply).word()
-		s.bubble.Pass(time.Second)
+		s.bubble.Settle()
 		s.root.try("job cancel " + job)
 		s.root.try("job watch " + job).prints("undone: true")
 		s.wantFile("conf", "old")

@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"dominion/internal/testing/fleettest/memnet"
 )
@@ -56,7 +55,7 @@ func TestBrakesPassASubOverlordOnHold(t *testing.T) {
 
 		// The machine's result can reach the top before the sub-overlord has recorded the refusal.
 		low.root.sees("audit list --action parent.refusal", "parent.refusal")
-		s.bubble.Pass(time.Second)
+		s.bubble.Settle()
 
 		// The top must not give the order again before the sub-overlord has noticed its snapshot.
 		address := s.machine("low").GetAddress()

@@ -270,7 +270,7 @@ func TestWaitingScheduledRunSurvivesACrash(t *testing.T) {
 		s.Await(1)
 		s.root.do("schedule set stop m01 --shell --cron", "1 12 * * *", "--zone", "UTC", "--", stop.Line)
 		s.root.do("schedule set start m01 --shell --cron", "2 12 * * *", "--zone", "UTC", "--", start.Line)
-		s.bubble.Pass(time.Second)
+		s.bubble.Settle()
 		agent.stop()
 		s.bubble.Pass(2*time.Minute + 10*time.Second)
 		agent = s.minion("m01")

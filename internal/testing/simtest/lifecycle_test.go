@@ -160,7 +160,7 @@ func TestLifeCycle(t *testing.T) {
 				simulate(t, func(t *testing.T, top *site) {
 					l := beginLife(top, depth, tt.isEphemeral)
 					tt.act(l)
-					time.Sleep(40 * time.Second)
+					time.Sleep(40 * time.Second) // Agents check rules by the clock, and what stays must outlast idle rounds.
 					if got := l.listStates(tt.name); got != want {
 						t.Errorf("%s has %q; want %q", tt.name, got, want)
 					}

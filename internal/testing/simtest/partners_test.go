@@ -163,7 +163,7 @@ func TestLimitsHoldThroughAnApproval(t *testing.T) {
 		const lines = `{operators: alice, methods: '*', targets: '*', approvals: 1, approvers: ops}`
 		_, err := s.Conn.ProposeRoster(t.Context(), nil, rt.First(s.Pin, lines))
 		noError(t, err)
-		s.bubble.Pass(10 * time.Second)
+		s.bubble.Settle()
 
 		type request struct{ Job, Request string }
 		ask := func(work *ledger) request {
@@ -200,7 +200,7 @@ func TestEachCommandWithStagesHasTheLimits(t *testing.T) {
 			"steps " + list + " m01,m03",
 		} {
 			s.root.ends(3, line+" --one-per labels.pair --not-after +1h").tells("its partner m02 is offline", "1 of 2")
-			s.bubble.Pass(time.Second)
+			s.bubble.Pass(time.Second) // Jobs are sorted by their time.
 		}
 
 		job := s.findNewestJob()

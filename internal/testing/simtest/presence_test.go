@@ -25,7 +25,7 @@ func (s *site) seenBetween(name string, from, to time.Time) {
 func TestNetworkCutRaisesOneEvent(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.start(50)
-		s.bubble.Pass(time.Second * 10)
+		s.bubble.Settle()
 		cut := time.Now()
 		heal := s.Host.Cut(memnet.Silence)
 		s.bubble.Within(2*wait.Patience, "all are away", func() bool { return s.status().Connected == 0 })

@@ -100,7 +100,7 @@ func TestQueueOfRelatedSchedulesIsOverAfterTenMinutes(t *testing.T) {
 			list := s.write("list.yaml", fmt.Sprintf(format, work.Line, s.path("shared"), i))
 			s.root.do(fmt.Sprintf("schedule set s%d m01 --every 1m --spread 0s --steps %s", i, list))
 		}
-		s.bubble.Pass(time.Second)
+		s.bubble.Settle()
 		agent.stop()
 		s.bubble.Pass(90 * time.Second)
 		s.minion("m01")

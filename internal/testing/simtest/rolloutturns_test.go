@@ -106,7 +106,7 @@ func TestNextStageWaitsForTheMachinesOfARestartedSubOverlord(t *testing.T) {
 		job := s.root.do("run low-1,low-2 --delegate --batch 1 --timeout 10m --async --shell --", l.Line).word()
 		s.Until("the first stage runs", func() bool { return len(l.Runs()) == 1 })
 
-		s.bubble.Pass(time.Second)
+		s.bubble.Settle()
 		heal := slow.Host.Cut(memnet.Reset)
 		low.Kill()
 		low.Up()

@@ -196,7 +196,7 @@ func startOvertaking(s *site, seed uint64) *overtaking {
   {operators: alice, methods: '*', targets: '*', approvals: 1, approvers: ops}`
 	_, err := s.Conn.ProposeRoster(s.t.Context(), nil, rt.First(s.Pin, lines))
 	noError(s.t, err)
-	s.bubble.Pass(10 * time.Second)
+	s.bubble.Settle()
 	return f
 }
 

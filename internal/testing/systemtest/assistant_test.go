@@ -143,14 +143,14 @@ func TestFleetEqualProposalsShareARequest(t *testing.T) {
 	}
 
 	s.bob.do("approve --yes " + first.Request)
-	c.call("job", fmt.Sprintf(`{"id": %q, "wait": 40}`, first.Job), `"answered":2`)
+	c.awaitJob(first.Job, `"answered":2`)
 	ran.once(2)
 	if text, _ := os.ReadFile(file); string(text) != oddText {
 		t.Errorf("the step wrote %q; want %q", text, oddText)
 	}
 	next := c.call("propose", propose("*", steps), `"new":true`)
 	s.bob.do("reject --reason tomorrow " + next.Request)
-	c.call("job", fmt.Sprintf(`{"id": %q, "wait": 40}`, next.Job), "rejected by bob: tomorrow")
+	c.awaitJob(next.Job, "rejected by bob: tomorrow")
 	c.call("job", `{}`, `"total_rows":7`)
 
 	offline := s.minion("web2")
@@ -188,7 +188,7 @@ func TestFleetAssistantChangesNothingWithoutAnApproval(t *testing.T) {
 	asked := c.call("propose", `{"target": "db1,web1,site-1", "reason": "x", `+shell+"}", `"state":"waiting"`)
 	ran.once(0)
 	s.bob.do("approve --yes " + asked.Request)
-	c.call("job", fmt.Sprintf(`{"id": %q, "wait": 40}`, asked.Job), `"answered":3`)
+	c.awaitJob(asked.Job, `"answered":3`)
 	ran.once(3)
 
 	wide := s.version.Succeed(roster.SetKey(s.version.Text, "policy", "[{operators: '*', methods: '*', targets: 'web*'}]"))
@@ -422,8 +422,9 @@ func TestFleetAssistantsAnswersStaySmallAndCountEveryFailure(t *testing.T) {
 	for work, failed := range map[string]int{
 		`"method": "time.status"`: 0, `"method": "file.checksum", "args": {"path": "/missing"}`: total - offline,
 	} {
-		id := fmt.Sprintf(`"id": %q`, c.call("read", `{"target": "*", `+work+"}").Job)
-		a, counted := c.call("job", `{"wait": 40, `+id+"}"), 0
+		job := c.call("read", `{"target": "*", `+work+"}").Job
+		id := fmt.Sprintf(`"id": %q`, job)
+		a, counted := c.awaitJob(job), 0
 		for _, n := range a.Failures {
 			counted += n
 		}

@@ -64,8 +64,7 @@ func TestFleetOfficialClientsUpgradeAnOldPackageAfterAnApproval(t *testing.T) {
 			c.call("job", fmt.Sprintf(`{"id": %q, "wait": 1}`, asked.Job), `"state":"waiting"`)
 			c.call("history", `{"target": "*", "pattern": "lib"}`, `"value":"1","count":2`)
 			s.bob.do("approve --yes "+asked.Request).tells("web[1,3] (2)", "--canary 1,100%", "lib 1 is outdated")
-			c.call("job", fmt.Sprintf(`{"id": %q, "wait": 40}`, asked.Request),
-				`"state":"done"`, `"stages":2`, `"answered":2`, `"from":"1","to":"2"`)
+			c.awaitJob(asked.Request, `"state":"done"`, `"stages":2`, `"answered":2`, `"from":"1","to":"2"`)
 
 			c.call("read", `{"target": "*", "method": "agent.inventory"}`)
 			c.call("history", `{"target": "*", "pattern": "lib"}`, `"value":"2","count":3`)
@@ -75,7 +74,7 @@ func TestFleetOfficialClientsUpgradeAnOldPackageAfterAnApproval(t *testing.T) {
 			asked = c.call("propose", `{"target": "web1", "method": "package.pending", "args": {"refresh": true},
 				"reason": "the lists are old"}`, `"state":"waiting"`)
 			s.bob.do("approve --yes " + asked.Request)
-			c.call("job", fmt.Sprintf(`{"id": %q, "wait": 40}`, asked.Request), `"answered":1`)
+			c.awaitJob(asked.Request, `"answered":1`)
 		})
 	}
 }

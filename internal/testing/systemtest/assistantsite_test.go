@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"dominion/internal/testing/fleettest/program"
+	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/trust/roster"
 	rt "dominion/internal/trust/roster/rostertest"
 )
@@ -155,6 +156,16 @@ func (c *toolClient) call(tool, arguments string, texts ...string) *toolAnswer {
 	if a.isError {
 		c.t.Fatalf("%s %s failed: %s", tool, arguments, a.text)
 	}
+	return a.has(texts...)
+}
+
+// awaitJob repeats the tool's longest wait until a job or request is over, as its answers advise. It wants some texts.
+func (c *toolClient) awaitJob(id string, texts ...string) (a *toolAnswer) {
+	c.t.Helper()
+	wait.Within(c.t, 3*wait.Patience, "the job is over", func() bool {
+		a = c.call("job", fmt.Sprintf(`{"id": %q, "wait": 40}`, id))
+		return !strings.Contains(a.Next, `"wait"`)
+	})
 	return a.has(texts...)
 }
 
