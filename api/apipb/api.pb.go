@@ -467,7 +467,7 @@ func (x *AwaitChangeResponse) GetVersion() uint64 {
 
 type AwaitSettledRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	OnlyTop       bool                   `protobuf:"varint,1,opt,name=only_top,json=onlyTop,proto3" json:"only_top,omitempty"` // wait only until the top has the machines of this site, if its link is up
+	OnlyTop       bool                   `protobuf:"varint,1,opt,name=only_top,json=onlyTop,proto3" json:"only_top,omitempty"` // wait only for the news of this site to go up as far as links are up; at most 15 s
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -511,7 +511,7 @@ func (x *AwaitSettledRequest) GetOnlyTop() bool {
 
 type AwaitSettledResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	IsSettled     bool                   `protobuf:"varint,1,opt,name=is_settled,json=isSettled,proto3" json:"is_settled,omitempty"` // false if something did not answer within 5 s, or the changes did not stop
+	IsSettled     bool                   `protobuf:"varint,1,opt,name=is_settled,json=isSettled,proto3" json:"is_settled,omitempty"` // false if something did not answer in time, or the changes did not stop
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -252,7 +252,8 @@ type FleetServiceClient interface {
 	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
 	// AwaitChange waits for up to 10 s while the overlord's state has the given version.
 	AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error)
-	// AwaitSettled returns when this overlord and the connected ones below it have handled all changes so far.
+	// AwaitSettled returns when this overlord and the connected ones below it have handled all changes so far,
+	// or after 10 s.
 	AwaitSettled(context.Context, *apipb.AwaitSettledRequest) (*apipb.AwaitSettledResponse, error)
 	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)
@@ -574,7 +575,8 @@ type FleetServiceHandler interface {
 	Status(context.Context, *apipb.StatusRequest) (*apipb.StatusResponse, error)
 	// AwaitChange waits for up to 10 s while the overlord's state has the given version.
 	AwaitChange(context.Context, *apipb.AwaitChangeRequest) (*apipb.AwaitChangeResponse, error)
-	// AwaitSettled returns when this overlord and the connected ones below it have handled all changes so far.
+	// AwaitSettled returns when this overlord and the connected ones below it have handled all changes so far,
+	// or after 10 s.
 	AwaitSettled(context.Context, *apipb.AwaitSettledRequest) (*apipb.AwaitSettledResponse, error)
 	// Resolve returns the machines that a target expression matches now.
 	Resolve(context.Context, *apipb.ResolveRequest) (*apipb.ResolveResponse, error)

@@ -133,11 +133,14 @@ func TestChangeIsIncompleteIfAParentThatHasAnsweredDoesNotConfirmIt(t *testing.T
 		low.root.sees("cert pending", "x1")
 		top.bubble.Settle()
 
-		// The parent asks for the news, and is lost while it waits for the top.
+		// The parent asks for the news a second after the report, and is lost while it waits for the top.
 		healTop := mid.Host.CutLink(top.Host.Host, memnet.Silence)
+		healMid := low.Host.CutLink(mid.Host.Host, memnet.Silence)
 		signing := low.root.start("cert sign x1")
 		top.bubble.Pass(time.Second)
-		healMid := low.Host.CutLink(mid.Host.Host, memnet.Silence)
+		healMid()
+		top.bubble.Pass(time.Second)
+		healMid = low.Host.CutLink(mid.Host.Host, memnet.Silence)
 		signing.wait().exits(3).tells("the change is made, but site1 did not confirm it")
 
 		healTop()
