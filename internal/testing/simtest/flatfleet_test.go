@@ -58,7 +58,8 @@ func TestTreeBehavesAsAFlatFleet(t *testing.T) {
 }
 
 // dependsOnMachines matches the usage errors that say something about the machines of a target.
-var dependsOnMachines = regexp.MustCompile(`closes automatically|no machine of the target has this|"hello.say" not found`)
+var dependsOnMachines = regexp.MustCompile(`closes automatically|no machine of the target has this|` +
+	`"hello.say" not found|applies only up to the next comma`)
 
 // compareOutcomes reports the first line of a case that differs.
 func compareOutcomes(t *testing.T, c comparedCase, flat, tree []outcome) {
@@ -285,6 +286,8 @@ var (
 	chanceTexts = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ][\d:.]+|sha256:\w+|DIR/\w+|127\.1\.[\d.]+|` + jobID.String())
 
 	machineName = regexp.MustCompile(`\b(web|db|site)(\d+\b|\[[\d,-]+\])`)
+	// randomIDs matches the IDs of jobs, tokens and certificates. One such as db287404 looks like a machine's name.
+	randomIDs = regexp.MustCompile(jobID.String() + `|\b[0-9a-f]{8,}\b`)
 )
 
 // flatten returns a line for each plain value in some JSON, with the path to that value.
@@ -311,8 +314,10 @@ func (tr *trial) flatten(path string, value any) (lines []string) {
 // findMachines returns the machines that a text names, other than on routes.
 func findMachines(t *testing.T, text string) []string {
 	routes := regexp.MustCompile(`"(` + strings.Join(routeKeys, "|") + `)": ?("[^"]*"|\[[^\]]*\])`)
+	text = randomIDs.ReplaceAllString(routes.ReplaceAllString(text, ""), "")
+
 	var names nameset.Set
-	for _, folded := range machineName.FindAllString(routes.ReplaceAllString(text, ""), -1) {
+	for _, folded := range machineName.FindAllString(text, -1) {
 		some, err := target.Expand(folded)
 		noError(t, err)
 		names = names.With(some...)
