@@ -52,7 +52,7 @@
 //
 // # What a test costs
 //
-// Compiling and linking take about a third of the CPU time of make test. A package with tests is compiled a second
+// Compiling and linking take nearly half of the CPU time of make test. A package with tests is compiled a second
 // time and linked, which takes about five seconds if it imports the overlord's core.
 //
 // A new store begins as a copy of a migrated one: see package templatetest. A long random test plays a few rounds in
