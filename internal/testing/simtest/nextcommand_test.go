@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/overlord/shared/sessiontable"
 	"dominion/internal/testing/fleettest/memnet"
 	"dominion/internal/testing/fleettest/night"
 )
@@ -28,7 +29,6 @@ func TestTopSeesEachChangeOfASiteWithTheNextCommand(t *testing.T) {
 				alice := top.login("alice")
 				for round := range night.Or(3, 200) {
 					followOneMachine(top, low, alice, round)
-					top.bubble.Pass(time.Minute) // A site may ask its parent for a revocation only so often.
 				}
 			})
 		})
@@ -62,6 +62,19 @@ func followOneMachine(top, low *site, operator *user, round int) {
 	wantPinged("web*", "web0")
 }
 
+func TestSiteRenamesMoreMachinesInARowThanItsParentRevokesAtOnce(t *testing.T) {
+	simulate(t, func(_ *testing.T, top *site) {
+		low := startChain(top, 2)
+		low.enrolWith("web0", "", "")
+		alice := top.login("alice")
+		const renames = sessiontable.AskBurst + 5
+		for i := range renames {
+			alice.do("machines rename --context alice --overlord", low.Address, fmt.Sprint("web", i), fmt.Sprint("web", i+1))
+		}
+		top.root.do("call web* test.ping -o json").account(fmt.Sprint("web", renames))
+	})
+}
+
 func TestTopLeavesOutNoEphemeralMachineThatHasJustConnected(t *testing.T) {
 	simulate(t, func(_ *testing.T, top *site) {
 		low := startChain(top, 2)
@@ -77,6 +90,13 @@ func TestTopLeavesOutNoEphemeralMachineThatHasJustConnected(t *testing.T) {
 	})
 }
 
+// timeEnrolment enrols a machine, and returns the time until its session began. enrolWith notices that up to 50% later.
+func (s *site) timeEnrolment(name string) time.Duration {
+	began := time.Now()
+	s.enrolWith(name, "", "")
+	return time.UnixMilli(s.machine(name).GetSinceMs()).Sub(began)
+}
+
 func TestSiteWaitsForNoSilentNeighbour(t *testing.T) {
 	simulate(t, func(t *testing.T, top *site) {
 		mid := startChain(top, 1)
@@ -84,9 +104,7 @@ func TestSiteWaitsForNoSilentNeighbour(t *testing.T) {
 		top.bubble.Settle()
 		defer west.Host.CutLink(mid.Host.Host, memnet.Silence)()
 
-		began := time.Now()
-		east.enrolWith("web1", "", "")
-		if took := time.Since(began); took > time.Second {
+		if took := east.timeEnrolment("web1"); took > time.Second {
 			t.Errorf("the enrolment took %s", took)
 		}
 		top.root.do("call web* test.ping -o json").account("web1")
@@ -110,9 +128,7 @@ func TestSiteWithoutALinkAnswersAtOnce(t *testing.T) {
 					heal := highest.Host.CutLink(top.Host.Host, tt.fault)
 
 					for i, limit := range []time.Duration{tt.first, time.Second, time.Second} {
-						began := time.Now()
-						low.enrolWith(fmt.Sprint("web", i), "", "")
-						if took := time.Since(began); took > limit {
+						if took := low.timeEnrolment(fmt.Sprint("web", i)); took > limit {
 							t.Errorf("enrolment %d took %s; want at most %s", i+1, took, limit)
 						}
 					}

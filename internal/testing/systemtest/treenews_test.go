@@ -34,11 +34,9 @@ func TestFleetTopSeesEachChangeOfASite(t *testing.T) {
 				at.root.do("maintenance end", name)
 				top.root.do(order + " -- true").account(name)
 
-				if round%20 == 1 { // A site may ask its parent for a rename only so often.
-					alice.run(at.orders("machines", "rename", name, name+"b")...).exits(0)
-					name += "b"
-					top.root.do(order + " -- true").account(name)
-				}
+				alice.run(at.orders("machines", "rename", name, name+"b")...).exits(0)
+				name += "b"
+				top.root.do(order + " -- true").account(name)
 
 				at.root.do("machines remove", name)
 				top.root.ends(4, order+" -- true")

@@ -20,11 +20,12 @@ const (
 // what certificates, revocations, recoveries and cancellations need.
 type Allowance int
 
-// All allowances have the same size.
+// The allowances of a machine.
 const (
 	Routine Allowance = iota
 	Urgent
-	Churn // Machines that come and go may use up all of it.
+	Churn   // Machines that come and go may use up all of it.
+	Renames // The call that begins a rename counts against it too, because a rename's record stays.
 )
 
 // Method is a row of the table of session methods. These need no signed order. The constant of each name describes
@@ -41,6 +42,8 @@ type Method struct {
 var (
 	// Somebody waits for the answer, and should soon hear of a limit that lasts.
 	briefly = retry.Policy{First: 100 * time.Millisecond, Most: time.Second, Patience: 2 * time.Second}
+	// Somebody waits for the answer, and may be working through a list. The patience outlasts an allowance's pause.
+	steadily = retry.Policy{First: 100 * time.Millisecond, Most: time.Second, Patience: 8 * time.Second}
 	// Somebody waits for the answer, and the call only hastens what happens anyway.
 	hardly = retry.Policy{First: 10 * time.Millisecond, Most: 50 * time.Millisecond, Patience: 100 * time.Millisecond}
 	// The call has news that must arrive soon.
@@ -63,6 +66,8 @@ var methods = []Method{
 	{Name: MethodReview, Direction: Up, Allowance: Churn, Busy: hardly},
 	{Name: MethodMoves, Direction: Up, Allowance: Churn, Busy: briefly},
 	{Name: MethodOwnRecords, Direction: Up, Allowance: Churn, Busy: promptly},
+	{Name: MethodRename, Direction: Up, Allowance: Churn, Busy: steadily},
+	{Name: MethodSchedulesRename, Direction: Up, Allowance: Churn, Busy: briefly},
 
 	// Machines fetch.
 	{Name: MethodBlob, Direction: Up, Busy: briefly},
@@ -73,8 +78,6 @@ var methods = []Method{
 	{Name: MethodRenew, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodReconnect, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodDialBack, Direction: Up, Allowance: Urgent, Busy: briefly},
-	{Name: MethodRename, Direction: Up, Allowance: Urgent, Busy: briefly},
-	{Name: MethodSchedulesRename, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodGrant, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodRevoke, Direction: Up, Allowance: Urgent, Busy: briefly},
 	{Name: MethodRecover, Direction: Up, Allowance: Urgent, Busy: briefly},

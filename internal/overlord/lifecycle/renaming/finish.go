@@ -31,8 +31,10 @@ func (rn *Renamer) followRenameBelow(ctx context.Context, sub, job string) error
 
 // FinishRenames removes the old names of the machines that have connected under their new ones.
 func (rn *Renamer) FinishRenames(ctx context.Context) (failed error) {
-	rn.mu.Lock()
-	defer rn.mu.Unlock()
+	if err := rn.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer rn.turn.Release(1)
 	for _, r := range rn.Storage.Renames() {
 		if !isUnfinished(r) || time.Since(rn.failedAt[r.Job]) < renameTime {
 			continue

@@ -26,14 +26,20 @@ func (rn *Renamer) Rename(ctx context.Context, s *session.Session, args []byte) 
 	if err := json.Unmarshal(args, &in); err != nil {
 		return out, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
-	rn.mu.Lock()
-	defer rn.mu.Unlock()
+	if err := rn.turn.Acquire(ctx, 1); err != nil {
+		return out, err
+	}
+	defer rn.turn.Release(1)
 	if in.Abandon {
 		return out, rn.abandonRenamesOf(ctx, s)
 	}
 	if in.Done {
 		return out, rn.followRenameBelow(ctx, s.Peer().Name, in.Job)
 	}
+	if !rn.Fleet.AllowRequest(s.Peer().Name, session.Renames, time.Now()) {
+		return out, call.Errorf(call.Busy, "too many renames from this machine; try again in a few seconds")
+	}
+
 	r, asked, err := rn.findRenameOrder(s.Peer(), in.Job)
 	if in.Local != nil {
 		r, err = rn.readLocalRename(s.Peer(), in)

@@ -2,8 +2,9 @@
 package renaming
 
 import (
-	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"dominion/internal/overlord/lifecycle/removal"
 	"dominion/internal/overlord/orders/jobs"
@@ -19,7 +20,7 @@ type Renamer struct {
 	*core.Core
 	Parts
 
-	mu       sync.Mutex           // mu is held for each step of a rename.
+	turn     *semaphore.Weighted  // turn is held for each step of a rename, which may wait for the parent.
 	failedAt map[string]time.Time // failedAt is by job.
 }
 
@@ -34,7 +35,7 @@ type Parts struct {
 
 // New returns a Renamer.
 func New(co *core.Core, parts Parts) *Renamer {
-	return &Renamer{Core: co, Parts: parts, failedAt: make(map[string]time.Time)}
+	return &Renamer{Core: co, Parts: parts, turn: semaphore.NewWeighted(1), failedAt: make(map[string]time.Time)}
 }
 
 // Part adds renaming to the daemon.

@@ -50,7 +50,7 @@ type State struct {
 	ends        time.Time        // expiry of its certificate; zero: unknown, as just after a grant
 	DialAddress string           // address we dial; empty: it dials us
 	Sub         bool             // the agent of a sub-overlord
-	asks        [3]*rate.Limiter // Each Allowance has a limiter from its first use on.
+	asks        [4]*rate.Limiter // Each Allowance has a limiter from its first use on.
 	arrive      chan struct{}    // closed when it has a session; nil: nobody waits
 	Refusal     refusal          // why it runs no order
 
