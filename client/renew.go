@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -269,7 +270,8 @@ func (t *transports) RoundTrip(r *http.Request) (*http.Response, error) {
 		t.isFlat.Store(resp.Header.Get(apipb.FlatHeader) == "1")
 	}
 	if err == nil && t.onUnconfirmed != nil && resp.Header.Get(apipb.UnconfirmedHeader) != "" {
-		t.onUnconfirmed(truncate.Line(resp.Header.Get(apipb.UnconfirmedHeader), 500))
+		sites := slices.Sorted(slices.Values(resp.Header.Values(apipb.UnconfirmedHeader)))
+		t.onUnconfirmed(truncate.Line(strings.Join(slices.Compact(sites), ", "), 500))
 	}
 	if err == nil && t.onAnnounced != nil {
 		if addresses := resp.Header.Get(apipb.AddressHeader); t.announced.Swap(addresses) != addresses {

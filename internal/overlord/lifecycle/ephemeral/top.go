@@ -72,7 +72,7 @@ func (k *Keeper) AwaitTop(ctx context.Context) (isConfirmed bool) {
 	}
 	if err != nil && k.reporting.CatchUp(ctx) != nil {
 		if request, ok := connect.CallInfoForHandlerContext(ctx); ok {
-			request.ResponseHeader().Set(apipb.UnconfirmedHeader, k.Parent.Name)
+			request.ResponseHeader().Add(apipb.UnconfirmedHeader, k.Parent.Name)
 		}
 		return false
 	}

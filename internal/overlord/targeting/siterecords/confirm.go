@@ -165,7 +165,7 @@ func (k *Keeper) ConfirmChange(ctx context.Context, machines []string) {
 func (k *Keeper) ConfirmAt(ctx context.Context, paths []string) {
 	sites := k.AwaitConfirmation(ctx, paths)
 	if request, ok := connect.CallInfoForHandlerContext(ctx); ok && len(sites) > 0 {
-		request.ResponseHeader().Set(apipb.UnconfirmedHeader, phrase.ReadableNames(sites))
+		request.ResponseHeader().Add(apipb.UnconfirmedHeader, phrase.ReadableNames(sites))
 	}
 }
 
