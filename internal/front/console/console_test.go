@@ -118,9 +118,14 @@ func (v *visitor) get(path string) (int, string) {
 	return status, html.UnescapeString(body)
 }
 
-// post sends a form, and returns the page that follows and the answer.
+var seenField = regexp.MustCompile(`\bseen=[^&]*`)
+
+// post sends a form, and returns the page that follows and the answer. The field seen has names in place of a digest.
 func (v *visitor) post(path, form string) (next, body string) {
 	v.t.Helper()
+	form = seenField.ReplaceAllStringFunc(form, func(field string) string {
+		return "seen=" + digestNames(strings.Split(strings.TrimPrefix(field, "seen="), ","))
+	})
 	_, next, body = v.ask("POST", path, form, "Origin", v.site)
 	return next, html.UnescapeString(body)
 }
@@ -151,7 +156,7 @@ func setGroup(t *testing.T, conn *client.Conn, name, members string) {
 	}
 }
 
-const pingForm = "target=m01&method=test.ping&seen=1&do=send"
+const pingForm = "target=m01&method=test.ping&seen=m01&do=send"
 
 func TestStrangersGetNothing(t *testing.T) {
 	t.Parallel()
@@ -224,9 +229,9 @@ func TestNoActionHappensUnconfirmed(t *testing.T) {
 	job, _ := startConsole(t, Options{Conn: f.Conn}).post("/order", pingForm)
 	forms := map[string][]string{
 		"/order": {
-			"target=m01&seen=1&do=send&method=command.shell&arg.script=true",
-			"target=m01&seen=1&do=send&method=file.read&arg.path=/etc/hostname",
-			"target=m01&seen=1&do=dry-run&method=file.write&arg.path=/etc/hostname&arg.content=x",
+			"target=m01&seen=m01&do=send&method=command.shell&arg.script=true",
+			"target=m01&seen=m01&do=send&method=file.read&arg.path=/etc/hostname",
+			"target=m01&seen=m01&do=dry-run&method=file.write&arg.path=/etc/hostname&arg.content=x",
 		},
 		"/jobs/{id}/pause": {""}, "/jobs/{id}/resume": {"stage=1"}, "/jobs/{id}/cancel": {""}, "/map/build": {""},
 		"/groups": {"group=g&picked=m01"}, "/joining/approve": {"name=n1"}, "/joining/line": {"name=*&uses=1&ttl=1h"},
@@ -264,19 +269,22 @@ func TestNoActionHappensUnconfirmed(t *testing.T) {
 	}
 }
 
-func TestOrderReachesOnlyAsManyAsWereShown(t *testing.T) {
+func TestOrderReachesOnlyTheMachinesThatWereShown(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 2)
-	setGroup(t, f.Conn, "g", "m01")
-	v := startConsole(t, Options{Conn: f.Conn, Confirm: func(context.Context, Question) error {
-		setGroup(t, f.Conn, "g", "m01,m02")
-		return nil
-	}})
-	for _, want := range []string{"you confirmed 1 machines, but the target now matches 2", "the order now targets " +
-		"2 machines"} {
-		next, body := v.post("/order", "target=@g&method=command.shell&arg.script=true&seen=1&do=send")
-		if next != "" || !strings.Contains(body, want) {
-			t.Errorf("the order leads to %q, and gives %s; want %q", next, body, want)
+	for members, want := range map[string]string{"m01,m02": "now targets 2 machines", "m02": "targets 1 machine: m02"} {
+		setGroup(t, f.Conn, "g", "m01")
+		questions := 0
+		v := startConsole(t, Options{Conn: f.Conn, Confirm: func(context.Context, Question) error {
+			questions++
+			setGroup(t, f.Conn, "g", members)
+			return nil
+		}})
+		for _, when := range []string{"during the question", "since the preview"} {
+			next, body := v.post("/order", "target=@g&method=command.shell&arg.script=true&seen=m01&do=send")
+			if next != "" || !strings.Contains(body, want) || questions != 1 {
+				t.Errorf("after a change %s, the order leads to %q, and gives %s; want %q", when, next, body, want)
+			}
 		}
 	}
 }
@@ -284,7 +292,7 @@ func TestOrderReachesOnlyAsManyAsWereShown(t *testing.T) {
 func TestGuardNeedsTheTypedNumber(t *testing.T) {
 	t.Parallel()
 	v := startConsole(t, Options{Conn: fleettest.New(t, 2).Conn})
-	form := "target=m*&method=file.remove&seen=2&do=send&arg.path=" + t.TempDir() + "/none&count="
+	form := "target=m*&method=file.remove&seen=m01,m02&do=send&arg.path=" + t.TempDir() + "/none&count="
 	for _, typed := range []string{"", "1"} {
 		if next, body := v.post("/order", form+typed); next != "" || !strings.Contains(body, "--yes-count 2") {
 			t.Errorf("with %q the order leads to %q, and gives %s", typed, next, body)
@@ -303,7 +311,7 @@ func TestSecretsStayOffThePages(t *testing.T) {
 		asked.Store(q.Command)
 		return nil
 	}})
-	const form = "target=m01&method=command.shell&arg.script=exit+7&arg.stdin=hunter2&arg.env=A%3Dhunter3&seen=1"
+	const form = "target=m01&method=command.shell&arg.script=exit+7&arg.stdin=hunter2&arg.env=A%3Dhunter3&seen=m01"
 	_, preview := v.post("/order", form)
 	job, _ := v.post("/order", form+"&do=send")
 	page := v.await(job, "Run again")

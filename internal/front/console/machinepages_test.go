@@ -365,7 +365,7 @@ func playLongBrowsing(v visit) {
 	var pages []string
 	for i := range machines {
 		name := fmt.Sprintf("m%04d", i+1)
-		job, _ := v.console.post("/order", "method=test.ping&seen=1&do=send&target="+name)
+		job, _ := v.console.post("/order", "method=test.ping&do=send&target="+name+"&seen="+name)
 		pages = append(pages, job, "/machines/"+name)
 	}
 	stayOnOnePage := func() {

@@ -22,7 +22,7 @@ func TestLikelyMistakeNeedsItsOwnTick(t *testing.T) {
 		return nil
 	}})
 
-	const form = "target=*&method=command.shell&arg.script=true&seen=1&do=send"
+	const form = "target=*&method=command.shell&arg.script=true&seen=web2&do=send"
 	next, page := v.post("/order", form+"&exclude=wbe2")
 	tick := regexp.MustCompile(`name="force" value="(\w+)"`).FindStringSubmatch(page)
 	if next != "" || tick == nil || !strings.Contains(page, "did you mean web2?") {

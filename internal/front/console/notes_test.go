@@ -30,7 +30,7 @@ func TestJobPageShowsWaitsAndWarnings(t *testing.T) {
 	}
 
 	v := startConsole(t, Options{Conn: f.Conn})
-	page, _ := v.post("/order", "target=m*&method=command.shell&arg.script=true&seen=3&do=send")
+	page, _ := v.post("/order", "target=m*&method=command.shell&arg.script=true&seen=m01,m02,m03&do=send")
 	v.await(page, "m[02-03]: waiting for job 7 of <ann> xxx")
 	v.await(page, "Warning: it did <not> wait")
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"html/template"
@@ -62,6 +63,7 @@ type draft struct {
 	Mistakes       notes
 	NeedsForce     bool // NeedsForce reports whether the order is refused unless the operator insists.
 	Count          int
+	Seen           string // Seen is the digest of the machines, with which the form says what the operator was shown.
 	Names, Unknown string
 	Away           string // These machines of the order are not connected.
 	Stages         string
@@ -229,6 +231,7 @@ func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft, ha
 		return err
 	}
 	d.machines = found.Names
+	d.Seen = digestNames(found.Names)
 	d.Count, d.Guarded = len(found.Names), found.Guards(d.Schema.Effect)
 	d.Names = ui.Shorten(phrase.ReadableNames(found.Names), 2000)
 	d.Unknown = ui.Shorten(phrase.ReadableNames(order.ListMissing(found)), 500)
@@ -249,6 +252,17 @@ func (c *Console) resolveDraft(ctx context.Context, l *machineList, d *draft, ha
 		return err
 	}
 	return nil
+}
+
+// digestNames identifies some sorted names.
+func digestNames(names []string) string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(names, ","))))
+}
+
+// describeOtherMachines returns the error for an order whose machines are not those that the operator was shown.
+func describeOtherMachines(now []string) error {
+	return fmt.Errorf("the order now targets %s: %s; nothing was sent; check them, and try again",
+		phrase.Count(len(now), "machine"), ui.Shorten(phrase.ReadableNames(now), 300))
 }
 
 // giveOrder answers a form with its preview. If a button asks for that, it also sends the order or its dry run.
@@ -274,8 +288,8 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 		return out, nil
 	case d.Problem != "":
 		return out, errors.New(d.Problem)
-	case form.Get("seen") != strconv.Itoa(d.Count):
-		return out, fmt.Errorf("the order now targets %s; check them, and try again", phrase.Count(d.Count, "machine"))
+	case form.Get("seen") != d.Seen:
+		return out, describeOtherMachines(d.machines)
 	case do == "dry-run":
 		shown, err := c.runDry(ctx, r)
 		out.regions += shown
@@ -302,7 +316,7 @@ func (c *Console) giveOrder(ctx context.Context, r *request) (out outcome, err e
 }
 
 // sendDraft has an order confirmed, sends it, and waits until the overlord has it. It is signed only if it still
-// reaches as many machines as the operator was shown.
+// reaches the machines that the operator was shown.
 func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) {
 	if !d.OnlyLooks {
 		what := fmt.Sprintf("%s (%s)", d.Schema.Name, d.Schema.Effect)
@@ -325,7 +339,15 @@ func (c *Console) sendDraft(ctx context.Context, d *draft) (*client.Job, error) 
 		d.request.Options.Approval = client.AskNobody
 	}
 	s := order.Sender{Conn: c.conn, Face: new(notes), Reconnect: 30 * time.Second}
-	out, err := s.Send(ctx, d.request)
+	p, err := s.Prepare(ctx, d.request)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Equal(p.Names, d.machines) {
+		return nil, describeOtherMachines(p.Names)
+	}
+
+	out, err := s.SendPrepared(ctx, p)
 	if err != nil {
 		return nil, err
 	}

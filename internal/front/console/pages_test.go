@@ -171,7 +171,7 @@ func TestMachinePageMarksItAndShowsItsChanges(t *testing.T) {
 	f.Enrol("m01", minion.Config{Inventory: new(true), InventorySkip: []string{"keys", "ports", "updates"}})
 	f.Await(1)
 	v := startConsole(t, Options{Conn: f.Conn})
-	job, _ := v.post("/order", "target=m01&seen=1&do=send&method=track.add&arg.paths=/etc/passwd")
+	job, _ := v.post("/order", "target=m01&seen=m01&do=send&method=track.add&arg.paths=/etc/passwd")
 	v.await(job, "state done")
 	v.await("/machines/m01", "/etc/passwd added")
 	v.await("/changes?q=passwd", `href="`+job+`">track.add, root`)

@@ -13,7 +13,7 @@ func TestFleetConsoleOfAReleasedOverlord(t *testing.T) {
 	t.Parallel()
 	tree := fleettest.NewTree(t, fleettest.TreeConfig{Binary: program.LastRelease(t), Machines: 1})
 	v := startConsole(t, Options{Conn: tree.Top.Conn})
-	job, body := v.post("/order", "target=m1&method=test.ping&seen=1&do=send")
+	job, body := v.post("/order", "target=m1&method=test.ping&seen=m1&do=send")
 	if job == "" {
 		t.Fatal(body)
 	}

@@ -22,7 +22,7 @@ func playApproval(s orderScene) {
 		t.Cleanup(func() { conn.Close() })
 		return rt.Must(conn, conn.RememberKey(rt.WriteKey(t.TempDir(), name)))
 	}
-	const form = "target=m1&seen=1&do=send&comment=ticket+123&method=file.write&arg.content=<b>one</b>%0Atwo&arg.path="
+	const form = "target=m1&seen=m1&do=send&comment=ticket+123&method=file.write&arg.content=<b>one</b>%0Atwo&arg.path="
 	page, _ := startConsole(t, Options{Conn: logIn("alice")}).post("/order", form+file)
 	bob := logIn("bob")
 	refuse := func(_ context.Context, q Question) error { return errors.New(q.Command) }

@@ -43,7 +43,7 @@ func TestRerunOfADryRunSaysSo(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, 1)
 	v := startConsole(t, Options{Conn: f.Conn, Confirm: func(context.Context, Question) error { return nil }})
-	const form = "target=m01&method=file.write&arg.content=x&seen=1&do=dry-run&arg.path="
+	const form = "target=m01&method=file.write&arg.content=x&seen=m01&do=dry-run&arg.path="
 	v.post("/order", form+path.Join(t.TempDir(), "no/f"))
 	jobs, err := f.Conn.Jobs(t.Context(), client.JobFilter{Limit: 1})
 	if err != nil || len(jobs) != 1 {
@@ -59,7 +59,7 @@ func TestRerunWithoutAnArgumentIsRefused(t *testing.T) {
 	t.Parallel()
 	confirm := func(context.Context, Question) error { return nil }
 	v := startConsole(t, Options{Conn: fleettest.New(t, 1).Conn, Confirm: confirm})
-	const form = "target=m01&method=command.shell&arg.script=false&seen=1&do=send"
+	const form = "target=m01&method=command.shell&arg.script=false&seen=m01&do=send"
 	job, _ := v.post("/order", form+"&arg.dir=/usr")
 	v.await(job, "Run again")
 	if _, page := v.get("/order?rerun=" + path.Base(job)); !strings.Contains(page, `name="rerun" value="`+path.Base(job)) {
