@@ -18,6 +18,10 @@ const (
 	takePatterns = "awk egrep fgrep grep printf sed tr"
 	// These take names of files, and expand nothing themselves.
 	takeFiles = "bzip2 cat chgrp chmod chown cp gzip ln ls mkdir mv rm rmdir shred touch truncate xz zstd"
+	// These run the program that follows their options.
+	wrappers = "chroot chrt doas env flock ionice nice nohup runuser setsid stdbuf sudo taskset time timeout"
+	// These wrappers take a path before the program.
+	takePathFirst = "chroot flock"
 )
 
 var (
@@ -27,7 +31,11 @@ var (
 	// A separator follows its option, as in: cut -d '|'.
 	separatorOption  = lazyregexp.New(`^(-[dFst]|--[a-z-]*(delim|sep)[a-z-]*)$`)
 	fileExpansion    = lazyregexp.New(`(\*)|^(~)/|(\$)[({A-Za-z]`)
+	braceExpansion   = lazyregexp.New(`\{[^{}]*(,|\.\.)[^{}]*\}`)
 	pathSubstitution = lazyregexp.New("^/[\\w./-]*(\\$\\(|`)")
+	// A wrapper's own words are options, variables and numbers, and the values of some options.
+	wrapperWord = lazyregexp.New(`^(-|\w+=|\d)`)
+	valueOption = lazyregexp.New(`^(-[a-zA-Z]*[CDgu]|--(chdir|group|signal|unset|user))$`)
 	// Outside quotes the shell drops the backslash, as cron does.
 	quotedPercent = lazyregexp.New(`\bdate [^|;&)]*(\+["']|["']\+)[^"']*\\%`)
 )
@@ -43,9 +51,15 @@ func FindShellSyntax(argv []string) []string {
 		return nil
 	}
 
+	programAt := findWrappedProgram(argv)
+	if isAmong(argv[programAt], takeFiles) && slices.ContainsFunc(argv[programAt+1:], braceExpansion().MatchString) {
+		return []string{`the command runs without a shell, so the program gets "{" as plain text; pass it as a single ` +
+			"string to --shell=bash, or spell out the names"}
+	}
+
 	what := describeProgramSyntax(argv[0])
 	for at := 1; what == "" && at < len(argv); at++ {
-		if syntax := findArgumentSyntax(argv, at); syntax != "" {
+		if syntax := findArgumentSyntax(argv, programAt, at); syntax != "" {
 			what = fmt.Sprintf("the program gets %q as plain text", syntax)
 		}
 	}
@@ -54,6 +68,27 @@ func FindShellSyntax(argv []string) []string {
 	}
 	return []string{"the command runs without a shell, so " + what +
 		"; pass it as a single string to --shell, to command.shell, or to run in a steps file"}
+}
+
+// findWrappedProgram returns the index of the program that sudo, nice and the like would run, or else 0.
+func findWrappedProgram(argv []string) int {
+	if !isAmong(argv[0], wrappers) {
+		return 0
+	}
+
+	awaitsPath := false
+	for at, word := range argv {
+		switch {
+		case at > 0 && valueOption().MatchString(argv[at-1]), wrapperWord().MatchString(word):
+		case awaitsPath:
+			awaitsPath = false
+		case isAmong(word, wrappers):
+			awaitsPath = isAmong(word, takePathFirst)
+		default:
+			return at
+		}
+	}
+	return 0
 }
 
 func describeProgramSyntax(program string) string {
@@ -75,10 +110,15 @@ func describeProgramSyntax(program string) string {
 }
 
 // findArgumentSyntax returns the part of one argument that only a shell understands, or "".
-func findArgumentSyntax(argv []string, at int) string {
+func findArgumentSyntax(argv []string, programAt, at int) string {
 	word := argv[at]
+	program := argv[0]
+	if at > programAt {
+		program = argv[programAt]
+	}
+
 	match := operator().FindStringSubmatch(word)
-	if match == nil && isAmong(argv[0], takeFiles) {
+	if match == nil && isAmong(program, takeFiles) {
 		match = fileExpansion().FindStringSubmatch(word)
 	}
 	if match == nil {
@@ -95,12 +135,12 @@ func findArgumentSyntax(argv []string, at int) string {
 	isList := word == "&&" || word == "||"
 	followsFile := at > 1 && strings.HasPrefix(argv[at-1], "/")
 	switch {
-	case isAmong(argv[0], "[ test") && isList:
-	case isAmong(argv[0], takeOperators), argv[at-1] != "ssh" && slices.Contains(argv[:at], "ssh"),
+	case isAmong(program, "[ test") && isList:
+	case isAmong(program, takeOperators), argv[at-1] != "ssh" && slices.Contains(argv[:at], "ssh"),
 		argv[at-1] == "-c" && follows("sh bash dash su runuser flock"),
 		word == ";" && follows("find"),
 		len(word) == 1 && separatorOption().MatchString(argv[at-1]),
-		isAmong(argv[0], "ls") && (ignoreOption().MatchString(argv[at-1]) || strings.HasPrefix(word, "--")),
+		isAmong(program, "ls") && (ignoreOption().MatchString(argv[at-1]) || strings.HasPrefix(word, "--")),
 		len(word) == 1 && isAmong(argv[at-1], "dport len sport"), // The filters of ss and tcpdump compare.
 		follows(takePatterns) && !followsFile:
 		return ""

@@ -23,6 +23,33 @@ func TestShellSyntaxWithoutAShellIsFound(t *testing.T) {
 	}
 }
 
+func TestWildcardIsFoundBehindAWrapper(t *testing.T) {
+	for command, want := range map[string]int{
+		"sudo rm -f /a/*.lock": 1, "nice rm /a/*": 1, "sudo -u root rm -rf /a/*": 1, "sudo -iu ann -- rm /a/*": 1,
+		"nice -n 5 ionice -c 3 /bin/rm /a/*": 1, "env A=1 timeout 5m cp a ~/b": 1, "flock -n /run/l rm /a/*": 1,
+
+		"sudo git rm *.log": 0, "sudo -u ann aws s3 cp a b --exclude *": 0, "nice find / -name *.log -exec rm {} ;": 0,
+		"sudo ls -I *.log /a": 0, "env A=* rm /a": 0, "sudo watch a | b": 0, "sudo -u cat psql -c *": 0, "sudo -l": 0,
+	} {
+		if got := mistake.FindShellSyntax(strings.Fields(command)); len(got) != want {
+			t.Errorf("FindShellSyntax(%s) = %q; want %d mistakes", command, got, want)
+		}
+	}
+}
+
+func TestBracesInAFileNameNeedBash(t *testing.T) {
+	for _, command := range []string{"rm -f /a/{b,c}.lock", "sudo touch /a/{1..3}", "rm /a/{b,c}/*"} {
+		if got := mistake.FindShellSyntax(strings.Fields(command)); len(got) != 1 || !strings.Contains(got[0], "=bash") {
+			t.Errorf("FindShellSyntax(%s) = %q; want the advice to use bash", command, got)
+		}
+	}
+	for _, command := range []string{"rm /a/{b}", `curl -d {"a":1,"b":2} h`} {
+		if got := mistake.FindShellSyntax(strings.Fields(command)); got != nil {
+			t.Errorf("FindShellSyntax(%s) = %q; want none", command, got)
+		}
+	}
+}
+
 func TestArgumentsThatOnlyLookLikeShellSyntaxPass(t *testing.T) {
 	for _, command := range []string{
 		"fstrim,-a", "/opt/My App/run", "sh,-c,a && b >/x", "sh,-c,>/log", "nice,find,/tmp,-name,*.log,-exec,rm,{},;",
