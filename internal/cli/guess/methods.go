@@ -24,7 +24,7 @@ var methods = []row{
 	{"status.loadavg status.meminfo", "call TARGET metric.read"},
 	{"status.diskusage disk.percent", "call TARGET disk.usage"},
 	{"network.ip_addrs network.interfaces", "call TARGET network.addresses"},
-	{"ps.pgrep", "call TARGET process.match PATTERN"},
+	{"ps.pgrep", "call TARGET process.list program=PATTERN"},
 	{"test.version test.versions_report", "call TARGET agent.version"},
 	{"cp.get_file cp.get_dir copy synchronize template", "copy FILE TARGET:PATH"},
 	{"cp.push fetch", "fetch TARGET:PATH DIR"},
