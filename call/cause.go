@@ -11,7 +11,7 @@ const (
 	Refused      Cause = "refused"       // The order lost its right on the machine before the call began.
 	NotDelegated Cause = "not delegated" // The machine's sub-overlord has not taken the order.
 	Undecided    Cause = "undecided"     // The machine's sub-overlord did not say whether the target includes it.
-	NoCanary     Cause = "no canary"     // No machine has tried the change in the first stage of its rollout.
+	NoCanary     Cause = "no canary"     // The change has succeeded on no machine of a rollout's canary stage.
 	Superseded   Cause = "superseded"    // A newer order has set the same thing to something else.
 	Partner      Cause = "partner"       // The rollout has skipped the machine, because a partner may be down.
 

@@ -15,6 +15,7 @@
 //     machines are not failures.
 //   - MaxFailures are tolerated: a share of all machines, rounded down, by default none. After one more,
 //     no further call starts, even in the running stage. Calls that have started are awaited.
+//   - A change stops after a stage of Canary in which no machine has succeeded, whatever MaxFailures says.
 //   - Before a stage of a change, the overlord checks the machines of the previous one, unless NoHealthCheck is set.
 //     A machine that fails this check is a failure, and keeps its result.
 //   - With HealthyFor, a machine's success becomes its result only if the machine is healthy so long after

@@ -119,6 +119,25 @@ func (r *Rules) CountCanaryStages(stages []Stage) (count int) {
 	return count
 }
 
+// ListCanaryEnds returns the numbers of the stages, from 1, after which a rollout goes on only if a machine has succeeded
+// since the last such stage. These are the first stage, and each that ends at a value of Canary.
+func (r *Rules) ListCanaryEnds(stages []Stage) (ends []int) {
+	machines := 0
+	for _, s := range stages {
+		machines += len(s.Names)
+	}
+
+	done := 0
+	for k, s := range stages {
+		done += len(s.Names)
+		isFirst := k == 0 && len(r.Canary) > 0
+		if isFirst || slices.ContainsFunc(r.Canary, func(c Share) bool { return c.Up(machines) == done }) {
+			ends = append(ends, k+1)
+		}
+	}
+	return ends
+}
+
 // checkWaits refuses stages whose waits alone would outlast the order. It accepts any Pause without HealthyFor, as
 // released versions do.
 func (r *Rules) checkWaits(stages int) error {

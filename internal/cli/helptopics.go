@@ -94,6 +94,7 @@ crashing.
 --max-failures N tolerates N failed machines, counted over all stages; the
 default is 0. A percentage refers to all machines and is rounded down. An
 unreachable machine counts as a failure, unless you give --ignore-unreachable.
+A change always stops after a --canary stage in which no machine has succeeded.
 
 When more machines fail than --max-failures allows, the rollout stops. Calls
 that have already started finish, and all remaining machines are skipped.

@@ -152,9 +152,32 @@ func TestRerunChecksTheStageThatACancelledRolloutLeftUnchecked(t *testing.T) {
 func TestToleratedUnhealthyMachineIsNoSuccess(t *testing.T) {
 	simulate(t, func(_ *testing.T, s *site) {
 		canary := s.startAgents(3)[0]
-		c, change := s.root.harmCanary("run m* --canary 1 --max-failures 1", func() { canary.failService("a.service") })
+		c, change := s.root.harmCanary("run m* --canary 2 --max-failures 1", func() { canary.failService("a.service") })
 		c.wait().exits(3).tells("m01: ran, but then a.service failed")
 		change.once(3)
+	})
+}
+
+func TestUnhealthyCanaryStopsAChangeThatToleratesIt(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		canary := s.startAgents(3)[0]
+		c, change := s.root.harmCanary("run m* --canary 1 --max-failures 1", func() { canary.failService("a.service") })
+		c.wait().exits(3).tells("m01: ran, but then a.service failed", "no canary has succeeded")
+		change.once(1)
+	})
+}
+
+func TestCanaryStageWithoutASuccessStopsAChangeThatToleratesIt(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.startAgents(5)
+		for failing, want := range map[string]string{
+			"m01":    "the rollout stopped after stage 1, because no canary has succeeded",
+			"m0[23]": "the rollout stopped after stage 2, because no canary has succeeded",
+			"m0[24]": "2 of 5 machines failed",
+		} {
+			script := "case $DOMINION_MACHINE in " + failing + ") exit 1; esac"
+			s.root.try("run m* --canary 1,3 --batch 1 --max-failures 4 --shell --", script).exits(3).tells(want)
+		}
 	})
 }
 

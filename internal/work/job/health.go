@@ -41,25 +41,6 @@ func (h Health) findBefore(machine string) probe.Report {
 // holdsSuccesses reports whether a success is final only after a check of its machine.
 func (p *Plan) holdsSuccesses() bool { return p.Rollout != nil && p.Rollout.Rules.HealthyFor > 0 }
 
-const detailNoCanary = "stopped after stage 1, because no canary was reachable; " +
-	"to choose among the connected machines, use --connected"
-
-func (r *Run) explainNoCanary() string {
-	if r.Plan.Rollout.Rules.OnePer == "" {
-		return detailNoCanary
-	}
-	return "stopped after stage 1, because no canary was reachable and had all its partners up; exclude the canaries " +
-		"and their partners with -x"
-}
-
-// lacksCanary reports whether no machine has tried a change in the stage of the canaries.
-func (r *Run) lacksCanary() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	isUntested := len(r.Plan.Rollout.Rules.Canary) > 0 && !r.rolling.hasTested
-	return isUntested && (r.Plan.holdsSuccesses() || r.Plan.changesMachines())
-}
-
 // keepHealth changes the stored Health. Only one goroutine at a time may call it.
 func (r *Run) keepHealth(ctx context.Context, k keeper, change func(*Health)) error {
 	h := r.readHealth()

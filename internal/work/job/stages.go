@@ -77,12 +77,14 @@ type rolling struct {
 	steered  chan struct{}   // capacity 1: an operator changed state, or a rollout ahead has left the queue
 	waitsFor string          // waitsFor names the rollout whose turn it is, while the next stage waits.
 
-	hasTested bool // hasTested reports whether a machine of the first stage was not merely unreachable.
+	canaryEnds []int // canaryEnds is Rules.ListCanaryEnds, and empty for an order that only reads.
+	hasTested  bool  // hasTested reports whether a machine of the first stage was not merely unreachable.
+
 	health    Health
 	held      *folder          // held has the successes of the running stage that await the check of their health.
 	heldCount int              // heldCount is the number of their machines.
 	reported  chan struct{}    // reported holds a token after a result was held or stored.
-	succeeded map[int][]string // succeeded has, by stage, the machines for checkStage.
+	succeeded map[int][]string // succeeded has, by stage, the machines for checkStage and lacksCanary.
 	watched   int              // watched is Rollout.CountWatchedStages.
 
 	harmed map[string]string // harmed has DescribeHarm of each stored result that has one, with Rules.OnePer.
@@ -103,6 +105,9 @@ func newRolling(p *Plan) *rolling {
 		ro.awaited[k], ro.over[k] = len(at), make(chan struct{})
 	}
 	ro.missing = slices.Clone(ro.awaited)
+	if p.holdsSuccesses() || p.changesMachines() {
+		ro.canaryEnds = p.Rollout.Rules.ListCanaryEnds(p.Rollout.Stages)
+	}
 	return ro
 }
 
@@ -176,7 +181,7 @@ func (r *Run) countStoredLocked(g Group) {
 		if harm := DescribeHarm(g.Code, g.Cause, g.Status); harm != "" && r.Plan.Rollout.Rules.OnePer != "" {
 			ro.harmed[name] = harm
 		}
-		if g.Code == call.OK && r.Plan.Rollout.looksBack() {
+		if g.Code == call.OK {
 			ro.succeeded[k] = append(ro.succeeded[k], name)
 		}
 		if ro.awaited[k]--; ro.awaited[k] == 0 {
@@ -271,7 +276,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		case await.Closed(r.cancelled) && r.restored == nil:
 			r.leaveOut(neverSent())
 			return
-		case now.Stage == 1 && r.lacksCanary():
+		case r.lacksCanary():
 			r.leaveOut(call.Result{Code: call.Stopped, Cause: call.NoCanary, Detail: r.explainNoCanary()})
 			return
 		case r.isTooLate():
@@ -325,7 +330,8 @@ func (r *Run) explainExpiry(now *rollout.Progress) string {
 // mayBegin reports whether the next stage is still due, after the time that its checks have taken.
 func (r *Run) mayBegin() bool {
 	now, _ := r.readStage()
-	return now.Step == rollout.Begin && !r.isTooLate() && !r.Cancelled()
+	isStopped := r.isTooLate() || r.Cancelled() || r.lacksCanary()
+	return now.Step == rollout.Begin && !isStopped
 }
 
 // probeBeforeStage makes the probes that a stage needs, and reports whether it may still begin after them.

@@ -85,7 +85,15 @@ func TestStages(t *testing.T) {
 			"the rollout stopped in stage 2 of 3: 2 failed and 1 tolerated: web[2,3]",
 		},
 		{
-			"--canary 1,25%,100% --max-failures 2", map[string]call.Code{"web2": call.Failed, "web3": call.Failed}, 12, "10 answered, 2 failed, 0 unreachable, 0 skipped", "",
+			"--canary 1,25%,100% --max-failures 2",
+			map[string]call.Code{"web2": call.Failed, "web4": call.Failed},
+			12, "10 answered, 2 failed, 0 unreachable, 0 skipped", "",
+		},
+		{
+			"--canary 1,3 --max-failures 2",
+			map[string]call.Code{"web2": call.Failed, "web3": call.Failed},
+			3, "1 answered, 2 failed, 0 unreachable, 9 skipped",
+			"the rollout stopped after stage 2, because no canary has succeeded in it",
 		},
 		{
 			"--batch 4",
