@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"dominion/internal/work/maintenance"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/mistake/calls"
 	"dominion/module"
@@ -54,6 +55,11 @@ func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, e
 	ctx, c = c.reportByDefault(ctx)
 	if c, err = c.withReach(ctx); err != nil {
 		return nil, err
+	}
+	if maintenance.RemovesAccess(method, raw) {
+		passing := *c
+		passing.opt.DuringMaintenance = true
+		c = &passing
 	}
 	p := &Plan{Schema: schema, Args: raw, client: c}
 	p.Resolved, err = c.ResolveFor(ctx, judged)

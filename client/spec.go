@@ -95,7 +95,8 @@ type Options struct {
 	// At is when the order starts, at most call.MaxAhead from now; zero: at once. Machines that are
 	// offline then may start it within Wait, or within OrderLife.
 	At time.Time
-	// DuringMaintenance includes the machines in maintenance in an order that changes something.
+	// DuringMaintenance includes the machines in maintenance in an order that changes something. It is implied for
+	// user.lock, user.key_remove, and user.remove without home.
 	DuringMaintenance bool
 	// Approval matters only if a roster wants a second person.
 	Approval Approval

@@ -29,7 +29,8 @@ that machine. With --end-streams, the agent closes terminals and tunnels
 instead.
 
 Agents that already run the program are not changed. Sub-overlords are skipped;
-upgrade each on its own host. dominion status shows the versions.
+upgrade each on its own host. With stages, offline machines are left out, and
+named. dominion status shows the versions.
 
 ` + cli.TargetHelp + `
 

@@ -113,7 +113,7 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 		v.Tell("%q matches %s", o.Request.Target, phrase.Plural(job.Targeted(), "machine"))
 	}
 	if o.Async && !job.ID.IsZero() {
-		return o.detach(ctx, job, out.Undecided)
+		return cmp.Or(o.detach(ctx, job, out.Undecided), checkNoneSkipped(out))
 	}
 	if v.Live != nil || v.Raw {
 		defer SurviveBrokenPipes()()
@@ -135,7 +135,16 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 	if e, ok := errors.AsType[*cli.ExitError](err); ok && e.Code == cli.ExitInterrupted && e.Error() == "" && v.Live != nil {
 		return cli.ExitWith(cli.ExitInterrupted, fmt.Sprintf("interrupted; cancelled job %s and stopped its commands", job.ID))
 	}
-	return err
+	return cmp.Or(err, checkNoneSkipped(out))
+}
+
+// checkNoneSkipped fails an order that was to wait for every machine, if a maintenance has left one out for good.
+func checkNoneSkipped(out order.Outcome) error {
+	if out.Request.Options.Wait == 0 || !out.SkipsMaintained {
+		return nil
+	}
+	return cli.ExitWith(cli.ExitIncomplete, "--wait-for does not wait for the machines in maintenance; give them "+
+		"the order afterwards, or now with --during-maintenance")
 }
 
 // readAndFeed shows a job while feed runs. If feed fails, it cancels the job. If the job ends first, feed goes on

@@ -55,6 +55,8 @@ type Outcome struct {
 	IsDryRun bool
 	// Undecided has the machines that get no order, because their sub-overlord did not say whether they match.
 	Undecided []string
+	// SkipsMaintained reports whether machines get no order because they are in maintenance.
+	SkipsMaintained bool
 }
 
 // NoMachineError says that no machine would get an order. Its text is complete, with the next step if there is one.
@@ -152,6 +154,7 @@ func (s *Sender) SendPrepared(ctx context.Context, p *Prepared) (out Outcome, er
 		}
 	}
 	out.Undecided = ListUndecided(p.Resolved)
+	out.SkipsMaintained = len(p.Maintenance) > 0
 	out.Job, err = p.Send(ctx)
 	return out, err
 }

@@ -36,6 +36,8 @@ type Upgrade struct {
 	filtered  bool     // names has fewer machines than the target alone.
 	where     string   // where is the condition, if the last order needs it to report undecided machines.
 	names     []string // These machines are upgraded. They are sorted.
+
+	skipsMaintained bool // skipsMaintained is as in Outcome. The last order no longer has those machines.
 }
 
 // OwnPrograms returns the Linux programs in the package of this program that have its version, and the files that
@@ -52,6 +54,9 @@ func OwnPrograms(version string) (own upgrade.Programs, outdated []string) {
 func (u *Upgrade) Send(ctx context.Context) (Outcome, error) {
 	opt := &u.Request.Options
 	opt.Timeout = cmp.Or(opt.Timeout, upgradeTime+u.Patience.Wait)
+	if opt.Rollout.On() && opt.Wait == 0 { // An offline machine would stop the rollout.
+		opt.Connected = true
+	}
 	showsNames := false
 	if opt.Where != "" || opt.Rerun != "" { // The orders get a list of names instead, which the client does not show.
 		var err error
@@ -83,7 +88,9 @@ func (u *Upgrade) Send(ctx context.Context) (Outcome, error) {
 		r.Options.Among = slices.Concat(u.names, unknown)
 		r.Options.Where = u.where
 	}
-	return u.Sender.Send(ctx, r)
+	out, err := u.Sender.Send(ctx, r)
+	out.SkipsMaintained = out.SkipsMaintained || u.skipsMaintained
+	return out, err
 }
 
 // resolve fixes the machines for all orders of the upgrade, and has their number confirmed once. It returns
@@ -114,6 +121,7 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 	}
 	u.names, u.confirmed = r.Names, opt.Confirmed != 0
 	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0 || len(r.Maintenance)+len(r.Offline) > 0
+	u.skipsMaintained = len(r.Maintenance) > 0
 	if len(ListUndecided(r)) > 0 {
 		u.where = opt.Where
 	}

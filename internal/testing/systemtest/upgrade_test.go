@@ -299,6 +299,18 @@ func TestFleetUpgradeBackToRelease(t *testing.T) {
 	}
 }
 
+func TestFleetUpgradeInStagesLeavesOutAnOfflineMachine(t *testing.T) {
+	t.Parallel()
+	s := newUpgradeSite(t, program.Today(t))
+	s.add(s.binary, "")
+	s.add(s.binary, "")
+	s.await(2)
+	s.agents["m01"].stop()
+	s.await(1)
+
+	s.upgrade("*", "--canary", "1,10%,100%").exits(0).tells("offline: m01").account("m02")
+}
+
 // An upgrade that cannot work changes nothing, and says why.
 func TestFleetUpgradeRefused(t *testing.T) {
 	night.Only(t)

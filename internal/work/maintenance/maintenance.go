@@ -2,6 +2,7 @@
 package maintenance
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -81,4 +82,16 @@ func (p Period) String() string {
 // Whoever mends the machine needs checks, terminals and tunnels.
 func Stops(method string, reads bool) bool {
 	return !reads && method != "check.run" && !stream.Opens(method)
+}
+
+// RemovesAccess reports whether a call only takes somebody's access away. No machine may be left out of that.
+func RemovesAccess(method string, args []byte) bool {
+	if method != "user.remove" {
+		return method == "user.lock" || method == "user.key_remove"
+	}
+
+	var fields struct {
+		RemovesHome bool `json:"home"`
+	}
+	return json.Unmarshal(args, &fields) == nil && !fields.RemovesHome
 }

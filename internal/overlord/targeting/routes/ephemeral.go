@@ -40,6 +40,7 @@ func (rt *Router) AddOffline(ctx context.Context, r *apipb.ResolveRequest, out *
 		return nil
 	}
 
+	rt.Fleet.AwaitExpected(ctx)
 	offline := slices.DeleteFunc(names, func(name string) bool { return rt.Fleet.Session(name) != nil })
 	if r.Delegate && len(nameset.Subtract(nameset.Sort(offline), rt.Fleet.Names())) > 0 {
 		s, err := rt.surveyTree(ctx, surveyOptions{wait: listWait, total: listTotal})
