@@ -233,7 +233,8 @@ func TestFleetSignOnLastsAsThePolicySays(t *testing.T) {
 	c.root.do("map build")
 	u.do("login --sso --for 6s --token-file", c.signToken("ann", nil))
 	job := u.do("run low-1 --delegate --async --timeout 1h --shell --", ran.held()).word()
-	u.run("events", "--follow").exits(1).tells("has expired", "dominion login --sso")
+	// The overlord says so. If the connection closes first, the command does, in other words.
+	u.run("events", "--follow").exits(1).tells("expired", "dominion login --sso")
 	c.overlord.kill()
 	c.up()
 	ran.release()
