@@ -48,3 +48,18 @@ func TestSiteHidesTheArgumentsOfAJobThatGoesBeyondIt(t *testing.T) {
 		alice.do(atWest).prints("marker")
 	})
 }
+
+func TestRevocationsInQuickSuccessionAreConfirmedThreeLevelsDown(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(0)
+		s.sub("mid").sub("low").sub("deep")
+		names := []string{"alice", "bob", "carol", "dave"}
+		for _, name := range names {
+			s.login(name)
+		}
+
+		for _, name := range names {
+			s.root.do("cert revoke operator/" + name).within(500 * time.Millisecond)
+		}
+	})
+}

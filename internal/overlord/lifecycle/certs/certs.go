@@ -32,6 +32,7 @@ type Manager struct {
 	ends        atomic.Pointer[ends] // nil before the first ReadEnds
 	unlisted    atomic.Bool          // the revocation list may lack certificates that the store marks as revoked
 	lists       listSender
+	siteLists   listSender
 	renewFailed time.Time // owned by the caller of CheckClock and RenewOwn
 
 	// membership is held while the fleet follows the store. A name that is dropped late would cut off its successor.

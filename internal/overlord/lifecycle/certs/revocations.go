@@ -137,9 +137,11 @@ func (cm *Manager) cutOperators() {
 	cm.Jobs.Review()
 }
 
-// listEvery is the minimum interval between two broadcasts of the revocation list. Each boot of a diskless
-// node makes a new list.
-const listEvery = time.Second
+// The minimum intervals between two broadcasts of the revocation list. Each boot of a diskless node makes a new list.
+const (
+	listEvery     = time.Second
+	siteListEvery = 50 * time.Millisecond // A command waits for the sites, and the pauses of all levels add up.
+)
 
 // listSender merges broadcasts of the revocation list.
 type listSender struct {
@@ -148,33 +150,47 @@ type listSender struct {
 	last    time.Time   // time of the last broadcast; guarded by mu
 }
 
-// PushRevocations cuts revoked sessions at once and broadcasts the list, at most once per listEvery.
+// PushRevocations cuts revoked sessions at once and broadcasts the list.
 func (cm *Manager) PushRevocations() {
 	cm.cutRevoked()
-	if !cm.lists.waiting.CompareAndSwap(false, true) {
+
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	if len(cm.Fleet.Subs()) > 0 {
+		sending.Go(func() { cm.broadcastList(&cm.siteLists, pki.Overlord, siteListEvery) })
+	}
+	cm.broadcastList(&cm.lists, pki.Minion, listEvery)
+}
+
+// broadcastList sends the newest list to the peers of one role, at most once per interval.
+func (cm *Manager) broadcastList(sender *listSender, role pki.Role, interval time.Duration) {
+	if !sender.waiting.CompareAndSwap(false, true) {
 		return
 	}
-	cm.lists.mu.Lock()
-	defer cm.lists.mu.Unlock()
-	timer := time.NewTimer(time.Until(cm.lists.last.Add(listEvery)))
+	sender.mu.Lock()
+	defer sender.mu.Unlock()
+	timer := time.NewTimer(time.Until(sender.last.Add(interval)))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-cm.Life.Done():
 		return
 	}
-	cm.lists.waiting.Store(false) // before reading the list, so that a newer one gets its own broadcast
+	sender.waiting.Store(false) // before reading the list, so that a newer one gets its own broadcast
 	send, err := cm.listCall()
 	if err != nil {
 		cm.Log.Error("cannot encode the revocation list", "error", err)
 		return
 	}
 	for _, s := range cm.Fleet.Sessions() {
+		if s.Peer().Role != role {
+			continue
+		}
 		if err := send(s); err != nil {
 			cm.Log.Debug("cannot send the revocation list", "machine", s.Peer().Name, "error", err)
 		}
 	}
-	cm.lists.last = time.Now()
+	sender.last = time.Now()
 }
 
 // cutRevoked stops the work of revoked peers, and then ends their sessions.
