@@ -53,6 +53,26 @@ func OrderDetail(method, address string) string {
 	return method + beforeAddress + address
 }
 
+// beforeLogin joins the method and the login in the detail of an order's record.
+const beforeLogin = " by the login "
+
+// AddLogin adds to a method the account from which root has ordered it. login may be empty.
+func AddLogin(method, login string) string {
+	if login == "" {
+		return method
+	}
+	return method + beforeLogin + login
+}
+
+// FindLogin returns the login that AddLogin has put into an order's record, or "".
+func FindLogin(r *Record) string {
+	_, login, _ := strings.Cut(r.GetDetail(), beforeLogin)
+	if r.GetAction() != "order" {
+		return ""
+	}
+	return login
+}
+
 // SplitAddress undoes OrderDetail. For any other record it returns the whole detail.
 func SplitAddress(r *Record) (detail, address string) {
 	if r.GetOrder() == nil || r.GetAction() != "order" {

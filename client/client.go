@@ -8,15 +8,18 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/text/nameset"
+	"dominion/internal/text/phrase"
 	"dominion/internal/trust/pki"
 	"dominion/internal/trust/roster"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/steps"
 	"dominion/module"
 	"dominion/target"
 )
@@ -129,6 +132,8 @@ type Resolved struct {
 	// are missing. They are sorted, and left out of Names. A machine that is in Unknown too may match, but a
 	// sub-overlord in Silent did not say so. An order reports it as unreachable.
 	Unjudged []string
+	// Uninventoried has those of Unjudged that may well match: the condition reads their inventory, which is unknown.
+	Uninventoried []string
 	// Drawn is how many machines Options.Sample was drawn from; zero without a sample.
 	Drawn int
 
@@ -148,6 +153,15 @@ type Resolved struct {
 	needsApproval bool
 }
 
+// UninventoriedError is an error with the code NoMatch, although a machine whose inventory is unknown may match.
+type UninventoriedError struct{ Err *call.Error }
+
+// Error returns the text of Err.
+func (e *UninventoriedError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e *UninventoriedError) Unwrap() error { return e.Err }
+
 // Resolve asks the overlord which machines the target matches, and checks the answer as far as the
 // expression alone allows. If there is neither a machine nor an unknown name, the error has the code
 // NoMatch.
@@ -156,6 +170,11 @@ func (c *Client) Resolve(ctx context.Context) (Resolved, error) { return c.Resol
 // ResolveFor is Resolve for an order of a method. It leaves out the machines whose maintenance stops that method. If
 // none remains, the error is a *MaintenanceError.
 func (c *Client) ResolveFor(ctx context.Context, method string) (Resolved, error) {
+	return c.resolveCall(ctx, method, steps.Step{})
+}
+
+// resolveCall is ResolveFor with the order's call, which may be zero.
+func (c *Client) resolveCall(ctx context.Context, method string, order steps.Step) (Resolved, error) {
 	c, err := c.withReach(ctx)
 	if err != nil {
 		return Resolved{}, err
@@ -164,11 +183,11 @@ func (c *Client) ResolveFor(ctx context.Context, method string) (Resolved, error
 	if err != nil {
 		return Resolved{}, err
 	}
-	return c.resolveBy(ctx, p, method)
+	return c.resolveBy(ctx, p, method, order)
 }
 
 // resolveBy resolves the target against a plan.
-func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved, error) {
+func (c *Client) resolveBy(ctx context.Context, p plan, method string, order steps.Step) (Resolved, error) {
 	n, err := c.narrowed(ctx, method)
 	if err != nil {
 		return Resolved{}, err
@@ -187,7 +206,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp), Hints: resp.GetHints(), plan: p, rerun: n.rerun}
 	waitsItself := c.opt.Wait > 0 || !c.opt.At.IsZero() // Its machines then put the orders in sequence.
 	if len(resp.GetWaitingJobs()) > 0 && !waitsItself && c.conn.mayChange(ctx, method) {
-		r.Hints = slices.Concat(r.Hints, resp.GetWaitingJobs())
+		r.Hints = slices.Concat(r.Hints, selectWaitingJobs(resp, order))
 	}
 	r.LabelHints = c.checkWhere(ctx, resp)
 	for _, list := range []struct {
@@ -203,6 +222,10 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 		if *list.to, err = expand(list.folded); err != nil {
 			return Resolved{}, err
 		}
+	}
+	if phrase.ReadsInventory(c.opt.Where) {
+		unlabelled, _ := expand(resp.GetUnlabelled()) // The connection has validated them.
+		r.Uninventoried = nameset.Subtract(nameset.Subtract(r.Unjudged, unlabelled), r.Unknown)
 	}
 	for _, names := range [][]string{r.Names, r.Unknown, r.Conflicts} {
 		if err := c.check(names, n); err != nil {
@@ -230,7 +253,11 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 		return Resolved{}, errAllOffline(c.asked(), r)
 	}
 	if len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 {
-		return Resolved{}, call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), c.explainNoMatch(r))
+		err := call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), c.explainNoMatch(r))
+		if len(r.Uninventoried) > 0 {
+			return Resolved{}, &UninventoriedError{Err: err}
+		}
+		return Resolved{}, err
 	}
 	if n := len(r.Names); c.opt.Limit > 0 && n > c.opt.Limit {
 		return Resolved{}, call.Errorf(call.TooMany, "%s matches %d machines, but the limit is %d",
@@ -240,6 +267,20 @@ func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved
 		c.opt.OnResolve(r)
 	}
 	return r, nil
+}
+
+// selectWaitingJobs returns the notes on the older jobs that can change the same item as the order.
+func selectWaitingJobs(resp *apipb.ResolveResponse, order steps.Step) (texts []string) {
+	if len(resp.GetWaitingItems()) != len(resp.GetWaitingJobs()) {
+		return resp.GetWaitingJobs()
+	}
+	own := steps.ListItems(order.Call, order.With)
+	for i, items := range resp.GetWaitingItems() {
+		if items == "" || steps.MayShareItem(own, strings.Split(items, "\n")) {
+			texts = append(texts, resp.GetWaitingJobs()[i])
+		}
+	}
+	return texts
 }
 
 func (c *Client) resolveRequest(p plan, n narrowing) *apipb.ResolveRequest {
@@ -308,7 +349,7 @@ func (c *Client) startJob(ctx context.Context, job *Job, schema module.Schema, r
 		return nil, err
 	}
 	r.needsApproval = cleared.needsApproval
-	confirmed, err := c.confirm(ctx, schema, r)
+	confirmed, err := c.confirm(ctx, schema, r, c.isBounded(method, raw, r.Names))
 	if err != nil {
 		return nil, err
 	}

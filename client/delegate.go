@@ -11,6 +11,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/text/errtext"
 	"dominion/internal/text/nameset"
+	"dominion/internal/work/steps"
 	"dominion/target"
 )
 
@@ -224,5 +225,5 @@ func (c *Client) WithDelegate(on bool) *Client {
 // ResolveTree is Resolve among the machines that the overlords at every level have now, whether or not the map has
 // them. Behind a sub-overlord that does not answer, it takes those of the overlord's map.
 func (c *Client) ResolveTree(ctx context.Context) (Resolved, error) {
-	return c.resolveBy(ctx, plan{live: true}, "")
+	return c.resolveBy(ctx, plan{live: true}, "", steps.Step{})
 }

@@ -46,6 +46,8 @@ type SendOptions struct {
 	Defer bool
 	// Exclude has patterns of files to leave out, as for rsync --exclude.
 	Exclude []string
+	// Siblings has more files or directories. The copy is then a directory with all sources, each under its own name.
+	Siblings []string
 }
 
 // Sent is a file or directory uploaded to the overlord, ready for a copy.put order.
@@ -71,7 +73,11 @@ type Sent struct {
 // file that grows is sent as it was when Send opened it.
 func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, error) {
 	s := c.newSender(opt)
-	if err := s.walk(path); err != nil {
+	walk := s.walk
+	if len(opt.Siblings) > 0 {
+		walk = s.walkSiblings
+	}
+	if err := walk(path); err != nil {
 		return nil, err
 	}
 	if len(s.paths) == 0 {

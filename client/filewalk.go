@@ -2,13 +2,18 @@ package client
 
 import (
 	"io/fs"
+	"maps"
+	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/text/filepattern"
 	"dominion/internal/work/copysource"
 )
 
@@ -19,9 +24,47 @@ type walkedTree struct {
 }
 
 // walk makes the manifest, without digests.
-func (s *sender) walk(top string) error {
+func (s *sender) walk(top string) error { return s.walkBelow(".", top) }
+
+// walkSiblings makes the manifest of a directory that has first and SendOptions.Siblings.
+func (s *sender) walkSiblings(first string) error {
+	excludes, _ := filepattern.ParseExcludes(s.opt.Exclude) // The walk reports the error.
+	sources := make(map[string]string)
+	for _, source := range append([]string{first}, s.opt.Siblings...) {
+		whole, _ := filepath.Abs(source) // Stat fails then too.
+		info, err := os.Stat(source)
+		name := filepath.Base(whole)
+		switch {
+		case err != nil:
+			return err
+		case sources[name] != "":
+			return call.Errorf(call.Invalid, "%s and %s have the same name, so one would replace the other",
+				sources[name], source)
+		case !excludes.Match(name, info.IsDir()):
+			sources[name] = source
+		}
+	}
+
+	s.m.Entries = []blob.Entry{{Path: ".", Type: blob.Dir, Mode: 0o755}}
+	s.paths = []string{first}
+	for _, name := range slices.SortedFunc(maps.Keys(sources), blob.Compare) {
+		if err := s.walkBelow(name, sources[name]); err != nil {
+			return err
+		}
+	}
+	for _, e := range s.m.Entries {
+		s.m.Entries[0].Mtime = max(s.m.Entries[0].Mtime, e.Mtime)
+	}
+	return nil
+}
+
+// walkBelow adds a file or a directory to the manifest, at a path.
+func (s *sender) walkBelow(at, top string) error {
 	tree := copysource.Tree{Top: top, Exclude: slices.Clone(s.opt.Exclude), Unreadable: s.unreadable}
 	err := tree.Walk(func(path string, e blob.Entry, info fs.FileInfo) error {
+		if at != "." {
+			e.Path = strings.TrimSuffix(at+"/"+e.Path, "/.")
+		}
 		if s.opt.Owner && e.Type != blob.Link {
 			s.setOwner(&e, info)
 		}
@@ -31,7 +74,8 @@ func (s *sender) walk(top string) error {
 		}
 		return nil
 	})
-	s.out.tree.Tree, s.out.LeftOut = tree, tree.LeftOut
+	s.out.tree.Tree = tree
+	s.out.LeftOut = append(s.out.LeftOut, tree.LeftOut...)
 	return err
 }
 

@@ -110,6 +110,9 @@ type Job struct {
 	awaited map[string]struct{}
 	first   []Event // already counted; delivered before the stream's events
 
+	isCommand bool
+	outputs   fetchedOutputs
+
 	stopHeartbeat func() // nil: none is being sent
 	hasStages     bool
 	onScreen      bool          // Options.OnScreen
@@ -163,6 +166,7 @@ func (j *Job) Accepted() bool { return j.accepted.Load() }
 // it.
 func (j *Job) Close() error {
 	j.endHeartbeat()
+	j.outputs.close()
 	s := j.stream
 	if j.stream = nil; s == nil {
 		return nil
@@ -314,9 +318,11 @@ func (j *Job) closed(c *apipb.Closed) (Event, error) {
 }
 
 // Results yields results as they arrive, one for each machine and each unknown name. An error ends the
-// sequence. A success whose answer was not kept comes as a failure with the cause call.NotKept.
+// sequence. A command's output is whole. A success whose answer was not kept comes as a failure with the cause
+// call.NotKept.
 func (j *Job) Results() iter.Seq2[call.Result, error] {
 	return func(yield func(call.Result, error) bool) {
+		defer j.outputs.close()
 		for e, err := range j.Events() {
 			if err != nil {
 				yield(call.Result{}, err)
@@ -326,7 +332,7 @@ func (j *Job) Results() iter.Seq2[call.Result, error] {
 			if !ok {
 				continue
 			}
-			for r := range g.FailIfAnswerMissing().Results() {
+			for r := range j.CompleteOutput(g).Results() {
 				if !yield(r, nil) {
 					return
 				}
@@ -366,13 +372,14 @@ func (g *Group) Results() iter.Seq[call.Result] {
 // Groups waits for the job's end and returns the results merged by a Folder: machines with equal results
 // form one group. After an error it also returns the groups so far. A missing answer is a failure, as in Results.
 func (j *Job) Groups() ([]*Group, error) {
+	defer j.outputs.close()
 	var f Folder
 	for e, err := range j.Events() {
 		if err != nil {
 			return f.Groups(), err
 		}
 		if g, ok := e.(*Group); ok {
-			f.Add(g.FailIfAnswerMissing())
+			f.Add(j.CompleteOutput(g))
 		}
 	}
 	return f.Groups(), nil

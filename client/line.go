@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/sys/await"
@@ -29,6 +31,8 @@ type reconnector struct {
 	open   func(seen uint64, recent bool) (eventStream, error) // opens the stream after the first seen groups
 	pause  func(time.Duration) error                           // sleeps; fails once the caller's context has ended
 	cancel func() (Cancelled, error)
+
+	readOutput func(*apipb.ReadOutputRequest) (*connect.ServerStreamForClient[apipb.OutputPage], error)
 
 	heartbeat func(every time.Duration, alive func() bool) (stop func())
 	recent    bool // a watch asks for recent output
@@ -54,6 +58,9 @@ func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, 
 		},
 		heartbeat: func(every time.Duration, alive func() bool) func() {
 			return c.startHeartbeat(ctx, id, every, alive)
+		},
+		readOutput: func(req *apipb.ReadOutputRequest) (*connect.ServerStreamForClient[apipb.OutputPage], error) {
+			return c.History.ReadOutput(ctx, req)
 		},
 
 		pause:   func(d time.Duration) error { return await.Sleep(ctx, d) },

@@ -19,11 +19,15 @@ func (g *Group) FailIfAnswerMissing() *Group {
 		return g
 	}
 	failed := *g
-	failed.Status = call.DidFail
-	failed.Code = call.Failed
-	failed.Cause = call.NotKept
-	failed.Detail = errtext.RanBut + "the overlord has not kept the answer"
+	failed.markNotKept(errtext.RanBut + "the overlord has not kept the answer")
 	return &failed
+}
+
+func (g *Group) markNotKept(detail string) {
+	g.Status = call.DidFail
+	g.Code = call.Failed
+	g.Cause = call.NotKept
+	g.Detail = detail
 }
 
 // SplitUnproven returns the group with Omitted set. If its machines have omitted something that no digest covers, it

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 
-	"dominion/internal/work/maintenance"
+	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/mistake/calls"
+	"dominion/internal/work/printed"
+	"dominion/internal/work/steps"
 	"dominion/module"
 )
 
@@ -28,7 +30,9 @@ type Plan struct {
 }
 
 // NeedsConfirmation reports whether Send needs Options.Confirmed or Options.Confirm.
-func (p *Plan) NeedsConfirmation() bool { return len(p.Names) > 0 && p.Guards(p.Schema.Effect) }
+func (p *Plan) NeedsConfirmation() bool {
+	return len(p.Names) > 0 && p.Guards(p.Schema.Effect) && !p.client.isBounded(p.Schema.Name, p.Args, p.Names)
+}
 
 // Refusal returns the error with which Send refuses the order for its likely mistakes, or nil.
 func (p *Plan) Refusal() error { return p.refusal }
@@ -47,7 +51,10 @@ func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, e
 	if raw, err = c.conn.plainArgs(ctx, method, raw); err != nil {
 		return nil, err // It names the method.
 	}
-	schema, judged, err := c.conn.describeCall(ctx, schema, raw)
+	if method == steps.MethodReboot && c.opt.Rollout.On() { // Otherwise all machines would go down together.
+		raw = callargs.Imply(raw, "wait")
+	}
+	schema, judged, passesMaintenance, err := c.conn.describeCall(ctx, schema, raw)
 	if err != nil {
 		return nil, err
 	}
@@ -56,13 +63,13 @@ func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, e
 	if c, err = c.withReach(ctx); err != nil {
 		return nil, err
 	}
-	if maintenance.RemovesAccess(method, raw) {
+	if passesMaintenance {
 		passing := *c
 		passing.opt.DuringMaintenance = true
 		c = &passing
 	}
 	p := &Plan{Schema: schema, Args: raw, client: c}
-	p.Resolved, err = c.ResolveFor(ctx, judged)
+	p.Resolved, err = c.resolveCall(ctx, judged, steps.Step{Call: method, With: raw})
 	c.conn.dropPrefetched()
 	if err != nil {
 		return nil, err
@@ -79,9 +86,7 @@ func (c *Client) Prepare(ctx context.Context, method string, args any) (*Plan, e
 	}
 	calls.Report(ctx, method, raw)
 	if c.opt.Rollout.On() && p.changesMachines() {
-		if err := calls.CheckStaged(ctx, method, raw); err != nil {
-			return nil, err
-		}
+		calls.ReportStaged(ctx, method, raw)
 	}
 	if c.opt.Rollout.HasLimits() {
 		if p.Rollout, err = c.conn.previewStages(ctx, c.opt.Rollout, p.Names); err != nil {
@@ -110,6 +115,7 @@ func (p *Plan) Send(ctx context.Context) (*Job, error) {
 	job := newJob(c.conn, p.Names, p.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = p.UsesGroups, c.opt.Stream, p.Conflicts, p.Silent
 	job.Maintenance, job.Offline = p.Maintenance, p.Offline
+	job.isCommand = printed.IsCommand(p.Schema.Name)
 	if len(p.Names) == 0 {
 		job.first = c.unreachableEvents(p.Resolved)
 		job.counts.Unreachable = len(job.Unknown)

@@ -233,8 +233,8 @@ func (c *Conn) SignSchedule(ctx context.Context, name string, until time.Time, o
 
 // SetSchedule adds or replaces a schedule for the target, in the whole tree. A pattern also covers machines that join
 // later. With a group or a filter, the schedule names the machines of today. If this operator has already signed an
-// equal version with the same Until, and that version is in force, nothing changes. For steps with reboot.now, a zero
-// Within means one hour.
+// equal version with the same Until, and that version is in force, nothing changes. A zero Within means one hour
+// with Cron or reboot.now, unless the steps only upgrade packages.
 func (c *Client) SetSchedule(ctx context.Context, name string, times ScheduleTimes, s *Steps) (Schedule, error) {
 	ctx, c = c.reportStepsByDefault(ctx, s)
 	d, err := c.draftNewSchedule(ctx, name, times, s)
@@ -278,15 +278,22 @@ func (c *Client) draftNewSchedule(
 		return nil, err
 	}
 
-	reboots := !d.plan.DryRun && slices.Contains(d.plan.Methods(), steps.MethodReboot)
-	if reboots && d.doc.Within == 0 {
-		d.doc.Within = rebootWithin
+	if d.doc.Within == 0 && mustStartOnTime(cron, d.plan) {
+		d.doc.Within = usualWithin
 	}
 	return d, nil
 }
 
-// rebootWithin is the default of Within for a schedule that reboots, so that a night's run is not made up by day.
-const rebootWithin = time.Hour
+// usualWithin is the default of Within, so that a night's run is not made up by day.
+const usualWithin = time.Hour
+
+// mustStartOnTime reports whether a schedule gets usualWithin. Upgrades are better late than never.
+func mustStartOnTime(cron string, p *steps.Plan) bool {
+	methods := p.Methods()
+	reboots := !p.DryRun && slices.Contains(methods, steps.MethodReboot)
+	onlyUpgrades := slices.Equal(methods, []string{"package.upgrade"})
+	return reboots || cron != "" && !onlyUpgrades
+}
 
 // draftSchedule takes the machines of change, which the operator may have seen. If it is nil, it resolves the target.
 func (c *Client) draftSchedule(
@@ -343,7 +350,8 @@ func (c *Client) confirmDraft(ctx context.Context, d *scheduleDraft) error {
 	if d.plan.DryRun || len(d.found.Names) == 0 {
 		return nil
 	}
-	_, err := c.confirm(ctx, module.Schema{Name: "schedule " + d.doc.Name, Effect: d.plan.Effect}, d.found)
+	schema := module.Schema{Name: "schedule " + d.doc.Name, Effect: d.plan.Effect}
+	_, err := c.confirm(ctx, schema, d.found, c.isBounded(MethodSteps, d.args, d.found.Names))
 	return err
 }
 

@@ -81,7 +81,8 @@ type Options struct {
 	// differs from the target's count, nothing is sent, and the error has the code Unconfirmed.
 	Confirmed int
 	// Confirm supplies that number if the overlord's guard requires it and Confirmed is zero. If Confirm
-	// is nil, such an order is refused with the code Unconfirmed.
+	// is nil, such an order is refused with the code Unconfirmed, unless Limit is set or the target is the full name of
+	// one machine.
 	Confirm func(context.Context, Guarded) (int, error)
 	// ConfirmRenewal gets all that SignSchedule would sign for an operator of a roster, secrets included, and returns
 	// nil to agree. isOutdated reports whether this computer has replaced or stopped that version. If ConfirmRenewal is
@@ -165,6 +166,7 @@ func (o *Options) times(now time.Time, cert []byte) (start, expiry time.Time, er
 type JobInfo struct {
 	ID        call.JobID
 	Operator  string
+	Login     string // Login is the account from which root gave the order, as with sudo. It is empty in a list.
 	Method    string
 	Target    string // as the operator wrote it; in a list its first 1,000 characters
 	Names     string // folded; the order's machines; empty in a list
@@ -233,7 +235,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Line: j.GetLine(), Digest: hex.EncodeToString(j.GetArgsDigest()), Bare: j.GetBare(),
 		Target: j.GetTarget(), Comment: j.GetComment(), Delegate: j.GetDelegate(), Rollout: rolloutOf(j.GetRollout()),
 		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(), Outcome: j.GetOutcome(),
-		Reruns: j.GetReruns(), Checks: checks,
+		Reruns: j.GetReruns(), Checks: checks, Login: j.GetLogin(),
 		DuringMaintenance: j.GetDuringMaintenance(), ClosedBeforeRestore: j.GetClosedBeforeRestore(),
 	}, nil
 }

@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/copysource"
+	"dominion/internal/work/maintenance"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
 	"dominion/module"
@@ -90,6 +91,7 @@ func (c *Conn) OneStep(ctx context.Context, method string, args any, timeout tim
 		return nil, err
 	}
 	list := steps.List{Steps: []steps.Step{{Call: method, With: raw, TimeoutMs: timeout.Milliseconds()}}}
+	list.Steps[0].AddDefaults()
 	plan, err := c.planSteps(ctx, list.Encode())
 	if err != nil {
 		return nil, err
@@ -137,19 +139,19 @@ func (c *Conn) planSteps(ctx context.Context, args []byte) (*steps.Plan, error) 
 }
 
 // describeCall returns the schema of one call, and the method by which a maintenance judges it. For steps, both
-// depend on the arguments.
+// depend on the arguments. passes reports whether the call only takes somebody's access away.
 func (c *Conn) describeCall(
 	ctx context.Context, s module.Schema, args []byte,
-) (_ module.Schema, judged string, _ error) {
+) (_ module.Schema, judged string, passes bool, _ error) {
 	if s.Name != MethodSteps {
-		return s, s.Name, nil
+		return s, s.Name, maintenance.RemovesAccess(s.Name, args), nil
 	}
 	plan, err := c.planSteps(ctx, args)
 	if err != nil {
-		return s, "", err
+		return s, "", false, err
 	}
 	s.Effect, s.Timeout = plan.Effect, plan.Timeout.String()
-	return s, plan.Yielding, nil
+	return s, plan.Yielding, plan.OnlyRemovesAccess(), nil
 }
 
 // StartAtFailure lets the machines of a group begin at the step that failed there, and returns that step's number.

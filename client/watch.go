@@ -8,6 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/work/printed"
 )
 
 // JobFilter selects the jobs to list. The zero value selects all.
@@ -134,6 +135,7 @@ func (c *Conn) Watch(ctx context.Context, id call.JobID, opt WatchOptions) (*Job
 	}
 	j := newJob(c, names, unknown)
 	j.ID, j.now = id, opt.Now
+	j.isCommand = printed.IsCommand(info.Method)
 	j.accepted.Store(true)
 	j.line = c.newLine(ctx, id, opt.Reconnect, opt.Now)
 	j.line.recent = opt.Recent

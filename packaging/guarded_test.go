@@ -164,7 +164,7 @@ func makeRuleset(hook, rules string) string {
 }
 
 func (f guardedFleet) readFirewallOrder() string {
-	return strings.TrimSpace(blockWith(f.server.t, filesGuide, "--must-reconnect"))
+	return strings.TrimSpace(blockWith(f.server.t, filesGuide, "--reload nftables"))
 }
 
 func (f guardedFleet) changeFirewall() {

@@ -16,7 +16,9 @@ const (
 	// auditCounts matches the numbers of the audit log, which also has records that nobody ordered.
 	auditCounts = `\d+ (audit )?records?|records? \d+|had \d+|lost: \d+|\d+ jobs`
 	// stages matches the progress of a rollout, which leaves out a stage that is over at once.
-	stages = `dominion \w+: (stopped in )?stage \d of \d` +
+	question = `|dominion \w+: (reboot\.now: [^:]+: )?\S+ \(destroy\) on \d machines: \S+ Type the number of machines ` +
+		`to continue: ?\d?`
+	stages   = `dominion \w+: (stopped in )?stage \d of \d` +
 		`(: 1 failed, 0 tolerated| has run; its health is checked at [\d:]+)?`
 	// maskFailed keeps the units that have failed from starting again.
 	maskFailed = `systemctl --failed --plain --no-legend | while read -r unit _; do systemctl mask "$unit"; done; ` +
@@ -48,10 +50,13 @@ func guides() []page {
 			"id: up":       {after: `cp "$WORK"/block patch.yaml`},
 			"dominion steps": {
 				before:  `web1$ sudo rm -r /srv/package; sudo sh "$WORK"/updates.sh amd64-microcode 3.2-1 3.2-2 reboot`,
-				reboots: "web1", varies: stages,
+				reboots: "web1", varies: stages + question, dialogue: []string{"to continue", "2\n"},
 			},
-			"reboot.now if": {reboots: "web1 web2", varies: stages + `|seconds: [\d.]+`},
-			"--canary":      {varies: stages},
+			"reboot.now if": {
+				reboots: "web1 web2", varies: stages + question + `|seconds: [\d.]+`,
+				dialogue: []string{"to continue", "3\n"},
+			},
+			"--canary": {varies: stages},
 			"notes.txt": {
 				before: "dominion call '*' agent.inventory",
 				after:  `sh "$WORK"/block && cat installed.csv`,

@@ -157,7 +157,7 @@ func dailyWork() []page {
 				before:   "web1$ systemd-run -q --unit reloads sh -c 'while sleep 0.3; do systemctl reload nginx; done'",
 				dialogue: []string{"signal process", ctrlC}, status: 130, after: "web1$ systemctl stop reloads",
 			},
-			"reboot.now": {reboots: "web2"},
+			"reboot.now": {reboots: "web2", dialogue: []string{"to continue", "1\n"}},
 			"last lines": {before: `until dominion job results "$JOB" 2>&1 | grep -q '  step 1'; do sleep 0.1; done`, status: 3},
 			"job cancel": {says: "cancelled"},
 			"app.secret": {before: "echo swordfish >secret", after: checkSecret},
@@ -199,7 +199,7 @@ func dailyWork() []page {
 		after: "dominion schedule remove trim; dominion schedule remove drift",
 	}, {
 		path:   "docs/daily/files.md",
-		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html",
+		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html; touch a.conf b.conf",
 		notes: map[string]note{
 			"motd' --dry-run":   {says: "+hello"},
 			"nginx' logs":       {after: "test -e logs/web1/var/log/nginx/error.log"},
@@ -207,7 +207,7 @@ func dailyWork() []page {
 			"--max-delete":      {after: "dominion run web1 -- test ! -e /srv/site/old.html"},
 			"--canary":          {before: "echo >>nginx.conf", says: "reload nginx.service"},
 			"typo.conf":         {before: "echo 'worker_prozesses 4;' >typo.conf", status: 3, varies: stages + "|" + nginxLog},
-			"--must-reconnect":  {by: "TestGuardedChangeOfRealServices"},
+			"--reload nftables": {by: "TestGuardedChangeOfRealServices"},
 			"openssl passwd":    {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
 		},
 	}, {

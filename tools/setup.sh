@@ -87,6 +87,7 @@ command -v ipmitool >/dev/null 2>&1 && command -v ipmi_sim >/dev/null 2>&1 || ne
 command -v tinyproxy >/dev/null 2>&1 || need="$need tinyproxy-bin"
 # Programs that are tried through tunnels and on terminals.
 for p in rsync strace vim less tmux asciinema; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
+[ -x /usr/bin/time ] || need="$need time"
 # The console's browser, the font of its picture, and npm for tools/setup-web.sh.
 for p in chromium npm; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 [ -d /usr/share/doc/fonts-inter ] || need="$need fonts-inter"

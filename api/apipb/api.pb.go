@@ -1773,7 +1773,11 @@ type ResolveResponse struct {
 	Offline   string `protobuf:"bytes,17,opt,name=offline,proto3" json:"offline,omitempty"`
 	Connected bool   `protobuf:"varint,18,opt,name=connected,proto3" json:"connected,omitempty"` // true if offline has all offline machines, as ResolveRequest.connected asks
 	// with method: human-readable notes on older jobs that may run on the machines after an order that does not wait
-	WaitingJobs   []string `protobuf:"bytes,21,rep,name=waiting_jobs,json=waitingJobs,proto3" json:"waiting_jobs,omitempty"`
+	WaitingJobs []string `protobuf:"bytes,21,rep,name=waiting_jobs,json=waitingJobs,proto3" json:"waiting_jobs,omitempty"`
+	// for each of waiting_jobs, the items that it can change, one on each line; empty if that may be anything
+	WaitingItems []string `protobuf:"bytes,22,rep,name=waiting_items,json=waitingItems,proto3" json:"waiting_items,omitempty"`
+	// the machines in unjudged that lack a label which the condition requires (folded, as in web[1-3])
+	Unlabelled    string `protobuf:"bytes,23,opt,name=unlabelled,proto3" json:"unlabelled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1946,6 +1950,20 @@ func (x *ResolveResponse) GetWaitingJobs() []string {
 		return x.WaitingJobs
 	}
 	return nil
+}
+
+func (x *ResolveResponse) GetWaitingItems() []string {
+	if x != nil {
+		return x.WaitingItems
+	}
+	return nil
+}
+
+func (x *ResolveResponse) GetUnlabelled() string {
+	if x != nil {
+		return x.Unlabelled
+	}
+	return ""
 }
 
 // Maintenance is a period in which machines get no orders that change something, and raise no alerts.
@@ -3519,10 +3537,13 @@ type Job struct {
 	LeftOut string `protobuf:"bytes,31,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	// the ids of the later jobs that have repeated its call, the oldest first; only if the request named this job by its id
 	Reruns []string `protobuf:"bytes,32,rep,name=reruns,proto3" json:"reruns,omitempty"`
-	// machines of a rollout that have a success as their result, but failed the health check before the next stage, or
+	// machines of a rollout that have a success as their result, but failed the health check after their stage, or
 	// did not get it before the job closed; only if the request named this job by its id
-	Checks        []*ResultGroup `protobuf:"bytes,33,rep,name=checks,proto3" json:"checks,omitempty"`
-	Notes         *JobNotes      `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
+	Checks []*ResultGroup `protobuf:"bytes,33,rep,name=checks,proto3" json:"checks,omitempty"`
+	// the account from which root gave the order on the overlord's host, as with sudo; only if the request named this job
+	// by its id
+	Login         string    `protobuf:"bytes,34,opt,name=login,proto3" json:"login,omitempty"`
+	Notes         *JobNotes `protobuf:"bytes,40,opt,name=notes,proto3" json:"notes,omitempty"` // only if the request named this job by its id; absent if there are none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3786,6 +3807,13 @@ func (x *Job) GetChecks() []*ResultGroup {
 		return x.Checks
 	}
 	return nil
+}
+
+func (x *Job) GetLogin() string {
+	if x != nil {
+		return x.Login
+	}
+	return ""
 }
 
 func (x *Job) GetNotes() *JobNotes {
@@ -9539,6 +9567,126 @@ func (x *LateResultsRequest) GetJob() string {
 	return ""
 }
 
+type ReadOutputRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Machine       string                 `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
+	Sha256        string                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`  // the result's stdout_whole_sha256 or stderr_whole_sha256
+	Size          uint64                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`     // the number of bytes in the whole output
+	Offset        uint64                 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"` // the number of bytes to leave out at the beginning
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadOutputRequest) Reset() {
+	*x = ReadOutputRequest{}
+	mi := &file_apipb_api_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadOutputRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadOutputRequest) ProtoMessage() {}
+
+func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
+func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *ReadOutputRequest) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *ReadOutputRequest) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *ReadOutputRequest) GetSha256() string {
+	if x != nil {
+		return x.Sha256
+	}
+	return ""
+}
+
+func (x *ReadOutputRequest) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *ReadOutputRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+type OutputPage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // the next bytes of the output
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutputPage) Reset() {
+	*x = OutputPage{}
+	mi := &file_apipb_api_proto_msgTypes[125]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutputPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutputPage) ProtoMessage() {}
+
+func (x *OutputPage) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[125]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutputPage.ProtoReflect.Descriptor instead.
+func (*OutputPage) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{125}
+}
+
+func (x *OutputPage) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type RecheckRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -9549,7 +9697,7 @@ type RecheckRequest struct {
 
 func (x *RecheckRequest) Reset() {
 	*x = RecheckRequest{}
-	mi := &file_apipb_api_proto_msgTypes[124]
+	mi := &file_apipb_api_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9561,7 +9709,7 @@ func (x *RecheckRequest) String() string {
 func (*RecheckRequest) ProtoMessage() {}
 
 func (x *RecheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[124]
+	mi := &file_apipb_api_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9574,7 +9722,7 @@ func (x *RecheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecheckRequest.ProtoReflect.Descriptor instead.
 func (*RecheckRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{124}
+	return file_apipb_api_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RecheckRequest) GetJob() string {
@@ -9600,7 +9748,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[125]
+	mi := &file_apipb_api_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9612,7 +9760,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[125]
+	mi := &file_apipb_api_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9625,7 +9773,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{125}
+	return file_apipb_api_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -9651,7 +9799,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[126]
+	mi := &file_apipb_api_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9663,7 +9811,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[126]
+	mi := &file_apipb_api_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9676,7 +9824,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{126}
+	return file_apipb_api_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -9732,7 +9880,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[135]
+	mi := &file_apipb_api_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9744,7 +9892,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[135]
+	mi := &file_apipb_api_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9925,7 +10073,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05among\x18\b \x01(\tR\x05among\x12\x16\n" +
 	"\x06method\x18\t \x01(\tR\x06method\x12\x1c\n" +
 	"\tconnected\x18\n" +
-	" \x01(\bR\tconnected\"\x8e\x05\n" +
+	" \x01(\bR\tconnected\"\xd3\x05\n" +
 	"\x0fResolveResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -9949,7 +10097,11 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\vmaintenance\x18\x10 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x12\x18\n" +
 	"\aoffline\x18\x11 \x01(\tR\aoffline\x12\x1c\n" +
 	"\tconnected\x18\x12 \x01(\bR\tconnected\x12!\n" +
-	"\fwaiting_jobs\x18\x15 \x03(\tR\vwaitingJobs\"\xa7\x01\n" +
+	"\fwaiting_jobs\x18\x15 \x03(\tR\vwaitingJobs\x12#\n" +
+	"\rwaiting_items\x18\x16 \x03(\tR\fwaitingItems\x12\x1e\n" +
+	"\n" +
+	"unlabelled\x18\x17 \x01(\tR\n" +
+	"unlabelled\"\xa7\x01\n" +
 	"\vMaintenance\x12\x1a\n" +
 	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x19\n" +
@@ -10079,7 +10231,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
 	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xf0\a\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\x86\b\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -10118,7 +10270,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\aoutcome\x18\x1e \x01(\tR\aoutcome\x12\x19\n" +
 	"\bleft_out\x18\x1f \x01(\tR\aleftOut\x12\x16\n" +
 	"\x06reruns\x18  \x03(\tR\x06reruns\x120\n" +
-	"\x06checks\x18! \x03(\v2\x18.dominion.v1.ResultGroupR\x06checks\x12+\n" +
+	"\x06checks\x18! \x03(\v2\x18.dominion.v1.ResultGroupR\x06checks\x12\x14\n" +
+	"\x05login\x18\" \x01(\tR\x05login\x12+\n" +
 	"\x05notes\x18( \x01(\v2\x15.dominion.v1.JobNotesR\x05notes\"\xf4\x02\n" +
 	"\bJobNotes\x126\n" +
 	"\x05waits\x18\x01 \x03(\v2 .dominion.v1.JobNotes.WaitsEntryR\x05waits\x12?\n" +
@@ -10590,7 +10743,16 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bsince_ms\x18\x05 \x01(\x03R\asinceMs\x12\x19\n" +
 	"\buntil_ms\x18\x06 \x01(\x03R\auntilMs\"&\n" +
 	"\x12LateResultsRequest\x12\x10\n" +
-	"\x03job\x18\x01 \x01(\tR\x03job\">\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\"\x83\x01\n" +
+	"\x11ReadOutputRequest\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12\x18\n" +
+	"\amachine\x18\x02 \x01(\tR\amachine\x12\x16\n" +
+	"\x06sha256\x18\x03 \x01(\tR\x06sha256\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x16\n" +
+	"\x06offset\x18\x05 \x01(\x04R\x06offset\" \n" +
+	"\n" +
+	"OutputPage\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\">\n" +
 	"\x0eRecheckRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\tR\bmachines\"'\n" +
@@ -10661,9 +10823,11 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04List\x12\x1d.dominion.v1.AuditListRequest\x1a\x18.dominion.v1.AuditRecord\"\x03\x90\x02\x010\x01\x12O\n" +
 	"\x06Verify\x12\x1f.dominion.v1.AuditVerifyRequest\x1a\x1d.dominion.v1.AuditVerifyEvent\"\x03\x90\x02\x010\x01\x12J\n" +
 	"\x04Head\x12\x1d.dominion.v1.AuditHeadRequest\x1a\x1e.dominion.v1.AuditHeadResponse\"\x03\x90\x02\x01\x12N\n" +
-	"\aRecover\x12 .dominion.v1.AuditRecoverRequest\x1a!.dominion.v1.AuditRecoverResponse2\xe3\x01\n" +
+	"\aRecover\x12 .dominion.v1.AuditRecoverRequest\x1a!.dominion.v1.AuditRecoverResponse2\xac\x02\n" +
 	"\x0eHistoryService\x12J\n" +
-	"\vLateResults\x12\x1f.dominion.v1.LateResultsRequest\x1a\x18.dominion.v1.ResultGroup0\x01\x12B\n" +
+	"\vLateResults\x12\x1f.dominion.v1.LateResultsRequest\x1a\x18.dominion.v1.ResultGroup0\x01\x12G\n" +
+	"\n" +
+	"ReadOutput\x12\x1e.dominion.v1.ReadOutputRequest\x1a\x17.dominion.v1.OutputPage0\x01\x12B\n" +
 	"\aRecheck\x12\x1b.dominion.v1.RecheckRequest\x1a\x18.dominion.v1.ResultGroup0\x01\x12A\n" +
 	"\x06Redact\x12\x1a.dominion.v1.RedactRequest\x1a\x1b.dominion.v1.RedactResponseB\x14Z\x12dominion/api/apipbb\x06proto3"
 
@@ -10680,7 +10844,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -10808,30 +10972,32 @@ var file_apipb_api_proto_goTypes = []any{
 	(*AuditRecoverResponse)(nil),         // 123: dominion.v1.AuditRecoverResponse
 	(*Search)(nil),                       // 124: dominion.v1.Search
 	(*LateResultsRequest)(nil),           // 125: dominion.v1.LateResultsRequest
-	(*RecheckRequest)(nil),               // 126: dominion.v1.RecheckRequest
-	(*RedactRequest)(nil),                // 127: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 128: dominion.v1.RedactResponse
-	nil,                                  // 129: dominion.v1.Minion.LabelsEntry
-	nil,                                  // 130: dominion.v1.JobNotes.WaitsEntry
-	nil,                                  // 131: dominion.v1.JobNotes.WarningsEntry
-	nil,                                  // 132: dominion.v1.JobNotes.OfflineEntry
-	nil,                                  // 133: dominion.v1.RevokeCertResponse.LabelsEntry
-	nil,                                  // 134: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
-	nil,                                  // 135: dominion.v1.CreateTokenRequest.LabelsEntry
-	nil,                                  // 136: dominion.v1.Token.LabelsEntry
-	(*AuditVerifyEvent_Problem)(nil),     // 137: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 138: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 139: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 140: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 141: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 142: dominion.v1.SteerResponse
+	(*ReadOutputRequest)(nil),            // 126: dominion.v1.ReadOutputRequest
+	(*OutputPage)(nil),                   // 127: dominion.v1.OutputPage
+	(*RecheckRequest)(nil),               // 128: dominion.v1.RecheckRequest
+	(*RedactRequest)(nil),                // 129: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 130: dominion.v1.RedactResponse
+	nil,                                  // 131: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 132: dominion.v1.JobNotes.WaitsEntry
+	nil,                                  // 133: dominion.v1.JobNotes.WarningsEntry
+	nil,                                  // 134: dominion.v1.JobNotes.OfflineEntry
+	nil,                                  // 135: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 136: dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	nil,                                  // 137: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 138: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 139: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 140: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 141: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 142: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 143: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 144: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	11,  // 2: dominion.v1.StatusRequest.census:type_name -> dominion.v1.CensusRequest
 	18,  // 3: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	138, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	140, // 4: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	17,  // 5: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	17,  // 6: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	16,  // 7: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
@@ -10843,7 +11009,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	28,  // 13: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
 	21,  // 14: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
 	24,  // 15: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	129, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	131, // 16: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
 	21,  // 17: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
 	29,  // 18: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
 	30,  // 19: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
@@ -10853,12 +11019,12 @@ var file_apipb_api_proto_depIdxs = []int32{
 	124, // 23: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
 	40,  // 24: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	34,  // 25: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	139, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	141, // 26: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	46,  // 27: dominion.v1.Job.checks:type_name -> dominion.v1.ResultGroup
 	41,  // 28: dominion.v1.Job.notes:type_name -> dominion.v1.JobNotes
-	130, // 29: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
-	131, // 30: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
-	132, // 31: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
+	132, // 29: dominion.v1.JobNotes.waits:type_name -> dominion.v1.JobNotes.WaitsEntry
+	133, // 30: dominion.v1.JobNotes.warnings:type_name -> dominion.v1.JobNotes.WarningsEntry
+	134, // 31: dominion.v1.JobNotes.offline:type_name -> dominion.v1.JobNotes.OfflineEntry
 	43,  // 32: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
 	45,  // 33: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
 	46,  // 34: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
@@ -10867,7 +11033,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	44,  // 37: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
 	34,  // 38: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	34,  // 39: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	140, // 40: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	142, // 40: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	41,  // 41: dominion.v1.Progress.notes:type_name -> dominion.v1.JobNotes
 	34,  // 42: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	51,  // 43: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
@@ -10891,19 +11057,19 @@ var file_apipb_api_proto_depIdxs = []int32{
 	104, // 61: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
 	104, // 62: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
 	51,  // 63: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	133, // 64: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
-	134, // 65: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
+	135, // 64: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	136, // 65: dominion.v1.RevokeCertResponse.schedules_may_run:type_name -> dominion.v1.RevokeCertResponse.SchedulesMayRunEntry
 	101, // 66: dominion.v1.RevokeCertResponse.moved:type_name -> dominion.v1.MovedMachine
-	135, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	137, // 67: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
 	104, // 68: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	136, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	138, // 69: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
 	104, // 70: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
 	107, // 71: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
 	104, // 72: dominion.v1.TokensResponse.former:type_name -> dominion.v1.Token
 	104, // 73: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
 	94,  // 74: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
 	124, // 75: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	137, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	139, // 76: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
 	2,   // 77: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
 	9,   // 78: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
 	5,   // 79: dominion.v1.FleetService.AwaitChange:input_type -> dominion.v1.AwaitChangeRequest
@@ -10915,7 +11081,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	31,  // 85: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
 	35,  // 86: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
 	36,  // 87: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	141, // 88: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	143, // 88: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
 	37,  // 89: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
 	38,  // 90: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
 	49,  // 91: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
@@ -10953,61 +11119,63 @@ var file_apipb_api_proto_depIdxs = []int32{
 	120, // 123: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
 	122, // 124: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
 	125, // 125: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	126, // 126: dominion.v1.HistoryService.Recheck:input_type -> dominion.v1.RecheckRequest
-	127, // 127: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 128: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	10,  // 129: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	6,   // 130: dominion.v1.FleetService.AwaitChange:output_type -> dominion.v1.AwaitChangeResponse
-	8,   // 131: dominion.v1.FleetService.AwaitSettled:output_type -> dominion.v1.AwaitSettledResponse
-	20,  // 132: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	23,  // 133: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	26,  // 134: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	28,  // 135: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	32,  // 136: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	42,  // 137: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	42,  // 138: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	142, // 139: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	42,  // 140: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	39,  // 141: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	50,  // 142: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	54,  // 143: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	58,  // 144: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	60,  // 145: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	64,  // 146: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	66,  // 147: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	62,  // 148: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
-	72,  // 149: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	80,  // 150: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	70,  // 151: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	70,  // 152: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	70,  // 153: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	70,  // 154: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	70,  // 155: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	70,  // 156: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	70,  // 157: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	70,  // 158: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	87,  // 159: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	89,  // 160: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	70,  // 161: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	92,  // 162: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	96,  // 163: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	98,  // 164: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	100, // 165: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	103, // 166: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	106, // 167: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	109, // 168: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	111, // 169: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	113, // 170: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	115, // 171: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	117, // 172: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	119, // 173: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	121, // 174: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	123, // 175: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	46,  // 176: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	46,  // 177: dominion.v1.HistoryService.Recheck:output_type -> dominion.v1.ResultGroup
-	128, // 178: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	128, // [128:179] is the sub-list for method output_type
-	77,  // [77:128] is the sub-list for method input_type
+	126, // 126: dominion.v1.HistoryService.ReadOutput:input_type -> dominion.v1.ReadOutputRequest
+	128, // 127: dominion.v1.HistoryService.Recheck:input_type -> dominion.v1.RecheckRequest
+	129, // 128: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 129: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	10,  // 130: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	6,   // 131: dominion.v1.FleetService.AwaitChange:output_type -> dominion.v1.AwaitChangeResponse
+	8,   // 132: dominion.v1.FleetService.AwaitSettled:output_type -> dominion.v1.AwaitSettledResponse
+	20,  // 133: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	23,  // 134: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	26,  // 135: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	28,  // 136: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	32,  // 137: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	42,  // 138: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	42,  // 139: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	144, // 140: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	42,  // 141: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	39,  // 142: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	50,  // 143: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	54,  // 144: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	58,  // 145: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	60,  // 146: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	64,  // 147: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	66,  // 148: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	62,  // 149: dominion.v1.MapService.ConfirmName:output_type -> dominion.v1.ConfirmNameResponse
+	72,  // 150: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	80,  // 151: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	70,  // 152: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	70,  // 153: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	70,  // 154: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	70,  // 155: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	70,  // 156: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	70,  // 157: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	70,  // 158: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	70,  // 159: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	87,  // 160: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	89,  // 161: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	70,  // 162: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	92,  // 163: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	96,  // 164: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	98,  // 165: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	100, // 166: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	103, // 167: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	106, // 168: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	109, // 169: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	111, // 170: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	113, // 171: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	115, // 172: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	117, // 173: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	119, // 174: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	121, // 175: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	123, // 176: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	46,  // 177: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	127, // 178: dominion.v1.HistoryService.ReadOutput:output_type -> dominion.v1.OutputPage
+	46,  // 179: dominion.v1.HistoryService.Recheck:output_type -> dominion.v1.ResultGroup
+	130, // 180: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	129, // [129:181] is the sub-list for method output_type
+	77,  // [77:129] is the sub-list for method input_type
 	77,  // [77:77] is the sub-list for extension type_name
 	77,  // [77:77] is the sub-list for extension extendee
 	0,   // [0:77] is the sub-list for field type_name
@@ -11038,7 +11206,7 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   136,
+			NumMessages:   138,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

@@ -92,7 +92,7 @@ func printMain(t *testing.T, words ...string) string {
 	return out.String()
 }
 
-func TestShortHelpFitsOneScreenAndNamesEachFlag(t *testing.T) {
+func TestShortHelpFitsOneScreenAndExplainsAtMostTenFlags(t *testing.T) {
 	tooWide := regexp.MustCompile(`.{81}`)
 	for _, c := range visible(newApp().Root())[1:] {
 		if c.DisableFlagParsing { // It has the options of an older program.
@@ -105,11 +105,18 @@ func TestShortHelpFitsOneScreenAndNamesEachFlag(t *testing.T) {
 		}
 
 		wanted := []string{c.Short, c.CommandPath() + " --help"}
+		var flags []string
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			if !f.Hidden {
-				wanted = append(wanted, "--"+f.Name)
+			if !f.Hidden && f.Name != "help" {
+				flags = append(flags, "--"+f.Name)
 			}
 		})
+		explained := regexp.MustCompile(`(?m)^  (-., |    )--\S+.*  \S`).FindAllString(help, -1)
+		if len(flags) <= 8 {
+			wanted = append(wanted, flags...)
+		} else if len(explained) == 0 || len(explained) > 10 {
+			report("-h explains %d flags:\n%s", len(explained), help)
+		}
 		for _, sub := range c.Commands() {
 			if !sub.Hidden {
 				wanted = append(wanted, "\n  "+sub.Name()+" ")
@@ -353,7 +360,7 @@ func TestRemovedFlagsNameTheirReplacement(t *testing.T) {
 		{"boot dhcp-config", "--for", "--server"},
 		{"nodescript show", "--time", "--timeout"},
 		{"login", "--name", "--context"},
-		{"schedule set", "--dry-run", "--drift"},
+		{"schedule set", "--diff", "--dry-run"},
 		{"copy", "--checksum", "omit it"},
 		{"upgrade", "--upload-dir", "omit it"},
 	} {

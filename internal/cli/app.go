@@ -88,6 +88,7 @@ func terminalWidth(f *os.File) int {
 
 // Main runs one command line and returns the exit status.
 func (a *App) Main(ctx context.Context, args []string) int {
+	a.Words = args
 	root := a.rootFor(args) //nolint:contextcheck // cobra gives its commands the context of ExecuteContextC
 	if a.Program.named(a.name).Root == nil {
 		a.name, args = cutOldName(root.ValidArgs, args)

@@ -1,18 +1,12 @@
 package cli
 
 import (
-	"strings"
-
 	"github.com/spf13/cobra"
 )
 
 // noteDryRun ends the output of every dry run that has got as far as results, because they look like real ones.
 func (a *App) noteDryRun(cmd *cobra.Command, outcome error) {
-	name := "dry-run"
-	if strings.HasSuffix(cmd.CommandPath(), " schedule set") { // It has no --dry-run.
-		name = "diff"
-	}
-	flagged, _ := cmd.Flags().GetBool(name) // most commands have no such flag
+	flagged, _ := cmd.Flags().GetBool("dry-run") // most commands have no such flag
 	exit := exitErrorOf(outcome)
 	if (flagged || a.SentDryRun) && (outcome == nil || exit != nil && exit.Code != ExitUsage) {
 		a.Note("dry run: nothing was done")

@@ -61,6 +61,9 @@ func exitErrorOf(err error) *ExitError {
 	if e, ok := errors.AsType[*client.MaintenanceError](err); ok {
 		return &ExitError{ExitNoMatch, e.Error() + "; to override it, add --during-maintenance"}
 	}
+	if e, ok := errors.AsType[*client.UninventoriedError](err); ok {
+		return &ExitError{ExitIncomplete, e.Err.Detail}
+	}
 	e, _ := errors.AsType[*ExitError](err)
 	return e
 }

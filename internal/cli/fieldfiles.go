@@ -26,6 +26,7 @@ func ParseWords(ctx context.Context, stdin io.Reader, versions []module.Schema, 
 	words = slices.Clone(words)
 	stdinRead := false
 	var source fs.FileInfo
+	var exact string // exact is the content of file.append, if it comes from a file.
 	for i, word := range words {
 		name, value, _ := strings.Cut(word, "=")
 		field, ok := fileField(versions, name)
@@ -47,7 +48,9 @@ func ParseWords(ctx context.Context, stdin io.Reader, versions []module.Schema, 
 		if err != nil {
 			return nil, err
 		}
-		if versions[0].Name != "file.append" && (name == "content" || name == "stdin") {
+		if isAppend := versions[0].Name == callargs.MethodAppend; isAppend && !strings.HasPrefix(file, "@") {
+			exact = content
+		} else if !isAppend && (name == "content" || name == "stdin") {
 			ReportEmptyInput(ctx, name, file, []byte(content))
 		}
 		words[i] = strings.TrimSuffix(word, value) + content
@@ -57,6 +60,9 @@ func ParseWords(ctx context.Context, stdin io.Reader, versions []module.Schema, 
 	args, err := module.ParseArgsOf(versions, words)
 	if err != nil {
 		return nil, err
+	}
+	if exact != "" && !strings.HasSuffix(exact, "\n") { // A string would get a newline.
+		args = callargs.SetField(args, "content", map[string][]byte{"base64": []byte(exact)})
 	}
 	return args, checkUnits(versions, words, args)
 }
@@ -109,7 +115,7 @@ func passModeOn(source fs.FileInfo, versions []module.Schema, words []string) []
 
 	switch isPipe := source.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0; {
 	case isPipe:
-		return append(words, "new_mode="+callargs.UnknownMode)
+		return append(words, "new_mode=0600") // It may bring a secret.
 	case source.Mode().IsRegular() && closedfile.HasClosedMode(source.Mode()):
 		return append(words, fmt.Sprintf("new_mode=%04o", source.Mode()&0o644))
 	}

@@ -70,7 +70,7 @@ const rolloutsTopic = `A rollout runs an order in stages, and stops when too man
                        are skipped, and "dominion job rerun" takes them
   --healthy-for 1m     waits that long after each stage, also the last, and then
                        checks its machines
-  --no-health-check    leaves out the check before the next stage, for an order
+  --no-health-check    leaves out the check after each stage, for an order
                        that switches machines off
   --pause 30s          waits between stages
   --confirm            asks before each stage after the first. Without a
@@ -86,10 +86,10 @@ target. A machine is skipped if a partner is offline or in maintenance, or has
 failed, whatever --max-failures says. Without --batch and --canary, each stage
 takes one machine of each value. --dry-run shows the stages.
 
-Just before the next stage of a change, and at least 10 s after a canary stage,
-the overlord checks the machines of the last one. A machine has failed unless it
-answers, can connect again, and has no unit that has newly failed or keeps
-crashing.
+The overlord checks the machines of each stage of a change: just before the next
+stage, at least 10 s after a canary stage, and at once after the last. A machine
+has failed unless it answers, can connect again, and has no unit that has newly
+failed or keeps crashing.
 
 --max-failures N tolerates N failed machines, counted over all stages; the
 default is 0. A percentage refers to all machines and is rounded down. An
@@ -139,16 +139,18 @@ machines that have no result yet are "pending", or "awaited" in pipes and JSON.
 The dominion command itself exits with one of these statuses:
 
   0    done; every machine answered
-  1    the command itself failed, or the overlord refused the order
+  1    the command itself failed, the overlord refused the order, or a part of
+       a command's output is missing
   2    wrong usage
-  3    some or all machines failed, were unreachable or were skipped
+  3    some or all machines failed, were unreachable or were skipped; or a probe
+       such as network.http says no
   4    the target matches no machine
   130  interrupted
 
 If an order needs confirmation, there is no terminal and you gave no
---yes-count, the exit status is 2. If you decline the confirmation, it is 1. A
-few commands, such as check and map diff, have other exit statuses, which their
-help explains.
+--max-machines, the exit status is 2. If you decline the confirmation, it is 1.
+A few commands, such as check and map diff, have other exit statuses, which
+their help explains.
 
 Examples:
   # Show the status and the reason of each machine

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -28,6 +29,16 @@ func ReadInput(in io.Reader, name string, n int) ([]byte, error) {
 	}
 	defer f.Close()
 	return ReadLimited(f, n)
+}
+
+// ReadCommandInput is ReadInput for the standard input of a remote command, which travels in the signed order.
+func ReadCommandInput(in io.Reader, name string) ([]byte, error) {
+	const most = 400 << 10 // bytes
+	content, err := ReadInput(in, name, most)
+	if errors.As(err, new(tooLargeError)) {
+		return nil, errors.New("more than 400 KiB; send it as a file with dominion copy, and let the command read that")
+	}
+	return content, err
 }
 
 // ReportEmptyInput reports the content of a file or a pipe that is empty, as after a producer has failed.
@@ -65,10 +76,15 @@ func ReadLimited(r io.Reader, n int) ([]byte, error) {
 		return nil, err
 	}
 	if len(b) > n {
-		return nil, fmt.Errorf("more than %d bytes", n)
+		return nil, tooLargeError(n)
 	}
 	return b, nil
 }
+
+// tooLargeError is the limit that some input has exceeded.
+type tooLargeError int
+
+func (e tooLargeError) Error() string { return fmt.Sprintf("more than %d bytes", int(e)) }
 
 const maxToken = 4096 // bytes of a token file
 

@@ -12,12 +12,9 @@ import (
 	"dominion/internal/text/preview"
 )
 
-// PreviewFlag adds --dry-run to a command that changes a setting. Its other name --diff also fits schedule set, so one
-// script can give the same flag to all such commands.
+// PreviewFlag adds --dry-run to a command that changes a setting.
 func PreviewFlag(cmd *cobra.Command, to *bool) {
-	cmd.Flags().BoolVar(to, "dry-run", false, "show what would change, and change nothing; --diff is another name")
-	cmd.Flags().BoolVar(to, "diff", false, "the same as --dry-run")
-	cmd.Flags().Lookup("diff").Hidden = true
+	cmd.Flags().BoolVar(to, "dry-run", false, "show what would change, and change nothing")
 }
 
 // Setting names what a command changes.

@@ -17,11 +17,38 @@ const (
 	shortHelpWidth = 80
 )
 
+const (
+	shortHelpFlags = 10 // -h explains so many flags.
+	// usualFlags fill the places that a command's own flags leave, the most used first.
+	usualFlags = "exclude where dry-run output batch timeout quiet wait-for async max-machines"
+)
+
+// commonFlags has the most used flags of the commands for which their own and the usual ones do not fit.
+var commonFlags = map[string]string{
+	"alert add":            "url smtp from level header user password-file tls name dry-run",
+	"alert set":            "url smtp from to level header user password-file tls dry-run",
+	"audit list":           "since until machine operator method grep action follow limit output",
+	"boot build-initramfs": "kernel kernel-version module omit-module pin root busybox copy-kernel",
+	"boot dhcp-config":     "server interface network range router dns domain hosts tftp tftp-root",
+	"copy":                 "dry-run mode owner validate reload restart delete template exclude batch",
+	"import func":          "dry-run certs groups acls acl-out map modules modules-out only token",
+	"install":              "inventory user identity port jump parallel groups exclude sudo-password-file dry-run",
+	"inventory":            "as-of",
+	"job rerun":            "steps from-failed user env dir shell no-stages exclude batch dry-run",
+	"login":                "overlord pin token-file sso key context list use for device",
+	"nodescript show":      "group id ip vnfs method rules shell timeout debug",
+	"run":                  "user exclude where batch timeout async quiet raw follow output",
+	"schedule set":         "cron every spread within until steps drift user timeout dry-run",
+	"script":               "user interpreter exclude where batch timeout async quiet raw output",
+	"setup overlord":       "name address listen parent pin token-file store join",
+	"token create":         "install ttl uses name label network ephemeral cloud-init role replace",
+}
+
 // shortLayout says how much of a command's help -h shows.
 type shortLayout struct {
 	examples      int
 	hasComments   bool // hasComments keeps the comment above each example.
-	flagTextLines int  // flagTextLines limits the description of a flag. Zero leaves only the flag's name.
+	flagTextLines int  // flagTextLines limits the description of a flag.
 }
 
 // shortLayouts begins with the most detailed layout.
@@ -30,9 +57,8 @@ var shortLayouts = []shortLayout{
 	{examples: 3, flagTextLines: 3},
 	{examples: 2, flagTextLines: 3},
 	{examples: 1, flagTextLines: 3},
-	{examples: 1, flagTextLines: 1},
-	{examples: 3},
-	{},
+	{examples: 1, flagTextLines: 2},
+	{flagTextLines: 1},
 }
 
 var (
@@ -93,22 +119,23 @@ func (p *helpPage) writeLayout(cmd *cobra.Command, layout shortLayout) {
 		fmt.Fprintf(p, "\nExamples:\n%s", strings.Join(shown, ""))
 	}
 
-	flags := arrangeFlags(cmd)
-	var named []helpRow
-	if layout.flagTextLines > 0 {
-		p.writeShortFlags(flagRows(flags.own), layout.flagTextLines)
-	} else {
-		named = nameFlags("This command", flags.own)
+	p.writeShortFlags(flagRows(selectCommonFlags(cmd)), layout.flagTextLines)
+}
+
+// selectCommonFlags returns the most used flags of a command: those of commonFlags, or else its own before the usual.
+func selectCommonFlags(cmd *cobra.Command) (common []*pflag.Flag) {
+	s := arrangeFlags(cmd)
+	all := slices.Concat(s.own, slices.Concat(s.grouped...), s.global)
+	names := strings.Fields(commonFlags[getCommandWords(cmd)])
+	if len(names) == 0 {
+		for _, f := range s.own {
+			names = append(names, f.Name)
+		}
 	}
-	for i, g := range flagGroups {
-		named = append(named, nameFlags(g.name, flags.grouped[i])...)
+	for _, name := range append(names, strings.Fields(usualFlags)...) {
+		common = append(common, takeFlag(&all, name)...)
 	}
-	named = append(named, nameFlags("Global", flags.global)...)
-	title := "Flags:"
-	if layout.flagTextLines > 0 && len(flags.own) > 0 {
-		title = "Other flags:"
-	}
-	p.section(title, named, measureNames(named))
+	return common[:min(len(common), shortHelpFlags)]
 }
 
 // listShortExamples skips the examples that are too wide, because a wrapped command could not be pasted.
@@ -142,16 +169,4 @@ func (p *helpPage) writeShortFlags(rows []helpRow, maxLines int) {
 		rows[i].text = text
 	}
 	p.section("Flags:", rows, column)
-}
-
-// nameFlags returns one row with the names of some flags, or nothing if there are none.
-func nameFlags(title string, flags []*pflag.Flag) []helpRow {
-	if len(flags) == 0 {
-		return nil
-	}
-	row := helpRow{name: title + ":"}
-	for _, f := range flags {
-		row.text += " --" + f.Name
-	}
-	return []helpRow{row}
 }

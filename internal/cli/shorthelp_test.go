@@ -24,8 +24,8 @@ func TestShortHelpFitsHoweverLongTheTextsAre(t *testing.T) {
 		if strings.Count(help, "\n") > 40 || regexp.MustCompile(`.{81}`).MatchString(help) {
 			t.Errorf("the help for %d flags does not fit 40 lines of 80 columns:\n%s", size, help)
 		}
-		if size < 500 && !strings.Contains(help, fmt.Sprint("--flag-", size-1)) {
-			t.Errorf("the help for %d flags lacks the last:\n%s", size, help)
+		if n := strings.Count(help, "--flag-"); n != min(size, shortHelpFlags) {
+			t.Errorf("the help for %d flags has %d of them:\n%s", size, n, help)
 		}
 	}
 }

@@ -162,6 +162,9 @@ const (
 	// HistoryServiceLateResultsProcedure is the fully-qualified name of the HistoryService's
 	// LateResults RPC.
 	HistoryServiceLateResultsProcedure = "/dominion.v1.HistoryService/LateResults"
+	// HistoryServiceReadOutputProcedure is the fully-qualified name of the HistoryService's ReadOutput
+	// RPC.
+	HistoryServiceReadOutputProcedure = "/dominion.v1.HistoryService/ReadOutput"
 	// HistoryServiceRecheckProcedure is the fully-qualified name of the HistoryService's Recheck RPC.
 	HistoryServiceRecheckProcedure = "/dominion.v1.HistoryService/Recheck"
 	// HistoryServiceRedactProcedure is the fully-qualified name of the HistoryService's Redact RPC.
@@ -1992,6 +1995,9 @@ func (UnimplementedAuditServiceHandler) Recover(context.Context, *apipb.AuditRec
 type HistoryServiceClient interface {
 	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
 	LateResults(context.Context, *apipb.LateResultsRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
+	// ReadOutput returns a command's output that did not fit into its result. The machine keeps it for an hour, up to
+	// 1 GiB. The caller needs the right to see the result.
+	ReadOutput(context.Context, *apipb.ReadOutputRequest) (*connect.ServerStreamForClient[apipb.OutputPage], error)
 	// Recheck makes the health check of a closed rollout again, and returns the machines that fail it. It stores nothing.
 	Recheck(context.Context, *apipb.RecheckRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
 	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
@@ -2016,6 +2022,12 @@ func NewHistoryServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithSchema(historyServiceMethods.ByName("LateResults")),
 			connect.WithClientOptions(opts...),
 		),
+		readOutput: connect.NewClient[apipb.ReadOutputRequest, apipb.OutputPage](
+			httpClient,
+			baseURL+HistoryServiceReadOutputProcedure,
+			connect.WithSchema(historyServiceMethods.ByName("ReadOutput")),
+			connect.WithClientOptions(opts...),
+		),
 		recheck: connect.NewClient[apipb.RecheckRequest, apipb.ResultGroup](
 			httpClient,
 			baseURL+HistoryServiceRecheckProcedure,
@@ -2034,6 +2046,7 @@ func NewHistoryServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 // historyServiceClient implements HistoryServiceClient.
 type historyServiceClient struct {
 	lateResults *connect.Client[apipb.LateResultsRequest, apipb.ResultGroup]
+	readOutput  *connect.Client[apipb.ReadOutputRequest, apipb.OutputPage]
 	recheck     *connect.Client[apipb.RecheckRequest, apipb.ResultGroup]
 	redact      *connect.Client[apipb.RedactRequest, apipb.RedactResponse]
 }
@@ -2041,6 +2054,11 @@ type historyServiceClient struct {
 // LateResults calls dominion.v1.HistoryService.LateResults.
 func (c *historyServiceClient) LateResults(ctx context.Context, req *apipb.LateResultsRequest) (*connect.ServerStreamForClient[apipb.ResultGroup], error) {
 	return c.lateResults.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// ReadOutput calls dominion.v1.HistoryService.ReadOutput.
+func (c *historyServiceClient) ReadOutput(ctx context.Context, req *apipb.ReadOutputRequest) (*connect.ServerStreamForClient[apipb.OutputPage], error) {
+	return c.readOutput.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // Recheck calls dominion.v1.HistoryService.Recheck.
@@ -2061,6 +2079,9 @@ func (c *historyServiceClient) Redact(ctx context.Context, req *apipb.RedactRequ
 type HistoryServiceHandler interface {
 	// LateResults returns the results of a job that arrived after the overlord had stopped waiting for their machines.
 	LateResults(context.Context, *apipb.LateResultsRequest, *connect.ServerStream[apipb.ResultGroup]) error
+	// ReadOutput returns a command's output that did not fit into its result. The machine keeps it for an hour, up to
+	// 1 GiB. The caller needs the right to see the result.
+	ReadOutput(context.Context, *apipb.ReadOutputRequest, *connect.ServerStream[apipb.OutputPage]) error
 	// Recheck makes the health check of a closed rollout again, and returns the machines that fail it. It stores nothing.
 	Recheck(context.Context, *apipb.RecheckRequest, *connect.ServerStream[apipb.ResultGroup]) error
 	// Redact removes an order's line (its method and arguments as text), comment, error messages and outputs. The audit
@@ -2081,6 +2102,12 @@ func NewHistoryServiceHandler(svc HistoryServiceHandler, opts ...connect.Handler
 		connect.WithSchema(historyServiceMethods.ByName("LateResults")),
 		connect.WithHandlerOptions(opts...),
 	)
+	historyServiceReadOutputHandler := connect.NewServerStreamHandlerSimple(
+		HistoryServiceReadOutputProcedure,
+		svc.ReadOutput,
+		connect.WithSchema(historyServiceMethods.ByName("ReadOutput")),
+		connect.WithHandlerOptions(opts...),
+	)
 	historyServiceRecheckHandler := connect.NewServerStreamHandlerSimple(
 		HistoryServiceRecheckProcedure,
 		svc.Recheck,
@@ -2097,6 +2124,8 @@ func NewHistoryServiceHandler(svc HistoryServiceHandler, opts ...connect.Handler
 		switch r.URL.Path {
 		case HistoryServiceLateResultsProcedure:
 			historyServiceLateResultsHandler.ServeHTTP(w, r)
+		case HistoryServiceReadOutputProcedure:
+			historyServiceReadOutputHandler.ServeHTTP(w, r)
 		case HistoryServiceRecheckProcedure:
 			historyServiceRecheckHandler.ServeHTTP(w, r)
 		case HistoryServiceRedactProcedure:
@@ -2112,6 +2141,10 @@ type UnimplementedHistoryServiceHandler struct{}
 
 func (UnimplementedHistoryServiceHandler) LateResults(context.Context, *apipb.LateResultsRequest, *connect.ServerStream[apipb.ResultGroup]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.LateResults is not implemented"))
+}
+
+func (UnimplementedHistoryServiceHandler) ReadOutput(context.Context, *apipb.ReadOutputRequest, *connect.ServerStream[apipb.OutputPage]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.ReadOutput is not implemented"))
 }
 
 func (UnimplementedHistoryServiceHandler) Recheck(context.Context, *apipb.RecheckRequest, *connect.ServerStream[apipb.ResultGroup]) error {

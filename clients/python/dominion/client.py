@@ -116,6 +116,7 @@ class Client:
         where: str | None = None,
         timeout: float | None = None,
         wait_for: float | None = None,
+        max_machines: int | None = None,
         yes_count: int | None = None,
         during_maintenance: bool = False,
     ) -> Answers:
@@ -127,6 +128,7 @@ class Client:
         flags = program.flags(
             exclude=exclude, where=where, timeout=_duration(timeout), wait_for=_duration(wait_for), yes_count=yes_count
         )
+        flags += program.flags(max_machines=max_machines)
         if during_maintenance:
             flags.append("--during-maintenance")
         words = ["call", "--output=jsonl", "--args=-", *self._flags, *self._force, *flags, "--", target, method]
@@ -145,7 +147,7 @@ class Client:
         reload: str | Sequence[str] = (),
         restart: str | Sequence[str] = (),
         apply: str | None = None,
-        must_reconnect: bool = False,
+        must_reconnect: bool | None = None,
         mode: str | None = None,
         owner: str | None = None,
         exclude: str | None = None,
@@ -153,6 +155,7 @@ class Client:
         canary: str | None = None,
         batch: str | None = None,
         max_failures: int | None = None,
+        max_machines: int | None = None,
         yes_count: int | None = None,
         dry_run: bool = False,
     ) -> Answers:
@@ -161,7 +164,7 @@ class Client:
         variables is a file, or the mapping that it would have, such as {"all": {"port": 80}}. A mapping counts as
         secret: a new file that uses it is readable only by its owner, unless you give mode.
         """
-        flags = program.flags(validate=validate, apply=apply, must_reconnect=must_reconnect or None)
+        flags = program.flags(validate=validate, apply=apply, must_reconnect=must_reconnect, max_machines=max_machines)
         for name, units in ("reload", reload), ("restart", restart):
             flags += [f"--{name}={unit}" for unit in ([units] if isinstance(units, str) else units)]
         flags += program.flags(mode=mode, owner=owner, exclude=exclude, where=where, yes_count=yes_count)
@@ -202,6 +205,7 @@ class Client:
         max_failures: int | None = None,
         healthy_for: float | None = None,
         no_health_check: bool = False,
+        max_machines: int | None = None,
         yes_count: int | None = None,
         dry_run: bool = False,
     ) -> Answers:
@@ -209,9 +213,9 @@ class Client:
 
         one_per is a key such as "labels.pair", and not_after a time such as "04:00".
         """
-        flags = program.flags(exclude=exclude, where=where, yes_count=yes_count, dry_run=dry_run)
+        flags = program.flags(exclude=exclude, where=where, max_machines=max_machines, yes_count=yes_count)
         flags += program.flags(canary=canary, batch=batch, max_failures=max_failures)
-        flags += program.flags(one_per=one_per, not_after=not_after)
+        flags += program.flags(one_per=one_per, not_after=not_after, dry_run=dry_run)
         flags += program.flags(healthy_for=_duration(healthy_for), no_health_check=no_health_check or None)
         flags += self._force
         file, text = _read_steps(steps)
@@ -233,6 +237,7 @@ class Client:
         spread: float | None = None,
         within: float | None = None,
         until: str | None = None,
+        max_machines: int | None = None,
         yes_count: int | None = None,
         dry_run: bool = False,
         drift: bool = False,
@@ -244,7 +249,8 @@ class Client:
         if dry_run:
             raise TypeError("set_schedule has no dry run; for a schedule that only reports changes, use drift=True")
         file, text = _read_steps(steps)
-        flags = program.flags(steps=file, cron=cron, zone=zone, until=until, yes_count=yes_count)
+        flags = program.flags(steps=file, cron=cron, zone=zone, until=until)
+        flags += program.flags(max_machines=max_machines, yes_count=yes_count)
         flags += program.flags(every=_duration(every), spread=_duration(spread), within=_duration(within))
         flags += program.flags(exclude=exclude, where=where, private=private, drift=drift or None)
         return dict(self._ask(["schedule", "set", *self._force, *flags], name, target, given=text))

@@ -12,9 +12,9 @@ for text in "good", "good", "bad":
     for answer in fleet.copy(source, "low-1", str(copied), validate=f"grep good {copied}", apply="true"):
         print(answer.status, answer.result["changed"], answer.result.get("undone"), copied.read_text())
 try:
-    fleet.copy(source, "low-1", str(copied), reload=["nginx", "nftables"])
+    fleet.copy(source, "low-1", str(copied), apply="reboot", max_machines=1)
 except dominion.Error as error:
-    print("--must-reconnect" in str(error))
+    print("stops the agent" in str(error))
 
 source.write_text("{{ .name }} {{ .vars.word }}")
 variables = {"all": {"word": "general"}, "machines": {"low-1": {"word": "special"}}}

@@ -37,6 +37,11 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 			if slices.ContainsFunc(known.GetMinions(), (*apipb.Minion).GetOverlord) {
 				req.Role = string(pki.Overlord)
 			}
+			if slices.ContainsFunc(known.GetMinions(), (*apipb.Minion).GetConnected) && !dry {
+				if err := confirmOnline(ctx, a, cmd, name); err != nil {
+					return err
+				}
+			}
 		}
 		if req.Name = name; dry {
 			req.Name, req.DryRunName = "", name
@@ -61,6 +66,15 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 		return cmp.Or(rest(ctx, conn, name, resp), exitIfUnreached(dry, resp))
 	})
 	return cmd
+}
+
+// confirmOnline asks a person before a machine is removed that is in use, because only a login on it can undo that.
+func confirmOnline(ctx context.Context, a *cli.App, cmd *cobra.Command, name string) error {
+	isConfirmed, _ := cmd.Flags().GetBool("yes") // Not every command has the flag.
+	if isConfirmed || cmd.Flags().Changed("yes-count") || !a.InTerm || !a.ErrTerm {
+		return nil
+	}
+	return a.AskYes(ctx, name+" is online. Lock it out, so that it has to enrol again?", "")
 }
 
 func (a *app) operatorRemoveCmd() *cobra.Command {

@@ -65,7 +65,6 @@ machine. Machines where it does not are skipped, and the exit status is then 3.`
 			return err
 		}
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
-		o.HasFixedTimeout = true
 		var barred string
 		err := o.Follow(ctx, func(ctx context.Context) (out order.Outcome, err error) {
 			barred, err = prepareAdoption(ctx, o)

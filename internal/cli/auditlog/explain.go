@@ -67,7 +67,6 @@ whose order is missing from the overlord's log.`,
 		r.Options.Comment, r.Options.Confirmed, r.Options.DuringMaintenance = f.comment, 1, true
 		r.Options.Direct = true
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), new(jobview.OrderFlags), r)
-		o.HasFixedTimeout = true
 		check := cli.SiteCheck{Command: cmd, Subject: "the history", Target: machine, Words: cli.ReplaceWord(words, 0)}
 		return o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 			err := a.RunOwnPart(ctx, o.Sender.Conn, check, func(string) error {

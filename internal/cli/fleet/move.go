@@ -74,7 +74,6 @@ command to it with --overlord and --context.`,
 		r.Options.DuringMaintenance = true
 		r.Options.Direct = true
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
-		o.HasFixedTimeout = true
 		return a.followMove(ctx, cmd, o, words, strings.Join(addresses, ","))
 	})
 	how.Register(cmd)

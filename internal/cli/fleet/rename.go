@@ -69,7 +69,6 @@ reports each schedule that no longer covers the machine, until you sign it again
 			return err
 		}
 		o := jobview.NewOrdering(a.App, cmd.CommandPath(), &how, r)
-		o.HasFixedTimeout = true
 		err = o.Follow(ctx, func(ctx context.Context) (order.Outcome, error) {
 			reportLiftedExclusions(ctx, o.Sender.Conn, words[0], words[1])
 			tellAffectedSchedules(ctx, o, words[0], words[1])

@@ -42,11 +42,7 @@ var flags = []struct {
 		"exclude-files",
 		"omit it: recursion, compression and progress display are automatic",
 	}},
-	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{
-		"drift",
-		"to see what the command would change, use --diff",
-	}},
-	{"--check --noop --test --diff-only --preview -n -C", FlagAdvice{Flag: "dry-run"}},
+	{"--check --noop --test --diff --diff-only --preview -n -C", FlagAdvice{Flag: "dry-run"}},
 	{"--tail --last", FlagAdvice{Flag: "lines"}},
 	{"--live --tail --watch", FlagAdvice{Flag: "follow"}},
 	{"--json", FlagAdvice{"output", "for JSON, use -o json"}},
@@ -67,6 +63,7 @@ var flags = []struct {
 	{"--subset --pick", FlagAdvice{Flag: "sample"}},
 	{"--chdir --cwd --workdir", FlagAdvice{Flag: "dir"}},
 	{"--background --detach -d -B", FlagAdvice{Flag: "async"}},
+	{"--yes -y --assume-yes", FlagAdvice{"wait-for", "to skip the confirmation in a script, use --max-machines N"}},
 	{"--yes -y --assume-yes", FlagAdvice{"yes-count", "to skip the confirmation, use --yes-count N"}},
 	{"--hostfile -i --inventory", FlagAdvice{Flag: "hosts-from"}},
 	{"-G --grain --fact --filter --selector --label --tag", FlagAdvice{
@@ -105,10 +102,6 @@ var flags = []struct {
 	{"--live", FlagAdvice{Flag: "dynamic"}},
 	{"--time", FlagAdvice{Flag: "timeout"}},
 	{"--name", FlagAdvice{"sso", "to name the login, use --context NAME"}},
-	{"--dry-run", FlagAdvice{
-		"drift",
-		"to see what the command would change, use --diff; for a schedule that only reports changes, use --drift",
-	}},
 	{"--checksum", FlagAdvice{"owner", "omit it: files are always compared by content"}},
 	{"--upload-dir", FlagAdvice{"wait-idle", "omit it: each agent stores the new program beside the installed one"}},
 	{"--active --running --firing", FlagAdvice{Flag: "open"}},

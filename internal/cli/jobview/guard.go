@@ -14,7 +14,9 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
+	"dominion/module"
 )
 
 // JobFlags are the flags of every command that asks something of machines.
@@ -57,6 +59,7 @@ type OrderFlags struct {
 
 	duringMaintenance bool
 	connected         bool
+	takesLimit        bool // takesLimit is View.TakesLimit.
 }
 
 // Register adds the flags to cmd.
@@ -98,6 +101,7 @@ func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 		return cli.Usagef("--async cannot be used with --dry-run")
 	}
 	o.Wait, o.Confirmed, o.Comment, o.Private = f.waitFor, f.yesCount, f.comment, f.private
+	f.takesLimit = cmd.Flags().Lookup("max-machines") != nil
 	o.DuringMaintenance, o.Connected = f.duringMaintenance, f.connected
 	if given("at") {
 		if o.At, err = cli.ParseAt(f.at, time.Now()); err != nil {
@@ -118,17 +122,25 @@ func (f *OrderFlags) Set(cmd *cobra.Command, o *client.Options) (err error) {
 	return f.delegate.Set(cmd, o)
 }
 
-// Confirm has the user type the number of machines of a guarded order. Without a terminal it fails and
-// asks for --yes-count.
+// Confirm has the user type the number of machines of a guarded order. Without a terminal it fails, and names the flag
+// for scripts.
 func (v *View) Confirm(ctx context.Context, g client.Guarded) (int, error) {
 	n := len(g.Names)
-	if !v.App.InTerm || !v.App.ErrTerm {
+	canAsk := v.App.InTerm && v.App.ErrTerm
+	if g.IsBounded && (!canAsk || g.Effect == module.Change) {
+		return n, nil
+	}
+
+	if g.Doc != "" && g.Effect == module.Destroy && g.Method != client.MethodSteps {
+		v.Tell("%s: %s", g.Method, ui.Shorten(g.Doc, 200))
+	}
+	if !canAsk {
 		risk := "can make changes"
-		if g.Effect == "destroy" {
+		if g.Effect == module.Destroy {
 			risk = "is destructive"
 		}
-		const text = "%s %s and needs confirmation; to run it on %s, add --yes-count %d; nothing was sent"
-		return 0, cli.Usagef(text, g.Method, risk, phrase.Plural(n, "machine"), n)
+		const text = "%s %s and needs confirmation; to run it on %s, add %s %d; nothing was sent"
+		return 0, cli.Usagef(text, g.Method, risk, phrase.Plural(n, "machine"), v.nameConsentFlag(), n)
 	}
 	v.Tell("%s (%s) on %s: %s", g.Method, g.Effect, phrase.Plural(n, "machine"), phrase.ReadableNames(g.Names))
 	fmt.Fprint(v.App.Stderr, "Type the number of machines to continue: ")
@@ -140,4 +152,12 @@ func (v *View) Confirm(ctx context.Context, g client.Guarded) (int, error) {
 		return 0, errors.New("not confirmed; nothing was sent")
 	}
 	return n, nil
+}
+
+// nameConsentFlag returns the flag with which a script confirms a number of machines.
+func (v *View) nameConsentFlag() string {
+	if v.TakesLimit {
+		return "--max-machines"
+	}
+	return "--yes-count"
 }

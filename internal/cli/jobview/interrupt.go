@@ -111,7 +111,9 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 // Verdict gives exit status 130 to a job that is incomplete because the user cancelled it. A job that
 // every machine answered anyway counts as done.
 func (in *Interrupts) Verdict(err error, onlyStopped bool) error {
-	if e, ok := errors.AsType[*cli.ExitError](err); ok && e.Code == cli.ExitIncomplete && in.asked.Load() {
+	e, ok := errors.AsType[*cli.ExitError](err)
+	isCutShort := ok && (e.Code == cli.ExitIncomplete || e.Code == cli.ExitFailed)
+	if isCutShort && in.asked.Load() {
 		if onlyStopped && in.quiet.Load() {
 			return cli.QuietExit(cli.ExitInterrupted)
 		}

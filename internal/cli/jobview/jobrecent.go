@@ -70,10 +70,6 @@ func renderRecent(d *document.Recent, machine string, p ui.Painter, w phrase.Wor
 // completeOutput shows the last lines of commands that have ended, where live output cannot bring them any more.
 func (v *View) completeOutput(job *client.Job, g *client.Group) error {
 	switch {
-	case v.Raw:
-		for _, s := range ui.KeptStreams(g.Output) {
-			v.rawMissing += int64(s.Total)
-		}
 	case v.Live != nil:
 		if v.Live.expect(g); v.outputLost {
 			v.Bar.Clear()
@@ -88,13 +84,4 @@ func (v *View) completeOutput(job *client.Job, g *client.Group) error {
 		return v.Aside.catchUp()
 	}
 	return nil
-}
-
-// checkRawOutput fails if raw output is shorter than the result says, as after a machine has lost its connection.
-func (v *View) checkRawOutput() error {
-	if v.rawMissing <= 0 {
-		return nil
-	}
-	return fmt.Errorf("the command has finished, but the last %d bytes of its output were lost in transit",
-		v.rawMissing)
 }

@@ -1,10 +1,10 @@
 package jobview
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -14,7 +14,10 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
+	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/printed"
+	"dominion/internal/work/steps"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -36,6 +39,8 @@ type View struct {
 	Raw     bool        // Live output is passed on unchanged, without names.
 	// Watching means that another command ordered the job, so Ctrl-C only stops watching.
 	Watching bool
+	// TakesLimit means that the command has --max-machines.
+	TakesLimit bool
 	// isFollowing means that --follow was given, so the job ends with its reader.
 	isFollowing bool
 
@@ -60,19 +65,29 @@ type View struct {
 	rolling    *rollout.Progress           // It is the last state of a rollout that was shown.
 	question   func()                      // It cancels the open prompt, and is nil if there is none.
 	notKept    []string                    // The successes of these machines have come without their answers.
+	negative   []string                    // A probe has said no on these machines.
 	problem    string                      // It is the last problem of the overlord's disk that was shown.
 	outputLost bool                        // Live output has ended with a broken connection.
-	rawMissing int64                       // It counts the bytes of the result that raw output has not brought.
+	raw        [2]rawStream                // raw has stdout and stderr.
+	losses     outputLosses
+	expander   *expander // expander is nil before the first long output.
 }
 
 // Read shows a job until its events end.
 func (v *View) Read(ctx context.Context, job *client.Job) error {
+	for _, name := range slices.Sorted(maps.Keys(v.Results.Late)) {
+		v.fetchOutput(job, v.Results.Late[name])
+	}
 	v.Bar.Show(job.Counts(), phrase.ReadableNames(job.Awaited()))
 	defer func() {
 		if v.question != nil {
 			v.question()
 		}
 	}()
+	if v.Live != nil && printed.IsCommand(v.method) {
+		v.Live.openOutput = job.OpenOutput
+		v.Live.losses = &v.losses
+	}
 	guard, stopMeters := v.showMeters()
 	closed, err := order.Follow(job, func(e client.Event) error {
 		err := guard(func() error { return v.event(job, e) })
@@ -104,7 +119,7 @@ func (v *View) Read(ctx context.Context, job *client.Job) error {
 	if err == nil && len(reasons) > 1 {
 		return cli.QuietExit(cli.ExitIncomplete)
 	}
-	return cmp.Or(err, v.checkRawOutput())
+	return err
 }
 
 // explainBreak explains the error that ended a job's events: the user quit, or the connection was lost.
@@ -169,6 +184,7 @@ func (v *View) event(job *client.Job, e client.Event) error {
 		if err := v.completeOutput(job, e); err != nil {
 			return err
 		}
+		v.fetchOutput(job, e)
 		if v.Answered != nil && e.Status == call.Answered {
 			v.Answered(e.Names)
 		}
@@ -198,9 +214,8 @@ func (v *View) reconnecting(job *client.Job, e *client.Reconnecting) error {
 	v.outputLost = v.outputLost || e.OutputLost
 	switch {
 	case v.Raw && e.OutputLost:
-		// Raw output must not have a gap.
-		return &client.JobError{ID: job.ID, What: "connection to the overlord lost, and some output is missing; the " +
-			"job continues", Lost: true, Err: e.Err}
+		v.Tell("connection to the overlord lost; the rest of the output follows when the command has finished; " +
+			"trying again …")
 	case !job.Accepted():
 		v.Tell("connection to the overlord lost before it accepted the order; trying again …")
 	case e.OutputLost && v.isFollowing && isLogMethod(v.method): // Only a command's output can be resumed.
@@ -222,22 +237,9 @@ func (v *View) output(o *client.Output) error {
 		return v.Taker(o)
 	}
 	v.Bar.Clear()
-	v.rawMissing -= int64(len(o.Data))
-	if v.Raw && o.Dropped > 0 {
-		// Raw output must not have a gap.
-		return fmt.Errorf("%s: %d bytes of its output were lost in transit; the job continues", o.Machine, o.Dropped)
-	}
 	switch {
-	case v.Raw && o.Stream == "stderr":
-		if _, err := v.App.Stderr.Write(o.Data); err != nil {
-			return fmt.Errorf("cannot write the output of %s: %w", o.Machine, err)
-		}
-		return nil
 	case v.Raw:
-		if err := v.App.Write(o.Data); err != nil {
-			return err
-		}
-		return v.App.Flush()
+		return v.writeRaw(o)
 	case v.Live != nil:
 		if err := v.Live.write(o.Machine, o.Stream, o.Data, o.Dropped); err != nil {
 			return err
@@ -253,6 +255,9 @@ func (v *View) output(o *client.Output) error {
 func (v *View) group(g *client.Group) error {
 	if g.IsAnswerMissing() {
 		v.notKept = append(v.notKept, g.Names...)
+	}
+	if g.Status == call.Answered && steps.IsNegative(v.method, g.Output) {
+		v.negative = append(v.negative, g.Names...)
 	}
 	if v.Reshape != nil {
 		v.Reshape(g)
@@ -330,7 +335,7 @@ func (v *View) end(job *client.Job, why string, isOpen bool) error {
 		}
 		v.Tell("%s", phrase.Counts(job.Counts()))
 	default:
-		if err := v.show(groups); err != nil {
+		if err := v.show(job, groups); err != nil {
 			return err
 		}
 	}
@@ -343,24 +348,40 @@ func (v *View) end(job *client.Job, why string, isOpen bool) error {
 	}
 
 	incomplete := ExplainIncomplete(job.Counts(), groups)
-	if len(v.notKept) == 0 {
+	if text := v.explainLosses(); text != "" {
+		if incomplete != nil {
+			v.App.Note("%s: %s", v.Name, ui.EscapeText(incomplete.Error()))
+		}
+		return cli.ExitWith(cli.ExitFailed, text)
+	}
+	var texts []string
+	if len(v.notKept) > 0 {
+		texts = append(texts, "the call succeeded on "+phrase.ReadableNames(nameset.Sort(v.notKept))+", but the "+
+			"overlord has not kept the answer; to keep more, raise retention.outputs or free some space there")
+	}
+	if len(v.negative) > 0 {
+		texts = append(texts, v.method+" says no on "+phrase.ReadableNames(nameset.Sort(v.negative)))
+	}
+	if len(texts) == 0 {
 		return incomplete
 	}
-	slices.Sort(v.notKept)
-	text := "the call succeeded on " + phrase.ReadableNames(v.notKept) + ", but the overlord has not kept the answer; " +
-		"to keep more, raise retention.outputs or free some space there"
 	if incomplete == nil {
-		return cli.ExitWith(cli.ExitIncomplete, text)
+		return cli.ExitWith(cli.ExitIncomplete, strings.Join(texts, "; "))
 	}
-	v.Tell("%s", text)
+	v.Tell("%s", strings.Join(texts, "; "))
 	return incomplete
 }
 
-func (v *View) show(groups []*client.Group) error {
+func (v *View) show(job *client.Job, groups []*client.Group) error {
 	switch {
 	case v.Live != nil:
 		return v.Live.end()
 	case v.Raw:
+		for _, g := range groups {
+			if err := v.completeRaw(job, g); err != nil {
+				return err
+			}
+		}
 		return nil
 	}
 	if err := v.folded(v.Seen.trim(v.method, groups)); err != nil || len(v.Results.Late) == 0 {
@@ -416,5 +437,10 @@ func (v *View) open(job *client.Job) error {
 
 // SetMethod sets the view up for the results of a method.
 func (v *View) SetMethod(method string) {
-	v.method, v.Body, v.tabular = method, ui.LinesOf(method), !strings.HasPrefix(method, "command.")
+	v.method = method
+	v.tabular = !printed.IsCommand(method)
+	v.Body = ui.BareRunLines
+	if v.tabular {
+		v.Body = ui.LinesOf(method)
+	}
 }

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"dominion/client"
 	"dominion/internal/front/ui"
+	"dominion/internal/work/printed"
 )
 
 // maxLine is the longest line of live output that is buffered. A longer one is split.
@@ -20,13 +22,17 @@ const maxLine = 4096 // bytes
 type LiveWriter struct {
 	out, err io.Writer
 	partial  map[liveKey][]byte
-	shown    map[liveKey]uint64         // bytes that were shown or left out
-	behind   map[string][]ui.KeptStream // the results of machines whose output is not all shown
+	shown    map[liveKey]uint64          // bytes that were shown or left out
+	behind   map[string][]printed.Stream // the results of machines whose output is not all shown
 	buf      []byte
 	paint    ui.Painter // colours the names
 
 	meters   map[liveKey]*openLine // the lines of partial; nil if unfinished lines are not shown
 	onScreen []liveKey
+
+	// These are set if the lines are all that the user gets of a command's output.
+	openOutput func(machines []string, s printed.Stream, from uint64) (*io.SectionReader, error)
+	losses     *outputLosses
 }
 
 type liveKey struct{ machine, stream string }
@@ -39,7 +45,7 @@ func compareLiveKeys(a, b liveKey) int {
 func NewLiveWriter(out, err io.Writer, p ui.Painter) *LiveWriter {
 	return &LiveWriter{
 		out: out, err: err, paint: p, partial: make(map[liveKey][]byte),
-		shown: make(map[liveKey]uint64), behind: make(map[string][]ui.KeptStream),
+		shown: make(map[liveKey]uint64), behind: make(map[string][]printed.Stream),
 	}
 }
 
@@ -52,8 +58,10 @@ func (l *LiveWriter) write(machine, stream string, data []byte, dropped uint64) 
 		if err := l.flush(k); err != nil {
 			return err
 		}
-		if err := l.line(k, fmt.Appendf(nil, "[%d bytes left out]", dropped)); err != nil {
-			return err
+		fmt.Fprintf(l.err, "%s: [%d bytes left out]\n", machine, dropped)
+		if l.losses != nil {
+			const text = "some live output is missing; for an hour, dominion job results has all of it"
+			l.losses.missing.Add(&client.Group{Names: []string{machine}, Detail: text})
 		}
 	}
 	pending := l.dropOldStates(k, append(l.partial[k], data...), dropped > 0)
@@ -115,6 +123,9 @@ func (l *LiveWriter) line(k liveKey, text []byte) error {
 	how := ui.Cyan
 	if k.stream == "stderr" {
 		how = ui.Yellow
+	}
+	if l.losses != nil && k.stream == printed.Stdout && isBinary(text) {
+		l.losses.noteBinary(k.machine)
 	}
 	l.buf = append(l.buf[:0], l.paint.Paint(how, k.machine+":")...)
 	l.buf = append(l.buf, ' ')

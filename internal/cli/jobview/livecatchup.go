@@ -1,13 +1,12 @@
 package jobview
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
 	"dominion/client"
 	"dominion/internal/front/document"
-	"dominion/internal/front/ui"
+	"dominion/internal/work/printed"
 )
 
 // writeAt shows a piece of a stream that begins at offset. It leaves out what was shown before, and marks a gap.
@@ -34,7 +33,7 @@ func (l *LiveWriter) expect(g *client.Group) {
 
 // forgetIfShown drops a machine's result once all of its output was shown.
 func (l *LiveWriter) forgetIfShown(machine string) {
-	lacks := func(s ui.KeptStream) bool { return l.shown[liveKey{machine, s.Name}] < s.Total }
+	lacks := func(s printed.Stream) bool { return l.shown[liveKey{machine, s.Name}] < s.Total }
 	if !slices.ContainsFunc(l.behind[machine], lacks) {
 		delete(l.behind, machine)
 	}
@@ -44,15 +43,27 @@ func (l *LiveWriter) forgetIfShown(machine string) {
 func (l *LiveWriter) catchUp() error {
 	for _, machine := range slices.Sorted(maps.Keys(l.behind)) {
 		for _, s := range l.behind[machine] {
-			err := cmp.Or(
-				l.writeAt(machine, s.Name, 0, s.Head),
-				l.writeAt(machine, s.Name, s.Total-uint64(len(s.Tail)), s.Tail),
-				l.flush(liveKey{machine, s.Name}))
-			if err != nil {
+			if err := l.writeRest(machine, s); err != nil {
+				return err
+			}
+			if err := l.flush(liveKey{machine, s.Name}); err != nil {
 				return err
 			}
 		}
 	}
 	clear(l.behind)
 	return nil
+}
+
+// writeRest shows the rest of a stream, or as much of it as the result has.
+func (l *LiveWriter) writeRest(machine string, s printed.Stream) error {
+	if l.openOutput != nil {
+		if rest, err := l.openOutput([]string{machine}, s, l.shown[liveKey{machine, s.Name}]); err == nil {
+			return visitPieces(rest, func(piece []byte) error { return l.write(machine, s.Name, piece, 0) })
+		}
+	}
+	if err := l.writeAt(machine, s.Name, 0, s.Head); err != nil {
+		return err
+	}
+	return l.writeAt(machine, s.Name, s.Total-uint64(len(s.Tail)), s.Tail)
 }

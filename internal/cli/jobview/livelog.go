@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"dominion/client"
-	"dominion/internal/front/ui"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
@@ -20,12 +20,12 @@ type logAnswer struct {
 }
 
 // readKeptStreams returns the output in the result of a command or a log method.
-func readKeptStreams(output []byte) []ui.KeptStream {
+func readKeptStreams(output []byte) []printed.Stream {
 	var log logAnswer
 	if json.Unmarshal(output, &log) == nil && len(log.Text) > 0 {
-		return []ui.KeptStream{{Name: "stdout", Head: log.Text, Total: uint64(len(log.Text)) + log.Cut}}
+		return []printed.Stream{{Name: "stdout", Head: log.Text, Total: uint64(len(log.Text)) + log.Cut}}
 	}
-	return ui.KeptStreams(output)
+	return printed.ListStreams(output)
 }
 
 // LiveBytes counts the live output that was shown, by machine.

@@ -24,7 +24,7 @@ func TestLiveLinesAreShownOnce(t *testing.T) {
 		v.group(&client.Group{Names: []string{"a"}, Status: call.Answered, Output: []byte(`{"lines":1,"text":"shown\n"}`)}),
 		v.group(&client.Group{Names: []string{"b"}, Status: call.Answered, Output: []byte(`{"lines":1,"text":"missed\n"}`)}),
 		v.output(&client.Output{Machine: "a", Stream: "stdout", Data: []byte("shown\n")}),
-		v.show(v.Folder.Groups()), a.Flush())
+		v.show(nil, v.Folder.Groups()), a.Flush())
 	if got := out.String(); err != nil || strings.Contains(got, "shown") || !strings.Contains(got, "missed") {
 		t.Errorf("the answers are %q, %v; want the line of b alone", got, err)
 	}

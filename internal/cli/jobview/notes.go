@@ -1,8 +1,10 @@
 package jobview
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"dominion/client"
@@ -10,6 +12,7 @@ import (
 	"dominion/internal/front/document"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/callargs"
 	"dominion/target"
 )
 
@@ -63,6 +66,12 @@ func (v *View) keepWarning(g *client.Group) {
 		unseen = g.Output
 	}
 	for _, text := range document.ListWarnings(g.Code, g.Detail, unseen) {
+		v.notes.warnings.Add(&client.Group{Names: g.Names, Detail: text})
+	}
+
+	var guard callargs.GuardOut
+	if v.App.Quiet && json.Unmarshal(unseen, &guard) == nil && len(guard.Stopped) > 0 {
+		text := "not running, and left stopped: " + strings.Join(guard.Stopped, ", ")
 		v.notes.warnings.Add(&client.Group{Names: g.Names, Detail: text})
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/front/ui"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
@@ -26,12 +27,11 @@ type Ordering struct {
 	Sender  order.Sender // It has no connection before Connect.
 	View    *View
 	Async   bool // Only the job's id is printed.
-	// HasFixedTimeout says that the command has no --timeout.
-	HasFixedTimeout bool
 	// isEndless says that the user expects the job to run until she stops it.
 	isEndless bool
 	// InputFlag is how to send standard input to the job's command. It is empty if there is no way.
 	InputFlag string
+	input     PipedInput
 	// Feed sends what the job's machines still need, while the job runs. It may be nil.
 	Feed func(context.Context) error
 }
@@ -39,7 +39,7 @@ type Ordering struct {
 // NewOrdering prepares the order of the command with this name.
 func NewOrdering(a *cli.App, name string, how *OrderFlags, r order.Request) *Ordering {
 	r.DryRun, r.PreviewAt = how.DryRun, how.askedAt
-	v := &View{App: a, Name: name, Bar: a.Bar(), Body: ui.ResultLines}
+	v := &View{App: a, Name: name, Bar: a.Bar(), Body: ui.ResultLines, TakesLimit: how.takesLimit}
 	o := &Ordering{Request: r, Sender: order.Sender{Face: v, Reconnect: a.Reconnect}, View: v, Async: how.Async}
 	v.decideStage = o.Sender.DecideStage
 	return o
@@ -51,11 +51,11 @@ func (o *Ordering) Connect(ctx context.Context) (err error) {
 		return err
 	}
 	o.Sender.Conn.OnNotice(func(text string) { o.View.Tell("%s", ui.EscapeLine(text)) })
-	if login := o.Sender.Conn.Login(); login.SignOn && o.Request.Options.Rollout.On() {
+	if login := o.Sender.Conn.Login(); login.SignOn && o.Request.Options.Rollout.On() && !o.View.App.Quiet {
 		o.View.App.Note("%s: no stage can begin after %s, when your login expires",
 			o.View.Name, phrase.StampOf(&login.Until))
 	}
-	if limit := o.Request.Options.Rollout.NotAfter; !limit.IsZero() && o.View.App.ErrTerm {
+	if limit := o.Request.Options.Rollout.NotAfter; !limit.IsZero() && o.View.App.ErrTerm && !o.View.App.Quiet {
 		o.View.App.Note("%s: no stage begins after %s", o.View.Name, phrase.LocalStamp(limit))
 	}
 	return nil
@@ -63,18 +63,28 @@ func (o *Ordering) Connect(ctx context.Context) (err error) {
 
 // Send sends the request as it stands.
 func (o *Ordering) Send(ctx context.Context) (order.Outcome, error) {
-	return o.Sender.Send(ctx, o.CheckedRequest(ctx))
+	return o.Sender.Send(ctx, o.CompleteRequest(ctx))
 }
 
-// CheckedRequest returns the request, which also reports standard input that its arguments leave unread.
-func (o *Ordering) CheckedRequest(ctx context.Context) order.Request {
-	r, read := o.Request, o.Request.Arguments
+// CompleteRequest returns the request with what a command takes from the user's surroundings: its standard input, and
+// no timeout while a person can press Ctrl-C.
+func (o *Ordering) CompleteRequest(ctx context.Context) order.Request {
+	a, r := o.View.App, o.Request
+	isAtTerminal := a.InTerm || a.OutTerm || a.ErrTerm
+	if isAtTerminal && printed.IsCommand(r.Method) && r.Options.Timeout == 0 {
+		r.Options.Timeout = -1
+	}
+	if o.InputFlag == "" {
+		return r
+	}
+
+	read := r.Arguments
 	r.Arguments = func(schema module.Schema) ([]byte, error) {
 		args, err := read(schema)
-		if err == nil && o.InputFlag != "" {
-			CheckInput(ctx, o.View.App, schema.Name, args, o.InputFlag)
+		if err != nil {
+			return nil, err
 		}
-		return args, err
+		return o.input.Add(ctx, a, schema.Name, args, o.InputFlag)
 	}
 	return r
 }
@@ -99,7 +109,11 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 	case err != nil:
 		return cli.InterruptedOr(ctx, err)
 	case out.Preview != nil:
-		return cli.InterruptedOr(ctx, v.showPreview(out.Preview))
+		err := v.showPreview(out.Preview)
+		if err == nil && out.SkipsUninventoried {
+			return cli.QuietExit(cli.ExitIncomplete)
+		}
+		return cli.InterruptedOr(ctx, err)
 	case out.Job == nil:
 		return nil
 	}
@@ -138,8 +152,12 @@ func (o *Ordering) Follow(ctx context.Context, start func(context.Context) (orde
 	return cmp.Or(err, checkNoneSkipped(out))
 }
 
-// checkNoneSkipped fails an order that was to wait for every machine, if a maintenance has left one out for good.
+// checkNoneSkipped fails an order that may have missed a machine: --where could not judge it, or the order was to wait
+// for every machine, and a maintenance has left it out for good.
 func checkNoneSkipped(out order.Outcome) error {
+	if out.SkipsUninventoried { // A note has named them.
+		return cli.QuietExit(cli.ExitIncomplete)
+	}
 	if out.Request.Options.Wait == 0 || !out.SkipsMaintained {
 		return nil
 	}
@@ -210,9 +228,6 @@ func (o *Ordering) detach(ctx context.Context, job *client.Job, undecided []stri
 	if err := order.AwaitAccepted(job, func(e client.Event) error { return v.event(job, e) }); err != nil {
 		return v.explainBreak(ctx, job, err)
 	}
-	if !v.App.Quiet && !o.HasFixedTimeout {
-		o.tellLimits(job)
-	}
 
 	doc := map[string]any{"job": job.ID.String()}
 	var incomplete error
@@ -232,8 +247,10 @@ func (o *Ordering) tellStart(ctx context.Context, job *client.Job, undecided []s
 	if at.IsZero() || !job.Accepted() {
 		return
 	}
-	v.Tell("starts at %s on %s; cancel it with: dominion job cancel %s",
-		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), job.ID)
+	if !v.App.Quiet {
+		v.Tell("starts at %s on %s; cancel it with: dominion job cancel %s",
+			phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), job.ID)
+	}
 	if missing := nameset.Subtract(job.Unknown, undecided); len(missing) > 0 {
 		v.Tell("no machine is named %s", phrase.ReadableNames(missing))
 	}
@@ -241,20 +258,5 @@ func (o *Ordering) tellStart(ctx context.Context, job *client.Job, undecided []s
 		v.Tell("the overlord holds the order for %s until the start time, so the overlord must be running then; "+
 			"this is necessary with stages or live output",
 			held)
-	}
-}
-
-// tellLimits says which time limits apply to a job that nobody waits for.
-func (o *Ordering) tellLimits(job *client.Job) {
-	v, opt := o.View, o.Request.Options
-	switch limit := phrase.Duration(job.Timeout); {
-	case job.Timeout == 0:
-		v.Tell("the job has no time limit; stop it with: dominion job cancel %s", job.ID)
-	case opt.Timeout != 0, o.Request.Method == client.MethodSteps:
-		v.Tell("each machine stops the job after %s", limit)
-	default:
-		v.Tell("each machine stops the job after %s; for longer work, use a timeout such as --timeout 2h, or "+
-			"--timeout 0 for no limit",
-			limit)
 	}
 }

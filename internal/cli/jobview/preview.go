@@ -75,7 +75,7 @@ func (v *View) writePreview(d *document.Preview, denied []string) error {
 		}
 	}
 	if d.Guarded && len(called) > 0 {
-		return v.App.Text("it needs confirmation: --yes-count %d\n", d.Count)
+		return v.App.Text("it needs confirmation: %s %d\n", v.nameConsentFlag(), d.Count)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func RenderGroup(g *client.Group, body func([]byte) []string, p ui.Painter, w ph
 		lines = append(reason[1:], lines...)
 	case g.Cut > 0:
 		b.WriteString(" done, but the answer was not kept")
-	case len(lines) == 1:
+	case len(lines) == 1 && !isPlaceholder(lines[0]):
 		b.WriteString(" " + lines[0])
 		lines = nil
 	case len(lines) == 0:
@@ -49,7 +49,9 @@ func RenderGroup(g *client.Group, body func([]byte) []string, p ui.Painter, w ph
 	}
 	b.WriteByte('\n')
 	for _, l := range lines {
-		b.WriteString(strings.TrimRight(groupIndent+l, " "))
+		if l != "" {
+			b.WriteString(groupIndent + l)
+		}
 		b.WriteByte('\n')
 	}
 	if g.Cut > 0 && len(g.Output) > 0 {

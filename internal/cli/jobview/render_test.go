@@ -145,11 +145,11 @@ func TestLiveWriter(t *testing.T) {
 	if err := l.end(); err != nil {
 		t.Fatal(err)
 	}
-	want := "a: one\nb: x\na: two\na: \na: three\na: [5 bytes left out]\na: lost\nc: " + strings.Repeat("é", maxLine/2) + "\nc: " + strings.Repeat("é", 10) + "\n"
+	want := "a: one\nb: x\na: two\na: \na: three\na: lost\nc: " + strings.Repeat("é", maxLine/2) + "\nc: " + strings.Repeat("é", 10) + "\n"
 	if diff := cmp.Diff(want, out.String()); diff != "" {
 		t.Errorf("standard output (-want +got):\n%s", diff)
 	}
-	if want := "a: oops\\x1b\na: no end\n"; errs.String() != want {
+	if want := "a: oops\\x1b\na: [5 bytes left out]\na: no end\n"; errs.String() != want {
 		t.Errorf("standard error %q; want %q", errs.String(), want)
 	}
 }

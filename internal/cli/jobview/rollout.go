@@ -143,6 +143,10 @@ func (v *View) stage(ctx context.Context, job *client.Job, now *rollout.Progress
 	if isBeginning || now.Step == rollout.Done || now.Step == rollout.Await && now.Stages > maxStagesTold {
 		return
 	}
+	isHealthy := now.Step == rollout.Await || now.Step == rollout.Rest || now.Step == rollout.Begin
+	if isHealthy && v.App.Quiet {
+		return
+	}
 	v.Tell("%s", admin.DescribeStage(now))
 	if now.Step == rollout.Ask && v.decideStage != nil {
 		v.ask(ctx, job, now)

@@ -11,6 +11,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/front/ui"
+	"dominion/internal/work/steps"
 )
 
 // ViewFlags say how the results of a job are shown.
@@ -75,7 +76,9 @@ func (v *View) folded(all []*client.Group) error {
 		return v.foldSteps(all)
 	}
 	if v.App.Quiet {
-		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool { return g.Status == call.Answered })
+		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool {
+			return g.Status == call.Answered && !steps.IsNegative(v.method, g.Output)
+		})
 	}
 	groups := v.forPeople(withOutput(all))
 	if len(groups) == 0 && len(withOutput(all)) > 0 {

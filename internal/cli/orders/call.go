@@ -25,8 +25,9 @@ shown once, with their names. An answer that is a list of objects is shown as a
 table.
 
 Give arguments as name=value, or as plain values in the order of the method's
-fields. "dominion modules" lists the methods, and "dominion modules METHOD"
-lists the fields of a method.
+fields. --name value works too, unless call itself has that flag. "dominion
+modules" lists the methods, and "dominion modules METHOD" lists the fields of a
+method.
 
 A field of type bytes and a secret field can also be read from a local file with
 name=@FILE, or from standard input with name=@-. To give such a field a value
@@ -51,7 +52,9 @@ For the statuses, see: dominion help statuses`
 
 const confirmHelp = `You must confirm the number of machines if the method is destructive, or if it
 changes something on more than 100 machines. (The key guard in overlord.yaml
-sets that limit.) Type the number when asked, or give --yes-count N.`
+sets that limit.) Type the number when asked, or give --max-machines N. On a
+terminal, a destructive method asks even then. A script needs no confirmation
+for one machine that it names in full, except with process.match.`
 
 // callFlags are the flags of dominion call.
 type callFlags struct {
@@ -59,6 +62,7 @@ type callFlags struct {
 	how          jobview.OrderFlags
 	view         jobview.ViewFlags
 	raw          string
+	fields       fieldFlags
 	live, follow bool
 }
 
@@ -100,6 +104,7 @@ func (a *app) callCmd() *cobra.Command {
 			"is followed for at most 24h")
 	cmd.Flags().StringVar(&f.raw, "args", "", "pass all arguments as `JSON`, as @FILE, or as - for standard input")
 	a.refuseHelpInCommand(cmd, 2)
+	f.fields.register(cmd.Flags(), a.Words)
 	return cmd
 }
 
@@ -109,8 +114,9 @@ func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, 
 	if err = cmp.Or(err, f.how.Set(cmd, &opt), f.view.Check(a.App, cmd)); err != nil {
 		return err
 	}
-	if f.raw != "" && len(words) > 2 {
-		return cli.Usagef("unexpected argument %q: --args cannot be combined with other arguments", words[2])
+	values := slices.Concat(words[2:], f.fields.words)
+	if f.raw != "" && len(values) > 0 {
+		return cli.Usagef("unexpected argument %q: --args cannot be combined with other arguments", values[0])
 	}
 	r := order.Request{Target: words[0], Method: input.Lower(words[1]), Options: opt}
 	o := jobview.NewOrdering(a.App, cmd.CommandPath(), &f.how, r)
@@ -146,7 +152,10 @@ func (a *app) callMethod(ctx context.Context, cmd *cobra.Command, f *callFlags, 
 			if err != nil {
 				return nil, err
 			}
-			return cli.ParseWords(ctx, a.Stdin, versions, words[2:])
+			if err := f.fields.check(versions); err != nil {
+				return nil, err
+			}
+			return cli.ParseWords(ctx, a.Stdin, versions, values)
 		}
 		o.Request.Arguments = func(schema module.Schema) ([]byte, error) {
 			args, err := read(schema)

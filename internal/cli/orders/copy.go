@@ -28,7 +28,7 @@ import (
 const copyLong = `Copy writes a file, or the content of a directory, to machines. PATH must be
 absolute. If PATH ends with a slash, the source is placed inside that directory,
 under its own name. A missing destination directory is created, but its parent
-must exist.
+must exist. Several sources go into the directory PATH, as with cp.
 
 Each file is uploaded to the overlord once, and the machines fetch it from
 there. On a machine, the file appears under its final name only after its
@@ -75,7 +75,7 @@ func (a *app) copyCmd() *cobra.Command {
 		own   copyFlags
 	)
 	cmd := &cobra.Command{
-		Use: "copy FILE|DIR TARGET:PATH", Aliases: []string{"cp"},
+		Use: "copy FILE|DIR... TARGET:PATH", Aliases: []string{"cp"},
 		Short: "Copy a file or a directory to machines",
 		Long:  copyLong,
 		Example: `  # Copy a file into a directory
@@ -87,13 +87,13 @@ func (a *app) copyCmd() *cobra.Command {
     --reload nginx --canary 1,100%
   # Undo a firewall rule that cuts a machine off
   dominion copy nftables.conf '*:/etc/' --validate 'nft -c -f %s' \
-    --reload nftables --must-reconnect --batch 10%
+    --reload nftables --batch 10%
   # Render a template for each machine; see docs/daily/templates.md
   dominion copy app.conf '@web:/etc/' --template --vars prod.yaml
   # Give web1 the files in certs/web1, and so on
   dominion copy certs '@web:/etc/ssl/app' --per-machine
   # Set mode and owner
-  dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
+  dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner root:app
   # Copy a directory
   dominion copy site 'web[01-20]:/srv/www/site'
   # See what a deployment would delete
@@ -104,7 +104,7 @@ func (a *app) copyCmd() *cobra.Command {
   dominion copy dist '@web:/srv/site' --delete --max-delete 50 --yes
   # Include machines below sub-overlords
   dominion copy --delegate image.qcow2 'hv*:/var/lib/images/'`,
-		Args: copyWords,
+		Args: cli.Args(2, -1, "a file or a directory, and TARGET:PATH"),
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		opt, err := flags.Options(cmd)
@@ -114,16 +114,17 @@ func (a *app) copyCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if strings.Index(words[0], ":/") > 0 && !strings.Contains(words[1], ":/") {
-			return cli.Usagef("copy only sends files to machines; to download files, use fetch instead of copy")
+		sources, destination, err := own.splitWords(cmd, a.Words, words)
+		if err != nil {
+			return err
 		}
-		c := &copying{from: words[0], have: make(map[string]copy.Progress)}
+		c := &copying{from: sources[0], siblings: sources[1:], have: make(map[string]copy.Progress)}
 		c.Ordering = jobview.NewOrdering(a.App, cmd.CommandPath(), &how, order.Request{Method: callargs.MethodPut, Arguments: c.arguments})
 		if err := own.set(cmd, c); err != nil {
 			return err
 		}
 		changesNothing := how.DryRun || own.templates.render != ""
-		if err := c.setDestination(ctx, words[1], own.yes || changesNothing || mistake.IsForced(ctx)); err != nil {
+		if err := c.setDestination(ctx, destination, own.yes || changesNothing || mistake.IsForced(ctx)); err != nil {
 			return err
 		}
 		opt.Stream = a.ErrTerm && a.Output == cli.OutText && !how.Async
@@ -160,14 +161,17 @@ func targetPath(s string) (where, to string, err error) {
 // copying is the state of one copy command.
 type copying struct {
 	*jobview.Ordering
-	from    string
-	to      string // to is the clean path of the destination.
-	exclude []string
-	kind    copysource.Kind
-	each    client.Each
-	in      callargs.PutIn
-	owner   bool
-	asks    bool // asks reports whether the operator must confirm the deletion.
+	from     string
+	siblings []string // siblings has the sources after the first.
+	to       string   // to is the clean path of the destination.
+	exclude  []string
+	kind     copysource.Kind
+	each     client.Each
+	in       callargs.PutIn
+	owner    bool
+	// staysCutOff reports whether the operator has refused the default of must_reconnect.
+	staysCutOff bool
+	asks        bool // asks reports whether the operator must confirm the deletion.
 
 	sent     *client.Sent
 	unread   int // local files left out after an error
@@ -177,7 +181,11 @@ type copying struct {
 }
 
 func (c *copying) arguments(module.Schema) ([]byte, error) {
-	return callargs.Encode(c.in)
+	args, err := callargs.Encode(c.in)
+	if c.staysCutOff {
+		args = callargs.SetField(args, "must_reconnect", false)
+	}
+	return args, err
 }
 
 // render writes the machines' files to a local directory.
@@ -230,7 +238,7 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	// The upload must not count against a time limit, nor outlast the command.
 	overlap := !c.Async && !c.Request.DryRun && opt.Timeout <= 0 && opt.Wait <= 0 && opt.At.IsZero()
 	if err := c.sendFiles(ctx, client.SendOptions{
-		Owner: c.owner, Defer: overlap, Exclude: c.exclude,
+		Owner: c.owner, Defer: overlap, Exclude: c.exclude, Siblings: c.siblings,
 		Unreadable: func(err error) {
 			c.unread++
 			v.Tell("left out: %v", err)

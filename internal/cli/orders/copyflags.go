@@ -2,6 +2,8 @@ package orders
 
 import (
 	"fmt"
+	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,7 +30,7 @@ type copyFlags struct {
 
 func (f *copyFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.diff, "diff", false, "show the changes as --dry-run does, also for files that some user cannot read")
+	fl.BoolVar(&f.diff, "diff", false, "write the files, and show what has changed, also in files that some user cannot read")
 	fl.StringVar(&f.mode, "mode", "",
 		"set this `MODE` on all files, such as 0644; the word source copies the modes of the source files")
 	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
@@ -64,6 +66,7 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	c.kind = f.kind
 	c.each = client.Each{Template: f.kind.Template, PerMachine: f.kind.PerMachine, Vars: vars}
 	c.in.Guard = f.guard
+	c.staysCutOff = cmd.Flags().Changed("must-reconnect") && !f.guard.MustReconnect
 	c.in.Delete, c.exclude = f.delete, f.exclude
 	if cmd.Flags().Changed("max-delete") {
 		c.in.MaxDelete = fmt.Sprint(f.maxDelete)
@@ -93,15 +96,60 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	return nil
 }
 
-// copyWords checks the number of words. "--owner USER" leaves one too many, and so does a command without quotes.
-func copyWords(cmd *cobra.Command, words []string) error {
-	if len(words) == 3 && cmd.Flags().Lookup("owner").Value.String() == "true" {
-		return cli.Usagef("unexpected argument; --owner takes its value after an equals sign: --owner=USER:GROUP")
+// splitWords returns the sources and the destination. typed is the whole command line.
+func (f *copyFlags) splitWords(cmd *cobra.Command, typed, words []string) (sources []string, to string, err error) {
+	if words, err = f.takeOwner(typed, words); err != nil {
+		return nil, "", err
 	}
+	sources, to = words[:len(words)-1], words[len(words)-1]
+	if strings.Index(sources[0], ":/") > 0 && !strings.Contains(to, ":/") {
+		return nil, "", cli.Usagef("copy only sends files to machines; to download files, use fetch instead of copy")
+	}
+	if len(sources) == 1 {
+		return sources, to, nil
+	}
+
+	hasStrayWord := !strings.Contains(to, ":/") || slices.ContainsFunc(sources, isMissing)
 	for _, name := range []string{"validate", "apply"} {
-		if len(words) > 2 && cmd.Flags().Changed(name) {
-			return cli.Usagef("unexpected argument; put the whole command of --%s in quotes", name)
+		if hasStrayWord && cmd.Flags().Changed(name) {
+			return nil, "", cli.Usagef("unexpected argument; put the whole command of --%s in quotes", name)
 		}
 	}
-	return cli.Args(2, 2, "a file or a directory, and TARGET:PATH")(cmd, words)
+	if slices.ContainsFunc(sources, func(word string) bool { return isMissing(word) && strings.Contains(word, ":/") }) {
+		return nil, "", cli.Usagef("TARGET:PATH must come once, after the sources; separate multiple targets with " +
+			"commas, as in web1,web2:/etc/")
+	}
+	if f.delete || f.kind.IsOn() {
+		return nil, "", cli.Usagef("--delete, --template and --per-machine take one source; put the files into a " +
+			"directory, and copy that")
+	}
+	return sources, to, nil
+}
+
+func isMissing(path string) bool {
+	_, err := os.Lstat(path)
+	return err != nil
+}
+
+// takeOwner makes the word after a bare --owner its value, unless that is a source or the destination.
+func (f *copyFlags) takeOwner(typed, words []string) (rest []string, _ error) {
+	at := slices.Index(typed, "--owner") + 1
+	if at == 0 || at == len(typed) || len(words) < 3 {
+		return words, nil
+	}
+	value := typed[at]
+	place := slices.Index(words, value)
+	if words[len(words)-1] == value {
+		place = len(words) - 1
+	}
+
+	switch {
+	case place < 0, strings.Contains(value, "/"):
+		return words, nil
+	case place < len(words)-1 && !isMissing(value):
+		return nil, cli.Usagef("%s after --owner may be a file or an owner; for the owner, write --owner=%[1]s; for "+
+			"the owners of the sources, write --owner=true", value)
+	}
+	f.owner = value
+	return slices.Delete(slices.Clone(words), place, place+1), nil
 }

@@ -17,7 +17,7 @@ func registerGuard(fl *pflag.FlagSet, g *callargs.Guard) {
 	fl.StringSliceVar(&g.Restart, "restart", nil, "restart this `UNIT` if a file has changed; may be repeated")
 	fl.StringVar(&g.Apply, "apply", "", "run this shell `COMMAND` if a file has changed, and again after an undo")
 	fl.BoolVar(&g.MustReconnect, "must-reconnect", false,
-		"undo the change unless the machine and an overlord can still connect")
+		"undo the change unless the machine and an overlord can still connect (default: if an action changes the network)")
 	cli.RefuseRepeats(fl, "validate", "apply")
 }
 

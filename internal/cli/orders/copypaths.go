@@ -26,11 +26,19 @@ func (c *copying) setDestination(ctx context.Context, word string, isConfirmed b
 	if c.Request.Target, typed.Path, err = targetPath(word); err != nil {
 		return err
 	}
-	if err := c.checkPaths(ctx, typed.Path); err != nil {
-		return err
+	if len(c.siblings) > 0 {
+		typed.Path = strings.TrimSuffix(typed.Path, "/") + "/"
+	}
+	for _, from := range append([]string{c.from}, c.siblings...) {
+		if err := c.checkPaths(ctx, from, typed.Path); err != nil {
+			return err
+		}
 	}
 
 	c.to, err = c.kind.Resolve(c.from, typed)
+	if len(c.siblings) > 0 {
+		c.to = path.Clean(typed.Path)
+	}
 	hasOtherName := errors.Is(err, copysource.ErrOtherName)
 	if err != nil && !hasOtherName {
 		return cli.Usagef("%v", err)
@@ -52,17 +60,17 @@ func (c *copying) setDestination(ctx context.Context, word string, isConfirmed b
 
 // checkPaths refuses an empty source, which would stand for the working directory. It reports a directory that
 // probably arrives in another place than was meant.
-func (c *copying) checkPaths(ctx context.Context, to string) error {
-	if c.from == "" {
+func (c *copying) checkPaths(ctx context.Context, from, to string) error {
+	if from == "" {
 		return cli.Usagef("the source path is empty; specify a file or a directory, or . for the current directory")
 	}
-	whole, err := filepath.Abs(c.from)
+	whole, err := filepath.Abs(from)
 	if err != nil {
 		return err
 	}
 
-	if info, err := os.Stat(c.from); err == nil && info.IsDir() { // The upload reports a source that is missing.
-		text, isLikely := findMisplacedDirectory(c.from, filepath.Base(whole), to)
+	if info, err := os.Stat(from); err == nil && info.IsDir() { // The upload reports a source that is missing.
+		text, isLikely := findMisplacedDirectory(from, filepath.Base(whole), to)
 		if isLikely {
 			mistake.Report(ctx, text)
 		} else if text != "" && c.in.Delete {

@@ -261,9 +261,9 @@ func TestDryRun(t *testing.T) {
 		words string
 		sent  int
 	}{
-		{"a destroy on one machine", []string{"web1", "fake.erase"}, cli.ExitUsage, "fake.erase is destructive and " +
-			"needs confirmation; to run it on 1 machine, add --yes-count 1; nothing was sent", 0},
-		{"without a field for it", []string{"web1", "fake.erase", "--dry-run"}, cli.ExitOK, "would call fake.erase (destroy) on 1 machine: web1\nit needs confirmation: --yes-count 1\n", 0},
+		{"a destroy on one machine", []string{"*1", "fake.erase"}, cli.ExitUsage, "fake.erase is destructive and " +
+			"needs confirmation; to run it on 1 machine, add --max-machines 1; nothing was sent", 0},
+		{"without a field for it", []string{"*1", "fake.erase", "--dry-run"}, cli.ExitOK, "would call fake.erase (destroy) on 1 machine: web1\nit needs confirmation: --max-machines 1\n", 0},
 		{"confirmed", []string{"web*", "fake.wipe", "/srv", "--yes-count", "2"}, cli.ExitOK, "ok: true", 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -374,7 +374,7 @@ func TestProgressWhileAway(t *testing.T) {
 	}
 }
 
-// Live output is not taken up again: what is shown says so, and raw bytes end.
+// Live output is not taken up again: what is shown says so, and the rest comes with the result.
 func TestBrokenOutput(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -384,8 +384,7 @@ func TestBrokenOutput(t *testing.T) {
 	}{
 		{"live", []string{"run", "web1", "--fold=false", "--", "x"}, cli.ExitOK, "output may be missing; trying " +
 			"again …"},
-		{"raw", []string{"run", "web1", "--raw", "--", "x"}, cli.ExitFailed, "some output is missing; the job " +
-			"continues: "},
+		{"raw", []string{"run", "web1", "--raw", "--", "x"}, cli.ExitOK, "the rest of the output follows"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake(t, "web1")
@@ -440,7 +439,7 @@ func TestConfirm(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			before := len(f.orders)
 			code, shown := f.typed(t, tt.typed, "call", "web*", "fake.erase")
-			if code != tt.code || !strings.Contains(shown, tt.shows) || !strings.Contains(shown, "dominion call: fake.erase (destroy) on 3 machines: web[1") {
+			if code != tt.code || !strings.Contains(shown, tt.shows) || !strings.Contains(shown, "Destroys without a word\r\ndominion call: fake.erase (destroy) on 3 machines: web[1") {
 				t.Errorf("exit code %d, shown %q; want %d, %q", code, shown, tt.code, tt.shows)
 			}
 			if sent := len(f.orders) - before; sent != map[bool]int{true: 1}[tt.code == cli.ExitOK] {

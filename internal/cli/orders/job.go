@@ -179,6 +179,7 @@ func (a *app) jobTable(cmd *cobra.Command, i *client.JobInfo, canContinue bool) 
 		add("maintenance", "overridden")
 	}
 	add("operator", d.Operator)
+	add("login", d.Login)
 	if add("target", d.Target); d.Delegated {
 		add("way", "by the map")
 	}

@@ -85,7 +85,7 @@ func (a *app) moduleRemoveCmd() *cobra.Command {
 		Long: `Remove deletes a module from the machines. You must confirm the number of
 machines. Calls to the module that are already running continue.`,
 		Example: `  # Remove a module from one machine
-  dominion module remove web1 disk_health --yes-count 1
+  dominion module remove web1 disk_health
   # See where it would be removed
   dominion module remove '*' disk_health --dry-run`,
 		Args: cli.Args(2, 2, "a target and a module's name"),

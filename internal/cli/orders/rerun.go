@@ -171,7 +171,7 @@ func (r *rerun) send(ctx context.Context, o *jobview.Ordering, word string) (out
 		}
 	}
 
-	out, err = o.Sender.Rerun(ctx, word, o.CheckedRequest(ctx), r.terms)
+	out, err = o.Sender.Rerun(ctx, word, o.CompleteRequest(ctx), r.terms)
 	if missing, ok := errors.AsType[*order.MissingError](err); ok {
 		return out, r.explainMissing(missing)
 	}

@@ -3,14 +3,12 @@ package orders
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"fmt"
 	"io"
 	"path"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -20,15 +18,11 @@ import (
 	"dominion/internal/cli/streams"
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
-	"dominion/internal/text/plainjson"
 	"dominion/internal/wire/stream"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/mistake"
 	"dominion/module"
 )
-
-// maxStdin limits --stdin, whose content travels in the order's arguments.
-const maxStdin = 400 << 10 // bytes
 
 // runFlags are the flags that become the arguments of command.run or command.shell.
 type runFlags struct {
@@ -43,35 +37,35 @@ type runFlags struct {
 	script  *scriptFile // if set, it runs in place of a command
 }
 
-const runLong = `Run starts a command on machines and shows its output. It uses no shell, unless
-you give --shell. A machine counts as failed if the command's exit status is not
-0.
+const runLong = `Run starts a command on machines and shows its output. A machine counts as
+failed if the command's exit status is not 0.
+
+A command line in one pair of quotes goes to /bin/sh, as with ssh. Several words
+are a program and its arguments, and no shell reads them. A pipe or a file on
+standard input is sent along, up to 400 KiB.
 
 On a terminal, each line appears as soon as it is written, after the machine's
 name. If the output is not a terminal, or with --fold, the output is shown when
-the job has finished, and machines with identical output are grouped. In that
-case only the beginning and the end of a long output are kept. Control
-characters are escaped, except with --raw.
+the job has finished, and machines with identical output are grouped. Control
+characters are escaped, except with --raw. You get all of the output, up to
+1 GiB from each machine. If some is missing, or binary output was escaped into a
+pipe or a file, the exit status is 1.
 
---follow prints each line at once, even into a pipe. The command then has no
-timeout, and is stopped when the pipe or terminal is closed.
+--follow prints each line at once, even into a pipe. The command is stopped when
+the pipe or terminal is closed.
 
-Unlike ssh, run sends your standard input only with --stdin -. Without that
-flag, it refuses input from a pipeline or a file.
-
-Ctrl-C stops the command on the machines. If your connection to the overlord
-breaks, the command keeps running. For work that takes hours, give --async
---timeout 0 --wait-for 24h, and follow the output with "dominion job watch".
+If you run it from a terminal, a command has no timeout, and Ctrl-C stops it on
+the machines. From cron or CI it gets one hour. If your connection to the
+overlord breaks, the command keeps running.
 
 ` + cli.TargetHelp + `
 
 If the target has more than 100 machines, you must confirm their number. (The
 key guard in overlord.yaml sets that limit.) Type the number when asked, or give
---yes-count N.
+--max-machines N.
 
 In JSON, the result of a machine is {"exit", "stdout", "stderr"}. Output that is
-not UTF-8 is in "stdout_base64". If a long output was cut, its end is in
-"stdout_tail".`
+not UTF-8 is in "stdout_base64".`
 
 func (a *app) runCmd() *cobra.Command {
 	var (
@@ -87,11 +81,11 @@ func (a *app) runCmd() *cobra.Command {
 		Example: `  # Show the kernel of every machine
   dominion run '*' -- uname -r
   # Use a shell
-  dominion run 'web*' --shell -- 'systemctl is-failed nginx || true'
+  dominion run 'web*' -- 'systemctl is-failed nginx || true'
   # Follow a log until Ctrl-C
   dominion run 'web*' --follow -- journalctl -fu nginx
   # Start long work, and print the id of its job
-  dominion run db1 --async --timeout 0 --wait-for 24h -- /usr/local/bin/migrate
+  dominion run db1 --async --wait-for 24h -- /usr/local/bin/migrate
   # Run it tonight
   dominion run 'web*' --at 23:00 -- systemctl restart nginx
   # Save the exact output of one machine
@@ -99,7 +93,7 @@ func (a *app) runCmd() *cobra.Command {
   # Compare a file across a group
   dominion run '@web' --diff -- cat /etc/ssh/sshd_config
   # Send a local file as standard input
-  dominion run '@web' --stdin site.conf -- tee /etc/nginx/conf.d/site.conf`,
+  dominion run '@web' -- tee /etc/nginx/conf.d/site.conf < site.conf`,
 		Args:              cli.Args(2, -1, "a target, --, and a command"),
 		ValidArgsFunction: a.CompleteTarget,
 	}
@@ -115,12 +109,15 @@ func (a *app) runCmd() *cobra.Command {
 		if err := a.checkCommandFlags(ctx, cmd, 1); err != nil {
 			return err
 		}
+		if err := a.chooseShell(ctx, cmd, &f.shell, words[1:]); err != nil {
+			return err
+		}
 		if tty.on || tty.record {
 			return a.runOnTerminal(ctx, cmd, &flags, &how, &f, tty, words)
 		}
 		if a.InTerm && len(words) == 2 && f.stdin == "" && slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "fish"}, path.Base(words[1])) {
 			return cli.Usagef("%s would exit immediately, because it has no terminal; for a terminal, use dominion "+
-				"shell or -t; for shell commands, use --shell -- 'a; b'; for a script file, use dominion script",
+				"shell or -t; for shell commands, use -- 'a; b'; for a script file, use dominion script",
 				words[1])
 		}
 		return a.run(ctx, cmd, &flags, &how, &f, words)
@@ -142,7 +139,7 @@ func explainRunFlagError(cmd *cobra.Command, err error) error {
 
 // register adds the flags that run and script share.
 func (f *runFlags) register(cmd *cobra.Command, flags *jobview.JobFlags, how *jobview.OrderFlags) {
-	flags.Register(cmd, "stop the command after `DURATION`; 0: no limit (default 1m; no limit with live output or --at)")
+	flags.Register(cmd, "stop the command after `DURATION`; 0: no limit (default 1h; no limit from a terminal, or with --follow, --raw or --at)")
 	how.Register(cmd)
 	how.Stages.Register(cmd)
 	f.view.Register(cmd)
@@ -190,7 +187,7 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 	}
 	o := jobview.NewOrdering(a.App, cmd.CommandPath(), how, order.Request{Target: words[0]})
 	v := o.View
-	v.Body, v.Raw, v.Flags = ui.RunLines, f.raw, f.view
+	v.Body, v.Raw, v.Flags = ui.BareRunLines, f.raw, f.view
 	if a.Output == cli.OutText && !fold && !f.raw && !how.Async {
 		v.Live = jobview.NewLiveWriter(a.Stdout, a.Stderr, a.Painter())
 	}
@@ -241,27 +238,18 @@ func (f *runFlags) arguments(ctx context.Context, in io.Reader, command []string
 		return "", nil, err
 	}
 	if f.stdin != "" {
-		b, err := cli.ReadInput(in, f.stdin, maxStdin)
+		b, err := cli.ReadCommandInput(in, f.stdin)
 		if err != nil {
 			return "", nil, cli.Usagef("--stdin %s: %v", f.stdin, err)
 		}
 		cli.ReportEmptyInput(ctx, "--stdin", f.stdin, b)
-		m["stdin"] = inputBytes(b)
+		m["stdin"] = callargs.EncodeBytes(b)
 	}
 	b, err := callargs.Encode(m)
 	if err != nil {
 		return "", nil, err
 	}
 	return method, b, nil
-}
-
-// inputBytes encodes b for a method: as text, or as base64 if b is not UTF-8 or that is clearly shorter.
-func inputBytes(b []byte) any {
-	text, err := plainjson.Marshal(string(b))
-	if err == nil && utf8.Valid(b) && len(text) <= base64.StdEncoding.EncodedLen(len(b))+16 {
-		return string(b)
-	}
-	return map[string][]byte{"base64": b}
 }
 
 // ttyFlags are the flags of dominion run -t.

@@ -31,8 +31,8 @@ with --steps, as for "dominion steps".
 A pattern in TARGET, such as 'db*', also covers machines that enrol later,
 including machines below sub-overlords. A group or --where, in contrast, is
 expanded once, when you sign: machines that match later do not run the schedule.
-If the matching machines change, "dominion status" reports that until you run
-"dominion schedule sign".
+"dominion status" names them until you run "dominion schedule sign". On a
+machine that no longer matches, the schedule pauses until it matches again.
 
 When daylight saving time skips a scheduled time, the run starts after the
 clocks have changed. When it repeats a scheduled time, the run happens only
@@ -40,7 +40,7 @@ once. A machine that was switched off makes up the most recent run that it
 missed, unless that run is more than --within overdue.
 
 With --drift, each run is a dry run: it changes nothing, and raises an event if
-it would change something. To preview the command itself, use --diff.
+it would change something. To preview the command itself, use --dry-run.
 
 If you have already signed an equal schedule, and it is in force, the command
 changes nothing. The expiry must be equal too, so give --until a fixed date.
@@ -92,10 +92,10 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 	fl.DurationVar(&f.times.Every, "every", 0, "run every `DURATION`, at least 10s; an alternative to --cron (default: none)")
 	fl.DurationVar(&f.times.Spread, "spread", 0,
 		"spread the load over `DURATION`; each machine has its own fixed delay (default: none)")
-	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: 1h with reboot.now, or no limit)")
+	fl.DurationVar(&f.times.Within, "within", 0, "skip a run that is more than `DURATION` late (default: 1h with --cron or reboot.now, and none for package upgrades)")
 	fl.StringVar(&f.file, "steps", "", "run the steps of `FILE`")
 	fl.BoolVar(&f.drift, "drift", false, "make each run a dry run; an event says if it would change something")
-	fl.BoolVar(&f.isPreview, "diff", false, "show what would change in the schedule, and change nothing")
+	cli.PreviewFlag(cmd, &f.isPreview)
 	fl.DurationVarP(&f.timeout, "timeout", "t", 0,
 		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
 	f.command.shell.register(fl, "")
@@ -121,6 +121,7 @@ func (f *scheduleFlags) registerSigning(cmd *cobra.Command, end string) {
 // prepareSigning applies the flags of registerSigning, and returns the view that asks and tells.
 func (f *scheduleFlags) prepareSigning(a *app, cmd *cobra.Command) (v *jobview.View, err error) {
 	v = &jobview.View{App: a.App, Name: cmd.CommandPath(), Bar: a.Bar()}
+	v.TakesLimit = cmd.Flags().Lookup("max-machines") != nil
 	f.options.Confirm = v.Confirm
 	number, inYears := strings.CutSuffix(f.until, "y")
 	years, noNumber := strconv.ParseUint(strings.TrimPrefix(number, "+"), 10, 8)
@@ -193,7 +194,7 @@ func (a *app) setSchedule(
 
 	if cmd.ArgsLenAtDash() == 2 && words[len(words)-1] == "--diff" && !f.isPreview {
 		mistake.Report(ctx, "--diff after -- is an argument of the command, so the schedule would really be set; "+
-			"for a preview, put --diff before --")
+			"for a preview, put --dry-run before --")
 	}
 
 	setting := cli.Setting{Kind: "schedule", Name: words[0]}
@@ -256,12 +257,17 @@ func (f *scheduleFlags) readWork(
 	case f.file != "":
 		return a.readSteps(ctx, conn, f.file)
 	case dash == 2:
+		if err := a.chooseShell(ctx, cmd, &c.shell, words); err != nil {
+			return nil, err
+		}
 		method, args, err := f.command.arguments(ctx, a.Stdin, words)
 		if err != nil {
 			return nil, err
 		}
-		jobview.CheckInput(ctx, a.App, method, args, "--stdin -")
-		return conn.OneStep(ctx, method, json.RawMessage(args), cmp.Or(f.timeout, time.Hour))
+		if args, err = new(jobview.PipedInput).Add(ctx, a.App, method, args, "--stdin -"); err != nil {
+			return nil, err
+		}
+		return conn.OneStep(ctx, method, json.RawMessage(args), f.timeout)
 	}
 	method := input.Lower(words[0])
 	versions, err := conn.Versions(ctx, method)

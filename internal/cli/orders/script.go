@@ -68,7 +68,7 @@ func (s *scriptFile) arguments(words []string) (method string, m map[string]any)
 		m["args"] = words
 	}
 	if s.Size <= inlineScript {
-		m["content"] = inputBytes(s.Content)
+		m["content"] = callargs.EncodeBytes(s.Content)
 	}
 	return callargs.MethodScript, m
 }

@@ -38,7 +38,7 @@ A step may also have the keys "until" (a condition that its result must meet),
 "retry" (for how long to repeat a read-only step that fails) and "may_fail"
 (continue if the step fails). A string after "run" stops at its first failing
 command, as with set -e, except in a cleanup step. A command is stopped after
-1 minute, unless its step sets another timeout.
+1 hour, unless its step sets another timeout.
 
 Ctrl-C cancels the job, but the cleanup steps still run. To stop them too,
 cancel the job again with "dominion job cancel".

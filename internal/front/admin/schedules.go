@@ -89,8 +89,8 @@ func notePossiblyOutdated(ctx context.Context, conn *client.Conn, words ...strin
 	for _, s := range list {
 		isInUse := s.State != "stopped" && s.State != "ended"
 		if isInUse && slices.ContainsFunc(words, func(word string) bool { return hasWord(s.TypedTarget, word) }) {
-			mistake.Note(ctx, fmt.Sprintf("the schedule %s would keep its machines, although its target may change; "+
-				"afterwards run: dominion schedule sign %[1]s", s.Name))
+			mistake.Note(ctx, fmt.Sprintf("the schedule %s would pause on machines that leave its target; to add "+
+				"those that join, afterwards run: dominion schedule sign %[1]s", s.Name))
 		}
 	}
 }

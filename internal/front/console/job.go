@@ -12,6 +12,7 @@ import (
 	"dominion/internal/front/order"
 	"dominion/internal/front/ui"
 	"dominion/internal/text/phrase"
+	"dominion/internal/work/printed"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -191,6 +192,16 @@ func (c *Console) showOutput(ctx context.Context, r *request) (view, error) {
 	return v, nil
 }
 
+// completeForPage fetches the rest of a command's output, unless a page cannot hold it. The page marks what it lacks.
+func completeForPage(job *client.Job, g *client.Group) *client.Group {
+	if slices.ContainsFunc(printed.ListStreams(g.Output), func(s printed.Stream) bool { return s.Total > maxKeptOutput }) {
+		return g
+	}
+	whole := *g
+	whole.Output = job.CompleteOutput(g).Output
+	return &whole
+}
+
 // findGroupOf returns the group of a job that has a machine.
 func (c *Console) findGroupOf(ctx context.Context, id call.JobID, name string) (*client.Group, error) {
 	job, err := c.conn.Watch(ctx, id, client.WatchOptions{Now: true, Reconnect: -1})
@@ -203,7 +214,7 @@ func (c *Console) findGroupOf(ctx context.Context, id call.JobID, name string) (
 			return nil, err
 		}
 		if g, ok := e.(*client.Group); ok && slices.Contains(g.Names, name) {
-			return g, nil
+			return completeForPage(job, g), nil
 		}
 	}
 	return nil, call.Errorf(call.NotFound, "the job has no result for %q", name)

@@ -129,7 +129,7 @@ func listMachineSituations() []situation {
 		},
 		command: "label set m01 env=test", page: "/machines/m01", route: "/labels", button: "Set label",
 		fields: map[string]string{"key": "env", "value": "test"},
-		says:   "the schedule trim still has m01", state: "label list", want: "env +test",
+		says:   "the schedule trim is paused on m01", state: "label list", want: "env +test",
 	}, {
 		name: "remove a label of picked machines", prepare: runLines("label set m01 env=prod rack=a3"),
 		command: "label remove m01 env", page: "/machines", route: "/labels", button: "Set label",

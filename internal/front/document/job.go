@@ -37,6 +37,9 @@ type JobSummary struct {
 	Starts    *time.Time `json:"starts,omitempty"` // of an order with --at
 	Late      int        `json:"late,omitempty"`   // results that came after their machines were given up
 
+	// Login is the account from which root gave the order, as with sudo. A list lacks it.
+	Login string `json:"login,omitempty" csv:"optional"`
+
 	// Outcome is set only in the list of one machine: ok, failed, unreachable, skipped, pending or unknown.
 	Outcome string `json:"outcome,omitempty" csv:"optional"`
 }
@@ -47,6 +50,7 @@ func JobSummaryOf(i *client.JobInfo) JobSummary {
 		Job: i.ID.String(), Created: Time(i.Created), Operator: i.Operator, Method: i.Method, Target: i.Target, State: JobState(i),
 		Counts: CountsOf(i.Counts), Expires: Time(i.Expires), Cancelled: Time(i.Cancelled), Closed: Time(i.Closed), Reason: i.Reason, Waits: i.Wait, Delegated: i.Delegate,
 		Line: i.Line, Comment: i.Comment, Digest: i.Digest, Starts: Time(i.Starts), Late: i.Late, Outcome: i.Outcome,
+		Login: i.Login,
 	}
 }
 

@@ -106,6 +106,9 @@ func (r *Request) explainNoMatch(err error) error {
 	if _, ok := errors.AsType[*client.MaintenanceError](err); ok {
 		return err
 	}
+	if _, ok := errors.AsType[*client.UninventoriedError](err); ok {
+		return err
+	}
 	if e, ok := errors.AsType[*call.Error](err); ok && r.Options.Delegate && e.Code == call.NoMatch {
 		return NoMachineError(e.Detail + "; see: dominion map show")
 	}

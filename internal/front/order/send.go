@@ -57,6 +57,8 @@ type Outcome struct {
 	Undecided []string
 	// SkipsMaintained reports whether machines get no order because they are in maintenance.
 	SkipsMaintained bool
+	// SkipsUninventoried reports whether machines get no order because their inventory is unknown.
+	SkipsUninventoried bool
 }
 
 // NoMachineError says that no machine would get an order. Its text is complete, with the next step if there is one.
@@ -143,7 +145,7 @@ func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 // SendPrepared has an order confirmed if the guard demands that, and signs and sends it. The dry run of a method that
 // has none gives a preview instead.
 func (s *Sender) SendPrepared(ctx context.Context, p *Prepared) (out Outcome, err error) {
-	out = Outcome{Request: p.Request, IsDryRun: p.IsDryRun}
+	out = Outcome{Request: p.Request, IsDryRun: p.IsDryRun, SkipsUninventoried: len(p.Uninventoried) > 0}
 	if p.Request.DryRun && !p.IsDryRun {
 		out.Preview, err = s.Preview(ctx, p)
 		return out, err

@@ -37,7 +37,8 @@ type Upgrade struct {
 	where     string   // where is the condition, if the last order needs it to report undecided machines.
 	names     []string // These machines are upgraded. They are sorted.
 
-	skipsMaintained bool // skipsMaintained is as in Outcome. The last order no longer has those machines.
+	skipsMaintained    bool // skipsMaintained is as in Outcome. The last order no longer has those machines.
+	skipsUninventoried bool // skipsUninventoried is as in Outcome too.
 }
 
 // OwnPrograms returns the Linux programs in the package of this program that have its version, and the files that
@@ -90,6 +91,7 @@ func (u *Upgrade) Send(ctx context.Context) (Outcome, error) {
 	}
 	out, err := u.Sender.Send(ctx, r)
 	out.SkipsMaintained = out.SkipsMaintained || u.skipsMaintained
+	out.SkipsUninventoried = out.SkipsUninventoried || u.skipsUninventoried
 	return out, err
 }
 
@@ -114,7 +116,7 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 		const text = "%d machines were confirmed, but the target now matches %d; nothing was sent"
 		return nil, call.Errorf(call.Unconfirmed, text, opt.Confirmed, len(r.Names))
 	case opt.Confirmed == 0 && r.Guards(module.Change):
-		g := client.Guarded{Method: upgrade.MethodUpgrade, Effect: module.Change, Names: r.Names}
+		g := client.Guarded{Method: upgrade.MethodUpgrade, Effect: module.Change, Names: r.Names, IsBounded: opt.Limit > 0}
 		if opt.Confirmed, err = u.Sender.confirmer(u.Request.DryRun)(ctx, g); err != nil {
 			return nil, err
 		}
@@ -122,6 +124,7 @@ func (u *Upgrade) resolve(ctx context.Context, showsNames bool) (unknown []strin
 	u.names, u.confirmed = r.Names, opt.Confirmed != 0
 	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0 || len(r.Maintenance)+len(r.Offline) > 0
 	u.skipsMaintained = len(r.Maintenance) > 0
+	u.skipsUninventoried = len(r.Uninventoried) > 0
 	if len(ListUndecided(r)) > 0 {
 		u.where = opt.Where
 	}

@@ -6,58 +6,47 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"dominion/internal/front/document"
 	"dominion/internal/text/lazyregexp"
+	"dominion/internal/work/printed"
 	"dominion/internal/work/steps"
 )
 
-// runResult is the answer of command.run and command.shell.
-type runResult struct {
-	Exit         int    `json:"exit"`
-	Signal       string `json:"signal"`
-	Stdout       string `json:"stdout"`
-	Stderr       string `json:"stderr"`
-	StdoutBase64 []byte `json:"stdout_base64"`
-	StderrBase64 []byte `json:"stderr_base64"`
-	StdoutCut    uint64 `json:"stdout_cut"`
-	StderrCut    uint64 `json:"stderr_cut"`
+// RunLines shows a command's standard output, then its error output with "stderr: " before each line. A line counts
+// the bytes that the result lacks.
+func RunLines(output []byte) []string { return listCommandLines(output, true) }
 
-	StdoutTail       string `json:"stdout_tail"`
-	StderrTail       string `json:"stderr_tail"`
-	StdoutTailBase64 []byte `json:"stdout_tail_base64"`
-	StderrTailBase64 []byte `json:"stderr_tail_base64"`
-}
+// BareRunLines is RunLines for a caller that tells of missing bytes elsewhere.
+func BareRunLines(output []byte) []string { return listCommandLines(output, false) }
 
-// RunLines shows a command's standard output, then its error output with "stderr: " before each line.
-func RunLines(output []byte) []string {
+func listCommandLines(output []byte, marksGaps bool) []string {
 	if len(output) == 0 {
 		return nil
 	}
-	var r runResult
+	var r printed.Result
 	if err := json.Unmarshal(output, &r); err != nil {
 		return ResultLines(output)
 	}
-	kept := r.streams()
-	lines := kept[0].lines("(%d more bytes of output were not kept)")
-	for _, l := range kept[1].lines("(%d more bytes were not kept)") {
+	streams := r.ListStreams()
+	lines := listStreamLines(streams[0], marksGaps)
+	for _, l := range listStreamLines(streams[1], marksGaps) {
 		lines = append(lines, "stderr: "+l)
 	}
 	return lines
 }
 
-// lines shows the beginning and the end of a stream. gap is the format of the line that counts the bytes between.
-func (s KeptStream) lines(gap string) (lines []string) {
+// listStreamLines shows the beginning and the end of a stream.
+func listStreamLines(s printed.Stream, marksGap bool) (lines []string) {
 	head, tail := s.Head, document.FromLineStart(s.Tail)
-	if uint64(len(head)+len(s.Tail)) == s.Total {
+	if s.CountMissing() == 0 {
 		head, tail = slices.Concat(head, s.Tail), nil
 	}
 	if len(head) > 0 {
 		lines = TextLines(string(head))
 	}
-	if missing := s.Total - uint64(len(head)+len(tail)); missing > 0 {
-		lines = append(lines, fmt.Sprintf(gap, missing))
+	if missing := s.Total - uint64(len(head)+len(tail)); missing > 0 && marksGap {
+		lines = append(lines, fmt.Sprintf("(%d more bytes of output were not kept)", missing))
 	}
 	if len(tail) > 0 {
 		lines = append(lines, TextLines(string(tail))...)
@@ -65,39 +54,9 @@ func (s KeptStream) lines(gap string) (lines []string) {
 	return lines
 }
 
-// KeptStream is what a command's result has of one stream.
-type KeptStream struct {
-	Name       string
-	Head, Tail []byte
-	Total      uint64 // bytes that the command wrote
-}
-
-// KeptStreams returns the two streams in a command's result. They are empty if there is no such result.
-func KeptStreams(output []byte) []KeptStream {
-	var r runResult
-	if json.Unmarshal(output, &r) != nil {
-		r = runResult{}
-	}
-	return r.streams()
-}
-
-func (r *runResult) streams() []KeptStream {
-	kept := func(name string, head, tail []byte, cut uint64) KeptStream {
-		if uint64(len(tail)) > cut { // No agent of ours sends that.
-			tail = nil
-		}
-		return KeptStream{name, head, tail, uint64(len(head)) + cut}
-	}
-	join := func(text string, coded []byte) []byte { return append([]byte(text), coded...) }
-	return []KeptStream{
-		kept("stdout", join(r.Stdout, r.StdoutBase64), join(r.StdoutTail, r.StdoutTailBase64), r.StdoutCut),
-		kept("stderr", join(r.Stderr, r.StderrBase64), join(r.StderrTail, r.StderrTailBase64), r.StderrCut),
-	}
-}
-
 // LinesOf returns the function that renders a method's results as text.
 func LinesOf(method string) func([]byte) []string {
-	if strings.HasPrefix(method, "command.") {
+	if printed.IsCommand(method) {
 		return RunLines
 	}
 	if method == steps.Method {

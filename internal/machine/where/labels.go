@@ -44,6 +44,14 @@ func (e *Expr) IsSettledBy(labels map[string]string) bool {
 	return !e.labels.all && !slices.ContainsFunc(e.labels.uses, func(u LabelUse) bool { return labels[u.Key] == "" })
 }
 
+// LacksLabel reports whether the expression reads a key that some labels do not have, without testing for it.
+func (e *Expr) LacksLabel(labels map[string]string) bool {
+	isTested := func(key string) bool {
+		return slices.ContainsFunc(e.labels.uses, func(u LabelUse) bool { return u.Key == key && u.Optional })
+	}
+	return slices.ContainsFunc(e.labels.uses, func(u LabelUse) bool { return labels[u.Key] == "" && !isTested(u.Key) })
+}
+
 // ReadsFacts reports whether the expression depends on facts.
 func (e *Expr) ReadsFacts() bool { return len(e.reads) > 0 }
 

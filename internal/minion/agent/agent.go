@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/modules/command"
 	"dominion/internal/modules/download"
 	"dominion/internal/sys/await"
 	"dominion/internal/trust/pki"
@@ -139,6 +140,7 @@ type Agent struct {
 	maintenance OwnMaintenance
 	schedule    *schedule
 	stage       *download.Stage
+	spool       *command.Spool // spool is nil without a state directory.
 
 	verifier verifier
 	states   jobStates
@@ -258,6 +260,7 @@ func (a *Agent) openDir(dir *pki.Dir, key *ecdsa.PrivateKey) (err error) {
 
 	a.dir, a.maintenance = dir, OwnMaintenance{dir}
 	a.stage = download.NewStage(filepath.Join(dir.Path(), dirIncoming.Name))
+	a.spool = command.OpenSpool(filepath.Join(dir.Path(), dirOutputs.Name))
 	a.verifier.roster.changed, a.verifier.roster.doubted = make(chan struct{}, 1), make(chan struct{}, 1)
 	a.verifier.keepsTime = true
 	a.schedule, err = newSchedule(a, key)

@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/audit"
+	"dominion/internal/modules/command"
 	"dominion/internal/modules/download"
 	"dominion/internal/sys/statefile"
 	"dominion/internal/trust/pki"
@@ -52,6 +53,8 @@ var (
 	dirSteps = statefile.Declare[trail]("steps", statefile.StartAfresh, statefile.OfIdentity|statefile.OfRoot)
 	// dirIncoming has the unverified parts of large copies.
 	dirIncoming = statefile.Declare[download.Stage]("incoming", statefile.Ignore, statefile.OfMachine)
+	// dirOutputs has the long outputs of recent commands.
+	dirOutputs = statefile.Declare[command.Spool]("outputs", statefile.Ignore, statefile.OfIdentity)
 )
 
 // ListFiles returns the declarations of the core's files.
@@ -60,6 +63,7 @@ func ListFiles() []statefile.Entry {
 		FileRevocations.Entry, fileOtherLists.Entry, FileCheckpoints.Entry, fileSharers.Entry, fileLater.Entry,
 		filesDamaged.Entry, FileRoster.Entry, fileRosterDigest.Entry, fileMaintenance.Entry, dirTimed.Entry,
 		dirSteps.Entry, dirIncoming.Entry, DirJournal.Entry, DirLog.Entry, FileKey.Entry, fileBarred.Entry,
+		dirOutputs.Entry,
 	}
 }
 

@@ -1,20 +1,39 @@
 package agent
 
 import (
-	"strings"
+	"context"
 
 	"dominion/call"
+	"dominion/internal/modules/command"
 	"dominion/internal/wire/session"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
-// keepRecent keeps the end of a command's output for those who come to watch it. Other methods' live output is for
-// its one reader only: a fetched file, for example, is in no result that others may read.
-func (w *Work) keepRecent(env *module.Env) {
-	if strings.HasPrefix(w.verdict.order.Method, "command.") {
-		env.Stdout = w.recent[0].Tee(session.MaxRecent, env.Stdout)
-		env.Stderr = w.recent[1].Tee(session.MaxRecent, env.Stderr)
+// keepOutput keeps the end of a command's output for those who come to watch it, and all of it for those who get its
+// result. Other methods' live output is for its one reader only: a fetched file, for example, is in no result that
+// others may read.
+func (a *Agent) keepOutput(ctx context.Context, w *Work, env *module.Env) context.Context {
+	if !printed.IsCommand(w.verdict.order.Method) {
+		return ctx
 	}
+	env.Stdout = w.recent[0].Tee(session.MaxRecent, env.Stdout)
+	env.Stderr = w.recent[1].Tee(session.MaxRecent, env.Stderr)
+	return command.WithSpool(ctx, a.spool)
+}
+
+// answerPage answers session.page.
+func (a *Agent) answerPage(args []byte) (page session.Page, err error) {
+	var in session.PageArgs
+	if err := DecodeArgs(args, &in); err != nil {
+		return page, err
+	}
+	id, err := call.ParseJobID(in.Job)
+	if err != nil {
+		return page, call.Errorf(call.Invalid, "%v", err)
+	}
+	page.Data, err = a.spool.ReadPage(id, in.Digest, in.Offset, session.PageSize)
+	return page, err
 }
 
 // answerOutput answers session.output, for a job whose result the peer may ask for too.

@@ -54,7 +54,8 @@ func TestRecentOutputIsOnlyForTheJobsOverlord(t *testing.T) {
 func TestOnlyCommandsKeepRecentOutput(t *testing.T) {
 	for method, want := range map[string]bool{"command.script": true, "copy.get": false, "site.backup": false} {
 		w, env := &Work{verdict: verdict{order: &call.Order{Method: method}}}, new(module.Env)
-		if w.keepRecent(env); (env.Stdout != nil) != want || (env.Stderr != nil) != want {
+		new(Agent).keepOutput(t.Context(), w, env)
+		if (env.Stdout != nil) != want || (env.Stderr != nil) != want {
 			t.Errorf("%s writes to %v and %v; want kept output: %t", method, env.Stdout, env.Stderr, want)
 		}
 	}

@@ -22,6 +22,7 @@ func (a *Agent) listCoreRoutes() []session.Route {
 		a.routeOnReader(session.MethodAttach, (*Link).serveAttach),
 		routeToLink(a, session.MethodOutput, (*Link).answerOutput),
 		routeToLink(a, session.MethodCheckpoint, (*Link).checkpoint),
+		routeToAgent(session.MethodPage, a.answerPage),
 		routeToAgent(session.MethodRevocations, a.answerRevocations),
 		routeToAgent(session.MethodLists, a.answerLists),
 		routeToAgent(session.MethodOffer, a.answerOffer),

@@ -138,7 +138,7 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 			go a.stopOnDrain(ctx, stop, "sampling")
 		}
 	}
-	w.keepRecent(env)
+	ctx = a.keepOutput(ctx, w, env)
 	begun := time.Now()
 	output, err := closedfile.RunMarked(a.withDownloads(ctx, w), func(ctx context.Context) ([]byte, error) {
 		return w.verdict.method.Run(ctx, env, w.args)

@@ -16,6 +16,7 @@ import (
 
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
@@ -24,6 +25,8 @@ const (
 	keepStdout = 384 << 10
 	keepStderr = 128 << 10
 )
+
+var options = module.MethodOptions{Timeout: callargs.LongTimeout}
 
 // Module is the module's method table.
 var Module = module.Module{
@@ -35,12 +38,12 @@ var Module = module.Module{
 		"output is discarded. Under systemd they also survive a restart or upgrade of the agent.",
 	Methods: []module.Method{
 		module.Func("run", "Runs a program with arguments, without a shell.", module.Change,
-			nextstart.Guard(runProgram), module.MethodOptions{}),
+			nextstart.Guard(runProgram), options),
 		module.Func("shell", "Runs a script with a shell.", module.Change,
-			nextstart.Guard(runScript), module.MethodOptions{}),
+			nextstart.Guard(runScript), options),
 		module.Func("script", "Runs a script file with its interpreter. dominion script fills in the arguments.",
 			module.Change,
-			nextstart.Guard(runFile), module.MethodOptions{}),
+			nextstart.Guard(runFile), options),
 	},
 }
 
@@ -57,33 +60,11 @@ type ShellIn struct {
 	callargs.Options
 }
 
-// Result is the outcome of a program. It has either stdout or stdout_base64, and likewise for stderr. At
-// most 384 KiB of stdout and 128 KiB of stderr are kept, measured as JSON. Of the bytes that follow, the tail
-// has the last 32 KiB of stdout and 16 KiB of stderr.
-type Result struct {
-	Exit         int     `json:"exit" doc:"the exit status; 128 plus the signal's number if the program was killed"`
-	Signal       string  `json:"signal,omitempty" doc:"the signal that killed it, such as SIGKILL"`
-	Stdout       *string `json:"stdout,omitempty" doc:"its standard output"`
-	StdoutBase64 *string `json:"stdout_base64,omitempty" doc:"its standard output in base64, if the output is not valid UTF-8"`
-	StdoutCut    uint64  `json:"stdout_cut,omitempty" doc:"if stdout was truncated: the number of bytes omitted from it"`
-	Stderr       *string `json:"stderr,omitempty" doc:"its standard error"`
-	StderrBase64 *string `json:"stderr_base64,omitempty" doc:"its standard error in base64, if the output is not valid UTF-8"`
-	StderrCut    uint64  `json:"stderr_cut,omitempty" doc:"if stderr was truncated: the number of bytes omitted from it"`
-
-	StdoutTail       string `json:"stdout_tail,omitempty" doc:"if stdout was truncated: the last 32 KiB of the omitted part"`
-	StdoutTailBase64 string `json:"stdout_tail_base64,omitempty" doc:"stdout_tail in base64, if it is not valid UTF-8"`
-	StderrTail       string `json:"stderr_tail,omitempty" doc:"if stderr was truncated: the last 16 KiB of the omitted part"`
-	StderrTailBase64 string `json:"stderr_tail_base64,omitempty" doc:"stderr_tail in base64, if it is not valid UTF-8"`
-
-	StdoutSum string `json:"stdout_whole_sha256,omitempty" doc:"if stdout was truncated: the SHA-256 of all of it"`
-	StderrSum string `json:"stderr_whole_sha256,omitempty" doc:"if stderr was truncated: the SHA-256 of all of it"`
-}
-
-func runProgram(ctx context.Context, env *module.Env, in RunIn) (Result, error) {
+func runProgram(ctx context.Context, env *module.Env, in RunIn) (printed.Result, error) {
 	return system.run(ctx, env, in.Argv, in.Options)
 }
 
-func runScript(ctx context.Context, env *module.Env, in ShellIn) (Result, error) {
+func runScript(ctx context.Context, env *module.Env, in ShellIn) (printed.Result, error) {
 	return system.run(ctx, env, []string{in.Shell, "-c", in.Script}, in.Options)
 }
 

@@ -21,6 +21,7 @@ import (
 	"dominion/internal/sys/process"
 	"dominion/internal/testing/fleettest/wait"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
@@ -128,7 +129,7 @@ func TestEnvironment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var r Result
+	var r printed.Result
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +154,7 @@ func TestGroupIsItsOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var r Result
+	var r printed.Result
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +183,7 @@ func TestMuchOutput(t *testing.T) {
 			if len(out) > 1<<20 {
 				t.Errorf("the answer has %d bytes", len(out))
 			}
-			var r Result
+			var r printed.Result
 			if err := json.Unmarshal([]byte(out), &r); err != nil {
 				t.Fatal(err)
 			}
@@ -239,7 +240,7 @@ func TestLive(t *testing.T) {
 	if grown := after.TotalAlloc - before.TotalAlloc; grown > 8<<20 {
 		t.Errorf("%d bytes were allocated for %d of output", grown, size)
 	}
-	var r Result
+	var r printed.Result
 	if err := json.Unmarshal([]byte(out), &r); err != nil || r.StdoutCut != size-keepStdout/6 {
 		t.Errorf("cut %d, error %v", r.StdoutCut, err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"dominion/internal/sys/process"
 	"dominion/internal/sys/tail"
+	"dominion/internal/work/printed"
 )
 
 // Bytes that are kept of the end of a long output. A byte takes at most six in JSON, so a result stays below 1 MiB.
@@ -25,7 +26,7 @@ func keepEnds(c *process.Command) *outputEnds {
 }
 
 // addTo adds the bytes that follow the kept beginnings to a result.
-func (e *outputEnds) addTo(res *Result) {
+func (e *outputEnds) addTo(res *printed.Result) {
 	res.StdoutTail, res.StdoutTailBase64 = endOf(&e.stdout, res.StdoutCut, tailStdout)
 	res.StderrTail, res.StderrTailBase64 = endOf(&e.stderr, res.StderrCut, tailStderr)
 }

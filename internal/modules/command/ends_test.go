@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"dominion/internal/work/printed"
 )
 
 func TestEndOfLongOutputIsKept(t *testing.T) {
@@ -23,7 +25,7 @@ func TestEndOfLongOutputIsKept(t *testing.T) {
 		{"the largest result", worst + "; (" + worst + ") >&2", zeros, "", zeros[:tailStderr]},
 	} {
 		out, err := runJSON(t, t.Context(), nil, "shell", sh(test.script))
-		var r Result
+		var r printed.Result
 		if err != nil || json.Unmarshal([]byte(out), &r) != nil || len(out) > 1<<20 {
 			t.Fatalf("%s: an answer of %d bytes, error %v", test.name, len(out), err)
 		}

@@ -10,6 +10,7 @@ import (
 	"dominion/internal/sys/login"
 	"dominion/internal/sys/process"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
@@ -18,28 +19,34 @@ var system = runner{process.System}
 
 type runner struct{ process.Runner }
 
-func (t runner) run(ctx context.Context, env *module.Env, argv []string, opt callargs.Options) (Result, error) {
+func (t runner) run(ctx context.Context, env *module.Env, argv []string, opt callargs.Options) (printed.Result, error) {
 	if err := context.Cause(ctx); err != nil { // before any slow lookup
-		return Result{}, process.NotStarted(err)
+		return printed.Result{}, process.NotStarted(err)
 	}
 	if err := nextstart.RefuseCommand(ctx, argv); err != nil {
-		return Result{}, err
+		return printed.Result{}, err
 	}
 	c, err := prepare(ctx, env, argv, opt)
 	if err != nil {
-		return Result{}, err
+		return printed.Result{}, err
 	}
+	stdout, stderr := newSpoolWriter(ctx, c.Stdout), newSpoolWriter(ctx, c.Stderr)
+	defer stdout.discard()
+	defer stderr.discard()
+	c.Stdout, c.Stderr = stdout, stderr
 	ends := keepEnds(&c)
 	r, err := t.Run(ctx, c)
 	if r == nil {
-		return Result{}, err
+		return printed.Result{}, err
 	}
-	res := Result{Exit: r.Exit, Signal: r.Signal}
+	res := printed.Result{Exit: r.Exit, Signal: r.Signal}
 	res.Stdout, res.StdoutBase64, res.StdoutCut = text(&r.Stdout)
 	res.Stderr, res.StderrBase64, res.StderrCut = text(&r.Stderr)
 	res.StdoutSum = r.Stdout.WholeSum()
 	res.StderrSum = r.Stderr.WholeSum()
 	ends.addTo(&res)
+	stdout.keep(env.Job, res.StdoutSum)
+	stderr.keep(env.Job, res.StderrSum)
 	return res, err
 }
 

@@ -14,23 +14,24 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/download"
 	"dominion/internal/work/callargs"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
 // runFile passes the script to its interpreter as a file. This leaves standard input free, and works in a
 // temporary directory that is mounted noexec.
-func runFile(ctx context.Context, env *module.Env, in callargs.ScriptIn) (Result, error) {
+func runFile(ctx context.Context, env *module.Env, in callargs.ScriptIn) (printed.Result, error) {
 	content, err := readScript(ctx, env, in)
 	if err != nil {
-		return Result{}, err
+		return printed.Result{}, err
 	}
 	who, err := findAccount(ctx, in.User)
 	if err != nil {
-		return Result{}, err
+		return printed.Result{}, err
 	}
 	dir, err := os.MkdirTemp("", "dominion-script-")
 	if err != nil {
-		return Result{}, fmt.Errorf("store the script: %w", err)
+		return printed.Result{}, fmt.Errorf("store the script: %w", err)
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // the result matters more
 	file := filepath.Join(dir, in.Name)
@@ -38,7 +39,7 @@ func runFile(ctx context.Context, env *module.Env, in callargs.ScriptIn) (Result
 		err = errors.Join(os.Chown(file, int(who.credential.Uid), -1), os.Chmod(dir, 0o711)) //nolint:gosec // the user must reach the file
 	}
 	if err != nil {
-		return Result{}, fmt.Errorf("store the script: %w", err)
+		return printed.Result{}, fmt.Errorf("store the script: %w", err)
 	}
 	return system.run(ctx, env, slices.Concat(in.Interpreter, []string{file}, in.Args), in.Options)
 }

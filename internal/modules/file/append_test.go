@@ -68,7 +68,7 @@ func TestAppendLeavesNoPartOfAFailedWrite(t *testing.T) {
 	defer func() { must(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &usual)) }()
 
 	steps(t, dir,
-		step{"append", `{"path":"$D/f","content":"line\n"}`, "", "0 of 5 bytes written"},
+		step{"append", `{"path":"$D/f","content":"line\n","exact":true}`, "", "0 of 5 bytes written"},
 		step{"stat", `{"path":"$D/f"}`, fmt.Sprintf(`"size":%d`, size), ""},
 	)
 }

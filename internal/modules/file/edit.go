@@ -13,6 +13,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"dominion/blob"
 	"dominion/call"
@@ -49,7 +50,7 @@ type Show struct {
 
 // Creation is the input of methods that may create the file that they write.
 type Creation struct {
-	NewMode string `json:"new_mode" doc:"mode in octal if the file does not exist yet. The default is 0644, and 0600 in a private order; content=@FILE passes on that FILE is closed. A pipe gives unknown, with which only a private order creates a file" pattern:"(0?[0-7]{3,4}|unknown)?"`
+	NewMode string `json:"new_mode" doc:"mode in octal if the file does not exist yet. The default is 0644, and 0600 in a private order; content=@FILE passes on that FILE is closed, and a pipe gives 0600. With unknown, only a private order creates a file" pattern:"(0?[0-7]{3,4}|unknown)?"`
 }
 
 // chooseMode gives a new file its mode, unless the order names one for every file. It notes a closed source in e.
@@ -304,9 +305,10 @@ func (e *edit) digest(ctx context.Context) (string, error) {
 
 type appendIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Content module.Bytes `json:"content" doc:"the content to append; without once, no newline is added" required:"true" secret:"true"`
+	Content module.Bytes `json:"content" doc:"the content to append. A client gives text a final newline; @FILE, a pipe and base64 stay as they are" required:"true" secret:"true"`
 	Once    bool         `json:"once" doc:"makes the call idempotent: append content as complete lines, unless the file already has these lines in this order. The lines get the file's line endings (LF or CRLF)"`
 	InPlace bool         `json:"in_place" doc:"has no effect: the content is always appended in place"`
+	Exact   bool         `json:"exact" doc:"add no newline, and append even if the file's last line is unfinished"`
 	Show
 	Creation
 	callargs.Guard
@@ -337,6 +339,10 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	}
 
 	added := content[len(old):]
+	if !in.Once && !in.Exact && e.wouldJoinLines(added) {
+		return Result{}, call.Errorf(call.Failed, "the last line of %s has no newline, so the content would be joined "+
+			"to it; add once=true to finish that line first, or exact=true to join them", e.place.Path())
+	}
 	nextstart.NoteEdit(ctx, e.place.Path(), place.As{}, func(old []byte) ([]byte, error) {
 		return append(old, added...), nil
 	})
@@ -360,6 +366,14 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 		out.SHA256 = hex.EncodeToString(sum[:])
 	}
 	return out, nil
+}
+
+// wouldJoinLines reports whether added consists of whole lines, and the file ends in the middle of one.
+func (e *edit) wouldJoinLines(added []byte) bool {
+	isLines := utf8.Valid(added) && bytes.HasSuffix(added, []byte("\n")) && added[0] != '\n' && added[0] != '\r'
+	var last [1]byte
+	_, err := e.old.ReadAt(last[:], e.info.Size()-1) // An empty file gives an error.
+	return isLines && err == nil && last[0] != '\n'
 }
 
 // appendInPlace adds to a file with a single O_APPEND write, so that other writers lose nothing. It returns the

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/modules/nextstart"
 	"dominion/internal/sys/names"
 	"dominion/internal/sys/place"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -52,13 +53,13 @@ var Module = module.Module{
 			nextstart.Guard(guarded.Wrap(block)), resumable),
 		module.Func("replace", replaceDoc, module.Change, nextstart.Guard(guarded.Wrap(replaceLines)), resumable),
 		module.Func("remove", "Removes a file or a directory.", module.Destroy,
-			nextstart.Guard(remove), module.MethodOptions{}),
+			nextstart.Guard(remove), module.MethodOptions{Timeout: callargs.LongTimeout}),
 		module.Func("mkdir", "Creates a directory.", module.Change,
 			nextstart.Guard(mkdir), module.MethodOptions{}),
 		module.Func("chmod", "Sets the mode of a file or directory.", module.Change,
-			nextstart.Guard(chmod), module.MethodOptions{}),
+			nextstart.Guard(chmod), module.MethodOptions{Timeout: callargs.LongTimeout}),
 		module.Func("chown", "Sets owner and group of a file or directory.", module.Change,
-			nextstart.Guard(chown), module.MethodOptions{}),
+			nextstart.Guard(chown), module.MethodOptions{Timeout: callargs.LongTimeout}),
 		module.Func("link", "Creates a symbolic or hard link.", module.Change,
 			nextstart.Guard(link), module.MethodOptions{}),
 	},

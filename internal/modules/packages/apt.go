@@ -172,7 +172,9 @@ func (a *aptManager) plan(ctx context.Context, t task) ([]Change, error) {
 		return nil, err
 	}
 	steps, err := a.simulate(ctx, a.verb(t)...)
-	if err != nil {
+	if err != nil && strings.Contains(err.Error(), "--allow-downgrades") {
+		return nil, call.Errorf(call.Failed, "a package would be downgraded; use downgrade=true to allow that")
+	} else if err != nil {
 		return nil, err
 	}
 	var all []Change
@@ -246,7 +248,10 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 	}
 	known := parsePolicy(out)
 	for _, n := range names {
-		if name, _, _ := strings.Cut(n, ":"); !known[name] {
+		if name, _, _ := strings.Cut(n, ":"); !known[name] && strings.HasSuffix(n, ".deb") {
+			return call.Errorf(call.Failed, "apt cannot find the package %q; for a file on the machine, give its "+
+				"absolute path", n)
+		} else if !known[name] {
 			return call.Errorf(call.Failed, "apt cannot find the package %q; use refresh=true to update the package "+
 				"lists first", n)
 		}

@@ -97,7 +97,7 @@ type ActIn struct {
 // StopIn is the input of stop.
 type StopIn struct {
 	ActIn
-	Triggers bool `json:"triggers" doc:"also stop the sockets and paths that would start it again; without this, an active one makes the call fail before it stops anything"`
+	Triggers bool `json:"triggers" doc:"also stop the sockets and paths that would start it again, and name them in also. A client sets it unless you give false; an active one then makes the call fail before it stops anything"`
 }
 
 // Effects is a part of the answers of the methods that start or stop a unit.

@@ -62,14 +62,19 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 	if err := cmp.Or(m.mayModify(ctx, env, u, in), m.checkAccess(u, s, in)); err != nil {
 		return out, err
 	}
+	if err := m.checkEarlierMove(u, in); err != nil {
+		return out, err
+	}
 	args, err := m.differing(ctx, env, u, s, in)
 	if err != nil || len(args) == 0 {
 		return out, err
 	}
 	if !in.DryRun {
+		finishMove := m.beginMove(u, in)
 		if err := m.Tool(ctx, env, "", "usermod", append(args, "--", u.Name)...); err != nil {
 			return m.afterFailure(u, s, in, err)
 		}
+		finishMove()
 		if in.NewName != "" {
 			_ = os.Rename(m.locateSavedExpiry(u.Name), m.locateSavedExpiry(in.NewName)) // Few accounts have one.
 		}

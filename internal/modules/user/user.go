@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/account"
+	"dominion/internal/work/callargs"
 	"dominion/module"
 )
 
@@ -28,9 +29,9 @@ var Module = module.Module{
 		module.Func("add", "Creates an account if it does not exist.",
 			module.Change, account.WithLock(here.add), module.MethodOptions{}),
 		module.Func("modify", "Changes an account. Omitted fields stay as they are.",
-			module.Change, account.WithLock(here.modify), module.MethodOptions{}),
+			module.Change, account.WithLock(here.modify), module.MethodOptions{Timeout: callargs.LongTimeout}),
 		module.Func("remove", "Removes an account, and optionally its home.",
-			module.Destroy, account.WithLock(here.remove), module.MethodOptions{}),
+			module.Destroy, account.WithLock(here.remove), module.MethodOptions{Timeout: callargs.LongTimeout}),
 		module.Func("lock", "Locks an account against all new logins, and lists the sessions that it still has.",
 			module.Change, account.WithLock(here.lock), module.MethodOptions{}),
 		module.Func("unlock", "Unlocks an account, and restores the expiry date that it had before the lock.",

@@ -132,6 +132,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes NodeControlService/Boots
 	WatcherService/Heartbeat TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping
 	RuleService/Rules HistoryService/LateResults HistoryService/Recheck RecoveryService/Recover
+	HistoryService/ReadOutput
 	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations LabelService/Labels
 	MaintenanceService/ListMaintenance InventoryService/Inventory InventoryService/Changes ScheduleService/SetSchedule
 	SignOnService/Provider SignOnService/SignOn RosterService/ReadRoster RosterService/ForgetRoster

@@ -40,6 +40,7 @@ func DieWithParent(*syscall.SysProcAttr)           {}
 func ScheduleInBatches(int) error                  { return errors.ErrUnsupported }
 func PeerPID(int) (int, error)                     { return 0, errors.ErrUnsupported }
 func PeerUID(int) (uint32, error)                  { return 0, errors.ErrUnsupported }
+func PeerLoginUID(int) (uint32, error)             { return 0, errors.ErrUnsupported }
 func SetUserTimeout(int, time.Duration) error      { return errors.ErrUnsupported }
 
 func SyncQuietFileSystem(*os.File) bool       { return false }

@@ -4,6 +4,7 @@ package linux
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"syscall"
 	"time"
@@ -109,6 +110,20 @@ func PeerUID(fd int) (uint32, error) {
 		return 0, err
 	}
 	return cred.Uid, nil
+}
+
+// PeerLoginUID returns the user who has logged in to start the process at the other end of a Unix socket. sudo and su
+// do not change it. A process without a login gives the largest number.
+func PeerLoginUID(fd int) (uid uint32, _ error) {
+	cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	if err != nil {
+		return 0, err
+	}
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/loginuid", cred.Pid))
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &uid)
+	}
+	return uid, err
 }
 
 // SetUserTimeout makes the kernel drop a TCP connection whose data stays unacknowledged for d.

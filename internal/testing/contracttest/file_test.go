@@ -130,7 +130,7 @@ func fileContentRows() []row {
 		{
 			name:    "an open log",
 			given:   `printf old >f`,
-			call:    `file.append /opt/row/f new`,
+			call:    `file.append /opt/row/f new exact=true`,
 			want:    action,
 			witness: `has oldnew f`,
 			keeps:   `stat -c %i f`,

@@ -218,14 +218,14 @@ func serviceTable() table {
 			{
 				name:  "a service with an idle socket",
 				given: `with_socket; systemctl start app.socket app`,
-				call:  `service.stop app`,
+				call:  `service.stop app triggers=false`,
 				want:  refused,
 				says:  "app.socket would start the service again, so nothing was stopped",
 			},
 			{
 				name:    "a service and its path",
 				given:   `daemon; unit app.path [Path] PathExists=/opt/row; systemctl start app.path app`,
-				call:    `service.stop app triggers=true`,
+				call:    `service.stop app`,
 				says:    `"also":["app.path"]`,
 				witness: `prints inactive systemctl is-active app; not warns`,
 			},
@@ -797,7 +797,7 @@ func listDebianServiceRows() []row {
 		{
 			name:    "sshd behind its socket",
 			given:   `ssh_by_socket; ssh_answers`,
-			call:    `service.stop ssh`,
+			call:    `service.stop ssh triggers=false`,
 			want:    refused,
 			says:    "call service.stop ssh.service triggers=true",
 			witness: `prints active systemctl is-active ssh`,

@@ -35,7 +35,7 @@ const serviceCycle = `
 	if [ -z "$4" ]; then
 		quietly service.stop "$1"
 	else
-		not send service.stop "$1"; grep -q "$4" answer; prints "$old" main_pid "$2"
+		not send service.stop "$1" triggers=false; grep -q "$4" answer; prints "$old" main_pid "$2"
 		quietly $(grep -o 'service.stop .*=true' answer)
 	fi
 	not main_pid "$2"; not eval "$3"; not main_pid "$2"

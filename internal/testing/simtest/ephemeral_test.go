@@ -108,7 +108,7 @@ func checkEphemeralLife(t *testing.T, top, at *site) {
 	p.startAs("e2", "successor")
 	root.sees("schedule show listed", "signed before this ephemeral machine enrolled")
 	root.do("schedule show matched").lacks("signed before")
-	root.do("schedule set listed e1,e2 --every 300d --diff -- true").prints("ephemeral machine that enrolled")
+	root.do("schedule set listed e1,e2 --every 300d --dry-run -- true").prints("ephemeral machine that enrolled")
 	root.do("machines --delegate e2 -o json").prints(`"role"`).lacks(`"rack"`)
 	root.sees("call e2 test.ping -o json", "answered")
 	ran.once(0)

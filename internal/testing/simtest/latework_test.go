@@ -20,8 +20,8 @@ func (s *site) wantFile(name, want string) {
 // writeSlowList returns a file of steps that appends a word to the site's file "log", works for some seconds, and
 // appends a full stop.
 func (s *site) writeSlowList(word string, seconds int) string {
-	const format = "- {call: file.append, with: {path: %[1]s, content: %[2]s}}\n" +
-		"- {call: test.sleep, with: {seconds: %[3]d}}\n- {call: file.append, with: {path: %[1]s, content: .}}\n"
+	const format = "- {call: file.append, with: {path: %[1]s, content: %[2]s, exact: true}}\n" +
+		"- {call: test.sleep, with: {seconds: %[3]d}}\n- {call: file.append, with: {path: %[1]s, content: ., exact: true}}\n"
 	return s.write(word+".yaml", fmt.Sprintf(format, s.path("log"), word, seconds))
 }
 

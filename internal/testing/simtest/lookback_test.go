@@ -213,8 +213,10 @@ func TestChangeWithoutAReachableCanaryStops(t *testing.T) {
 func TestStagedRebootMustWait(t *testing.T) {
 	simulate(t, func(_ *testing.T, s *site) {
 		s.start(2)
-		s.root.ends(2, "call m* reboot.now --batch 1 --yes-count 2").tells("requires wait=true")
-		s.root.ends(2, "run m* --batch 1 -- /nonexistent/reboot").tells("call reboot.now wait=true")
+		s.away("off") // So nothing restarts this computer.
+		s.root.ends(3, "call off reboot.now --batch 1")
+		s.root.do("job show " + s.findNewestJob()).prints("wait=true")
+		s.root.ends(2, "run m* --batch 1 -- /nonexistent/reboot").tells("call reboot.now instead")
 	})
 }
 

@@ -25,7 +25,7 @@ func TestCommandOutlivesItsJob(t *testing.T) {
 		start := func(u *user, name, machines string) string {
 			commands[name] = s.heldLedger(name)
 			job := u.do("run "+machines+" --delegate --async --timeout 0 --shell --", commands[name].Line).
-				tells("no time limit").neverTells("--wait-for").word()
+				neverTells("time limit", "--wait-for").word()
 			for m := range strings.SplitSeq(machines, ",") {
 				s.Until(name+" runs on "+m, func() bool { return slices.Contains(commands[name].Runs(), m) })
 			}

@@ -14,7 +14,7 @@ func TestCallsThatAreSentAgainKeepTheirOrder(t *testing.T) {
 		s.start(0)
 		s.away("m01")
 		operators := []*user{s.root, s.login("ann")}
-		add := "call m01 file.append " + s.write("log", "") + " "
+		add := "call m01 file.append --exact " + s.write("log", "") + " "
 		s.root.giveWaiting("run m01 --timeout 1h --shell", "--", s.heldLedger("slow").Line)
 		s.root.giveWaiting(add + "old")
 		agent := s.minion("m01")
@@ -143,7 +143,8 @@ func TestScheduledRunWaitsForAListOnlyAsLongAsItsTimeout(t *testing.T) {
 		s.start(1)
 		patch, work := s.writePatchFile("patch"), s.ledger("work")
 		job := s.root.do("steps --async " + patch.path + " m01").word()
-		list := s.write("list.yaml", fmt.Sprintf("- run: %s\n- {always: true, run: '%s'}\n", work.Line, patch.undrain.Line))
+		const format = "- {run: '%s', timeout: 1m}\n- {always: true, run: '%s', timeout: 1m}\n"
+		list := s.write("list.yaml", fmt.Sprintf(format, work.Line, patch.undrain.Line))
 		s.root.do("schedule set noon m01 --steps "+list+" --zone UTC --cron", "1 12 * * *")
 		s.bubble.Pass(5 * time.Minute)
 

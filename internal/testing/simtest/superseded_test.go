@@ -213,7 +213,7 @@ func (f *overtaking) draw() heldChange {
 	case 1:
 		c.line = "copy " + f.write(fmt.Sprint("source", c.serial), c.value) + " TARGET:" + f.path(c.file)
 	default:
-		const list = "- {call: file.append, with: {path: %s, content: '%s'}}\n" +
+		const list = "- {call: file.append, with: {path: %s, content: '%s', exact: true}}\n" +
 			"- {call: file.write, with: {path: %s, content: %s}}"
 		c.mark = fmt.Sprint(c.serial, ",")
 		text := fmt.Sprintf(list, f.path("runs"), c.mark, f.path(c.file), c.value)

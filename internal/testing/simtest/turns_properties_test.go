@@ -164,7 +164,7 @@ func (h *history) giveAppend() {
 func (h *history) giveAppendWith(flags string) {
 	o := new(givenOrder)
 	path := h.pickFile(o)
-	h.give(o, "call "+h.machine+" file.append "+path+" "+o.word, flags)
+	h.give(o, "call "+h.machine+" file.append --exact "+path+" "+o.word, flags)
 }
 
 // giveList gives a list that has the order's command, and then one more step.
@@ -176,7 +176,7 @@ func (h *history) giveList(o *givenOrder, step, flags string) {
 func (h *history) giveWaitingList() {
 	o := h.newSlowOrder(15 * time.Second)
 	path := h.pickFile(o)
-	h.giveList(o, fmt.Sprintf("{call: file.append, with: {path: %s, content: '%s'}}", path, o.word), "--wait-for 1h")
+	h.giveList(o, fmt.Sprintf("{call: file.append, with: {path: %s, content: '%s', exact: true}}", path, o.word), "--wait-for 1h")
 }
 
 func (h *history) giveUnrelatedList() {

@@ -50,6 +50,7 @@ func (b *busyTree) askAndFetch() {
 	top, low := b.top, b.low
 	top.root.do("ping --delegate low-1")
 	top.root.do("call --delegate low-1 test.ping --batch 1 --healthy-for 1s")
+	top.root.do("run --delegate low-1 -- seq 100000").prints("88888")
 	low.root.do("group set db low-1")
 	top.settle()
 	top.root.do("call --delegate @db agent.inventory").prints("low-1", "stored: true")

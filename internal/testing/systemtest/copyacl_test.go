@@ -41,7 +41,7 @@ dominion copy src/small m01:$ours/small
 dominion copy src/small m01:$ours/single/1
 dominion call m01 file.write $ours/written content=new
 dominion call m01 file.write $ours/single/2 content=new
-dominion call m01 file.append $ours/single/3 content=new
+dominion call m01 file.append $ours/single/3 content=new exact=true
 dominion call m01 file.mkdir $ours/made/below parents=true
 dominion func m01 call copyfile open $ours/func/new
 dominion func m01 call copyfile open $ours/single/4

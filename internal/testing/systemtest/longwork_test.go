@@ -101,8 +101,10 @@ func TestFleetSilentWatcherHoldsNoJobUp(t *testing.T) {
 	stopped.signal(syscall.SIGCONT)
 	screen.Type("\x11")
 	frozen.exits(0).tells("output may be missing")
-	cut.exits(0).tells("output may be missing").prints("bytes left out]\n", "m01: the last line\n")
-	stopped.exits(1).tells("output is missing")
+	cut.exits(0).tells("output may be missing").prints("m01: the last line\n").neverTells("left out")
+	if n := len(stopped.exits(0).out.Bytes()); n != len("begun\n")+megabytes*1e6+len(last) {
+		t.Errorf("--raw has written %d bytes; want all", n)
+	}
 
 	// The pager has now paused for longer than the others were silent.
 	if hasEnded("paged") {
@@ -119,8 +121,7 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 	s, low := startSiteWithSub(t)
 	script := "seq 100000; echo first $DOMINION_MACHINE; printf 'a \\033[2J warning\\n' >&2; " + s.untilFile("second") +
 		"echo second $DOMINION_MACHINE; " + s.untilFile("secret") + "echo Hunter2; " + s.untilFile("end") + "echo last"
-	job := s.root.do("run m01,low,low-1 --delegate --async --timeout 2h --shell --", script).
-		tells("each machine stops the job after 2h\n").word()
+	job := s.root.do("run m01,low,low-1 --delegate --async --timeout 2h --shell --", script).word()
 	results := func(u *user, flags ...string) *command {
 		return u.run(append([]string{"job", "results", job}, flags...)...)
 	}
@@ -171,11 +172,11 @@ func TestFleetWatcherSeesRecentOutput(t *testing.T) {
 	})
 	results(s.root).exits(3).silent().tells("the job has been redacted")
 	s.write("end", "")
-	low.root.do("job watch "+job).prints("    1\n    2\n", "bytes of output were not kept)\n", "    Hunter2\n    last\n")
+	low.root.do("job watch "+job).prints("    1\n    2\n", "    88888\n", "    Hunter2\n    last\n")
 }
 
 // A machine sends no more live output once it has lost its session.
-func TestFleetOutputLostBelowIsNoticed(t *testing.T) {
+func TestFleetOutputLostBelowComesWithTheResult(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 0)
 	line := fleettest.NewProxy(t, s.address, 1)
@@ -188,6 +189,6 @@ func TestFleetOutputLostBelowIsNoticed(t *testing.T) {
 	live.awaitPrints("one")
 	line.CutAll()
 	s.write("go", "")
-	raw.exits(1).tells("the last 4 bytes of its output were lost")
+	raw.exits(0).prints("one\ntwo\n")
 	live.exits(0).prints("m01: one\nm01: two\n")
 }

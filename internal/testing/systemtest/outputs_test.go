@@ -131,6 +131,6 @@ func (s *site) wantRerunWithoutOutputs() {
 func (s *site) wantTruncatedOutputsCompared() {
 	const middle = "seq 100000; printf '%010d' $1; seq 20000"
 	s.root.do("run m01,m02 --diff --shell --", strings.Replace(middle, "$1", "$$", 1)).
-		prints("may differ in the part that was truncated").lacks("(2)")
+		prints("differs:", "+0000").lacks("(2)")
 	s.root.do("run m01,m02 --shell --", strings.Replace(middle, "$1", "7", 1)).prints("m[01-02] (2)")
 }

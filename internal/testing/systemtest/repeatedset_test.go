@@ -24,7 +24,7 @@ func TestFleetEqualScheduleAsksForOneApproval(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
 	s, set := newRosterSite(t, guardedLines), setTrimLine()
-	s.alice.do(set+" --diff -- true").prints("would add the schedule trim", "would wait for an approval")
+	s.alice.do(set+" --dry-run -- true").prints("would add the schedule trim", "would wait for an approval")
 	s.bob.do("approve").lacks("trim")
 
 	first := s.alice.start(strings.Fields(set + " -- true")...)
@@ -60,18 +60,18 @@ func TestFleetOnlyTheOwnSignatureMakesASetIdle(t *testing.T) {
 	s.publish(rt.Seal(s.version.Succeed([]byte(text)), "bob", "safe"))
 	s.alice.do(rule).tells(nothingChanged)
 	rt.WriteKey(s.alice.home, "new")
-	s.alice.do(rule + " --diff").prints("another of your ssh keys")
+	s.alice.do(rule + " --dry-run").prints("another of your ssh keys")
 	s.alice.do(set + " -- true").neverTells(nothingChanged)
 	s.alice.do(rule).neverTells(nothingChanged)
 
 	// A preview needs no ssh key.
 	noError(t, os.RemoveAll(s.alice.home+"/.ssh"))
-	s.alice.do(set + " --diff -- true").prints("would not change")
-	s.alice.do(set+" --diff -- false").prints("would change", "could not sign")
-	s.alice.do("rule set * second --when false --diff").prints("+ rule second", "could not sign")
+	s.alice.do(set + " --dry-run -- true").prints("would not change")
+	s.alice.do(set+" --dry-run -- false").prints("would change", "could not sign")
+	s.alice.do("rule set * second --when false --dry-run").prints("+ rule second", "could not sign")
 
-	s.root.try(rule + " --diff").exits(1).tells("would stop the rules")
-	s.root.try(set + " --diff -- true").exits(1).tells("would stop the schedule")
+	s.root.try(rule + " --dry-run").exits(1).tells("would stop the rules")
+	s.root.try(set + " --dry-run -- true").exits(1).tells("would stop the schedule")
 }
 
 func TestFleetRestoredSettingsAreSetAgain(t *testing.T) {
@@ -87,9 +87,9 @@ func TestFleetRestoredSettingsAreSetAgain(t *testing.T) {
 
 	s.restoreInPlace()
 	s.await(1)
-	s.root.try(setTrimLine() + " --diff -- true").exits(1)
+	s.root.try(setTrimLine() + " --dry-run -- true").exits(1)
 	s.root.do("recover --confirm --force")
-	s.root.do(rule + " --diff").prints("restored from a backup")
+	s.root.do(rule + " --dry-run").prints("restored from a backup")
 	s.root.do(set).prints("trim, active").neverTells(nothingChanged)
 	s.root.do(rule).neverTells(nothingChanged)
 	s.root.do(set).tells(nothingChanged)

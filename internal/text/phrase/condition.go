@@ -12,10 +12,15 @@ func ConditionData(condition string) string {
 		other += " with whole numbers (for 10.0, use double)"
 	}
 	switch {
-	case !strings.Contains(condition, "pkg(") && !strings.Contains(condition, "source("):
+	case !ReadsInventory(condition):
 		return other
 	case other == "facts" && !strings.Contains(condition, "facts"):
 		return "inventory data"
 	}
 	return "inventory data or " + other
+}
+
+// ReadsInventory reports whether a condition asks about packages.
+func ReadsInventory(condition string) bool {
+	return strings.Contains(condition, "pkg(") || strings.Contains(condition, "source(")
 }

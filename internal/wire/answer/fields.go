@@ -71,6 +71,8 @@ func declareFields() map[string]fields {
 
 			"where_mistakes": text,
 			"waiting_jobs":   text,
+			"waiting_items":  text,
+			"unlabelled":     folded,
 		},
 
 		// Machines. An agent chooses its own version, and must not be able to hide by it.
@@ -145,6 +147,7 @@ func declareFields() map[string]fields {
 			"via":     route,
 		},
 		"Job": {
+			"login":    text,
 			"job":      jobID,
 			"operator": actor,
 			"method":   method,

@@ -41,3 +41,27 @@ type OutputsArgs struct {
 
 // OutputsResult answers OutputsArgs, by machine. It leaves out the machines that have nothing new.
 type OutputsResult map[string]RecentOutput
+
+// An overlord calls these when somebody fetches an output that did not fit into its result. Both take PageArgs, and
+// answer with Page.
+const (
+	MethodPage      = "session.page"       // MethodPage asks a machine.
+	MethodPageBelow = "session.page_below" // MethodPageBelow asks a sub-overlord about a machine below it.
+)
+
+// PageSize is the length of every Page but the last, in bytes.
+const PageSize = 256 << 10
+
+// PageArgs asks for a part of a finished command's output.
+type PageArgs struct {
+	Job    string `json:"job"`
+	Digest string `json:"sha256"` // Digest is that of the whole output, as in the result.
+	Offset int64  `json:"offset"`
+	// Path has the sub-overlords below the callee, and then the machine. It is empty for MethodPage.
+	Path []string `json:"path,omitempty"`
+}
+
+// Page answers PageArgs.
+type Page struct {
+	Data []byte `json:"data"`
+}

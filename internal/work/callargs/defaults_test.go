@@ -1,6 +1,9 @@
 package callargs
 
-import "testing"
+import (
+	"cmp"
+	"testing"
+)
 
 func TestLockMeansTheWholeAccountUnlessItIsTheSystems(t *testing.T) {
 	for _, tt := range []struct{ method, args, want string }{
@@ -15,6 +18,28 @@ func TestLockMeansTheWholeAccountUnlessItIsTheSystems(t *testing.T) {
 		got, err := AddDefaults(tt.method, []byte(tt.args))
 		if string(got) != tt.want || (err != nil) != (tt.want == "") {
 			t.Errorf("AddDefaults(%s, %s) = %s, %v; want %s", tt.method, tt.args, got, err, tt.want)
+		}
+	}
+}
+
+func TestSafeChoiceIsImpliedUnlessTheArgumentsChoose(t *testing.T) {
+	for _, tt := range []struct{ method, args, want string }{
+		{"copy.put", `{"reload":["nftables.service"]}`, `{"must_reconnect":true,"reload":["nftables.service"]}`},
+		{"file.write", `{"restart":["a","networking"]}`, `{"must_reconnect":true,"restart":["a","networking"]}`},
+		{"file.replace", `{"apply":"netplan apply"}`, `{"apply":"netplan apply","must_reconnect":true}`},
+		{"copy.put", `{"apply":"netplan apply","must_reconnect":false}`, ""},
+		{"copy.put", `{"reload":["nginx"]}`, ""},
+		{"service.stop", `{"name":"ssh"}`, `{"name":"ssh","triggers":true}`},
+		{"service.stop", `{"name":"ssh","triggers":false}`, ""},
+		{"file.append", `{"content":"a"}`, `{"content":"a\n"}`},
+		{"file.append", `{"content":"a\n"}`, ""},
+		{"file.append", `{"content":"a","exact":true}`, ""},
+		{"file.append", `{"content":{"base64":"YQ=="}}`, ""},
+		{"file.write", `{"content":"a"}`, ""},
+	} {
+		got, err := AddDefaults(tt.method, []byte(tt.args))
+		if want := cmp.Or(tt.want, tt.args); string(got) != want || err != nil {
+			t.Errorf("AddDefaults(%s, %s) = %s, %v; want %s", tt.method, tt.args, got, err, want)
 		}
 	}
 }

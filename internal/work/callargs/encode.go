@@ -1,6 +1,9 @@
 package callargs
 
 import (
+	"encoding/base64"
+	"unicode/utf8"
+
 	"dominion/call"
 	"dominion/internal/text/input"
 	"dominion/internal/text/plainjson"
@@ -17,4 +20,13 @@ func Encode(args any) ([]byte, error) {
 		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	return b, nil
+}
+
+// EncodeBytes returns the value of a field of bytes: text, or base64 if b is not UTF-8 or that is clearly shorter.
+func EncodeBytes(b []byte) any {
+	text, err := plainjson.Marshal(string(b))
+	if err == nil && utf8.Valid(b) && len(text) <= base64.StdEncoding.EncodedLen(len(b))+16 {
+		return string(b)
+	}
+	return map[string][]byte{"base64": b}
 }

@@ -2,8 +2,11 @@ package callargs
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
+
+	"dominion/internal/text/lazyregexp"
 )
 
 // The deadlines of a guarded change.
@@ -21,7 +24,7 @@ type Guard struct {
 	Restart  []string `json:"restart,omitempty" doc:"units to restart if a file has changed; after a failure the old files come back. The caller also needs the right to call service.restart" max:"16"`
 	Apply    string   `json:"apply,omitempty" doc:"a line for /bin/sh that puts changed files into force, such as netplan apply; after a failure it runs again with the old files. The caller also needs the right to call command.run" max:"4096"`
 
-	MustReconnect bool `json:"must_reconnect,omitempty" doc:"undo the change unless a new connection between the agent and an overlord opens within a minute"`
+	MustReconnect bool `json:"must_reconnect,omitempty" doc:"undo the change unless a new connection between the agent and an overlord opens within a minute. A client sets it for an action that changes the network or the firewall"`
 }
 
 // ReadGuard returns the guard in the arguments of a call. It is zero if the method takes none.
@@ -58,4 +61,19 @@ type GuardOut struct {
 	Undone   bool     `json:"undone,omitempty" doc:"the guarded change failed after its files were in place, and the old files and services are in force again"`
 	Log      string   `json:"log,omitempty" doc:"the last output of the command that failed, or the log of the unit that failed"`
 	OldFiles string   `json:"old_files,omitempty" doc:"the directory on the machine that keeps the old files, if the undo failed"`
+}
+
+// networkChange matches the usual commands that put addresses, routes or firewall rules into force.
+var networkChange = lazyregexp.New(`\b(?:netplan apply|networkctl re|ifreload|nft -f|ip6?tables-restore|ufw reload|` +
+	`firewall-cmd --reload)`)
+
+// networkUnits set a machine's addresses, routes or firewall rules.
+var networkUnits = strings.Fields(`NetworkManager firewalld ip6tables iptables netfilter-persistent network networking
+	nftables systemd-networkd ufw`)
+
+// ChangesNetwork reports whether an action could cut the machine off.
+func (g Guard) ChangesNetwork() bool {
+	isNetworkUnit := func(unit string) bool { return slices.Contains(networkUnits, strings.TrimSuffix(unit, ".service")) }
+	hasNetworkCommand := g.Apply != "" && networkChange().MatchString(g.Apply)
+	return hasNetworkCommand || slices.ContainsFunc(slices.Concat(g.Reload, g.Restart), isNetworkUnit)
 }

@@ -41,7 +41,7 @@ func (k Kind) Resolve(from string, in callargs.PutIn) (to string, _ error) {
 		return "", fmt.Errorf("the destination %s is not a template; it is the same path on all machines", in.Path)
 	case k.PerMachine && strings.HasSuffix(in.Path, "/"):
 		return "", fmt.Errorf("the destination %s is ambiguous; give the whole path that each machine's entry gets, "+
-			"without a final slash", in.Path)
+			"without a final slash, or %[1]s. for the entry's content", in.Path)
 	case k.Template && err == nil && !info.IsDir():
 		from = trimSuffix(from)
 	}

@@ -44,6 +44,9 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 	stop()
 	driving.Wait()
 	r.Routes.wait()
+	if err == nil && r.Plan.checksLastStage() {
+		err = r.checkLastStage(ctx, w, k)
+	}
 	if err == nil { // A job that stays open keeps its turn while the process stops.
 		r.shared.turns.leave(r)
 	}
@@ -112,7 +115,8 @@ func (r *Run) allStored() bool {
 }
 
 // store writes the folded groups. The last write also closes the job, which saves a transaction and a signed
-// checkpoint; store then returns the end. A job with live output is closed later, once the output has been forwarded.
+// checkpoint; store then returns the end. A job with live output is closed later, once the output has been forwarded,
+// and a rollout after the check of its last stage.
 func (r *Run) store(ctx context.Context, w wire, k keeper) (*End, error) {
 	r.mu.Lock()
 	groups := r.fold.fold(r.stored.nextNumber())
@@ -137,7 +141,7 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) (*End, error) {
 			}
 			groups, cut = r.output.budget.fitStore(ctx, whole, kept) // A full disk may have been cleared just now.
 		}
-		if counts.Done() == counts.Targeted && !r.Plan.Stream {
+		if counts.Done() == counts.Targeted && !r.Plan.Stream && !r.Plan.checksLastStage() {
 			end = &End{counts, r.reason(dropped + cut)}
 		}
 		return k.KeepResults(ctx, r.Plan.ID, groups, end)

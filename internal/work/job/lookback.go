@@ -88,6 +88,22 @@ func (r *Run) checkStage(ctx context.Context, p prober, k keeper, stage int) err
 	return nil
 }
 
+// checksLastStage reports whether the job stays open for checkLastStage after its last result.
+func (p *Plan) checksLastStage() bool {
+	return p.Rollout != nil && p.Rollout.looksBack() && !p.holdsSuccesses()
+}
+
+// checkLastStage checks the last stage like the others, if it has run. It fails only if life ends.
+func (r *Run) checkLastStage(life context.Context, p prober, k keeper) error {
+	now, _ := r.readStage()
+	if now.Stage == now.Stages {
+		ctx, stop := r.untilCancelled(life)
+		defer stop()
+		_ = r.checkStage(ctx, p, k, now.Stage-1) // A cancelled job closes without the check.
+	}
+	return life.Err()
+}
+
 // crashTime is how long the default check watches a service that was restarted less than so long ago.
 const crashTime = 10 * time.Second
 
@@ -135,7 +151,7 @@ func (r *Run) describeLostLocked() string {
 	if r.rolling == nil || len(r.rolling.health.Lost) == 0 {
 		return ""
 	}
-	return truncate.Marked(target.Fold(r.rolling.health.Lost), 200) + " failed the health check before the next stage"
+	return truncate.Marked(target.Fold(r.rolling.health.Lost), 200) + " failed the health check after the stage"
 }
 
 // ListChecks groups the machines whose stored result is a success, but which have failed the check before the next

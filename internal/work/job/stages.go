@@ -92,7 +92,7 @@ type rolling struct {
 
 func newRolling(p *Plan) *rolling {
 	if p.Rollout.State.Begun == 0 {
-		p.Rollout.Health.LooksBack = len(p.stages) > 1 && !p.Rollout.Rules.NoHealthCheck && p.changesMachines()
+		p.Rollout.Health.LooksBack = !p.Rollout.Rules.NoHealthCheck && p.changesMachines()
 	}
 	ro := &rolling{
 		state: p.Rollout.State, awaited: make([]int, len(p.stages)), over: make([]chan struct{}, len(p.stages)),
@@ -348,8 +348,7 @@ func (r *Run) probeBeforeStage(ctx context.Context, p prober, k keeper, stage in
 	if looksBack && stage > 0 {
 		err = r.checkStage(ctx, p, k, stage-1)
 	}
-	willBeChecked := r.Plan.holdsSuccesses() || stage < len(r.Plan.stages)-1
-	if err == nil && willBeChecked && !await.Closed(r.rolling.exceeded) {
+	if err == nil && !await.Closed(r.rolling.exceeded) {
 		err = r.recordBefore(ctx, p, k, stage)
 	}
 	return err == nil && r.mayBegin()

@@ -47,27 +47,40 @@ func isAmong(program, programs string) bool {
 // FindShellSyntax returns the likely mistakes of a command that runs without a shell. The texts quote no argument,
 // because that may be a secret.
 func FindShellSyntax(argv []string) []string {
-	if len(argv) == 0 {
+	problem := DescribeShellSyntax(argv)
+	if problem == "" {
 		return nil
 	}
+	advice := "pass it as a single string to --shell, to command.shell, or to run in a steps file"
+	if FindBashSyntax(strings.Join(argv, " ")) != "" {
+		advice = "pass it as a single string to --shell=bash, or to command.shell with shell=bash"
+	}
+	return []string{"the command runs without a shell, so " + problem + "; " + advice}
+}
 
+// IsCommandLine reports whether a word is a line for a shell, and not the name of a program.
+func IsCommandLine(word string) bool { return describeProgramSyntax(word) != "" }
+
+// DescribeShellSyntax says what becomes of the shell syntax in a command that runs without a shell, or returns "".
+func DescribeShellSyntax(argv []string) string {
+	if len(argv) == 0 {
+		return ""
+	}
+	if problem := describeProgramSyntax(argv[0]); problem != "" {
+		return problem
+	}
+
+	const text = "the program gets %q as plain text"
 	programAt := findWrappedProgram(argv)
 	if isAmong(argv[programAt], takeFiles) && slices.ContainsFunc(argv[programAt+1:], braceExpansion().MatchString) {
-		return []string{`the command runs without a shell, so the program gets "{" as plain text; pass it as a single ` +
-			"string to --shell=bash, or spell out the names"}
+		return fmt.Sprintf(text, "{")
 	}
-
-	what := describeProgramSyntax(argv[0])
-	for at := 1; what == "" && at < len(argv); at++ {
+	for at := 1; at < len(argv); at++ {
 		if syntax := findArgumentSyntax(argv, programAt, at); syntax != "" {
-			what = fmt.Sprintf("the program gets %q as plain text", syntax)
+			return fmt.Sprintf(text, syntax)
 		}
 	}
-	if what == "" {
-		return nil
-	}
-	return []string{"the command runs without a shell, so " + what +
-		"; pass it as a single string to --shell, to command.shell, or to run in a steps file"}
+	return ""
 }
 
 // findWrappedProgram returns the index of the program that sudo, nice and the like would run, or else 0.

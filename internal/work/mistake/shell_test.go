@@ -71,3 +71,34 @@ func TestEscapedPercentIsAMistakeOnlyWhereTheShellKeepsIt(t *testing.T) {
 		}
 	}
 }
+
+func TestSyntaxThatOnlyBashHasIsFound(t *testing.T) {
+	for _, script := range []string{
+		"[[ -d x ]] && y", "ls a{b,c}", "for i in {1..3}; do x; done", "x &>/dev/null", "x >&log", "source env; x",
+		"diff <(a) <(b)", "x <<<y", "echo $'a'", "echo -e a", `echo 'a\n'`, "a=(1 2)", "a+=1; x", "echo ${x/a/b}",
+		"echo $RANDOM", "((i++))", "time x", "[ a == b ]", "set -o pipefail; x", "declare -i x", "ls [^a]*",
+		"echo >/dev/tcp/a/1", "function f { x; }", "x |& y", "read -p x y", "kill -SIGHUP 1",
+	} {
+		if mistake.FindBashSyntax(script) == "" {
+			t.Errorf("%s passes", script)
+		}
+	}
+	for _, script := range []string{
+		"ps ax | wc -l", "x >/dev/null 2>&1", "x >&2", "awk '{print $1,$2}' f", `find . -exec rm {} \;`, "grep '[^a]' f",
+		`docker ps --format "{{.ID}},{{.Names}}"`, "export A=1; x", ". ./env", `printf 'a\n'`, "echo -n a", "[ a = b ]",
+		"echo $((1+2)) ${x:-y} $(date)", "bash -c '[[ a ]]'", "while read -r x; do y; done", "if (",
+	} {
+		if found := mistake.FindBashSyntax(script); found != "" {
+			t.Errorf("%s is refused for %s", script, found)
+		}
+	}
+}
+
+func FuzzBashSyntaxNamesNoArgument(f *testing.F) {
+	f.Add("source secret; x &>secret")
+	f.Fuzz(func(t *testing.T, script string) {
+		if found := mistake.FindBashSyntax(script); len(found) > 30 {
+			t.Errorf("%q has %q", script, found)
+		}
+	})
+}

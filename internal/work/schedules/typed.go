@@ -35,7 +35,7 @@ func DescribeDifference(gains, loses string) string {
 		parts = append(parts, "lacks "+truncate.Marked(gains, 200))
 	}
 	if loses != "" {
-		parts = append(parts, "still has "+truncate.Marked(loses, 200))
+		parts = append(parts, "is paused on "+truncate.Marked(loses, 200)+", which left its target")
 	}
 	return strings.Join(parts, " and ")
 }

@@ -247,6 +247,7 @@ func (r *fileReader) addStep(n *yaml.Node, m mapping) error {
 	if s.With, err = r.readArguments(n, m["with"], s.Call, own); err != nil {
 		return err
 	}
+	s.AddDefaults()
 	r.list.Steps = append(r.list.Steps, s)
 	if source := m["copy"]; source != nil {
 		if err := r.completeCopy(len(r.list.Steps)-1, source.Value, copyKind); err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"dominion/internal/minion"
 	"dominion/internal/work/steps"
@@ -41,7 +42,8 @@ func TestValuesStayAsTheyWereTyped(t *testing.T) {
 		"\xff\xfe" + strings.Join(strings.Split(plain, ""), "\x00") + "\x00",
 		`[{"run": ["chmod", "0644", "no", "1.10"], "always": true}]`,
 	} {
-		const want = `{"steps":[{"call":"command.run","with":{"argv":["chmod","0644","no","1.10"]},"always":true}]}`
+		const want = `{"steps":[{"call":"command.run","with":{"argv":["chmod","0644","no","1.10"]},` +
+			`"timeout_ms":3600000,"always":true}]}`
 		if got := read(t, text).Encode(); string(got) != want {
 			t.Errorf("%q gives %s", text, got)
 		}
@@ -69,7 +71,7 @@ func TestMistakeNamesItsLineAndTheRightWord(t *testing.T) {
 		"{run: a, run: b}":                             "duplicate key",
 		"{run: a, call: test.ping}":                    "exactly one",
 		"{run: []}":                                    "empty",
-		"{call: reboot.now}":                           "wait: true",
+		"{call: reboot.now, with: {wait: false}}":      "omit wait",
 		"{call: agent.upgrade}":                        "cannot be a step",
 		"{call: terminal.open}":                        "cannot be a step",
 		"{copy: list.go, to: etc}":                     "begin with a slash",
@@ -149,4 +151,15 @@ func FuzzListHasABoundedLine(f *testing.F) {
 			t.Fatal(line)
 		}
 	})
+}
+
+func TestSignedCommandWithoutATimeoutKeepsItsMinute(t *testing.T) {
+	list, err := steps.Parse([]byte(`{"steps":[{"call":"command.run","with":{"argv":["true"]}}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	signed, fresh := steps.NewPlan(list, steps.MethodsIn(builtIn()).Find), read(t, "- run: [true]")
+	if signed.LastTimeout() != time.Minute || fresh.LastTimeout() != time.Hour {
+		t.Errorf("a signed step has %s, and a new one %s", signed.LastTimeout(), fresh.LastTimeout())
+	}
 }

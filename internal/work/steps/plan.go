@@ -12,6 +12,7 @@ import (
 	"dominion/internal/text/truncate"
 	"dominion/internal/work/callargs"
 	"dominion/internal/work/maintenance"
+	"dominion/internal/work/printed"
 	"dominion/module"
 )
 
@@ -67,6 +68,9 @@ func NewPlan(l *List, find Catalogue) *Plan {
 			own, _ := time.ParseDuration(v.Timeout) // An invalid one counts as none.
 			c.effect, c.timeout = module.Graver(c.effect, v.Effect), max(c.timeout, min(own, MaxTime))
 		}
+		if printed.IsCommand(s.Call) { // This is the meaning of a signed step without a timeout; see AddDefaults.
+			c.timeout = module.DefaultTimeout
+		}
 		guard := callargs.ReadGuard(s.Call, s.With)
 		if guard.IsGuarded() { // Its commands and actions have their own deadlines.
 			c.timeout = 0
@@ -115,7 +119,7 @@ func (p *Plan) checkStep(i int) (key string, err error) {
 	case s.RetryMs > 0 && c.effect != module.Read:
 		return "retry", fmt.Errorf("only a read-only method can be retried, and %s may change something", s.Call)
 	case s.Call == MethodReboot && string(membersOf(s.With)["wait"]) != "true":
-		return "with", errors.New("a reboot step requires the argument wait: true")
+		return "with", errors.New("a reboot step always waits for the machine; omit wait, or set it to true")
 	case s.Call == MethodReboot && s.Until != "":
 		return "until", errors.New("not supported in a reboot step; check the machine in a separate step after the " +
 			"reboot")
@@ -192,4 +196,24 @@ func (p *Plan) Line(salt []byte) string {
 			lines[i] = truncate.Marked(lines[i], most)
 		}
 	}
+}
+
+// AddDefaults writes into a new step the defaults that a client signs.
+func (s *Step) AddDefaults() {
+	if printed.IsCommand(s.Call) && s.TimeoutMs == 0 {
+		s.TimeoutMs = callargs.LongTimeout.Milliseconds()
+	}
+	if s.Call == MethodReboot {
+		s.With = callargs.Imply(s.With, "wait")
+	}
+}
+
+// OnlyRemovesAccess reports whether each step that a maintenance would stop takes somebody's access away.
+func (p *Plan) OnlyRemovesAccess() bool {
+	for i, s := range p.Steps {
+		if maintenance.Stops(s.Call, p.calls[i].effect == module.Read) && !maintenance.RemovesAccess(s.Call, s.With) {
+			return false
+		}
+	}
+	return p.Yielding != ""
 }

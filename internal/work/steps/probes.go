@@ -1,5 +1,9 @@
 package steps
 
+import (
+	"strings"
+)
+
 // probes has the methods that answer yes or no, with the condition for yes.
 var probes = map[string]string{
 	"agent.check_connection": "result.reached",
@@ -36,4 +40,15 @@ func (p *Plan) isReadLater(i int) bool {
 		}
 	}
 	return false
+}
+
+// IsNegative reports whether an output is that of a probe, and says no.
+func IsNegative(method string, output []byte) bool {
+	condition, isProbe := probes[method]
+	if !isProbe {
+		return false
+	}
+	field, _, _ := strings.Cut(strings.TrimPrefix(condition, "result."), " ")
+	value := string(membersOf(output)[field])
+	return value == "false" || value == "0"
 }

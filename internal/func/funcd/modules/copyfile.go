@@ -113,7 +113,7 @@ func appendFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	if _, err := os.Stat(name); err != nil { // Func does not create the file.
 		return failureValue(env, call.Errorf(call.Failed, "%v", err), -1)
 	}
-	err := env.Call(ctx, "file.append", map[string]any{"path": name, "content": module.Bytes(a.Bytes(1))}, nil)
+	err := env.Call(ctx, "file.append", map[string]any{"path": name, "exact": true, "content": module.Bytes(a.Bytes(1))}, nil)
 	if err != nil {
 		return failureValue(env, err, -1)
 	}

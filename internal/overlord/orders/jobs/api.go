@@ -393,6 +393,7 @@ func (jm *Manager) Jobs(ctx context.Context, r *apipb.JobsRequest) (*apipb.JobsR
 			return nil, err
 		}
 		out.Jobs[0].Groups = uint64(n)
+		out.Jobs[0].Login = jm.readLogin(ctx, rows[0])
 		if run := jm.Table.job(rows[0].ID); run != nil {
 			out.Jobs[0].Held = run.held()
 		}

@@ -359,7 +359,8 @@ func (jm *Manager) begin(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 	c := caller.From(ctx)
 	return jm.Start(ctx, p, live, &auditpb.Record{
 		Statement: p.Evidence,
-		Actor:     c.Actor(), Action: "order", Subject: p.ID.String(), Detail: audit.OrderDetail(p.Order.Method, c.Address),
+		Actor:     c.Actor(), Action: "order", Subject: p.ID.String(),
+		Detail: audit.OrderDetail(audit.AddLogin(p.Order.Method, c.Login), c.Address),
 		Order: &auditpb.Order{
 			Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert,
 			Names: p.Folded(), Unknown: target.Fold(p.Unknown),

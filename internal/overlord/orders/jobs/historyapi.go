@@ -15,6 +15,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/overlord/orders/files"
+	"dominion/internal/overlord/shared/caller"
 	"dominion/internal/overlord/shared/statedir"
 	"dominion/internal/store"
 	"dominion/internal/trust/policy"
@@ -60,6 +61,16 @@ func (jm *Manager) Redact(ctx context.Context, r *apipb.RedactRequest) (*apipb.R
 		out.NotReached = append(out.NotReached, err.Error())
 	}
 	return out, nil
+}
+
+// readLogin returns Job.login.
+func (jm *Manager) readLogin(ctx context.Context, j store.Job) string {
+	if j.Operator != caller.Root {
+		return ""
+	}
+	row, _ := jm.Storage.DB.Record(ctx, j.Record) // A record that was pruned has no login.
+	record, _ := audit.Decode(row.Leaf)
+	return audit.FindLogin(record)
 }
 
 // describeOtherRuns says how to redact the whole schedule of a run.

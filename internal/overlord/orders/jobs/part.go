@@ -38,6 +38,7 @@ func (jm *Manager) Part() core.Part {
 		FromParent: []session.Route{
 			core.AnswerParent(session.MethodLate, jm.LateForParent),
 			core.AnswerParent(session.MethodOutputs, jm.OutputsForParent),
+			core.AnswerParent(session.MethodPageBelow, jm.answerPageBelow),
 			core.AnswerParent(session.MethodStop, jm.answerStop),
 		},
 		Mount: func(mux *http.ServeMux, options connect.HandlerOption) {

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/wire/session"
 )
 
-func printed(text string) session.RecentOutput {
+func newRecent(text string) session.RecentOutput {
 	return session.RecentOutput{Data: [2][]byte{[]byte(text)}}
 }
 
@@ -29,9 +29,9 @@ func TestRecentOutputSaysWhyAMachineShowsNone(t *testing.T) {
 			rack.says(session.MethodOutputs, below)
 			g.wantEvents(req, slices.Concat([]string{"accepted"}, want, []string{"progress"})...)
 		}
-		both(printed("one"), session.OutputsResult{"m1": printed("forged"), "m2": printed("two")},
+		both(newRecent("one"), session.OutputsResult{"m1": newRecent("forged"), "m2": newRecent("two")},
 			"recent m1 one", "recent m2 two")
-		long := printed(strings.Repeat("x", recentFirst+1))
+		long := newRecent(strings.Repeat("x", recentFirst+1))
 		both(long, session.OutputsResult{"m2": long}, "recent m[1,2] the response is too long")
 		both(call.Errorf(call.Failed, "no output"), nil,
 			"recent m2 overlord/rack1 is not responding", "recent m1 the agent is not responding")
@@ -39,7 +39,7 @@ func TestRecentOutputSaysWhyAMachineShowsNone(t *testing.T) {
 		both(nil, session.OutputsResult{}, "recent m1 the agent is offline")
 		g.redact(id)
 		rack.forget()
-		both(nil, session.OutputsResult{"m2": printed("secret")}, "recent m[1,2] the job has been redacted")
+		both(nil, session.OutputsResult{"m2": newRecent("secret")}, "recent m[1,2] the job has been redacted")
 		rack.want()
 	})
 }
@@ -47,7 +47,7 @@ func TestRecentOutputSaysWhyAMachineShowsNone(t *testing.T) {
 func TestOnlyRunningCommandsAreAskedForOutput(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		m1 := g.connect("m1")
-		m1.says(session.MethodOutput, printed("one"))
+		m1.says(session.MethodOutput, newRecent("one"))
 		for _, o := range []order{
 			{to: "m1"}, {to: "m1", method: "command.run", in: time.Minute}, {to: "m2", method: "command.run"},
 		} {
@@ -58,7 +58,7 @@ func TestOnlyRunningCommandsAreAskedForOutput(t *testing.T) {
 
 		r := g.start(order{to: "m1", method: "command.run"})
 		req := &apipb.WatchRequest{Job: r.Run.Plan.ID.String(), Recent: true}
-		for _, answer := range []any{printed("one"), call.Errorf(call.Busy, "later")} {
+		for _, answer := range []any{newRecent("one"), call.Errorf(call.Busy, "later")} {
 			for _, req.Now = range []bool{true, false} {
 				m1.says(session.MethodOutput, answer)
 				w := watcher{failAt: "recent"}
@@ -67,9 +67,9 @@ func TestOnlyRunningCommandsAreAskedForOutput(t *testing.T) {
 				}
 			}
 		}
-		m1.says(session.MethodOutput, printed("one"))
+		m1.says(session.MethodOutput, newRecent("one"))
 		time.AfterFunc(700*time.Millisecond, func() {
-			m1.says(session.MethodOutput, session.RecentOutput{Data: printed("two").Data, At: session.Offsets{3}})
+			m1.says(session.MethodOutput, session.RecentOutput{Data: newRecent("two").Data, At: session.Offsets{3}})
 		})
 		time.AfterFunc(1700*time.Millisecond, func() { r.Run.End("m1", call.Result{}) })
 		var w watcher
@@ -102,7 +102,7 @@ func TestRoundOfRecentOutputCanEndBetweenPages(t *testing.T) {
 func TestParentGetsRecentOutputOnlyOfItsOwnJobs(t *testing.T) {
 	onRig(t, func(t *testing.T, g *rig) {
 		for _, name := range []string{"m1", "m2"} {
-			g.connect(name).says(session.MethodOutput, printed(name))
+			g.connect(name).says(session.MethodOutput, newRecent(name))
 		}
 		args := session.OutputsArgs{Machines: map[string]session.Offsets{"m1": {}, "m2": {}}, Limit: 100}
 		for fromParent, want := range map[bool]int{true: 1, false: 0} {

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -27,6 +26,7 @@ type comparison struct {
 	gains, loses []string
 	undecided    []string // undecided lack facts, or are below a sub-overlord that does not answer.
 	problem      string   // problem says why the target cannot be resolved.
+	isResolved   bool     // isResolved reports whether gains and loses are known.
 
 	number    int       // number is that of the plan when the comparison began.
 	at        time.Time // at is when it began.
@@ -85,10 +85,9 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 
 	today := nameset.Sort(slices.Concat(unfold(found.GetNames()), unfold(found.GetUnknown())))
 	unanswered := nameset.Intersect(unfold(found.GetUnknown()), unfold(found.GetUnjudged()))
-	undecided := slices.Concat(unfold(found.GetConflicts()), unanswered)
-	if !strings.Contains(doc.Typed.Where, "labels") { // Missing facts may yet arrive, but a missing label is an answer.
-		undecided = append(undecided, unfold(found.GetUnjudged())...)
-	}
+	// Missing facts may yet arrive, but a missing label is an answer.
+	lacking := nameset.Subtract(unfold(found.GetUnjudged()), unfold(found.GetUnlabelled()))
+	undecided := slices.Concat(unfold(found.GetConflicts()), unanswered, lacking)
 	next.notBefore = next.at.Add(compareShare * min(time.Since(next.at), compareEvery))
 
 	p := k.readPlan()
@@ -109,14 +108,45 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 			continue
 		}
 		if err == nil {
+			own.isResolved = true
 			signed := unfold(e.Target)
 			own.gains = p.updateDifference(last.gains, nameset.Subtract(today, signed), next.undecided)
-			own.loses = p.updateDifference(last.loses, nameset.Subtract(signed, today), next.undecided)
+			own.loses = p.updateDifference(unfold(p.findDeparted(e)), nameset.Subtract(signed, today), next.undecided)
 		}
 		e.comparison.Store(&own)
 	}
 	k.mu.Unlock()
+	k.pauseDeparted()
 	k.publishNotices()
+}
+
+// findDeparted returns Departed of a version, of which e may be an older copy.
+func (p *plan) findDeparted(e *entry) string {
+	if at := slices.IndexFunc(p.entries, func(own *entry) bool { return own.ID == e.ID }); at >= 0 {
+		return p.entries[at].Departed
+	}
+	return e.Departed
+}
+
+// pauseDeparted takes each schedule from the machines that have left its typed target, and gives it back to those that
+// have returned. A comparison that has failed proves neither.
+func (k *Keeper) pauseDeparted() {
+	hasNews := func(e *entry) bool {
+		c := e.comparison.Load()
+		return c.isResolved && fold(c.loses) != e.Departed
+	}
+	if !slices.ContainsFunc(k.plan.Load().entries, hasNews) {
+		return
+	}
+
+	k.change(func(d *draft) {
+		for _, e := range d.entries {
+			if hasNews(e) {
+				e.Departed = fold(e.comparison.Load().loses)
+			}
+		}
+	})
+	k.saveStops()
 }
 
 // updateDifference keeps the last answer for undecided machines, and leaves out the names that no machine has.

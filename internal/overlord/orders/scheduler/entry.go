@@ -70,6 +70,9 @@ type state struct {
 	// ReplacedIn is the state that a new signature has ended, if that was revoked or restored.
 	ReplacedIn string `json:"replaced_in,omitempty"`
 
+	// Departed has the signed machines that no longer match the typed target. The schedule is paused on them.
+	Departed string `json:"departed,omitempty"`
+
 	// Cleared are the machines on which the rights have allowed it at some time during the present hold.
 	Cleared string `json:"cleared,omitempty"`
 

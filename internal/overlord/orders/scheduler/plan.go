@@ -59,6 +59,7 @@ type placement struct {
 	allowed, denied []string            // allowed and denied are together all machines of the target.
 	unable          map[string][]string // unable has the machines that do not run the version, by the reason.
 	cloned          []string            // cloned has the machines that are denied only because they are cloned.
+	departed        []string            // departed has those that are denied only because they have left the target.
 	pausedOn        []string            // pausedOn has the machines that would be allowed if it were not paused.
 	isDenied        bool                // isDenied reports whether the signer has lost the right on all its machines.
 	isBlocked       bool                // isBlocked reports whether that or the roster stops it on all its machines.
@@ -131,6 +132,7 @@ func (p *plan) placeEntry(e *entry) {
 	}
 	if e.State != active {
 		e.allowed, e.cloned, e.unable, e.isBlocked = nil, nil, nil, false
+		e.departed = nil
 		e.isDenied = false
 	}
 }
@@ -139,6 +141,7 @@ func (p *plan) placeEntry(e *entry) {
 func (p *plan) judgeEntry(e *entry, machines []string) {
 	e.denied = unfold(findGrant(p.above, e.ID).Denied)
 	machines = nameset.Subtract(machines, e.denied)
+	e.departed = nameset.Intersect(unfold(e.Departed), machines)
 	w := &recheck.Work{Kind: recheck.Schedule, Operator: e.Operator(), Signer: e.Signer.Leaf, Machines: machines}
 	w.Claim, w.Signed, w.Listed = e.Claim, e.signedAt(), e.listLiteralNames()
 	if e.Operator() != caller.Root || !p.isTop {
@@ -162,6 +165,8 @@ func (p *plan) judgeEntry(e *entry, machines []string) {
 	}
 
 	slices.Sort(e.denied)
+	e.departed = nameset.Subtract(e.departed, e.denied)
+	e.denied = nameset.Sort(append(e.denied, e.departed...))
 	e.cloned = nameset.Subtract(nameset.Intersect(p.Cloned, machines), e.denied)
 	if len(e.cloned) > 0 {
 		e.unable[whyCloned], e.denied = slices.Clone(e.cloned), append(e.denied, e.cloned...)

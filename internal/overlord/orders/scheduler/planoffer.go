@@ -86,7 +86,7 @@ func (p *plan) addWithdrawal(offer *schedules.Offer, e *entry, machines []string
 	switch {
 	case e.Halted:
 		offer.Halt = append(offer.Halt, e.ID)
-	case nameset.Intersect(machines, e.cloned) != nil:
+	case nameset.Intersect(machines, e.cloned) != nil, nameset.Intersect(machines, e.departed) != nil:
 		offer.Finish = append(offer.Finish, e.ID)
 	case e.State == active, e.State == lapsed, e.State == withdrawn, p.isLeftAlone(e), !e.mayBeRunning(now):
 	case e.State == revoked, e.ReplacedIn == revoked:

@@ -74,7 +74,7 @@ func (ac *Control) callerOf(r *http.Request) (caller.Caller, error) {
 			return caller.Caller{}, call.Errorf(call.Denied, "only root may use the socket")
 		}
 		id := pki.Identity{Role: pki.Operator, Name: caller.Root}
-		return caller.Caller{Identity: id, Local: true, Cert: ac.Keys.Operator.Load()}, nil
+		return caller.Caller{Identity: id, Local: true, Login: l.Login, Cert: ac.Keys.Operator.Load()}, nil
 	}
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 		return caller.Caller{}, call.Errorf(call.Denied, "an operator's certificate is needed; get one with: "+

@@ -33,7 +33,7 @@ var decisions = []struct {
 	// Their handlers work within caller.ViewOf, or narrowAnswer cuts their answers to it.
 	{routes: `FleetService/Status FleetService/Resolve FleetService/Minions FleetService/Modules FleetService/Ping
 		FleetService/Watch FleetService/Jobs FleetService/Groups HistoryService/LateResults MapService/Map
-		HistoryService/Recheck PreviewService/PreviewStages
+		HistoryService/ReadOutput HistoryService/Recheck PreviewService/PreviewStages
 		TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping InventoryService/Inventory
 		InventoryService/Changes EventService/Events RuleService/Rules LabelService/Labels AccessService/CheckPolicy
 		MaintenanceService/ListMaintenance ScheduleService/ListSchedules ScheduleService/SetSchedule

@@ -43,7 +43,7 @@ func (a *API) Resolve(ctx context.Context, r *apipb.ResolveRequest) (*apipb.Reso
 	if call.CheckMethod(r.Method) == nil {
 		out.Modules, _ = a.Jobs.Methods.Modules(r.Method) // on an error the client calls Modules, which reports it
 		out.Delegate = a.Reporter.DelegatesByDefault(caller.Header(ctx))
-		out.WaitingJobs = a.Jobs.DescribeWaiting(ctx, r.Method, out.Names)
+		a.Jobs.AddWaiting(ctx, r.Method, out)
 	}
 	return out, nil
 }

@@ -25,6 +25,7 @@ type Caller struct {
 	Cert         *x509.Certificate
 	Root         *x509.Certificate // the signer of Cert; nil on the socket
 	Address      string            // the IP address that the request came from; empty on the socket
+	Login        string            // Login is serving.LocalConn.Login.
 	// Rights has the policy in force, which may change during a long request. It is nil on the socket.
 	Rights interface{ Policy() *policy.Policy }
 }
@@ -79,7 +80,8 @@ func (c Caller) MayUse(path string) error {
 		"FleetService/Watch", "FleetService/Jobs", "FleetService/Cancel", "HistoryService/LateResults", "AdminService/RenewOperator",
 		"WatcherService/Heartbeat", "AccessService/ShowPolicy", "RosterService/ReadRoster", "RosterService/RosterStates",
 		"RosterService/AskApproval", "RosterService/ListRequests", "RosterService/AnswerRequest",
-		"AccessService/CheckPolicy", "HistoryService/Recheck", "PreviewService/PreviewStages":
+		"AccessService/CheckPolicy", "HistoryService/Recheck", "PreviewService/PreviewStages",
+		"HistoryService/ReadOutput":
 		return nil
 	}
 	if strings.HasPrefix(path, serving.PathFiles) && (method == callargs.MethodPut || method == callargs.MethodScript || method == upgrade.MethodUpgrade) {

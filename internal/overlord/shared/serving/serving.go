@@ -6,9 +6,12 @@ import (
 	"errors"
 	"log"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"net/netip"
+	"os/user"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,7 +29,11 @@ type ConnKey struct{}
 type NetConnKey struct{}
 
 // LocalConn marks requests that came over the socket.
-type LocalConn struct{ UID uint32 }
+type LocalConn struct {
+	UID uint32
+	// Login names the account that has become UID, as with sudo, or is empty. It is a record, and gives no right.
+	Login string
+}
 
 // ConnContext is the http.Server.ConnContext hook. It stores the connection, or the socket peer's UID.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
@@ -41,12 +48,27 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	if err != nil {
 		return ctx
 	}
-	var uid uint32
+	var peer LocalConn
 	var credErr error
-	if err := raw.Control(func(fd uintptr) { uid, credErr = linux.PeerUID(int(fd)) }); err != nil || credErr != nil {
+	err = raw.Control(func(fd uintptr) {
+		peer.UID, credErr = linux.PeerUID(int(fd))
+		if login, err := linux.PeerLoginUID(int(fd)); err == nil && login != peer.UID && login != math.MaxUint32 {
+			peer.Login = nameAccount(login)
+		}
+	})
+	if err != nil || credErr != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, ConnKey{}, LocalConn{UID: uid})
+	return context.WithValue(ctx, ConnKey{}, peer)
+}
+
+// nameAccount returns the name of a local account, and the number of any other.
+func nameAccount(uid uint32) string {
+	number := strconv.FormatUint(uint64(uid), 10)
+	if u, err := user.LookupId(number); err == nil {
+		return u.Username
+	}
+	return "uid " + number
 }
 
 // RefuseRequest answers with an error, in the protocol of the request.

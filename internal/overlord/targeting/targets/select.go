@@ -40,6 +40,9 @@ type Selection struct {
 	Undecided []string // Undecided has those that may match, but for which a sub-overlord's word is missing.
 	Conflicts []string // Conflicts has the matching names that machines with different keys share.
 
+	// Unlabelled has those of Unjudged that lack a label which the condition requires. That is a plain no.
+	Unlabelled []string
+
 	Silent []string // Silent has the sub-overlords that were asked in vain.
 	Advice where.Advice
 }
@@ -53,7 +56,7 @@ func (s Selection) Describe() *apipb.ResolveResponse {
 		Unknown: target.Fold(unknown), UnknownCount: uint64(len(unknown)),
 		Unjudged: target.Fold(unjudged), UnjudgedCount: uint64(len(unjudged)),
 		Conflicts: target.Fold(s.Conflicts), Silent: target.Fold(s.Silent), UsesGroups: s.UsedGroups,
-		LabelHints: s.Advice.List(), WhereMistakes: s.Advice.Mistakes,
+		LabelHints: s.Advice.List(), WhereMistakes: s.Advice.Mistakes, Unlabelled: target.Fold(s.Unlabelled),
 	}
 }
 
@@ -117,6 +120,9 @@ func (tr *Resolver) SelectIn(ctx context.Context, q query, scope Scope) (Selecti
 		out.UsedGroups = out.UsedGroups || readsAll || len(named) > 0
 		out.Advice = judged.advice
 		out.Unjudged = judged.lacking.With(out.Conflicts...).List() // No overlord judges a name in conflict.
+		out.Unlabelled = slices.DeleteFunc(slices.Clone(judged.lacking.List()), func(name string) bool {
+			return !cond.ReadsLabels() || !cond.LacksLabel(s.finder.FindLabels(name))
+		})
 		out.Conflicts = nil
 		result = result.Intersect(judged.result)
 		disputed = disputed.With(judged.disputed.List()...)

@@ -112,7 +112,7 @@ func TestEachFurtherMachineCostsTheOverlordLittle(t *testing.T) {
 func TestOrderToOneAgentAllocatesLittle(t *testing.T) {
 	f := fleettest.New(t, 1)
 	order := countAllocations(func() { orderAll(t, f.Conn, 1, client.Options{}) })
-	wantAtMost(t, "allocations of client, overlord and agent", order.objects, 1600)
+	wantAtMost(t, "allocations of client, overlord and agent", order.objects, 1620)
 	wantAtMost(t, "bytes in them", order.bytes, 140_000)
 }
 

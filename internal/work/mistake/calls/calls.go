@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"dominion/call"
 	"dominion/internal/work/mistake"
 	"dominion/internal/work/steps"
 )
@@ -34,21 +33,12 @@ func Report(ctx context.Context, method string, args []byte) {
 	}
 }
 
-// CheckStaged checks a change that runs in stages, none of which may begin while the one before is going down.
-func CheckStaged(ctx context.Context, method string, args []byte) error {
-	var reboot struct {
-		Waits bool `json:"wait"`
-	}
-	if method == steps.MethodReboot && json.Unmarshal(args, &reboot) == nil && !reboot.Waits {
-		return call.Errorf(call.Invalid, "with stages, reboot.now requires wait=true; otherwise all machines would "+
-			"go down together")
-	}
-
+// ReportStaged checks a change that runs in stages, none of which may begin while the one before is going down.
+func ReportStaged(ctx context.Context, method string, args []byte) {
 	if (&steps.Step{Call: method, With: args}).RunsReboot() {
 		mistake.Report(ctx, "this command returns before the machine restarts, so the next stage begins too early; "+
-			"call reboot.now wait=true instead")
+			"call reboot.now instead")
 	}
-	return nil
 }
 
 func reportOne(ctx context.Context, prefix, method string, args []byte) {

@@ -2,7 +2,6 @@ package calls
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
 
 	"dominion/internal/text/lazyregexp"
@@ -17,14 +16,7 @@ var (
 	unitChange = lazyregexp.New(`\bsystemctl +(?:reload|restart)\b`)
 	// agentRestart matches a command that takes the agent down.
 	agentRestart = lazyregexp.New(`\b(?:restart|stop) +dominion-minion\b`)
-	// networkChange matches the usual commands that put addresses, routes or firewall rules into force.
-	networkChange = lazyregexp.New(`\b(?:netplan apply|networkctl re|ifreload|nft -f|ip6?tables-restore|ufw reload|` +
-		`firewall-cmd --reload)`)
 )
-
-// networkUnits set a machine's addresses, routes or firewall rules.
-var networkUnits = strings.Fields(`NetworkManager firewalld ip6tables iptables netfilter-persistent network networking
-	nftables systemd-networkd ufw`)
 
 // checkGuard reports the arguments of a guarded change that guard less than they seem to.
 func (c *argumentCheck) checkGuard(args []byte) {
@@ -48,18 +40,9 @@ func (c *argumentCheck) checkGuard(args []byte) {
 	if agentRestart().MatchString(g.Apply) || runsReboot(g.Apply) {
 		c.add("apply stops the agent, which then undoes the unfinished change; restart in a separate order or step")
 	}
-	if changesNetwork(g) && !g.MustReconnect {
-		c.add("a bad network or firewall setting would cut the machine off for good; add --must-reconnect, or the " +
-			"field must_reconnect")
-	}
 }
 
 func runsReboot(line string) bool {
 	with, _ := json.Marshal(map[string]string{"script": line}) // A string always encodes.
 	return (&steps.Step{Call: "command.shell", With: with}).RunsReboot()
-}
-
-func changesNetwork(g callargs.Guard) bool {
-	isNetworkUnit := func(unit string) bool { return slices.Contains(networkUnits, strings.TrimSuffix(unit, ".service")) }
-	return networkChange().MatchString(g.Apply) || slices.ContainsFunc(slices.Concat(g.Reload, g.Restart), isNetworkUnit)
 }

@@ -28,9 +28,6 @@ func TestGuardThatGuardsLessIsAMistake(t *testing.T) {
 		`{"apply":"sysctl -p %s"}`:                      "only validate replaces %s",
 		`{"apply":"reboot"}`:                            "stops the agent",
 		`{"apply":"systemctl restart dominion-minion"}`: "stops the agent",
-		`{"reload":["nftables.service"]}`:               "--must-reconnect",
-		`{"restart":["nginx","networking"]}`:            "--must-reconnect",
-		`{"apply":"netplan apply"}`:                     "--must-reconnect",
 	} {
 		for _, method := range []string{"copy.put", "file.append", "file.replace"} {
 			texts, _ := findArgumentMistakes(method, []byte(args), isLocalFile)

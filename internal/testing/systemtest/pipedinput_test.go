@@ -12,7 +12,7 @@ import (
 	"dominion/internal/testing/fleettest/program"
 )
 
-func TestFleetInputThatWouldBeDroppedIsRefused(t *testing.T) {
+func TestFleetRedirectedInputIsSentAndThatOfALoopIsNot(t *testing.T) {
 	t.Parallel()
 	needPrograms(t, "sudo", "cron", "bash", "dash", "python3")
 	s := startSite(t, program.Today(t), 1)
@@ -21,7 +21,7 @@ func TestFleetInputThatWouldBeDroppedIsRefused(t *testing.T) {
 	order := fmt.Sprintf("%s --state %s run m01 ", s.binary, s.state)
 	conf := s.write("conf", "old\n")
 	expand := strings.NewReplacer(
-		"MARK", order+"-- touch "+s.dir+"/ran", "TEE", order+"-- tee "+conf, "ECHO", order+"-- echo ran", "ORDER", order,
+		"COUNT", order+"-- wc -l", "MARK", order+"-- touch "+s.dir+"/ran", "TEE", order+"-- tee "+conf, "ECHO", order+"-- echo ran", "ORDER", order,
 	).Replace
 
 	for _, shell := range []string{"bash", "dash"} {
@@ -29,12 +29,16 @@ func TestFleetInputThatWouldBeDroppedIsRefused(t *testing.T) {
 			return s.root.shell().run("-c", `exec "$0" "$1"`, shell, s.write("line.sh", expand(line)+"\nexit $?\n"))
 		}
 		for _, line := range []string{
-			"echo new | MARK", "echo new | sudo MARK", "sleep 1 | MARK", "sleep 1 | sudo timeout 60 MARK", "true | MARK",
-			"MARK <lines", "sudo MARK <lines", "TEE <<END\nnew\nEND", "wrap() { TEE; }; sleep 1 | wrap",
-			`echo new | ssh -F ssh_config host "sleep 0.5; exec MARK"`,
+			"cat lines | COUNT", "cat lines | sudo COUNT", "(sleep 1; cat lines) | sudo timeout 60 COUNT", "COUNT <lines",
+			"sudo COUNT <lines", "COUNT <<END\none\ntwo\nEND", `ssh -F ssh_config host "sleep 0.5; exec COUNT" <lines`,
 		} {
-			run(line).exits(2).tells("--stdin -", "</dev/null")
+			run(line).exits(0).prints("m01: 2").neverTells("input")
 		}
+		for _, line := range []string{"true | MARK", "sleep 1 | TEE"} {
+			run(line).exits(2).tells("standard input is empty", "</dev/null")
+		}
+		run("wrap() { TEE; }; sleep 1 | wrap").exits(2).tells("--stdin -", "</dev/null")
+		run("head -c 500000 /dev/zero | MARK").exits(2).tells("dominion copy")
 
 		for _, line := range []string{
 			"ECHO", "echo new | ECHO </dev/null", `sleep 1 | ssh -F ssh_config host "ECHO"`,
