@@ -2,6 +2,6 @@
 # drain and undrain are your programs that tell the load balancer.
 - {run: [/usr/local/bin/drain]}
 - {id: up, call: package.upgrade, with: {security: true}}
-- {call: reboot.now, with: {if_wanted: true, wait: true}}
+- {call: reboot.now, with: {if_wanted: true}}
 - {call: network.check, with: {host: localhost, port: 443}, until: result.reached, retry: 2m}
 - {run: [/usr/local/bin/undrain], always: true}

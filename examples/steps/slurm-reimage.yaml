@@ -9,4 +9,4 @@
     fi
 - run: until sinfo -hN -n "$(hostname -s)" -o %T | grep -qE '^(drained|down)'; do sleep 30; done
   timeout: 12h
-- {call: reboot.now, with: {wait: true}}
+- {call: reboot.now}
