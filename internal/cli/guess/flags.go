@@ -49,7 +49,7 @@ var flags = []struct {
 	{"--out --format --outputter", FlagAdvice{Flag: "output"}},
 	{"-m -a --module-name --args", FlagAdvice{
 		"shell",
-		"put the command after --, as in: dominion run '*' --shell -- 'df -h | tail -1'",
+		"put the command after --, as in: dominion run '*' -- 'df -h | tail -1'",
 	}},
 	{"--become --sudo -K --ask-become-pass", FlagAdvice{"user", runsAsRoot}},
 	{"-b", FlagAdvice{"fold", "commands run as root by default; to run in stages, use --batch N; to group identical " +

@@ -144,7 +144,7 @@ func (f *runFlags) register(cmd *cobra.Command, flags *jobview.JobFlags, how *jo
 	how.Stages.Register(cmd)
 	f.view.Register(cmd)
 	fl := cmd.Flags()
-	fl.StringVar(&f.process.Dir, "dir", "", "run in the working directory `DIR` (default /)")
+	fl.StringVar(&f.process.Dir, "dir", "", "run in the working directory `DIR` (default: the user's home)")
 	fl.StringVar(&f.process.User, "user", "", "run as `USER`, a name or uid (default: the agent's user)")
 	fl.BoolVar(&f.login, "login", false,
 		"apply the user's limits and /etc/environment, as ssh does; this is always done with -t")

@@ -100,7 +100,7 @@ func (a *app) scheduleSetCmd() *cobra.Command {
 		"stop the command or method after `DURATION` (default: 1h for a command, or the method's own timeout)")
 	f.command.shell.register(fl, "")
 	fl.StringVar(&f.command.process.User, "user", "", "run the command as `USER` (default: the agent's user)")
-	fl.StringVar(&f.command.process.Dir, "dir", "", "run the command in the working directory `DIR` (default /)")
+	fl.StringVar(&f.command.process.Dir, "dir", "", "run the command in the directory `DIR` (default: the user's home)")
 	fl.StringArrayVar(&f.command.process.Env, "env", nil,
 		"set the variable `KEY=VALUE`; KEY alone passes its value from your environment; may be repeated")
 	fl.BoolVar(&f.command.login, "login", false, "apply the user's limits and /etc/environment; cron does too")

@@ -16,31 +16,20 @@ import (
 	"dominion/module"
 )
 
-// ForTerminal prepares a program as run does with login. Without argv, the program is the user's login shell,
-// and the default directory is the user's home.
+// ForTerminal prepares a program as run does with login. Without argv, the program is the user's login shell.
 func ForTerminal(ctx context.Context, env *module.Env, argv []string, opt callargs.Options) (process.Command, error) {
+	opt.Login = true
+	if len(argv) > 0 {
+		return prepare(ctx, env, argv, opt)
+	}
+
 	who, err := findAccount(ctx, opt.User)
 	if err != nil {
 		return process.Command{}, err
 	}
-	opt.Login = true
-	if len(argv) > 0 {
-		opt.Dir = cmp.Or(opt.Dir, "/")
-		return prepare(ctx, env, argv, opt)
-	}
 	shell := loginShell(ctx, who.name)
-	var homeless error
-	if opt.Dir == "" {
-		opt.Dir = who.home
-		if homeless = who.withRights(func() error { return directory(who.home) }); homeless != nil {
-			opt.Dir = "/"
-		}
-	}
 	c, err := prepare(ctx, env, []string{shell}, opt)
 	c.Args = []string{"-" + filepath.Base(shell)} // the dash makes it a login shell
-	if err == nil && homeless != nil {
-		c.Login.Warning = call.DetailOf(homeless) + "; the shell starts in /"
-	}
 	return c, err
 }
 

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"strings"
@@ -73,17 +74,25 @@ func prepare(ctx context.Context, env *module.Env, argv []string, opt callargs.O
 		return process.Command{}, err
 	}
 	var file string
+	dir := cmp.Or(opt.Dir, who.home, "/")
 	err = who.withRights(func() (err error) {
-		if err = directory(opt.Dir); err == nil {
-			file, err = lookPath(argv[0], opt.Dir, path)
+		if err = directory(dir); err != nil && opt.Dir != "" {
+			return err
 		}
+		if err != nil {
+			dir = "/"
+			if settings != nil {
+				settings.Warning = call.DetailOf(err) + "; the program starts in /"
+			}
+		}
+		file, err = lookPath(argv[0], dir, path)
 		return err
 	})
 	if err != nil {
 		return process.Command{}, err
 	}
 	return process.Command{
-		Path: file, Args: argv, Env: vars, Dir: opt.Dir, Credential: who.credential, Stdin: opt.Stdin, Login: settings,
+		Path: file, Args: argv, Env: vars, Dir: dir, Credential: who.credential, Stdin: opt.Stdin, Login: settings,
 		Stdout: env.Stdout, Stderr: env.Stderr, KeepStdout: keepStdout, KeepStderr: keepStderr, Job: env.Job, DiscardLater: true,
 	}, nil
 }

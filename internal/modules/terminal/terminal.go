@@ -18,7 +18,7 @@ import (
 type OpenIn struct {
 	Argv   []string          `json:"argv" doc:"the program and its arguments; default: the user's login shell" max:"8192"`
 	User   string            `json:"user" doc:"user to run as, by name or number; default: the agent's user" max:"256"`
-	Dir    string            `json:"dir" doc:"working directory; the default is the user's home directory for a login shell, and / for other programs" pattern:"/.*" max:"4095"`
+	Dir    string            `json:"dir" doc:"working directory; the default is the user's home, or / if that cannot be entered" pattern:"/.*" max:"4095"`
 	Env    map[string]string `json:"env" doc:"environment variables, as for command.run" max:"1024" secret:"true"`
 	Term   string            `json:"term" doc:"the value of TERM" default:"dumb" pattern:"[A-Za-z0-9._+-]+" max:"128"`
 	Record bool              `json:"record" doc:"record the output, unless the machine forbids it"`

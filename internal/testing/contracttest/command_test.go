@@ -93,6 +93,18 @@ func commandTable() table {
 				witness: `prints 'nobody nogroup 644' stat -c '%U %G %a' f`,
 			},
 			{
+				name:    "a command starts in the user's home",
+				call:    `command.shell 'touch made' user=ann`,
+				want:    action,
+				witness: `test -f ~ann/made`,
+			},
+			{
+				name:    "a user without a home starts in /",
+				call:    `command.shell 'test $PWD = /' user=nobody`,
+				want:    action,
+				witness: `test ! -e ~nobody`,
+			},
+			{
 				name:    "the limits of a login",
 				given:   `echo 'ann - nofile 321' >/etc/security/limits.d/row.conf`,
 				call:    `command.shell 'ulimit -n >f' user=ann login=true dir=$PWD`,

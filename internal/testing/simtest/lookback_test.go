@@ -210,11 +210,11 @@ func TestChangeWithoutAReachableCanaryStops(t *testing.T) {
 	})
 }
 
-func TestStagedRebootMustWait(t *testing.T) {
+func TestStagedRebootWaits(t *testing.T) {
 	simulate(t, func(_ *testing.T, s *site) {
 		s.start(2)
-		s.away("off") // So nothing restarts this computer.
-		s.root.ends(3, "call off reboot.now --batch 1")
+		s.away("m03") // So nothing restarts this computer.
+		s.root.ends(3, "call m03 reboot.now --batch 1")
 		s.root.do("job show " + s.findNewestJob()).prints("wait=true")
 		s.root.ends(2, "run m* --batch 1 -- /nonexistent/reboot").tells("call reboot.now instead")
 	})
@@ -229,7 +229,7 @@ func TestProbeFailsItsStepUnlessALaterConditionReadsIt(t *testing.T) {
 		s.root.do("steps " + plain + " m01")
 
 		machine.Host.Cut(memnet.Firewall)
-		s.root.do("call m01 agent.check_connection").prints("reached: false")
+		s.root.ends(3, "call m01 agent.check_connection").prints("reached: false")
 		s.root.ends(3, "steps "+plain+" m01").tells("step 1", "result.reached is false")
 		s.root.do("steps " + read + " m01").prints("skipped")
 	})

@@ -40,8 +40,8 @@ func TestFleetPathsAreCheckedAsTheUser(t *testing.T) {
 		return s.root.run(append([]string{"run", "m01", "--user", "ann"}, args...)...)
 	}
 	asAnn("--dir", "/run/nfs/ann", "--", "bin/job").exits(0).prints("job in /run/nfs/ann")
-	asAnn("--env", "PATH=/run/bin:/run/nfs/ann/bin", "--", "job").exits(0).prints("job in /")
-	asAnn("-t", "--", "/run/nfs/ann/bin/job").exits(0).prints("job in /")
+	asAnn("--env", "PATH=/run/bin:/run/nfs/ann/bin", "--", "job").exits(0).prints("job in /run/nfs/ann")
+	asAnn("-t", "--", "/run/nfs/ann/bin/job").exits(0).prints("job in /run/nfs/ann")
 	asAnn("--dir", "/run/closed", "--", "true").exits(3).tells("working directory: /run/closed: permission denied")
 	asAnn("--", "/run/nfs/ann/nosuch").exits(3).tells("no such file")
 	s.root.shell().run("-c", "echo bin/job | dominion shell m01 --user ann").exits(0).prints("job in /run/nfs/ann")

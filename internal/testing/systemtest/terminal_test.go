@@ -143,7 +143,7 @@ func testShell(t *testing.T, binary string) {
 
 func testRunOnTerminal(t *testing.T, binary string) {
 	s := startSite(t, binary, 2)
-	s.root.run("run", "-t", "m01", "--shell", "--env", "A=b", "--", "test -t 0 && echo $A $PWD; exit 9").exits(9).prints("b /\r\n")
+	s.root.run("run", "-t", "m01", "--shell", "--env", "A=b", "--", "test -t 0 -a $PWD = ~ && echo $A; exit 9").exits(9).prints("b\r\n")
 	s.root.run("run", "-t", "m01", "--shell", "--", "kill -TERM $$").exits(143)
 	s.root.run("run", "-t", "m01", "--", "seq", "50000").exits(0).prints("\r\n50000\r\n")
 	s.root.shell().run("-c", "echo 'echo $((6*7))' | dominion shell m01 --env HOME").exits(0).prints("42")

@@ -21,7 +21,7 @@ const MaxScript = 16 << 20
 // Options are the inputs that command.run, command.shell and command.script share.
 type Options struct {
 	Env   map[string]string `json:"env" doc:"environment variables, added to PATH, HOME, USER, LOGNAME, LANG and DOMINION_MACHINE" max:"1024" secret:"true"`
-	Dir   string            `json:"dir" doc:"working directory" default:"/" pattern:"/.*" max:"4095"`
+	Dir   string            `json:"dir" doc:"working directory; the default is the user's home, or / if that cannot be entered" pattern:"/.*" max:"4095"`
 	User  string            `json:"user" doc:"user to run as, by name or uid; default: the agent's user" max:"256"`
 	Stdin module.Bytes      `json:"stdin" doc:"the program's standard input" secret:"true"`
 	Login bool              `json:"login" doc:"apply the user's limits and /etc/environment, as a login does"`

@@ -38,7 +38,7 @@ func command() funcd.Module {
 func runCommand(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
 	out := ended{Exit: -1}
-	err := env.Call(ctx, "command.shell", map[string]any{"script": a.Text(0, ""), "env": a.Map(1)}, &out)
+	err := env.Call(ctx, "command.shell", map[string]any{"script": a.Text(0, ""), "env": a.Map(1), "dir": "/"}, &out)
 	if out.Exit < 0 || err != nil && ctx.Err() != nil { // it did not exit by itself
 		return nil, err
 	}
