@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"dominion/blob"
@@ -85,7 +86,8 @@ func (c *Change) validateEach(ctx context.Context) error {
 
 	for _, file := range c.checked {
 		validate := func(standIn string) error {
-			err := c.runCommand(ctx, "validate of "+rawText(file).String(), fillIn(c.guard.Validate, standIn))
+			line := fillIn(c.guard.Validate, addUnitName(c.guard.Validate, standIn, file))
+			err := c.runCommand(ctx, "validate of "+rawText(file).String(), line)
 			c.out.Log = strings.ReplaceAll(c.out.Log, standIn, rawText(file).String()) // Equal results are folded.
 			return err
 		}
@@ -100,6 +102,17 @@ func (c *Change) validateEach(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// addUnitName tells systemd-analyze the real name of a unit whose name has a meaning. That needs systemd 250; without
+// it, such a stand-in never passes.
+func addUnitName(line, standIn, file string) string {
+	suffixes := []string{".automount", ".mount", ".path", ".socket", ".swap", ".timer"}
+	isNameChecked := slices.Contains(suffixes, path.Ext(file))
+	if standIn == file || !isNameChecked || !strings.Contains(line, "systemd-analyze") {
+		return standIn
+	}
+	return standIn + ":" + path.Base(file)
 }
 
 // withDraft passes the path of a file with the new content to use. That lies beside the destination, where relative

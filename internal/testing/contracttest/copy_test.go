@@ -47,6 +47,13 @@ func copyRows() []row {
 			witness: `cmp source f`,
 		},
 		{
+			name:    "a mount unit that systemd validates",
+			given:   `printf '[Mount]\nWhat=tmpfs\nWhere=/srv/x\nType=tmpfs\n' >source`,
+			method:  "copy.put",
+			line:    `dominion copy "$@" source m1:/opt/row/srv-x.mount --validate 'systemd-analyze verify %s'`,
+			witness: `cmp source srv-x.mount`,
+		},
+		{
 			name:    "only owner and mode differ",
 			given:   `echo new | tee source >f`,
 			method:  "copy.put",
