@@ -97,8 +97,6 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 	next.undecided = nameset.Sort(undecided)
 	if err != nil {
 		next.problem = truncate.Line(call.DetailOf(err), maxWhy)
-	} else if len(today)+len(undecided) == 0 {
-		next.problem = "it matches no machine"
 	}
 
 	k.mu.Lock()
