@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
-	"dominion/internal/text/shellword"
 	"dominion/internal/work/mistake"
 )
 
@@ -36,21 +35,13 @@ func (a *app) chooseShell(ctx context.Context, cmd *cobra.Command, shell *shellF
 	if slices.Contains(command, ";") { // Programs such as nft take it as a word of their own.
 		problem += "; if that is right, add --force before the --"
 	}
-	return cli.Usagef("without a shell, %s; nothing was run; for a shell, use: %s", problem,
-		a.correctLine(command, joinForShell(command)))
-}
-
-// joinForShell joins words as ssh does, but a word that the user had to quote for its blanks stays one word.
-func joinForShell(words []string) string {
-	words = slices.Clone(words)
-	for i, word := range words {
-		isRedirection := strings.HasPrefix(strings.TrimLeft(word, "12&"), ">")
-		isSplit := word == "" || strings.ContainsAny(word, " \t\n'\"\\")
-		if i > 0 && isSplit && !isRedirection {
-			words[i] = shellword.Quote(word)
-		}
+	script, isClear := mistake.JoinForShell(command)
+	if !isClear {
+		return cli.Usagef("without a shell, %s; nothing was run; for a shell, put the whole command into one pair of "+
+			"quotes, as that shell should read it", problem)
 	}
-	return strings.Join(words, " ")
+	return cli.Usagef("without a shell, %s; nothing was run; for a shell, use: %s", problem,
+		a.correctLine(command, script))
 }
 
 // correctLine returns the typed command line with a script in place of its remote command.

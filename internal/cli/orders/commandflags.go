@@ -43,9 +43,9 @@ func (a *app) checkCommandFlags(ctx context.Context, cmd *cobra.Command, first i
 		if flag.Name == "force" { // It would also override the refusal.
 			return cli.Usagef("--force may be meant for the remote command; put -- before the command")
 		}
-		if !isOneWord && slices.Contains(strings.Fields(commonFlags), flag.Name) {
-			mistake.Report(ctx, fmt.Sprintf("%s is read as a flag of dominion, so the command runs without it; "+
-				"put -- before the command, and dominion's own flags before the --", name))
+		if !isOneWord && slices.Contains(strings.Fields(commonFlags), flag.Name) && !mistake.IsForced(ctx) {
+			return cli.Usagef("%s is read as a flag of dominion, so the command would run without it; nothing was run; "+
+				"put -- before the command, and dominion's own flags before the --", name)
 		}
 	}
 	return nil

@@ -42,7 +42,8 @@ failed if the command's exit status is not 0.
 
 A command line in one pair of quotes goes to /bin/sh, as with ssh. Several words
 are a program and its arguments, and no shell reads them. A pipe or a file on
-standard input is sent along, up to 400 KiB.
+standard input is sent along, up to 400 KiB. In a shell loop, function or
+wrapper script, that needs --stdin -.
 
 On a terminal, each line appears as soon as it is written, after the machine's
 name. If the output is not a terminal, or with --fold, the output is shown when
@@ -101,6 +102,9 @@ func (a *app) runCmd() *cobra.Command {
 		if n := cmd.ArgsLenAtDash(); n > 1 {
 			if _, err := time.ParseDuration(words[1]); err == nil {
 				return cli.Usagef("unexpected argument %q before --; for a time limit, use --timeout %[1]s", words[1])
+			}
+			if at := slices.Index(a.Words, "--shell"); at >= 0 && a.Words[at+1] == words[1] {
+				return cli.Usagef("unexpected argument %q before --; to choose a shell, use --shell=%[1]s", words[1])
 			}
 			return cli.Usagef("unexpected argument %q before --; separate multiple targets with commas", words[1])
 		} else if n == 0 {

@@ -26,11 +26,12 @@ func TestCommandLineRunsAsOverSSHOrIsCorrected(t *testing.T) {
 		s.write("b.lock", "")
 		s.root.do("run m01 --", "echo a b | wc -w").prints("m01: 2")
 		s.root.do("run m01", "cd /usr && pwd").prints("m01: /usr")
+		s.root.do("run m01", `test "$PWD" -ef "$HOME" || ! cd`)
 
 		s.root.follow(s.root.try("run m01 -- nice ls", s.path("*.lock"))).prints("a.lock", "b.lock")
 		s.root.follow(s.root.try("run m01 -- ls", s.path("{a,b}.lock"))).prints("a.lock", "b.lock")
 		s.root.follow(s.root.try("run m01 --dir /usr --", "[[ -d bin ]] && echo yes")).prints("m01: yes")
-		s.root.follow(s.root.try("run m01 echo", "a  b", "|", "wc", "-x", "low*")).prints("1", "2", "5")
+		s.root.follow(s.root.try("run m01 -x low* echo", "a  b", "|", "wc")).prints("1", "2", "5")
 		s.root.follow(s.root.try("run m01 -- X=1 printenv X").neverTells("--force")).prints("m01: 1")
 
 		s.root.ends(2, "run m01 -- echo a ; b").tells("add --force before the --")
@@ -175,6 +176,8 @@ func TestSchedulePausesOnAMachineThatHasLeftItsTarget(t *testing.T) {
 		wantRuns("after the return", true)
 		s.root.do("label remove m02 env")
 		wantRuns("without the label", false)
+		s.root.do("label set m01 env=prod").tells("wipe is paused on m[01,02]")
+		s.root.try("status").prints("paused on m[01,02]")
 	})
 }
 

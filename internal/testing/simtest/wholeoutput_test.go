@@ -47,6 +47,7 @@ func TestLongOutputIsWholeInEachFormat(t *testing.T) {
 			}
 		}
 
+		s.bubble.Pass(time.Millisecond) // Jobs of one millisecond have no order.
 		rows := decode[printedRow](s.root.do("run m01,low-1 -o jsonl --", "cat "+file+"; cat "+file+" >&2"))
 		document := s.root.do("job results -o json " + s.findNewestJob())
 		rows = append(rows, decode[struct{ Results []printedRow }](document)[0].Results...)

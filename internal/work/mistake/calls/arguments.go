@@ -101,12 +101,16 @@ func (c *argumentCheck) checkEmpty(field, effect string) {
 // checkContent reports content that was meant to name a file or a field.
 func (c *argumentCheck) checkContent(isFile func(string) bool) {
 	content := c.getText("content")
+	if c.method == "file.append" {
+		content = strings.TrimSuffix(content, "\n") // The client has added it.
+	}
+	mayBeMisnamed := c.method == "file.write" || strings.HasPrefix(content, "line=") // Lines often are KEY=VALUE.
 	if content == "-" {
 		c.add("the content is a dash, and not your standard input; use content=@-")
 	} else if m := fileReference().FindStringSubmatch(content); m != nil && (m[1] == "-" || isFile(m[1])) {
 		c.add("the content is the name of a local file, and that file is not read; " +
 			"pass content=@FILE as an argument of dominion call, or copy the file")
-	} else if m := misnamedContent().FindStringSubmatch(content); m != nil && c.method == "file.write" {
+	} else if m := misnamedContent().FindStringSubmatch(content); m != nil && mayBeMisnamed {
 		c.add(fmt.Sprintf("%s is not a field, so the text %q is written to the file too; use content=TEXT or "+
 			"content=@FILE",
 			m[1], m[1]+"="))

@@ -13,6 +13,8 @@ func TestArgumentsThatDestroyMoreAreMistakes(t *testing.T) {
 		{"file.write", `{"content": "@motd"}`, "is not read"},
 		{"file.write", `{"content": "contnet=@motd"}`, "is not read"},
 		{"file.write", `{"content": "src=motd"}`, "src is not a field"},
+		{"file.append", `{"content": "line=foo\n"}`, "line is not a field"},
+		{"file.append", `{"content": "-\n"}`, "is a dash"},
 		{"file.write", `{"content": "source=a\nport=1\n"}`, ""},
 		{"file.write", `{"content": "@admins"}`, ""},
 		{"file.write", `{"content": {"base64": "/w=="}}`, ""},

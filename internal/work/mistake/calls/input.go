@@ -10,15 +10,17 @@ import (
 
 	"dominion/internal/text/lazyregexp"
 	"dominion/internal/work/steps"
+	"dominion/module"
 )
 
 // Programs, by when they read standard input.
 const (
-	readAlways = "chpasswd sponge tee tr"
+	readAlways = "chpasswd envsubst sponge tee tr xargs"
 	// These read it unless they get a file.
-	readWithoutFile = "base64 bash bunzip2 cat gunzip gzip head patch python3 sh sort tail uniq wc xz zcat zstd"
+	readWithoutFile = "base64 bash bunzip2 bzip2 cat gunzip gzip head iptables-restore md5sum patch perl python " +
+		"python3 sh sha256sum sort tac tail uniq unxz wc xz zcat zstd"
 	// These take an expression first.
-	readAfterExpression = "awk grep jq sed"
+	readAfterExpression = "awk grep sed"
 	// These read it unless an option gives them statements.
 	readStatements = "mariadb mysql psql"
 	// These pass it on to the program among their arguments.
@@ -29,13 +31,14 @@ const (
 // programs.
 func NeedsInput(args []byte) bool {
 	var command struct {
-		Argv   []string `json:"argv"`
-		Script string   `json:"script"`
+		Argv    []string     `json:"argv"`
+		Script  string       `json:"script"`
+		Content module.Bytes `json:"content"` // Content is a script file.
 	}
 	if json.Unmarshal(args, &command) != nil {
 		return false
 	}
-	return readsInput(command.Argv) || scriptReadsInput(command.Script)
+	return readsInput(command.Argv) || scriptReadsInput(command.Script) || scriptReadsInput(string(command.Content))
 }
 
 func scriptReadsInput(script string) bool {
@@ -107,6 +110,14 @@ func readsInput(argv []string) bool {
 		return false
 	case isAmong("bash dash sh") && len(operands) > 0 && hasPrefix("-c", "-ec", "-lc"):
 		return scriptReadsInput(operands[0])
+	case program == "perl" && hasPrefix("-p", "-n", "-lp", "-ln"):
+		return len(operands) == 1
+	case program == "python3" && hasPrefix("-c"):
+		return slices.ContainsFunc(operands, func(code string) bool { return strings.Contains(code, "stdin") })
+	case program == "iconv":
+		return !slices.ContainsFunc(operands, func(arg string) bool { return strings.ContainsAny(arg, "./") })
+	case program == "jq":
+		return len(operands) == 1 && !hasPrefix("-n", "--null-input")
 	case isAmong(readWithoutFile):
 		return len(operands) == 0
 	case isAmong(readAfterExpression):
