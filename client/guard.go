@@ -49,9 +49,10 @@ func (r Resolved) Guards(effect module.Effect) bool {
 // not enough for process.match, which reads like a search.
 func (c *Client) isBounded(method string, args []byte, machines []string) bool {
 	const kills = "process.match"
-	killsByPattern := method == kills || method == MethodSteps && bytes.Contains(args, []byte(`"`+kills+`"`))
+	hasKillingStep := method == MethodSteps && bytes.Contains(args, []byte(`"`+kills+`"`))
+	killsByPattern := method == kills || hasKillingStep
 	isNamed := len(machines) == 1 && strings.EqualFold(c.target, machines[0])
-	return c.opt.Limit > 0 || isNamed && !killsByPattern
+	return c.opt.Limit > 0 || (isNamed && !killsByPattern)
 }
 
 // confirm returns the confirmed number of machines for an order, or zero if none is needed.

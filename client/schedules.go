@@ -292,7 +292,7 @@ func mustStartOnTime(cron string, p *steps.Plan) bool {
 	methods := p.Methods()
 	reboots := !p.DryRun && slices.Contains(methods, steps.MethodReboot)
 	onlyUpgrades := slices.Equal(methods, []string{"package.upgrade"})
-	return reboots || cron != "" && !onlyUpgrades
+	return reboots || (cron != "" && !onlyUpgrades)
 }
 
 // draftSchedule takes the machines of change, which the operator may have seen. If it is nil, it resolves the target.

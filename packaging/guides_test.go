@@ -18,7 +18,7 @@ const (
 	// stages matches the progress of a rollout, which leaves out a stage that is over at once.
 	question = `|dominion \w+: (reboot\.now: [^:]+: )?\S+ \(destroy\) on \d machines: \S+ Type the number of machines ` +
 		`to continue: ?\d?`
-	stages   = `dominion \w+: (stopped in )?stage \d of \d` +
+	stages = `dominion \w+: (stopped in )?stage \d of \d` +
 		`(: 1 failed, 0 tolerated| has run; its health is checked at [\d:]+)?`
 	// maskFailed keeps the units that have failed from starting again.
 	maskFailed = `systemctl --failed --plain --no-legend | while read -r unit _; do systemctl mask "$unit"; done; ` +

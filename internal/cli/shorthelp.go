@@ -24,7 +24,7 @@ const (
 )
 
 // commonFlags has the most used flags of the commands for which their own and the usual ones do not fit.
-var commonFlags = map[string]string{
+var commonFlags = map[string]string{ //nolint:gosec // These are names of flags.
 	"alert add":            "url smtp from level header user password-file tls name dry-run",
 	"alert set":            "url smtp from to level header user password-file tls dry-run",
 	"audit list":           "since until machine operator method grep action follow limit output",

@@ -71,7 +71,8 @@ func RemoveCmd(a *cli.App, cmd *cobra.Command, role pki.Role, rest func(context.
 // confirmOnline asks a person before a machine is removed that is in use, because only a login on it can undo that.
 func confirmOnline(ctx context.Context, a *cli.App, cmd *cobra.Command, name string) error {
 	isConfirmed, _ := cmd.Flags().GetBool("yes") // Not every command has the flag.
-	if isConfirmed || cmd.Flags().Changed("yes-count") || !a.InTerm || !a.ErrTerm {
+	canAsk := a.InTerm && a.ErrTerm
+	if isConfirmed || cmd.Flags().Changed("yes-count") || !canAsk {
 		return nil
 	}
 	return a.AskYes(ctx, name+" is online. Lock it out, so that it has to enrol again?", "")

@@ -22,7 +22,8 @@ type PipedInput struct {
 // loop stays unread. flag is how to send that too.
 func (in *PipedInput) Add(ctx context.Context, a *cli.App, method string, args []byte, flag string) ([]byte, error) {
 	var fields map[string]json.RawMessage
-	if !printed.IsCommand(method) || json.Unmarshal(args, &fields) != nil || fields == nil || fields["stdin"] != nil {
+	isCommand := printed.IsCommand(method) && json.Unmarshal(args, &fields) == nil && fields != nil
+	if !isCommand || fields["stdin"] != nil {
 		return args, nil
 	}
 

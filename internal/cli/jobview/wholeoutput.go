@@ -42,7 +42,8 @@ func isBinary(data []byte) bool { return !utf8.Valid(data) || bytes.IndexByte(da
 // fetchOutput completes the result of a command that is to be shown.
 func (v *View) fetchOutput(job *client.Job, g *client.Group) {
 	isHidden := v.App.Quiet && g.Status == call.Answered
-	if !printed.IsCommand(v.method) || v.Live != nil || v.Raw || isHidden || g.Cut > 0 {
+	isStreamed := v.Live != nil || v.Raw
+	if !printed.IsCommand(v.method) || isStreamed || isHidden || g.Cut > 0 {
 		return
 	}
 

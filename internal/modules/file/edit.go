@@ -370,10 +370,12 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 
 // wouldJoinLines reports whether added consists of whole lines, and the file ends in the middle of one.
 func (e *edit) wouldJoinLines(added []byte) bool {
-	isLines := utf8.Valid(added) && bytes.HasSuffix(added, []byte("\n")) && added[0] != '\n' && added[0] != '\r'
+	isLines := utf8.Valid(added) && bytes.HasSuffix(added, []byte("\n"))
+	finishesLine := bytes.IndexAny(added, "\r\n") == 0
 	var last [1]byte
 	_, err := e.old.ReadAt(last[:], e.info.Size()-1) // An empty file gives an error.
-	return isLines && err == nil && last[0] != '\n'
+	isUnfinished := err == nil && last[0] != '\n'
+	return isLines && isUnfinished && !finishesLine
 }
 
 // appendInPlace adds to a file with a single O_APPEND write, so that other writers lose nothing. It returns the

@@ -27,6 +27,13 @@ const (
 			ssh -F none -o ProxyCommand='/usr/sbin/sshd -i' -o BatchMode=yes -o StrictHostKeyChecking=no \
 				-o UserKnownHostsFile=/dev/null -i "/srv/$2" "$1@m1" echo free
 		}
+		interrupt_move() { # usermod dies after it has changed the account, and before it has moved a file.
+			mv /usr/sbin/usermod /srv/usermod
+			printf '#!/bin/sh\n/srv/usermod -d /opt/row/h ann; install -d -o ann /opt/row/h; kill -9 $$\n' >/usr/sbin/usermod
+			chmod +x /usr/sbin/usermod
+			dominion call m1 user.modify ann home=/opt/row/h move_home=true || true
+			mv /srv/usermod /usr/sbin/usermod
+		}
 		give_key() { install -d -o ann -g ann -m 700 ~ann/.ssh; install -o ann -g ann -m 600 "/srv/$1.pub" "$2"; }
 		configure_sshd() { printf '%s\n' "$@" >/etc/ssh/sshd_config.d/row.conf; }
 		takes_key_on_port() {
@@ -248,6 +255,21 @@ func userChangeRows() []row {
 			given:   `give_key a $KEYS`,
 			call:    `user.modify ann home=/opt/row/h move_home=true`,
 			witness: `prints /opt/row/h field passwd ann 6; takes_key ann a; not test -e /home/ann`,
+		},
+		{
+			name:  "a move that was interrupted",
+			given: `interrupt_move`,
+			call:  `user.modify ann home=/opt/row/h move_home=true`,
+			want:  refused,
+			says:  "finish it with: cp -a /home/ann/. /opt/row/h && rm -r /home/ann",
+			guard: true,
+		},
+		{
+			name:    "an interrupted move that was finished by hand",
+			given:   `give_key a $KEYS; interrupt_move; cp -a /home/ann/. /opt/row/h && rm -r /home/ann`,
+			call:    `user.modify ann home=/opt/row/h move_home=true`,
+			want:    unchanged,
+			witness: `prints /opt/row/h field passwd ann 6; takes_key ann a`,
 		},
 		{
 			name:  "the new home exists",

@@ -63,7 +63,7 @@ func describeItems(ctx context.Context, p *job.Plan) string {
 	isOwn := p.Operator == caller.From(ctx).Name
 	isHidden := call.Private(p.Salt) || !caller.ViewOf(ctx).HasAll(policy.Jobs)
 	items := strings.Join(steps.ListItems(p.Order.Method, p.Args), "\n")
-	if isHidden && !isOwn || len(items) > maxItems {
+	if (isHidden && !isOwn) || len(items) > maxItems {
 		return ""
 	}
 	return items
