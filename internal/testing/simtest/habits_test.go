@@ -176,8 +176,8 @@ func TestSchedulePausesOnAMachineThatHasLeftItsTarget(t *testing.T) {
 		wantRuns("after the return", true)
 		s.root.do("label remove m02 env")
 		wantRuns("without the label", false)
-		s.root.do("label set m01 env=prod").tells("wipe is paused on m[01,02]")
-		s.root.try("status").prints("paused on m[01,02]")
+		s.root.do("label set m01 env=prod").tells("wipe is paused on m[01-02]")
+		s.root.try("status").prints("paused on m[01-02]")
 	})
 }
 

@@ -111,7 +111,7 @@ func TestNextStageWaitsForTheMachinesOfARestartedSubOverlord(t *testing.T) {
 		low.Kill()
 		low.Up()
 		l.Release()
-		s.root.sees("job show "+job, "stage 2 of 2")
+		s.root.sees("job show "+job, "low-1, 1 answered")
 		s.bubble.Pass(5 * time.Second)
 		heal()
 		s.root.do("job watch " + job)
