@@ -110,8 +110,9 @@ func (a *Agent) perform(ctx context.Context, w *Work) *fleetpb.Result {
 		// overlord knows the original one.
 		ctx, stop = turn.WithTimeout(ctx, w.timeout, w.allowance, &call.Error{Code: call.Timeout})
 		defer stop()
-		defer context.AfterFunc(ctx, func() {
-			if w.link != nil && call.CodeOf(context.Cause(ctx)) == call.Timeout {
+		timed := ctx // ctx changes below, while the function may already run.
+		defer context.AfterFunc(timed, func() {
+			if w.link != nil && call.CodeOf(context.Cause(timed)) == call.Timeout {
 				_ = w.link.session.Ack(w.id, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // fails only if the session is over
 			}
 		})()
