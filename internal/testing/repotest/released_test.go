@@ -43,9 +43,10 @@ func TestFleetReleasedPackages(t *testing.T) {
 var (
 	intendedGoBreaks = []string{
 		`^\./api/apipb/apipbconnect\.FleetService(Client|Handler)\.AwaitSettled: added`,
+		`^\./api/apipb/apipbconnect\.HistoryService(Client|Handler)\.ReadOutput: added`,
 	}
-	intendedAliasBreaks  = []string{`\.(ListLosers|IsTooOld) undefined`} // No document shows them.
-	intendedPythonBreaks []string
+	intendedAliasBreaks  = []string{`\.(ListLosers|IsTooOld) undefined`}                   // No document shows them.
+	intendedPythonBreaks = []string{`\.copy has the default must_reconnect=False is gone`} // None implies it.
 	intendedKeyBreaks    = []string{`^the json key (has_strings|takes_none|reading) is gone`}
 )
 
