@@ -15,9 +15,9 @@ import (
 const (
 	// auditCounts matches the numbers of the audit log, which also has records that nobody ordered.
 	auditCounts = `\d+ (audit )?records?|records? \d+|had \d+|lost: \d+|\d+ jobs`
+	// question matches what precedes the confirmation of a destructive order.
+	question = `|dominion \w+: (reboot\.now: Restarts [a-z, ]+ delay|\S+ \(destroy\) on \d machines: \S+)`
 	// stages matches the progress of a rollout, which leaves out a stage that is over at once.
-	question = `|dominion \w+: (reboot\.now: [^:]+: )?\S+ \(destroy\) on \d machines: \S+ Type the number of machines ` +
-		`to continue: ?\d?`
 	stages = `dominion \w+: (stopped in )?stage \d of \d` +
 		`(: 1 failed, 0 tolerated| has run; its health is checked at [\d:]+)?`
 	// maskFailed keeps the units that have failed from starting again.

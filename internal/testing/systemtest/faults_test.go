@@ -256,7 +256,7 @@ func TestFleetBigOutput(t *testing.T) {
 		words []string
 	}{
 		{"streamed", []string{"run", "m01", "--raw", "--", "cat", big}},
-		{"folded", []string{"run", "m01", "--", "cat", big}},
+		{"fetched", []string{"run", "m01", "-o", "json", "--", "cat", big}},
 	} {
 		began := time.Now()
 		c := s.root.discards(x.words...)
