@@ -91,7 +91,7 @@ func TestFleetInventoryReachesEveryLevel(t *testing.T) {
 	const list = "minions --delegate *-2 --where"
 	top.root.do(list, `pkg("dpkg") > version("1.2")`).prints("low-2", "top-2")
 	top.root.ends(4, list+` pkg("dkpg")`).tells("no machine is known to have the package dkpg")
-	top.root.ends(4, list+` pkg("dpkg") --as-of 1h`).tells("needs inventory data, missing for", "low-2,top-2")
+	top.root.ends(3, list+` pkg("dpkg") --as-of 1h`).tells("needs inventory data, missing for", "low-2,top-2")
 
 	top.root.do("group set odd low-2 --dynamic --where !has(facts.os)")
 	top.root.ends(4, "call --delegate @odd test.ping")

@@ -228,7 +228,7 @@ func TestFleetModulePush(t *testing.T) {
 	s.up()
 	s.calls("hello.do")
 	s.root.run("call", "m[01-03]", "hello.do").exits(0)
-	s.root.run("module", "remove", "m[01-03]", "hello").exits(2).tells("--yes-count 3")
+	s.root.run("module", "remove", "m[01-03]", "hello").exits(2).tells("--max-machines 3")
 	s.root.run("module", "remove", "m[01-03]", "hello", "--yes-count", "3").exits(0).prints("changed: true")
 	s.root.run("modules", "hello").exits(1)
 	s.root.run("audit", "verify").exits(0)

@@ -274,7 +274,7 @@ func (f *debianFleet) unfinishedIsUnknown() {
 
 	for _, condition := range []string{`pkg("slow-b") < version("2")`, `source("slow-b") >= version("2")`} {
 		answer := f.startCommand("machines", "--where", condition)
-		f.says(answer(), "slow-b is only partly installed on m1", "exit status 4")
+		f.says(answer(), "slow-b is only partly installed on m1", "exit status 3")
 	}
 	f.says(f.startCommand("inventory", "m1", "packages", "slow-b", "-o", "json")(), "2(unfinished)")
 	f.says(f.startCommand("changes", "m1")(), "slow-b 1 -> 2(unfinished)")

@@ -30,15 +30,20 @@ func TestFleetRedirectedInputIsSentAndThatOfALoopIsNot(t *testing.T) {
 		}
 		for _, line := range []string{
 			"cat lines | COUNT", "cat lines | sudo COUNT", "(sleep 1; cat lines) | sudo timeout 60 COUNT", "COUNT <lines",
-			"sudo COUNT <lines", "COUNT <<END\none\ntwo\nEND", `ssh -F ssh_config host "sleep 0.5; exec COUNT" <lines`,
+			"sudo COUNT <lines", `ssh -F ssh_config host "sleep 0.5; exec COUNT" <lines`,
 		} {
 			run(line).exits(0).prints("m01: 2").neverTells("input")
+		}
+		if hereDocument := run("COUNT <<END\none\ntwo\nEND"); shell == "bash" {
+			hereDocument.exits(0).prints("m01: 2")
+		} else { // dash makes it its own input, as for a loop.
+			hereDocument.exits(2).tells("--stdin -")
 		}
 		for _, line := range []string{"true | MARK", "sleep 1 | TEE"} {
 			run(line).exits(2).tells("standard input is empty", "</dev/null")
 		}
 		run("wrap() { TEE; }; sleep 1 | wrap").exits(2).tells("--stdin -", "</dev/null")
-		run("head -c 500000 /dev/zero | MARK").exits(2).tells("dominion copy")
+		run("head -c 500000 /dev/zero | MARK").exits(2).tells("send it as a file", " copy")
 
 		for _, line := range []string{
 			"ECHO", "echo new | ECHO </dev/null", `sleep 1 | ssh -F ssh_config host "ECHO"`,

@@ -62,7 +62,7 @@ func pushConfiguration(s *site) {
 	push("--diff", "--mode", "640", fmt.Sprintf("--owner=%d:%d", os.Geteuid(), os.Getegid())).exits(0).prints("mode 0644 -> 0640")
 	push("--diff", "--owner").exits(0).prints("mode 0640 -> 0644")
 	push("--owner=nosuchuser").exits(3).tells("nosuchuser")
-	push("--owner", "root:root").exits(2).tells("--owner=USER:GROUP")
+	push("--owner", "root:root").exits(0).prints("changed: false")
 	push("--owner=").exits(2).tells("USER:GROUP")
 	push("--mode", "u+x").exits(2).tells("octal")
 }

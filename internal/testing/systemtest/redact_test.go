@@ -149,7 +149,7 @@ func TestFleetRecordingOutlivesOutputs(t *testing.T) {
 	s.root.do("run -t --record m01 -- echo original")
 	job := s.newest()
 	for range 4 {
-		s.root.do("run m01 -- head -c 300000 /dev/urandom")
+		s.root.do("run m01 -o json -- head -c 300000 /dev/urandom")
 	}
 	s.root.sees("audit list --action results.dropped", "to make room")
 	s.root.do("job replay " + job).prints("original")
