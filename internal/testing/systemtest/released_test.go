@@ -175,7 +175,7 @@ func isScalar(value any) bool {
 }
 
 // removedFlags has the flags that were removed on purpose since the last release. Empty it when there is a new one.
-var removedFlags []string
+var removedFlags = []string{"schedule set --diff"}
 
 // Today's program takes every command and flag that the release offers, under each of the program's names.
 func TestFleetReleasedCommandsAndFlags(t *testing.T) {
