@@ -100,9 +100,9 @@ func commandTable() table {
 			},
 			{
 				name:    "a user without a home starts in /",
-				call:    `command.shell 'test $PWD = /' user=nobody`,
+				call:    `command.shell "pwd >$PWD/f" user=nobody`,
 				want:    action,
-				witness: `test ! -e ~nobody`,
+				witness: `prints / cat f`,
 			},
 			{
 				name:    "the limits of a login",

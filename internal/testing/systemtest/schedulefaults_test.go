@@ -96,7 +96,7 @@ func TestFleetRevertDuringARunReportsMissingCleanup(t *testing.T) {
 	f.copyMachines(".copy", "")
 	f.startAgents()
 	f.root.do("schedule stop patch")
-	f.clock.Pass(2 * time.Hour)
+	f.clock.Pass(6 * time.Hour) // Each of the four steps may take an hour.
 	f.awaitMissingCleanup("low-1,m01")
 	p.drain.once(2)
 

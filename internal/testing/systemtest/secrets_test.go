@@ -148,9 +148,9 @@ func (f *secretSite) useSecret(machine string) {
 	}
 	call("file.write " + at("new") + " content=@" + key + " --dry-run").lacks(secretMarker).prints("diff=true")
 	call("file.write " + motd + " content=@" + key + " --dry-run").lacks(secretMarker)
-	call("file.append " + motd + " content=@" + key + " diff=true --dry-run").prints(secretMarker)
-	call("file.append " + at("old") + " content=x --dry-run").lacks(secretMarker)
-	call("file.append " + at("old") + " content=x diff=true --dry-run").prints(secretMarker)
+	call("file.append " + motd + " content=@" + key + " exact=true diff=true --dry-run").prints(secretMarker)
+	call("file.append " + at("old") + " content=x exact=true --dry-run").lacks(secretMarker)
+	call("file.append " + at("old") + " content=x exact=true diff=true --dry-run").prints(secretMarker)
 	call("file.read " + motd).prints(openMarker)
 	for _, path := range []string{key, inClosed} {
 		call("file.read " + path).prints(secretMarker).lacks("dominion_closed")
