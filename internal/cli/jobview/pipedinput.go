@@ -35,7 +35,7 @@ func (in *PipedInput) Add(ctx context.Context, a *cli.App, method string, args [
 			return nil, cli.Usagef("standard input: %v", err)
 		}
 		*in = PipedInput{content: content, isRead: true}
-	case source == stdinput.Shared && calls.NeedsInput(args):
+	case source == stdinput.Idle && calls.NeedsInput(args), source == stdinput.Shared && calls.MayNeedInput(args):
 		mistake.Report(ctx, "standard input may belong to a loop or a script, so it is not sent; send it with "+flag+
 			", or add </dev/null")
 	}

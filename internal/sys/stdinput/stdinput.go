@@ -19,7 +19,8 @@ type Source int
 // The sources.
 const (
 	None   Source = iota // No data can come, as from /dev/null, or it is a terminal.
-	Shared               // It is an idle pipe, or may belong to a loop or a script around this process.
+	Idle                 // It is an empty pipe that a program has left open for its children.
+	Shared               // It may belong to a loop, a function or a script around this process.
 	Given                // Somebody has redirected it to this process.
 )
 
@@ -77,13 +78,26 @@ func judgeFile(f *os.File, size int64) Source {
 // judgePipe asks who made a pipe. A shell that reads another one has made it for this command, so its producer counts
 // before it has written. Programs also leave pipes idle for their children, so theirs count only with data.
 func judgePipe(pipe string, ancestors []ancestor, hasData bool) Source {
-	at := slices.IndexFunc(ancestors, func(a ancestor) bool { return !isAmong(wrappers, a.name) })
-	isOfShell := at >= 0 && isAmong(shells, ancestors[at].name) && ancestors[at].input != ""
+	isShared := false
+	expectsData := hasData
+	for _, a := range ancestors {
+		if isAmong(wrappers, a.name) {
+			continue
+		}
+		if !isAmong(shells, a.name) || a.input == "" {
+			break
+		}
+		if a.input != pipe {
+			expectsData = true
+			break
+		}
+		isShared = true
+	}
 
 	switch {
-	case isOfShell && ancestors[at].input != pipe:
-		return Given
-	case isOfShell, !hasData:
+	case !expectsData:
+		return Idle
+	case isShared:
 		return Shared
 	}
 	return Given

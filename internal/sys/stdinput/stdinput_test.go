@@ -8,14 +8,15 @@ func TestPipeBelongsToWhoeverMadeIt(t *testing.T) {
 		ancestors      []ancestor
 		idle, withData Source
 	}{
-		"a pipeline":              {[]ancestor{{"/usr/bin/bash", other}}, Given, Given},
-		"behind sudo and timeout": {[]ancestor{{"timeout", pipe}, {"sudo", hidden}, {"zsh", other}}, Given, Given},
-		"a loop or a script":      {[]ancestor{{"/usr/bin/dash", pipe}, {"bash", other}}, Shared, Shared},
-		"sudo in a loop":          {[]ancestor{{"sudo", pipe}, {"/usr/bin/bash (deleted)", pipe}}, Shared, Shared},
-		"another user's shell":    {[]ancestor{{"sudo", hidden}, {"bash", hidden}}, Shared, Given},
-		"sshd":                    {[]ancestor{{"sshd", other}, {"bash", other}}, Shared, Given},
-		"a program in a pipeline": {[]ancestor{{"python3", pipe}, {"bash", other}}, Shared, Given},
-		"a system without /proc":  {nil, Shared, Given},
+		"a pipeline":               {[]ancestor{{"/usr/bin/bash", other}}, Given, Given},
+		"behind sudo and timeout":  {[]ancestor{{"timeout", pipe}, {"sudo", hidden}, {"zsh", other}}, Given, Given},
+		"a loop or a script":       {[]ancestor{{"/usr/bin/dash", pipe}, {"bash", other}}, Shared, Shared},
+		"sudo in a loop":           {[]ancestor{{"sudo", pipe}, {"/usr/bin/bash (deleted)", pipe}}, Idle, Shared},
+		"a script under a program": {[]ancestor{{"bash", pipe}, {"java", other}}, Idle, Shared},
+		"another user's shell":     {[]ancestor{{"sudo", hidden}, {"bash", hidden}}, Idle, Given},
+		"sshd":                     {[]ancestor{{"sshd", other}, {"bash", other}}, Idle, Given},
+		"a program in a pipeline":  {[]ancestor{{"python3", pipe}, {"bash", other}}, Idle, Given},
+		"a system without /proc":   {nil, Idle, Given},
 	} {
 		idle, withData := judgePipe(pipe, tt.ancestors, false), judgePipe(pipe, tt.ancestors, true)
 		if idle != tt.idle || withData != tt.withData {

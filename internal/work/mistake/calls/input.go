@@ -16,6 +16,8 @@ import (
 // Programs, by when they read standard input.
 const (
 	readAlways = "chpasswd envsubst sponge tee tr xargs"
+	readNever  = ": date df dmesg du echo find hostname id journalctl ls " +
+		"mysqldump pg_dump printf ps seq true uname uptime"
 	// These read it unless they get a file.
 	readWithoutFile = "base64 bash bunzip2 bzip2 cat gunzip gzip head iptables-restore md5sum patch perl python " +
 		"python3 sh sha256sum sort tac tail uniq unxz wc xz zcat zstd"
@@ -29,7 +31,20 @@ const (
 
 // NeedsInput reports whether the arguments of a command say that it reads standard input. It knows only common
 // programs.
-func NeedsInput(args []byte) bool {
+func NeedsInput(args []byte) bool { return readerSearch{}.searchCommand(args) }
+
+// MayNeedInput is like NeedsInput, but also counts an unknown program whose output replaces a file. If that is a
+// filter, it would leave the file empty.
+func MayNeedInput(args []byte) bool { return readerSearch{guardsFiles: true}.searchCommand(args) }
+
+// readerSearch looks for a program that reads the input of a command.
+type readerSearch struct {
+	guardsFiles bool
+	// countsUnknown is set inside a statement whose output replaces a file.
+	countsUnknown bool
+}
+
+func (s readerSearch) searchCommand(args []byte) bool {
 	var command struct {
 		Argv    []string     `json:"argv"`
 		Script  string       `json:"script"`
@@ -38,38 +53,67 @@ func NeedsInput(args []byte) bool {
 	if json.Unmarshal(args, &command) != nil {
 		return false
 	}
-	return readsInput(command.Argv) || scriptReadsInput(command.Script) || scriptReadsInput(string(command.Content))
+	return s.readsInput(command.Argv) || s.searchScript(command.Script) || s.searchScript(string(command.Content))
 }
 
-func scriptReadsInput(script string) bool {
+func (s readerSearch) searchScript(script string) bool {
 	if len(script) > steps.MaxInline { // The parser's stack stays small.
 		return false
 	}
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
-	return err == nil && hasReader(file)
+	return err == nil && s.searchPart(file)
 }
 
-// hasReader reports whether a part of a script has a command that reads the script's own input.
-func hasReader(part syntax.Node) (found bool) {
+// searchPart reports whether a part of a script has a command that reads the script's own input.
+func (s readerSearch) searchPart(part syntax.Node) (found bool) {
 	syntax.Walk(part, func(n syntax.Node) bool {
 		switch n := n.(type) {
 		case *syntax.Stmt:
+			if s.guardsFiles && !s.countsUnknown && replacesFile(n) {
+				found = found || readerSearch{guardsFiles: true, countsUnknown: true}.searchPart(n)
+				return false
+			}
 			return !slices.ContainsFunc(n.Redirs, replacesInput)
 		case *syntax.BinaryCmd:
-			if n.Op == syntax.Pipe || n.Op == syntax.PipeAll {
-				found = found || hasReader(n.X)
+			if isPipeline(n) {
+				found = found || s.searchPart(n.X)
 				return false
 			}
 		case *syntax.CallExpr:
 			var words []string
 			for _, word := range n.Args {
-				words = append(words, word.Lit())
+				words = append(words, unquoteWord(word))
 			}
-			found = found || readsInput(words)
+			found = found || s.readsInput(words)
 		}
 		return true
 	})
 	return found
+}
+
+// unquoteWord returns the text of a plain word, or of the quotes that it begins with. It is empty if that expands.
+func unquoteWord(word *syntax.Word) string {
+	switch first := word.Parts[0].(type) {
+	case *syntax.SglQuoted:
+		return first.Value
+	case *syntax.DblQuoted:
+		return (&syntax.Word{Parts: first.Parts}).Lit()
+	}
+	return word.Lit()
+}
+
+func isPipeline(c *syntax.BinaryCmd) bool { return c.Op == syntax.Pipe || c.Op == syntax.PipeAll }
+
+// replacesFile reports whether the output of a statement, or of the end of its pipeline, replaces a file.
+func replacesFile(s *syntax.Stmt) bool {
+	if c, ok := s.Cmd.(*syntax.BinaryCmd); ok && isPipeline(c) {
+		return replacesFile(c.Y)
+	}
+	return slices.ContainsFunc(s.Redirs, func(r *syntax.Redirect) bool {
+		truncates := r.Op == syntax.RdrOut || r.Op == syntax.RdrClob || r.Op == syntax.RdrAll
+		isStdout := r.N == nil || r.N.Value == "1"
+		return truncates && isStdout && !strings.HasPrefix(r.Word.Lit(), "/dev/")
+	})
 }
 
 func replacesInput(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") }
@@ -89,7 +133,7 @@ func dropWrappers(argv []string) []string {
 	return nil
 }
 
-func readsInput(argv []string) bool {
+func (s readerSearch) readsInput(argv []string) bool {
 	if argv = dropWrappers(argv); len(argv) == 0 {
 		return false
 	}
@@ -106,10 +150,10 @@ func readsInput(argv []string) bool {
 	switch {
 	case isAmong(readAlways), slices.Contains(args, "/dev/stdin"):
 		return true
-	case hasPrefix("--version", "--help", "-V"):
+	case isAmong(readNever), hasPrefix("--version", "--help", "-V"):
 		return false
 	case isAmong("bash dash sh") && len(operands) > 0 && hasPrefix("-c", "-ec", "-lc"):
-		return scriptReadsInput(operands[0])
+		return s.searchScript(operands[0])
 	case program == "perl" && hasPrefix("-p", "-n", "-lp", "-ln"):
 		return len(operands) == 1
 	case program == "python3" && hasPrefix("-c"):
@@ -126,6 +170,8 @@ func readsInput(argv []string) bool {
 		return !hasPrefix("-c", "-e", "-f", "-l", "--command", "--execute", "--file", "--list")
 	case program == "dd":
 		return !hasPrefix("if=")
+	case program == "crontab":
+		return slices.Contains(args, "-")
 	}
-	return program == "crontab" && slices.Contains(args, "-")
+	return s.countsUnknown
 }

@@ -57,3 +57,30 @@ func TestWrappedFilterNeedsInputToo(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownProgramThatReplacesAFileMayNeedInput(t *testing.T) {
+	for script, want := range map[string]bool{
+		"openssl enc -d >/etc/a":           true,
+		"cd /etc && ./render >|a":          true,
+		"render | gzip >a.gz":              true,
+		`"$filter" >"$file"`:               true,
+		"{ echo head; render; } >a":        true,
+		"sudo sh -c 'render >a'":           true,
+		`sh -c "render >a"`:                true,
+		"nice render -x >a":                true,
+		"tee a":                            true,
+		"render":                           false,
+		"render >>log":                     false,
+		"render >/dev/null 2>errors":       false,
+		"render <template >a":              false,
+		"echo a | render >a":               false,
+		"mkdir -p d && echo $(date) >d/a":  false,
+		"pg_dump shop | gzip >shop.sql.gz": false,
+		"cat a b >c; : >a":                 false,
+	} {
+		args, _ := json.Marshal(map[string]string{"script": script})
+		if got := MayNeedInput(args); got != want {
+			t.Errorf("MayNeedInput(%q) = %t", script, got)
+		}
+	}
+}
