@@ -158,7 +158,9 @@ func (f *debianFleet) awaitDown(b *box.Box) {
 	select {
 	case <-b.Ended():
 	case <-time.After(wait.Patience):
-		f.t.Fatal("the machine does not go down")
+		const state = "systemctl list-jobs; ps axf; journalctl -n 40 -o cat -u dominion-minion"
+		f.t.Fatalf("the machine does not go down:\n%s\n%s",
+			f.startCommand("job", "list")(), inBox(b, "set +e; "+state))
 	}
 }
 

@@ -75,9 +75,19 @@ func TestFleetThiefsAnswersHarmNoCommand(t *testing.T) {
 			}
 		}
 	}
+	d.tryLongOutput()
 	d.wantEveryRPC(excused)
 	if t.Logf("%d of %d commands have shown the poison", shown, len(lines)); shown < len(lines)/2 {
 		t.Error("the poison does not reach the commands")
+	}
+}
+
+// tryLongOutput poisons the pages in which the rest of a long output arrives.
+func (d *desk) tryLongOutput() {
+	onlyPages := forgery{name: "forged pages", aimsAt: func(field string) bool { return field == "OutputPage.data/text" }}
+	screen := d.try(onlyPages, "sh", "-c", "dominion run web1 --fold -- seq 100000 >/dev/null; echo status $?")
+	if !strings.Contains(screen, "bytes of stdout are missing") || !strings.Contains(screen, "status 1") {
+		d.t.Errorf("run takes forged pages: %s", screen)
 	}
 }
 
