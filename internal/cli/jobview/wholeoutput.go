@@ -43,7 +43,8 @@ func isBinary(data []byte) bool { return !utf8.Valid(data) || bytes.IndexByte(da
 func (v *View) fetchOutput(job *client.Job, g *client.Group) {
 	isHidden := v.App.Quiet && g.Status == call.Answered
 	isStreamed := v.Live != nil || v.Raw
-	if !printed.IsCommand(v.method) || isStreamed || isHidden || g.Cut > 0 {
+	hasResult := printed.IsCommand(v.method) && g.Cut == 0
+	if !hasResult || isStreamed || isHidden {
 		return
 	}
 

@@ -191,7 +191,9 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobview.JobFla
 	}
 	o := jobview.NewOrdering(a.App, cmd.CommandPath(), how, order.Request{Target: words[0]})
 	v := o.View
-	v.Body, v.Raw, v.Flags = ui.BareRunLines, f.raw, f.view
+	v.Body = ui.BareRunLines
+	v.Raw = f.raw
+	v.Flags = f.view
 	if a.Output == cli.OutText && !fold && !f.raw && !how.Async {
 		v.Live = jobview.NewLiveWriter(a.Stdout, a.Stderr, a.Painter())
 	}

@@ -80,7 +80,8 @@ func endLine(args []byte) []byte {
 		Once, Exact bool
 	}
 	isText := json.Unmarshal(args, &in) == nil && in.Content != ""
-	if !isText || in.Once || in.Exact || strings.HasSuffix(in.Content, "\n") {
+	staysAsTyped := in.Once || in.Exact
+	if !isText || staysAsTyped || strings.HasSuffix(in.Content, "\n") {
 		return args
 	}
 	return SetField(args, "content", in.Content+"\n")

@@ -55,7 +55,8 @@ func MayShareItem(some, others []string) bool {
 		return slices.ContainsFunc(others, func(other string) bool {
 			otherArea, otherSubject, _ := strings.Cut(other, " ")
 			isAny := subject == "" || otherSubject == ""
-			return area == otherArea && (isAny || turn.IsWithin(subject, otherSubject) || turn.IsWithin(otherSubject, subject))
+			overlaps := turn.IsWithin(subject, otherSubject) || turn.IsWithin(otherSubject, subject)
+			return area == otherArea && (isAny || overlaps)
 		})
 	})
 }

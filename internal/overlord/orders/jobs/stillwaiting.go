@@ -30,7 +30,9 @@ func (jm *Manager) AddWaiting(ctx context.Context, method string, out *apipb.Res
 	var machines []string
 	for _, r := range jm.Table.All() {
 		p := r.Run.Plan
-		if !p.Wait || p.Read || p.Order.Early(time.Now()) || r.Run.Cancelled() || len(out.WaitingJobs) == maxWaitingJobs {
+		isWaitingChange := p.Wait && !p.Read
+		isDue := isWaitingChange && !p.Order.Early(time.Now())
+		if !isDue || r.Run.Cancelled() || len(out.WaitingJobs) == maxWaitingJobs {
 			continue
 		}
 		if machines == nil {
