@@ -31,10 +31,13 @@ func listUnits(g callargs.Guard, resolve func(string) string) (units []unit) {
 // isStarted reports whether the unit must run after its action.
 func (u unit) isStarted() bool {
 	isRevived := u.Before == service.Failed && u.IsRestart
-	return u.Before == service.Running || isRevived
+	return u.wasAvailable() || isRevived
 }
 
-func (u unit) staysStopped() bool { return !u.isStarted() && u.Before != service.AwaitsClient }
+// wasAvailable includes an idle unit behind a socket. It is started, because only that tests its files.
+func (u unit) wasAvailable() bool {
+	return u.Before == service.Running || u.Before == service.AwaitsClient
+}
 
 func (u unit) String() string {
 	if u.IsRestart {
@@ -53,7 +56,7 @@ func (c *Change) readUnits(ctx context.Context) (err error) {
 		if u.Before, err = service.Inspect(ctx, u.Name, u.IsRestart, changesUnits); err != nil {
 			return err
 		}
-		isDown := u.staysStopped() || u.Before == service.Failed // What it has left behind could carry the connection.
+		isDown := !u.wasAvailable() // What it has left behind could carry the connection.
 		if isDown && c.facts.mustReconnect && c.facts.isChanged {
 			return fmt.Errorf("%s is not running, so must_reconnect cannot test the new files; start it first", u.Name)
 		}
@@ -76,16 +79,23 @@ func (r *record) listActions() (actions []*unit) {
 func (c *Change) describeSuccess() (out callargs.GuardOut) {
 	for _, u := range c.record.listActions() {
 		switch {
-		case u != nil && u.staysStopped():
+		case u != nil && !u.isStarted():
 			out.Stopped = append(out.Stopped, u.Name)
 		case !c.facts.isChanged:
 		case u == nil:
 			out.Actions = append(out.Actions, "apply")
-		case u.isStarted():
+		default:
 			out.Actions = append(out.Actions, u.String())
 		}
 	}
 	return out
+}
+
+// runActions runs the actions of a change or of its undo, and notes what they do to the firewall.
+func (c *Change) runActions(ctx context.Context, run func(context.Context) error) error {
+	restoreTimes := c.record.touchFiles()
+	defer restoreTimes()
+	return c.firewall.watch(ctx, run)
 }
 
 func (c *Change) act(ctx context.Context) error {
@@ -101,7 +111,10 @@ func (c *Change) act(ctx context.Context) error {
 			continue
 		}
 
-		request := service.Refresh{Unit: u.Name, IsRestart: u.IsRestart, MustRun: u.isStarted()}
+		isIdle := u.Before == service.AwaitsClient
+		request := service.Refresh{
+			Unit: u.Name, IsRestart: u.IsRestart, MustRun: u.isStarted() && !isIdle, Revives: isIdle,
+		}
 		if log, err := request.Run(ctx); err != nil {
 			c.noteLog(ctx, log)
 			return err
@@ -114,7 +127,8 @@ func (c *Change) act(ctx context.Context) error {
 // it has died.
 func (c *Change) restoreServices(ctx context.Context) (err error) {
 	if c.isRecovery {
-		_ = c.record.enterPhase(phaseRetried) // The services matter more than a disk that fails.
+		next := map[phase]phase{phaseBegun: phaseRetried, phaseRetried: phaseLastTry}[c.record.phase]
+		_ = c.record.enterPhase(next) // The services matter more than a disk that fails.
 	}
 
 	for i, u := range c.record.listActions() {
@@ -124,7 +138,7 @@ func (c *Change) restoreServices(ctx context.Context) (err error) {
 		}
 
 		request := service.Refresh{
-			Unit: u.Name, IsRestart: u.IsRestart, Revives: u.Before == service.Running, SparesRunning: i >= c.begun,
+			Unit: u.Name, IsRestart: u.IsRestart, Revives: u.wasAvailable(), SparesRunning: i >= c.begun, IsUndo: true,
 		}
 		log, failure := request.Run(ctx)
 		if failure != nil && u.Before != service.Failed { // With the old files, such a unit may well fail again.

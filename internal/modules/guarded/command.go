@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"mvdan.cc/sh/v3/syntax"
+
 	"dominion/blob"
 	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/fileop"
@@ -32,6 +34,27 @@ func fillIn(line, file string) string {
 }
 
 func namesFile(line string) bool { return strings.Contains(strings.ReplaceAll(line, "%%s", ""), "%s") }
+
+// quotesFile reports whether a line has %s where the quotes of fillIn do not protect it, or cannot be parsed.
+func quotesFile(line string) (found bool) {
+	script, err := syntax.NewParser().Parse(strings.NewReader(line), "")
+	if err != nil {
+		return true
+	}
+	isAround := func(n syntax.Node) bool { return namesFile(line[n.Pos().Offset():n.End().Offset()]) }
+	syntax.Walk(script, func(n syntax.Node) bool {
+		switch n := n.(type) {
+		case *syntax.SglQuoted, *syntax.DblQuoted:
+			found = found || isAround(n)
+		case *syntax.CmdSubst:
+			found = found || n.Backquotes && isAround(n)
+		case *syntax.Redirect:
+			found = found || n.Hdoc != nil && isAround(n.Hdoc)
+		}
+		return true
+	})
+	return found
+}
 
 // runCommand runs a line of the shell. Its error lacks the output, because logs keep errors for good.
 func (c *Change) runCommand(ctx context.Context, what, line string) error {
@@ -86,7 +109,12 @@ func (c *Change) validateEach(ctx context.Context) error {
 
 	for _, file := range c.checked {
 		validate := func(standIn string) error {
-			line := fillIn(c.guard.Validate, addUnitName(c.guard.Validate, standIn, file))
+			word := addUnitName(c.guard.Validate, standIn, file)
+			if shellword.Quote(word) != word && quotesFile(c.guard.Validate) {
+				return fmt.Errorf("the shell would interpret the name %s, because validate has %%s inside quotes; "+
+					"remove those quotes", rawText(file))
+			}
+			line := fillIn(c.guard.Validate, word)
 			err := c.runCommand(ctx, "validate of "+rawText(file).String(), line)
 			c.out.Log = strings.ReplaceAll(c.out.Log, standIn, rawText(file).String()) // Equal results are folded.
 			return err
@@ -115,13 +143,21 @@ func addUnitName(line, standIn, file string) string {
 	return standIn + ":" + path.Base(file)
 }
 
-// withDraft passes the path of a file with the new content to use. That lies beside the destination, where relative
-// includes work and a confined validator may read, unless that directory is yet to be made.
-func (r *record) withDraft(ctx context.Context, it *item, use func(path string) error) error {
-	at, err := it.openPlace()
-	if errors.Is(err, errNoParent) {
-		return use(path.Join(r.folder.Name(), it.Staged))
+// openNearest is like openPlace. If the directory is yet to be made, it takes the nearest one that exists.
+func (it *item) openNearest() (_ *place.Place, isElsewhere bool, _ error) {
+	own, name := path.Split(string(it.Path))
+	for dir := own; ; dir = path.Dir(path.Clean(dir)) {
+		at, err := (&item{Path: rawText(path.Join(dir, name))}).openPlace()
+		if !errors.Is(err, errNoParent) || dir == "/" {
+			return at, dir != own, err
+		}
 	}
+}
+
+// withDraft passes the path of a file with the new content to use. That lies beside the destination, where relative
+// includes work and a confined validator may read.
+func (r *record) withDraft(ctx context.Context, it *item, use func(path string) error) error {
+	at, isElsewhere, err := it.openNearest()
 	if err != nil {
 		return err
 	}
@@ -131,7 +167,7 @@ func (r *record) withDraft(ctx context.Context, it *item, use func(path string) 
 	draft, err := at.Dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		defer func() { _ = at.Dir.Remove(name) }() // The validator may have removed it.
-		err = errors.Join(r.writeWhole(ctx, draft, at, it), it.setStandInAccess(draft), draft.Close())
+		err = errors.Join(r.writeWhole(ctx, draft, at, it), it.setStandInAccess(draft, isElsewhere), draft.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("write beside %s: %w", it.Path, fileop.Cause(err))
@@ -145,7 +181,7 @@ func (r *record) nameStandIn(at *place.Place) string {
 }
 
 // setStandInAccess lets a validator read or run a draft as it could the file. No setuid bit comes before the check.
-func (it *item) setStandInAccess(draft *os.File) error {
+func (it *item) setStandInAccess(draft *os.File, isElsewhere bool) error {
 	const acl = "system.posix_acl_access"
 	as := it.entry.As
 	as.ModTime = nil
@@ -160,6 +196,9 @@ func (it *item) setStandInAccess(draft *os.File) error {
 	}
 	if as.Mode != nil {
 		as.Mode = new(as.Mode.Perm())
+	}
+	if isElsewhere && as.Mode != nil { // The new directory may be closed.
+		*as.Mode &= 0o700
 	}
 
 	if err := setAccess(draft, as, attributes); !errors.Is(err, fs.ErrPermission) {

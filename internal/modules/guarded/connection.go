@@ -14,6 +14,9 @@ import (
 const (
 	reconnectTime  = time.Minute
 	reconnectPause = time.Second
+	// effectTime is what an action gets to take effect: networkd works in the background, and Go's resolver keeps its
+	// files for 5 s. It is a part of reconnectTime.
+	effectTime = 10 * time.Second
 
 	// Together these stay below callargs.GuardRegainTime.
 	oldFilesTime   = 15 * time.Second // oldFilesTime is what the old files get to bring the connection back.
@@ -32,20 +35,23 @@ func (c *Change) runNetworkScript(ctx context.Context, verb string) {
 	_, _ = process.System.Run(ctx, process.Tool(c.env, "/bin/sh", "-c", networkScript, "network.sh", verb, dir))
 }
 
-// regainConnection ends an undo. The old files may not be enough: an old ruleset leaves a new table alone, and ifup
-// skips an interface that it has configured halfway.
+// regainConnection ends an undo. The old files may not be enough: ifup skips an interface that it has configured
+// halfway.
 func (c *Change) regainConnection(ctx context.Context) error {
-	if c.awaitConnection(ctx, oldFilesTime) == nil {
+	if c.awaitConnection(ctx, 0, oldFilesTime) == nil {
 		return nil
 	}
 	c.runNetworkScript(ctx, "restore")
-	return c.awaitConnection(ctx, oldNetworkTime)
+	return c.awaitConnection(ctx, 0, oldNetworkTime)
 }
 
-// awaitConnection repeats the attempt, since an address or a route may need some seconds.
-func (c *Change) awaitConnection(whole context.Context, limit time.Duration) error {
+// awaitConnection begins after a delay, and repeats the attempt, since an address or a route may need some seconds.
+func (c *Change) awaitConnection(whole context.Context, delay, limit time.Duration) error {
 	ctx, stop := context.WithTimeout(whole, limit)
 	defer stop()
+	if await.Sleep(whole, delay) != nil {
+		return context.Cause(whole)
+	}
 
 	var last error
 	for {

@@ -39,6 +39,7 @@ type Change struct {
 
 	facts     facts
 	reconnect func(context.Context) error // reconnect is nil unless the change has to reconnect.
+	firewall  *firewall                   // firewall is nil unless an undo has to restore its rules.
 	placed    int                         // placed counts the items that the change has begun to put in place.
 	begun     int                         // begun counts the actions that have begun.
 	out       callargs.GuardOut

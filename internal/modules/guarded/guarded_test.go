@@ -399,3 +399,58 @@ func TestDamagedRecordKeepsItsOldFiles(t *testing.T) {
 	}
 	must(t, m.call("file.write", args{"content": "new\n", "apply": applyConf}).err)
 }
+
+func TestValidatorSeesTheSuffixOfAFileInANewDirectory(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	old := m.describe()
+	const validate = "case %s in *.json) stat -c %a %s >run/mode; grep -q good %s;; esac"
+	r := m.call("copy.put", m.copyOf("mkdir -p new/deep; echo bad >new/deep/a.json", args{"validate": validate}))
+	m.wantFailure(r, false, "nothing was changed")
+	m.wantState(old)
+	m.want("cat run/mode", "600\n")
+}
+
+func TestNameThatQuotesWouldExposeIsRefused(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	for _, validate := range []string{"test -f '%s'", `test -f "%s"`, "sh -c 'test -f %s'", "echo `cat %s`"} {
+		in := args{"path": m.dir + "/etc/x.$(touch ran)", "content": validate, "validate": validate}
+		m.wantFailure(m.call("file.write", in), false, "remove those quotes")
+		delete(in, "path")
+		must(t, m.call("file.write", in).err)
+	}
+	m.want("ls . etc | grep -c ran || :", "0\n")
+	must(t, m.call("file.write", args{"path": m.dir + "/etc/a b", "content": "x", "validate": "grep 'x' %s"}).err)
+}
+
+func TestUndoLeavesAndNamesADirectoryThatAnActionHasFilled(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	const apply = "[ ! -e etc/pkg/a.py ] || { mkdir etc/pkg/__pycache__; false; }"
+	r := m.call("copy.put", m.copyOf("mkdir pkg; touch pkg/a.py", args{"apply": apply}))
+	m.wantFailure(r, true)
+	m.want("ls etc/pkg; cat etc/conf", "__pycache__\nold\n")
+	if fmt.Sprint(r.LeftBehind) != "["+m.dir+"/etc/pkg]" {
+		t.Errorf("the result names %q", r.LeftBehind)
+	}
+}
+
+func TestActionsRebuildWhatDependsOnTheTimeOfAFile(t *testing.T) {
+	onEachDisk(t, func(t *testing.T, m *machine) {
+		// The kernel's clock for files is coarse, so each build waits for its next tick.
+		const build = "if [ etc/conf -nt run/db ]; then cp etc/conf run/db; sleep 0.02; fi; ! grep -q bad run/db"
+		m.shell("cp etc/conf run/db; touch -d 2020-01-01 run/db")
+		old := m.describe()
+		m.wantFailure(m.call("copy.put", m.copyOf("echo bad >conf; touch -d 2002-01-01 conf", args{"apply": build})), true)
+		m.wantState(old)
+		m.want("cat run/db", "old\n")
+
+		must(t, m.call("copy.put", m.copyOf("echo good >conf; touch -d 2002-01-01 conf", args{"apply": build})).err)
+		m.want("cat run/db; date -r etc/conf +%Y", "good\n2002\n")
+	})
+}
+
+func TestMustReconnectWithoutAnActionIsRefused(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	old := m.describe()
+	m.wantFailure(m.call("file.write", args{"content": "new", "must_reconnect": true}), false, "tests nothing")
+	m.wantState(old)
+}

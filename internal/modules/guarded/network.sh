@@ -1,10 +1,9 @@
 #!/bin/sh
-# network.sh save|restore DIRECTORY keeps the kernel's addresses, routes and nftables rules, or puts them back.
+# network.sh save|restore DIRECTORY keeps the kernel's addresses and routes, or puts them back.
 # It skips a part whose program is missing. It restores only what differs, and removes no address or route.
 cd "$2" || exit
 
 show() { ip -brief address && ip -4 route; }
-list_rules() { nft --stateless list ruleset; }
 
 # keep FILE COMMAND... leaves no partial file under that name.
 keep() {
@@ -22,7 +21,6 @@ if [ "$1" = save ]; then
 	keep routes4 ip -4 route save
 	keep routes6 ip -6 route save
 	keep shown show
-	keep rules list_rules
 	exit
 fi
 
@@ -33,10 +31,4 @@ if differs shown show; then
 	ip address restore <addresses
 	ip -4 route restore <routes4
 	ip -6 route restore <routes6
-fi
-if differs rules list_rules; then
-	{
-		echo flush ruleset
-		cat rules
-	} | nft -f -
 fi

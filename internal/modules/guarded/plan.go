@@ -104,6 +104,9 @@ func (c *Change) completePlan(ctx context.Context, changesFiles bool) error {
 	}
 	r.IsChanged = changesFiles || r.hasActions() && c.keeper.hasStuckAt(r.Destination)
 	c.facts = facts{isChanged: r.IsChanged, hasActions: r.hasActions(), mustReconnect: c.guard.MustReconnect}
+	if err := c.checkNetworkActions(); err != nil {
+		return describeOutcome(stageRefused, err, nil, "")
+	}
 	if err := c.readUnits(ctx); err != nil {
 		return describeOutcome(stageRefused, err, nil, "")
 	}

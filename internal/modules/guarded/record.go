@@ -22,6 +22,7 @@ const (
 	phasePlanned phase = "planned"
 	phaseBegun   phase = "begun"
 	phaseRetried phase = "retried"
+	phaseLastTry phase = "last-try"
 	phaseDone    phase = "done"
 	phaseUndone  phase = "undone"
 	phaseStuck   phase = "undo-failed"
@@ -106,7 +107,8 @@ func (r *record) enterPhase(next phase) error {
 
 // read loads the record of a folder. A folder without one stays in phaseNone.
 func (r *record) read() error {
-	for _, p := range []phase{phasePlanned, phaseBegun, phaseRetried, phaseDone, phaseUndone, phaseStuck} {
+	phases := []phase{phasePlanned, phaseBegun, phaseRetried, phaseLastTry, phaseDone, phaseUndone, phaseStuck}
+	for _, p := range phases {
 		text, err := r.folder.ReadFile(string(p))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue

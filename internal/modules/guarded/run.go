@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 
 	"dominion/call"
 	"dominion/internal/modules/nextstart"
@@ -66,9 +67,9 @@ func (c *Change) runStage(ctx context.Context, s stage) error {
 	case stageValidate:
 		return c.validateInPlace(ctx)
 	case stageAct:
-		return c.act(ctx)
+		return c.runActions(ctx, c.act)
 	case stageReconnect:
-		return c.awaitConnection(ctx, reconnectTime)
+		return c.awaitConnection(ctx, effectTime, reconnectTime)
 	case stageCommit:
 		return c.record.enterPhase(phaseDone)
 	case stageRestoreFiles:
@@ -76,7 +77,8 @@ func (c *Change) runStage(ctx context.Context, s stage) error {
 	case stageRegain:
 		return c.regainConnection(ctx)
 	}
-	return c.restoreServices(ctx)
+	err := c.runActions(ctx, c.restoreServices)
+	return errors.Join(err, c.firewall.restore(ctx))
 }
 
 // describeOutcome returns the error of a change, or nil if it is done.
@@ -116,6 +118,7 @@ func (c *Change) check(ctx context.Context) (err error) {
 	}
 	if c.facts.hasActions {
 		c.runNetworkScript(ctx, "save")
+		c.firewall = saveFirewall(ctx)
 	}
 	return nil
 }
@@ -154,7 +157,10 @@ func (c *Change) restoreItems(ctx context.Context) (err error) {
 	c.record.releaseRoom()
 	items := c.record.Items[:c.placed]
 	for i := range slices.Backward(items) {
-		if failure := c.record.restoreItem(ctx, &items[i]); failure != nil {
+		failure := c.record.restoreItem(ctx, &items[i])
+		if items[i].Old.Type == "" && errors.Is(failure, syscall.ENOTEMPTY) { // As with Python's __pycache__.
+			c.out.LeftBehind = append(c.out.LeftBehind, items[i].Path.String())
+		} else if failure != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %s", items[i].Path, shorten(failure)))
 		}
 	}

@@ -88,13 +88,13 @@ func (s state) chooseStage(f facts, hasFailed bool) stage {
 // resumeState returns the state in which a new process takes up a record. Nothing says how far the earlier one came.
 func resumeState(p phase, f facts) state {
 	switch p {
-	case phaseBegun:
+	case phaseBegun, phaseRetried:
 		return state{stage: stageRestoreFiles, hasActed: f.isChanged && f.hasActions}
 	case phaseDone:
 		return state{stage: stageDone}
 	case phaseUndone:
 		return state{stage: stageUndone}
-	case phaseRetried, phaseStuck: // An action that takes the machine down must not do so at each start.
+	case phaseLastTry, phaseStuck: // An action that takes the machine down must not do so at each start.
 		return state{stage: stageStuck}
 	}
 	return state{stage: stageRefused}

@@ -66,7 +66,8 @@ func TestNextProcessUndoesOnlyAChangeThatHasBegun(t *testing.T) {
 		{phaseBegun, facts{hasActions: true}, "", "files refused"},
 		{phaseDone, acting, "", "done"},
 		{phaseUndone, acting, "", "undone"},
-		{phaseRetried, acting, "", "stuck"},
+		{phaseRetried, acting, "", "files services undone"},
+		{phaseLastTry, acting, "", "stuck"},
 		{phaseStuck, acting, "", "stuck"},
 	} {
 		if got := follow(resumeState(c.phase, c.facts), c.facts, c.failing); got != c.want {

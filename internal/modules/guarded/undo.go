@@ -112,7 +112,7 @@ func (r *record) withKept(it *item, use func(*place.Place) error) error {
 // removeDrafts removes what a killed process has left beside the files.
 func (r *record) removeDrafts() {
 	for i := range r.Items {
-		if at, err := r.Items[i].openPlace(); err == nil {
+		if at, _, err := r.Items[i].openNearest(); err == nil {
 			_ = at.Dir.Remove(r.nameDraft()) // Usually there is none.
 			_ = at.Dir.Remove(r.nameStandIn(at))
 			at.Close()
@@ -171,8 +171,8 @@ func (r *record) putBack(ctx context.Context, at *place.Place, it *item, now blo
 		return placeDirectory(at, now == blob.Dir, old.toAs(), old.Attributes)
 	case it.Kept == "":
 		return it.changeInPlace(at, old.toAs(), old.Attributes)
-	case r.linkBack(at, it) == nil:
-		return nil
+	case r.linkBack(at, it) == nil: // An earlier process may have died with the file touched.
+		return it.changeInPlace(at, place.As{ModTime: &old.ModTime}, nil)
 	}
 	return r.writeFile(ctx, at, it.Kept, old.toAs(), old.Attributes)
 }

@@ -106,6 +106,9 @@ func (p *plan) carryOut(ctx context.Context) (changed bool, _ error) {
 		return p.needsAction(), nil
 	}
 
+	if err := p.checkFiles(ctx); err != nil {
+		return false, err
+	}
 	isFinished, err := p.runJobs(ctx)
 	if ctx.Err() == nil {
 		observeErr := p.observe(ctx)
@@ -130,6 +133,13 @@ func (p *plan) runJobs(ctx context.Context) (isFinished bool, _ error) {
 	_ = u.ask(ctx, u.object, dest+".Unit.Ref", nil)
 
 	for _, m := range p.listJobs() {
+		if line := m.before.instance.reload; p.action == reload && line != "" {
+			if err := p.runDaemonCommand(ctx, m, line, "its reload failed"); err != nil {
+				return false, err
+			}
+			continue
+		}
+
 		endsAgent := (p.action == stop || p.action == restart) && m.runsAgent(ctx)
 		var job dbus.ObjectPath
 		// "replace" cancels a conflicting queued job, as systemctl does.

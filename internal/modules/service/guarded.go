@@ -45,7 +45,7 @@ func Inspect(ctx context.Context, name string, isRestart, changesUnits bool) (St
 		return "", u.notFound()
 	}
 
-	a := chooseAction(isRestart)
+	a := u.chooseMeans(ctx, chooseAction(isRestart))
 	var reached scope
 	if err := reached.addJob(ctx, u, a.goal); err != nil {
 		return "", err
@@ -94,6 +94,8 @@ type Refresh struct {
 	Revives bool
 	// SparesRunning leaves a running unit alone.
 	SparesRunning bool
+	// IsUndo means that the files are those that the unit had before.
+	IsUndo bool
 }
 
 // Run acts and judges the outcome as the module's methods do. After a failure it also returns the unit's latest log.
@@ -101,51 +103,73 @@ func (r Refresh) Run(ctx context.Context) (log string, _ error) {
 	began := time.Now()
 	limited, stop := context.WithTimeout(ctx, callargs.GuardUnitTime)
 	defer stop()
-	if err := r.act(limited); err != nil {
-		return readJournal(ctx, r.Unit, began, 20), err
+	p, err := r.act(limited)
+	switch {
+	case err == nil:
+		return "", nil
+	case p != nil && p.quote != "":
+		return p.quote, err
 	}
-	return "", nil
+	return shortenQuote(readJournal(ctx, r.Unit, began, 20)), err
 }
 
-func (r Refresh) act(ctx context.Context) error {
+// act returns a nil plan if it has not come so far.
+func (r Refresh) act(ctx context.Context) (*plan, error) {
 	s, err := here.dial(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer s.conn.Close()
 	u, err := s.loadCurrent(ctx, r.Unit, false)
 	if err != nil && !r.MustRun && !r.Revives { // The undo may have removed the file of a new unit.
 		if now, lookErr := s.lookUp(ctx, r.Unit); lookErr == nil && !now.runs() {
-			return nil
+			return nil, nil
 		}
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	a := chooseAction(r.IsRestart)
 	isStarting := u.text("ActiveState") == "activating"
 	switch {
 	case u.runs() && r.SparesRunning:
-		return nil
+		return nil, nil
 	case u.runs(), r.MustRun:
 	case !r.Revives:
-		return nil
+		return nil, nil
 	case isStarting, u.text("ActiveState") == "deactivating": // It may have read the new files.
 		a = restart
 	default:
 		a = start
 	}
+	if r.Revives && !u.runs() {
+		u.reviveSockets(ctx)
+	}
 	if a != reload { // Otherwise systemd's limit on starts may refuse it.
 		_ = u.ask(ctx, u.root, manager+"ResetFailedUnit", nil, u.name) // The start reports what matters.
 	}
 
-	p, err := u.plan(ctx, request{action: a, settle: guardedSettle, isGuarded: true})
+	p, err := u.plan(ctx, request{action: a, settle: guardedSettle, isGuarded: true, isUndo: r.IsUndo})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if _, err = p.carryOut(ctx); err == nil && p.isCutShort {
-		return errors.New(a.verb + " " + u.name + ": the timeout cut the check short")
+		return p, errors.New(a.verb + " " + u.name + ": the timeout cut the check short")
 	}
-	return err
+	return p, err
+}
+
+// reviveSockets opens the sockets that have failed together with the unit. The unit's own start reports what matters.
+func (u *unit) reviveSockets(ctx context.Context) {
+	triggers, _ := u.listTriggers(ctx)
+	for _, socket := range triggers {
+		if !socket.isA("socket") || socket.text("ActiveState") != "failed" {
+			continue
+		}
+		_ = u.ask(ctx, u.root, manager+"ResetFailedUnit", nil, socket.name)
+		if p, err := socket.plan(ctx, request{action: start}); err == nil {
+			_, _ = p.carryOut(ctx)
+		}
+	}
 }

@@ -37,7 +37,7 @@ func (u *unit) observe(ctx context.Context) (snapshot, error) {
 	isTriggered := len(get[[]string](u.props, "TriggeredBy")) > 0
 	isOnDemand := u.text("UnitFileState") == "static" && get[string](p, "Restart") == "no"
 	s.isTask = s.isOneshot || isTriggered || isOnDemand
-	s.workers, s.isLoading = readNginx(get[uint32](p, "MainPID"))
+	s.instance = readInstance(get[uint32](p, "MainPID"))
 
 	if s.processes, err = u.listProcesses(ctx); err != nil {
 		return s, err
@@ -98,18 +98,4 @@ func (u *unit) findDeadScript(ctx context.Context) string {
 		return script
 	}
 	return ""
-}
-
-// readNginx returns snapshot.workers and snapshot.isLoading for a main process. An idle master waits for a signal.
-func readNginx(pid uint32) (workers []string, isLoading bool) {
-	read := func(file string) string {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/%s", pid, file)) // A dead master has no workers.
-		return string(text)
-	}
-	if read("comm") != "nginx\n" {
-		return nil, false
-	}
-
-	isLoading = !strings.Contains(read("wchan"), "sigsuspend")
-	return strings.Fields(read("children")), isLoading
 }

@@ -34,6 +34,8 @@ type request struct {
 	line string
 	// isGuarded marks the action of a guarded change, which has no argument settle, and reads the journal itself.
 	isGuarded bool
+	// isUndo marks an action that brings back old files. What a daemon has against those is no news.
+	isUndo bool
 }
 
 // A plan is a request with its scope. Every action is planned, carried out, and judged in the same way.
@@ -43,10 +45,13 @@ type plan struct {
 	began time.Time
 	// isCutShort reports whether the call's timeout has shortened a pause.
 	isCutShort bool
+	// quote is what a daemon has said against its files.
+	quote string
 }
 
 // plan collects the scope of a request, or refuses the request. It changes nothing.
 func (u *unit) plan(ctx context.Context, r request) (*plan, error) {
+	r.action = u.chooseMeans(ctx, r.action)
 	if err := u.allows(r.action, r.isDryRun); err != nil {
 		return nil, err
 	}

@@ -41,9 +41,8 @@ type snapshot struct {
 	processes []uint32
 	// deadScript is the path of an init script that reports its daemon as not running.
 	deadScript string
-	// workers lists the workers of nginx, and isLoading reports whether their master is busy.
-	workers   []string
-	isLoading bool
+	// instance describes the main process.
+	instance instance
 }
 
 func (s snapshot) runs() bool { return s.active == "active" || s.active == "reloading" }
@@ -106,7 +105,7 @@ func (c course) isPending() bool {
 		return false
 	case c.goal == down && c.isStartedAgain():
 		return false
-	case c.keepsOldWorkers() && c.now.isLoading:
+	case c.keepsOldWorkers() && c.now.instance.isLoading:
 		return true
 	}
 	return c.now.hasJob || c.now.active == "deactivating"
@@ -117,10 +116,11 @@ func (c course) isStartedAgain() bool {
 	return isStarted && c.now.invocation != c.before.invocation
 }
 
-// keepsOldWorkers reports whether nginx has not accepted a reload. Its reload command succeeds before it tries.
+// keepsOldWorkers reports whether a master has not accepted a reload. Its reload command succeeds before it tries.
 func (c course) keepsOldWorkers() bool {
-	isNew := func(worker string) bool { return !slices.Contains(c.before.workers, worker) }
-	return c.goal == reloaded && len(c.before.workers) > 0 && !slices.ContainsFunc(c.now.workers, isNew)
+	isNew := func(worker string) bool { return !slices.Contains(c.before.instance.workers, worker) }
+	hadWorkers := len(c.before.instance.workers) > 0
+	return c.goal == reloaded && hadWorkers && !slices.ContainsFunc(c.now.instance.workers, isNew)
 }
 
 func (c course) hasChanged() bool {
@@ -149,7 +149,7 @@ func (c course) findFault() string {
 	case c.now.reloadResult != "":
 		return "its reload failed with " + c.now.reloadResult
 	case c.keepsOldWorkers():
-		return "nginx has started no new worker, so it still uses its old configuration; see its error log"
+		return "it has started no new worker, so it still uses its old configuration; see its log"
 	}
 	return ""
 }

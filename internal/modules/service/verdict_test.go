@@ -14,7 +14,7 @@ var (
 	secondRun  = snapshot{active: "active", invocation: "2", mainPID: 20, processes: []uint32{20}}
 	abandoned  = snapshot{active: "inactive", mainPID: 10, processes: []uint32{10}}
 	endedTask  = snapshot{active: "inactive", isTask: true, isOneshot: true}
-	firstNginx = snapshot{active: "active", invocation: "1", workers: []string{"11"}}
+	firstNginx = snapshot{active: "active", invocation: "1", instance: instance{workers: []string{"11"}}}
 )
 
 func TestVerdictAcceptsOnlyAGoalThatHolds(t *testing.T) {
@@ -23,7 +23,7 @@ func TestVerdictAcceptsOnlyAGoalThatHolds(t *testing.T) {
 	withChild := snapshot{active: "inactive", processes: []uint32{11}}
 	twoDaemons := snapshot{active: "active", invocation: "2", processes: []uint32{10, 20}}
 	badReload := snapshot{active: "active", invocation: "1", reloadResult: "exit-code"}
-	newNginx := snapshot{active: "active", invocation: "1", workers: []string{"11", "12"}}
+	newNginx := snapshot{active: "active", invocation: "1", instance: instance{workers: []string{"11", "12"}}}
 	deadScript := snapshot{active: "active", deadScript: "/etc/init.d/x"}
 	queued := snapshot{active: "active", invocation: "1", hasJob: true}
 
@@ -102,7 +102,7 @@ func TestActionIsSkippedOnlyIfItsGoalHolds(t *testing.T) {
 
 func TestVerdictWaitsOnlyForTheActionsOwnWork(t *testing.T) {
 	loading := firstNginx
-	loading.isLoading = true
+	loading.instance.isLoading = true
 	for name, test := range map[string]struct {
 		course course
 		want   bool

@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/internal/sys/await"
 	"dominion/internal/sys/process"
-	"dominion/internal/text/truncate"
 )
 
 const (
@@ -51,6 +49,9 @@ func (p *plan) confirm(ctx context.Context) error {
 		}
 		if fault != "" {
 			return p.errorf(m, "%s; %s%s", fault, settleHint, p.quoteJournal(ctx, m))
+		}
+		if err := p.confirmFiles(ctx, m); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -104,7 +105,7 @@ func (p *plan) quoteJournal(ctx context.Context, m *member) string {
 	if p.goal != reloaded || p.isGuarded {
 		return ""
 	}
-	lines := readJournal(ctx, m.name, p.began, 6)
+	lines := shortenQuote(readJournal(ctx, m.name, p.began, 6))
 	if lines == "" {
 		return ""
 	}
@@ -121,7 +122,8 @@ func readJournal(ctx context.Context, unit string, since time.Time, lines int) s
 	ctx, stop := context.WithTimeout(ctx, journalTime)
 	defer stop()
 	_, _ = process.Output(ctx, nil, program, "--sync")
-	out, _ := process.Output(ctx, nil, program, "--unit="+unit, fmt.Sprintf("--since=@%d", since.Unix()),
-		fmt.Sprintf("--lines=%d", lines), "--output=cat", "--quiet")
-	return truncate.Marked(strings.ToValidUTF8(strings.TrimSpace(string(out)), "\ufffd"), 2000)
+	from := fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000)
+	out, _ := process.Output(ctx, nil, program, "--unit="+unit, from, fmt.Sprintf("--lines=%d", lines), "--output=cat",
+		"--quiet")
+	return string(out)
 }

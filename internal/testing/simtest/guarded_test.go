@@ -57,7 +57,7 @@ func TestMachineThatIsCutOffUndoesItsChangeAndSaysWhy(t *testing.T) {
 				s.cutOffBy(s.writeGuarded("m01"), cutNear).tells(why, "the change was undone").prints("undone: true")
 				s.cutOffBy(inSteps, cutNear).tells(why, "the change was undone")
 				s.cutOffBy(s.writeGuarded("low-1"), func() func() { return far.Host.Cut(fault) }).tells(why)
-				s.writeGuarded("m01")(s.bubble.NewScript("good").Line).wait().exits(0).within(time.Second)
+				s.writeGuarded("m01")(s.bubble.NewScript("good").Line).wait().exits(0).within(11 * time.Second)
 				s.wantFile("conf", "new")
 			})
 		})

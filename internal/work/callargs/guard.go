@@ -56,16 +56,17 @@ func (g Guard) HasActions() bool { return len(g.Reload) > 0 || len(g.Restart) > 
 
 // GuardOut is a part of the output of the methods that take a Guard.
 type GuardOut struct {
-	Actions  []string `json:"actions,omitempty" doc:"the actions of a guarded change that ran, or would run, such as: reload nginx.service"`
-	Stopped  []string `json:"left_stopped,omitempty" doc:"units of reload and restart that were not running, and stay stopped"`
-	Undone   bool     `json:"undone,omitempty" doc:"the guarded change failed after its files were in place, and the old files and services are in force again"`
-	Log      string   `json:"log,omitempty" doc:"the last output of the command that failed, or the log of the unit that failed"`
-	OldFiles string   `json:"old_files,omitempty" doc:"the directory on the machine that keeps the old files, if the undo failed"`
+	Actions    []string `json:"actions,omitempty" doc:"the actions of a guarded change that ran, or would run, such as: reload nginx.service"`
+	Stopped    []string `json:"left_stopped,omitempty" doc:"units of reload and restart that were not running, and stay stopped"`
+	Undone     bool     `json:"undone,omitempty" doc:"the guarded change failed after its files were in place, and the old files and services are in force again"`
+	LeftBehind []string `json:"left_behind,omitempty" doc:"new directories that the undo has left, because something else has put files there"`
+	Log        string   `json:"log,omitempty" doc:"the last output of the command that failed, or the log of the unit that failed"`
+	OldFiles   string   `json:"old_files,omitempty" doc:"the directory on the machine that keeps the old files, if the undo failed"`
 }
 
 // networkChange matches the usual commands that put addresses, routes or firewall rules into force.
-var networkChange = lazyregexp.New(`\b(?:netplan apply|networkctl re|ifreload|nft -f|ip6?tables-restore|ufw reload|` +
-	`firewall-cmd --reload)`)
+var networkChange = lazyregexp.New(`\b(?:netplan (?:apply|try)|networkctl re|nmcli|ifreload|ifup|nft -f|` +
+	`ip6?tables-restore|ufw reload|firewall-cmd --reload)`)
 
 // networkUnits set a machine's addresses, routes or firewall rules.
 var networkUnits = strings.Fields(`NetworkManager firewalld ip6tables iptables netfilter-persistent network networking
