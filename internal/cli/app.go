@@ -9,7 +9,9 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -204,8 +206,26 @@ func (a *App) checkWords(cmd *cobra.Command, args []string) error {
 	if err := checkPastedWords(args, cmd.ArgsLenAtDash()); err != nil {
 		return cmd.FlagErrorFunc()(cmd, err)
 	}
+	if err := checkShellName(cmd, a.Words); err != nil {
+		return err
+	}
 	a.hasAgentState = a.Program.findTraits(getCommandWords(cmd)).HasAgentState || cmd.Flags().Changed("here")
 	return cmp.Or(a.CheckQuiet(cmd), a.CheckOutput())
+}
+
+// checkShellName refuses --shell bash where that flag needs no value, so that bash would be a machine or the command.
+func checkShellName(cmd *cobra.Command, words []string) error {
+	flag := cmd.Flags().Lookup("shell")
+	at := slices.IndexFunc(words, func(word string) bool { return word == "--shell" || word == "--" })
+	needsNoValue := flag != nil && flag.NoOptDefVal != ""
+	hasNextWord := at >= 0 && words[at] == "--shell" && at+1 < len(words)
+	if !needsNoValue || !hasNextWord {
+		return nil
+	}
+	if name := words[at+1]; slices.Contains([]string{"bash", "dash", "ksh", "sh", "zsh"}, path.Base(name)) {
+		return Usagef("%s after --shell is not its value; to choose a shell, use --shell=%[1]s", name)
+	}
+	return nil
 }
 
 // WithConn is Action for a command that needs a connection to the overlord.

@@ -35,7 +35,7 @@ func (in *PipedInput) Add(ctx context.Context, a *cli.App, method string, args [
 			return nil, cli.Usagef("standard input: %v", err)
 		}
 		*in = PipedInput{content: content, isRead: true}
-	case source == stdinput.Idle && calls.NeedsInput(args), source == stdinput.Shared && calls.MayNeedInput(args):
+	case wouldMissInput(source, args):
 		mistake.Report(ctx, "standard input may belong to a loop or a script, so it is not sent; send it with "+flag+
 			", or add </dev/null")
 	}
@@ -47,4 +47,18 @@ func (in *PipedInput) Add(ctx context.Context, a *cli.App, method string, args [
 		mistake.Report(ctx, "standard input is empty; check the command that makes it, or add </dev/null")
 	}
 	return callargs.SetField(args, "stdin", callargs.EncodeBytes(in.content)), nil
+}
+
+// wouldMissInput is the stricter, the likelier it is that the input is meant for a command.
+func wouldMissInput(source stdinput.Source, args []byte) bool {
+	switch source {
+	case stdinput.Idle:
+		return calls.NeedsInput(args)
+	case stdinput.Shared:
+		return calls.MayNeedInput(args)
+	case stdinput.Passed:
+		return calls.MayReadInput(args)
+	default:
+		return false
+	}
 }

@@ -103,9 +103,6 @@ func (a *app) runCmd() *cobra.Command {
 			if _, err := time.ParseDuration(words[1]); err == nil {
 				return cli.Usagef("unexpected argument %q before --; for a time limit, use --timeout %[1]s", words[1])
 			}
-			if at := slices.Index(a.Words, "--shell"); at >= 0 && a.Words[at+1] == words[1] {
-				return cli.Usagef("unexpected argument %q before --; to choose a shell, use --shell=%[1]s", words[1])
-			}
 			return cli.Usagef("unexpected argument %q before --; separate multiple targets with commas", words[1])
 		} else if n == 0 {
 			return cli.Usagef("specify a target before --")

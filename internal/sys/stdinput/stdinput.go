@@ -20,7 +20,8 @@ type Source int
 const (
 	None   Source = iota // No data can come, as from /dev/null, or it is a terminal.
 	Idle                 // It is an empty pipe that a program has left open for its children.
-	Shared               // It may belong to a loop, a function or a script around this process.
+	Shared               // It may belong to a loop around this process.
+	Passed               // It was piped into a function or a script that does not read it, for one of its commands.
 	Given                // Somebody has redirected it to this process.
 )
 
@@ -39,6 +40,8 @@ type ancestor struct {
 	name string
 	// input is a pipe's name. It is empty if this user may not see it.
 	input string
+	// leavesInput reports whether it is a shell that evidently does not read its input itself.
+	leavesInput bool
 }
 
 // Find returns the source of f, which is standard input.
@@ -60,7 +63,7 @@ func Find(f *os.File) Source {
 		hasData = err == nil && waiting[0].Revents&unix.POLLIN != 0
 	}
 	pipe, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", f.Fd())) // Without /proc there are no ancestors either.
-	return judgePipe(pipe, listAncestors(), hasData)
+	return judgePipe(pipe, listAncestors(pipe), hasData)
 }
 
 // judgeFile leaves a file to whoever has begun to read it.
@@ -78,7 +81,7 @@ func judgeFile(f *os.File, size int64) Source {
 // judgePipe asks who made a pipe. A shell that reads another one has made it for this command, so its producer counts
 // before it has written. Programs also leave pipes idle for their children, so theirs count only with data.
 func judgePipe(pipe string, ancestors []ancestor, hasData bool) Source {
-	isShared := false
+	source := Given
 	expectsData := hasData
 	for _, a := range ancestors {
 		if isAmong(wrappers, a.name) {
@@ -91,23 +94,24 @@ func judgePipe(pipe string, ancestors []ancestor, hasData bool) Source {
 			expectsData = true
 			break
 		}
-		isShared = true
+		if source != Shared && a.leavesInput {
+			source = Passed
+		} else {
+			source = Shared
+		}
 	}
 
-	switch {
-	case !expectsData:
+	if !expectsData {
 		return Idle
-	case isShared:
-		return Shared
 	}
-	return Given
+	return source
 }
 
 func isAmong(names, program string) bool {
 	return slices.Contains(strings.Fields(names), path.Base(strings.TrimSuffix(program, " (deleted)")))
 }
 
-func listAncestors() (ancestors []ancestor) {
+func listAncestors(pipe string) (ancestors []ancestor) {
 	for pid := os.Getppid(); pid > 0 && len(ancestors) < maxAncestors; {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
@@ -122,12 +126,20 @@ func listAncestors() (ancestors []ancestor) {
 		if program, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); err == nil && isAmong(shells, program) {
 			name = program // The shell of a script has the script's name.
 		}
-		ancestors = append(ancestors, ancestor{name: name, input: input})
-
 		var state string
-		if _, err := fmt.Sscanf(rest[end:], ") %s %d", &state, &pid); err != nil {
+		var parent, unused, flags int
+		_, err = fmt.Sscanf(rest[end:], ") %s %d %d %d %d %d %d", &state, &parent, &unused, &unused, &unused, &unused,
+			&flags)
+		if err != nil {
 			break
 		}
+
+		a := ancestor{name: name, input: input}
+		if isAmong(shells, name) && input == pipe {
+			a.leavesInput = leavesInput(pid, flags)
+		}
+		ancestors = append(ancestors, a)
+		pid = parent
 	}
 	return ancestors
 }

@@ -8,14 +8,17 @@ func TestPipeBelongsToWhoeverMadeIt(t *testing.T) {
 		ancestors      []ancestor
 		idle, withData Source
 	}{
-		"a pipeline":               {[]ancestor{{"/usr/bin/bash", other}}, Given, Given},
-		"behind sudo and timeout":  {[]ancestor{{"timeout", pipe}, {"sudo", hidden}, {"zsh", other}}, Given, Given},
-		"a loop or a script":       {[]ancestor{{"/usr/bin/dash", pipe}, {"bash", other}}, Shared, Shared},
-		"sudo in a loop":           {[]ancestor{{"sudo", pipe}, {"/usr/bin/bash (deleted)", pipe}}, Idle, Shared},
-		"a script under a program": {[]ancestor{{"bash", pipe}, {"java", other}}, Idle, Shared},
-		"another user's shell":     {[]ancestor{{"sudo", hidden}, {"bash", hidden}}, Idle, Given},
-		"sshd":                     {[]ancestor{{"sshd", other}, {"bash", other}}, Idle, Given},
-		"a program in a pipeline":  {[]ancestor{{"python3", pipe}, {"bash", other}}, Idle, Given},
+		"a pipeline":               {[]ancestor{{"/usr/bin/bash", other, false}}, Given, Given},
+		"behind sudo and timeout":  {[]ancestor{{"timeout", pipe, false}, {"sudo", hidden, false}, {"zsh", other, false}}, Given, Given},
+		"a loop":                   {[]ancestor{{"/usr/bin/dash", pipe, false}, {"bash", other, false}}, Shared, Shared},
+		"sudo in a loop":           {[]ancestor{{"sudo", pipe, false}, {"/usr/bin/bash (deleted)", pipe, false}}, Idle, Shared},
+		"a script under a program": {[]ancestor{{"bash", pipe, false}, {"java", other, false}}, Idle, Shared},
+		"another user's shell":     {[]ancestor{{"sudo", hidden, false}, {"bash", hidden, false}}, Idle, Given},
+		"a function":               {[]ancestor{{"bash", pipe, true}, {"bash", other, false}}, Passed, Passed},
+		"a wrapper in a loop":      {[]ancestor{{"sh", pipe, true}, {"bash", pipe, false}, {"bash", other, false}}, Shared, Shared},
+		"a loop in a wrapper":      {[]ancestor{{"sh", pipe, false}, {"bash", pipe, true}, {"bash", other, false}}, Shared, Shared},
+		"sshd":                     {[]ancestor{{"sshd", other, false}, {"bash", other, false}}, Idle, Given},
+		"a program in a pipeline":  {[]ancestor{{"python3", pipe, false}, {"bash", other, false}}, Idle, Given},
 		"a system without /proc":   {nil, Idle, Given},
 	} {
 		idle, withData := judgePipe(pipe, tt.ancestors, false), judgePipe(pipe, tt.ancestors, true)

@@ -181,6 +181,17 @@ func TestSchedulePausesOnAMachineThatHasLeftItsTarget(t *testing.T) {
 	})
 }
 
+func TestSchedulePausesWhenTheLastLabelOfItsKeyIsRemoved(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(1)
+		s.root.do("label set m01 solo=y")
+		s.root.do("schedule set wipe * --every 1m --where", `labels.solo == "y"`, "--", "echo >>"+s.path("ran"))
+		s.root.do("label remove m01 solo").tells("wipe is paused on m01")
+		s.bubble.Pass(3 * time.Minute)
+		s.wantFile("ran", "")
+	})
+}
+
 func TestCronScheduleStartsAtMostAnHourLate(t *testing.T) {
 	simulate(t, func(_ *testing.T, s *site) {
 		s.start(0)

@@ -147,6 +147,8 @@ func findArgumentSyntax(argv []string, programAt, at int) string {
 	}
 	isList := word == "&&" || word == "||"
 	followsFile := at > 1 && strings.HasPrefix(argv[at-1], "/")
+	isBetweenCommands := (isList || word == ">" || word == ">>") && at+1 < len(argv)
+	followsOperands := isBetweenCommands && isAmong(program, "egrep fgrep grep printf") && hasTwoOperands(argv[:at])
 	switch {
 	case isAmong(program, "[ test") && isList:
 	case isAmong(program, takeOperators), argv[at-1] != "ssh" && slices.Contains(argv[:at], "ssh"),
@@ -155,7 +157,7 @@ func findArgumentSyntax(argv []string, programAt, at int) string {
 		len(word) == 1 && separatorOption().MatchString(argv[at-1]),
 		isAmong(program, "ls") && (ignoreOption().MatchString(argv[at-1]) || strings.HasPrefix(word, "--")),
 		len(word) == 1 && isAmong(argv[at-1], "dport len sport"), // The filters of ss and tcpdump compare.
-		follows(takePatterns) && !followsFile:
+		follows(takePatterns) && !followsFile && !followsOperands:
 		return ""
 	}
 	return strings.Join(match[1:], "")
@@ -180,4 +182,12 @@ func FindCrontabEscapes(script string) []string {
 		return nil
 	}
 	return []string{`date will print the backslash of \%, which only a crontab needs; use % without the backslash`}
+}
+
+// hasTwoOperands reports whether a command ends with two words that are neither options nor numbers, as a pattern and a
+// file are.
+func hasTwoOperands(argv []string) bool {
+	return len(argv) > 2 && !slices.ContainsFunc(argv[len(argv)-2:], func(word string) bool {
+		return wrapperWord().MatchString(word) || isAmong(word, takePatterns)
+	})
 }

@@ -14,7 +14,7 @@ func TestShellSyntaxWithoutAShellIsFound(t *testing.T) {
 		"cd /tmp && secret", "cd,/tmp", "fstrim -a", "/bin/systemctl restart x", "/bin/sh /opt/x", "sh bin/x",
 		"A=secret,backup", "~/bin/x", "$HOME/x", "a,&&,b", "a,|,b", "a,;,b", "a,>,/secret", "a,>>/secret", "a,2>&1",
 		"test,-x,/a,&&,/a", "rm,-f,/secret/*.log", "cp,a,~/b", "mkdir,$HOME/a", "tar,cf,/b/$(date).tar,/etc",
-		"grep,x,/log,|,mail", "systemctl,reload,ssh,&&,b",
+		"grep,x,/log,|,mail", "systemctl,reload,ssh,&&,b", "grep,-q,x,log,&&,touch,a", `printf,%s\n,new,>,a`,
 	} {
 		got := mistake.FindShellSyntax(strings.Split(command, ","))
 		if len(got) != 1 || strings.Contains(got[0], "secret") {

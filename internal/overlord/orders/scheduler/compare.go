@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/overlord/shared/caller"
+	"dominion/internal/overlord/targeting/targets"
 	"dominion/internal/text/nameset"
 	"dominion/internal/text/truncate"
 	"dominion/internal/work/schedules"
@@ -78,7 +79,7 @@ func (k *Keeper) compareAlike(ctx context.Context, entries []*entry, next compar
 		signer.Rights = k.Access
 	}
 	request := &apipb.ResolveRequest{Target: doc.Typed.Target, Exclude: doc.Typed.Exclude, Where: doc.Typed.Where}
-	found, incomplete, err := k.Routes.ResolveInTree(caller.With(ctx, signer), request)
+	found, incomplete, err := k.Routes.ResolveInTree(targets.WithStoredCondition(caller.With(ctx, signer)), request)
 	if ctx.Err() != nil {
 		return
 	}

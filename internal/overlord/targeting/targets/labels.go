@@ -17,6 +17,14 @@ const (
 	maxCompared   = 1000 // Among more values than this, no near one is looked for.
 )
 
+type storedKey struct{}
+
+// WithStoredCondition returns the context for a condition that was checked when it was typed. A label that no machine
+// has any more is a plain no there.
+func WithStoredCondition(ctx context.Context) context.Context {
+	return context.WithValue(ctx, storedKey{}, true)
+}
+
 // CheckLabels finds the labels in a condition that are probably mistyped. A key that no machine has is an error,
 // unless the condition tests for it. The others are hints, since a condition may ask for what is rare. But one that
 // should spare machines, and is near a known label, is a likely mistake.
@@ -25,6 +33,9 @@ func (tr *Resolver) CheckLabels(
 	ctx context.Context, cond *where.Expr, elsewhere func(where.LabelUse) bool,
 ) (advice where.Advice, err error) {
 	if !caller.ViewOf(ctx).HasAll(policy.Facts) { // The answer would tell of the labels of other machines.
+		return advice, nil
+	}
+	if ctx.Value(storedKey{}) != nil {
 		return advice, nil
 	}
 	own := &tr.Storage.Labels

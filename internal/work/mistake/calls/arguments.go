@@ -104,7 +104,8 @@ func (c *argumentCheck) checkContent(isFile func(string) bool) {
 	if c.method == "file.append" {
 		content = strings.TrimSuffix(content, "\n") // The client has added it.
 	}
-	mayBeMisnamed := c.method == "file.write" || strings.HasPrefix(content, "line=") // Lines often are KEY=VALUE.
+	hasAnsibleName := strings.HasPrefix(content, "line=") || strings.HasPrefix(content, "block=")
+	mayBeMisnamed := c.method == "file.write" || hasAnsibleName // Lines often are KEY=VALUE.
 	if content == "-" {
 		c.add("the content is a dash, and not your standard input; use content=@-")
 	} else if m := fileReference().FindStringSubmatch(content); m != nil && (m[1] == "-" || isFile(m[1])) {

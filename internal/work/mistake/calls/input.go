@@ -16,8 +16,9 @@ import (
 // Programs, by when they read standard input.
 const (
 	readAlways = "chpasswd envsubst sponge tee tr xargs"
-	readNever  = ": date df dmesg du echo find hostname id journalctl ls " +
-		"mysqldump pg_dump printf ps seq true uname uptime"
+	readNever  = ": [ cd chgrp chmod chown cp date df diff dmesg dpkg-query du echo exit export false find free hostname id " +
+		"ip journalctl ln ls mkdir mv mysqldump pg_dump printf ps rm seq service set sleep stat systemctl test touch " +
+		"true uname uptime"
 	// These read it unless they get a file.
 	readWithoutFile = "base64 bash bunzip2 bzip2 cat gunzip gzip head iptables-restore md5sum patch perl python " +
 		"python3 sh sha256sum sort tac tail uniq unxz wc xz zcat zstd"
@@ -37,10 +38,14 @@ func NeedsInput(args []byte) bool { return readerSearch{}.searchCommand(args) }
 // filter, it would leave the file empty.
 func MayNeedInput(args []byte) bool { return readerSearch{guardsFiles: true}.searchCommand(args) }
 
+// MayReadInput reports whether a command has any program that is not known to leave standard input alone.
+func MayReadInput(args []byte) bool { return readerSearch{countsUnknown: true}.searchCommand(args) }
+
 // readerSearch looks for a program that reads the input of a command.
 type readerSearch struct {
+	// guardsFiles sets countsUnknown inside a statement whose output goes to a file.
 	guardsFiles bool
-	// countsUnknown is set inside a statement whose output replaces a file.
+	// countsUnknown takes a program for a reader in case of doubt.
 	countsUnknown bool
 }
 
@@ -58,10 +63,13 @@ func (s readerSearch) searchCommand(args []byte) bool {
 
 func (s readerSearch) searchScript(script string) bool {
 	if len(script) > steps.MaxInline { // The parser's stack stays small.
-		return false
+		return s.countsUnknown
 	}
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
-	return err == nil && s.searchPart(file)
+	if err != nil { // It may be in another language.
+		return s.countsUnknown
+	}
+	return s.searchPart(file)
 }
 
 // searchPart reports whether a part of a script has a command that reads the script's own input.
@@ -107,7 +115,7 @@ func isPipeline(c *syntax.BinaryCmd) bool { return c.Op == syntax.Pipe || c.Op =
 // replacesFile reports whether the output of a statement, or of the end of its pipeline, replaces a file.
 func replacesFile(s *syntax.Stmt) bool {
 	if c, ok := s.Cmd.(*syntax.BinaryCmd); ok && isPipeline(c) {
-		return replacesFile(c.Y)
+		return replacesFile(c.Y) || runsTee(c.Y)
 	}
 	return slices.ContainsFunc(s.Redirs, func(r *syntax.Redirect) bool {
 		truncates := r.Op == syntax.RdrOut || r.Op == syntax.RdrClob || r.Op == syntax.RdrAll
@@ -115,6 +123,22 @@ func replacesFile(s *syntax.Stmt) bool {
 		return truncates && isStdout && !strings.HasPrefix(r.Word.Lit(), "/dev/")
 	})
 }
+
+func runsTee(s *syntax.Stmt) bool {
+	c, isCall := s.Cmd.(*syntax.CallExpr)
+	return isCall && slices.ContainsFunc(c.Args, func(word *syntax.Word) bool { return word.Lit() == "tee" })
+}
+
+// endsWithFile reports whether the last argument is evidently a file to read, and not the value of an option.
+func endsWithFile(args []string) bool {
+	n := len(args)
+	if n == 0 || n > 1 && args[n-2] == "-o" {
+		return false
+	}
+	return args[n-1] == "" || pathStart().MatchString(args[n-1]) // A variable is empty here.
+}
+
+var pathStart = lazyregexp.New(`^(?:/|~|\./)`)
 
 func replacesInput(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") }
 
@@ -154,6 +178,10 @@ func (s readerSearch) readsInput(argv []string) bool {
 		return false
 	case isAmong("bash dash sh") && len(operands) > 0 && hasPrefix("-c", "-ec", "-lc"):
 		return s.searchScript(operands[0])
+	case s.countsUnknown && isAmong(readWithoutFile+" jq "+readAfterExpression):
+		lacksFile := isAmong("jq "+readAfterExpression) && len(operands) < 2
+		isInterpreter := isAmong("bash perl python python3 sh")
+		return lacksFile || isInterpreter || !endsWithFile(args) || slices.Contains(args, "-")
 	case program == "perl" && hasPrefix("-p", "-n", "-lp", "-ln"):
 		return len(operands) == 1
 	case program == "python3" && hasPrefix("-c"):

@@ -76,7 +76,13 @@ func TestUnknownProgramThatReplacesAFileMayNeedInput(t *testing.T) {
 		"echo a | render >a":               false,
 		"mkdir -p d && echo $(date) >d/a":  false,
 		"pg_dump shop | gzip >shop.sql.gz": false,
-		"cat a b >c; : >a":                 false,
+		"head -n 5 >a":                     true,
+		"sed -e s/a/b/ -e s/c/d/ >a":       true,
+		"awk -F , '{print $1}' >a":         true,
+		"cat /a - >b":                      true,
+		"render | sudo tee a >/dev/null":   true,
+		"sed s/a/b/ /a >b; ip a >c":        false,
+		"cat /a /b >c; : >a":               false,
 	} {
 		args, _ := json.Marshal(map[string]string{"script": script})
 		if got := MayNeedInput(args); got != want {
