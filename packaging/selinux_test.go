@@ -77,6 +77,21 @@ func TestEnforcingMachine(t *testing.T) {
 		server.run("echo newer >f; sudo dominion copy f vm:/etc/kept")
 		onVM("ls -Z /etc/kept; cat /etc/kept", ":net_conf_t:", "newer")
 	})
+	step("GuardedChange", func() {
+		const order = "sudo dominion copy f vm:/etc/ssh/sshd_config.d/site.conf --reload ssh"
+		onVM("echo 'MaxAuthTries 4' >/etc/ssh/sshd_config.d/site.conf")
+		server.run("echo 'MaxAuthTries 5' >f; " + order)
+		checkLabels("/etc/ssh")
+		server.exits(3, "echo 'MaxAuthTrys 6' >f; "+order, "the change was undone")
+		checkLabels("/etc/ssh")
+		onVM("sshd -T", "maxauthtries 5")
+	})
+	step("AddedKeyLogsIn", func() {
+		key := onVM("useradd -m -p '*' bob; ssh-keygen -qN '' -t ed25519 -f /root/key; cat /root/key.pub")
+		server.run("sudo dominion call vm user.key_add bob key='" + strings.TrimSpace(key) + "'")
+		onVM("ssh -n -i /root/key -o BatchMode=yes -o StrictHostKeyChecking=no bob@127.0.0.1 id", "(bob)")
+		checkLabels("/home/bob")
+	})
 	step("Tree", func() {
 		paths := onVM(`cd /etc/selinux/default/contexts/files
 			printf '/srv/tree/%s /%s\n' usr usr var var >>file_contexts.subs

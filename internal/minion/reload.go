@@ -50,7 +50,7 @@ func (d *daemon) reportFilesAtStart() {
 		ofPolicy = append(ofPolicy, fmt.Sprintf("a line of %s grants nothing: %v", d.cfg.policy, err))
 	}
 	if err := d.started.Misread; err != nil {
-		ofConfig = append(ofConfig, "the configuration is in force, but not as it is written: "+err.Error())
+		ofConfig = append(ofConfig, "a part of the configuration is not in force: "+err.Error())
 	}
 
 	for _, problem := range slices.Concat(ofPolicy, ofConfig) {

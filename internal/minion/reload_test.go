@@ -2,7 +2,6 @@ package minion
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -73,6 +72,22 @@ func TestAgentStartsWithMisreadFilesAndSaysSo(t *testing.T) {
 	}
 	if s.reloadPolicy(reload.Plain).Refused == nil {
 		t.Error("a reload accepts the policy")
+	}
+}
+
+func TestAgentLeavesOutEachRuleThatYAMLHasMisread(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir() + "/minion.yaml"
+	PutFile(t, path, `events:
+  - name: first
+    when: ! (memory.available_bytes > 1000)
+  - {name: sound, when: "! (memory.available_bytes > 1000)"}
+  - name: last
+    when: ! (memory.available_bytes > 1000)
+`)
+	c, err := LoadConfig(path)
+	if err != nil || c.Misread == nil || len(c.Events) != 1 || c.Events[0].Name.Value != "sound" {
+		t.Errorf("got the rules %+v, with %v and %v; want only the sound one", c.Events, c.Misread, err)
 	}
 }
 

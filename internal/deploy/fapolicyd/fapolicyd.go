@@ -23,8 +23,9 @@ const (
 
 // IsRunning reports whether the daemon runs.
 func IsRunning() bool {
-	_, err := os.Stat("/run/fapolicyd.pid")
-	return err == nil
+	_, beforeVersion2 := os.Stat("/run/fapolicyd.pid")
+	_, sinceVersion2 := os.Stat("/run/fapolicyd/fapolicyd.pid")
+	return beforeVersion2 == nil || sinceVersion2 == nil
 }
 
 // IsListed reports whether an administrator has put a program into one of the files of fapolicyd.trust(5).

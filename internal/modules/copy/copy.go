@@ -38,6 +38,7 @@ type PutOut struct {
 	Written int   `json:"written" doc:"number of files, directories and links that were written, created, or whose mode, owner or time was changed"`
 	Bytes   int64 `json:"bytes" doc:"bytes of the files that were written"`
 
+	RealPath    string   `json:"real_path,omitempty" doc:"where the copy went, if the destination is a symbolic link"`
 	Changes     []string `json:"changes,omitempty" doc:"one line for each path that changes, with modes and owners; with dry_run or diff only"`
 	MoreChanges int      `json:"more_changes,omitempty" doc:"number of changed paths omitted from the changes field"`
 	Diff        string   `json:"diff,omitempty" doc:"unified diff of text files up to 4 MiB; with dry_run or diff only"`

@@ -117,6 +117,10 @@ func (p *putter) put() (err error) {
 	}
 	defer at.Close()
 	p.top = at.Path()
+	name, _ := blob.UnescapeName(p.in.Path, p.in.Escaped) // follow has accepted it.
+	if p.out.RealPath, err = at.CheckFinalLink(name); err != nil {
+		return call.Errorf(call.Failed, "%v", err)
+	}
 	p.isBelowClosed = closedfile.IsClosed(path.Dir(p.top))
 	if err := p.prepareDeletion(at, m); err != nil {
 		return err

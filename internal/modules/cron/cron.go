@@ -60,7 +60,7 @@ type Job struct {
 	Line     int    `json:"line,omitempty" doc:"line number in the crontab"`
 	User     string `json:"user" doc:"the user that it runs as"`
 	Schedule string `json:"schedule" doc:"minute, hour, day, month and weekday, or a word such as @daily; hourly, daily, weekly or monthly for a script in a directory of that name"`
-	Command  string `json:"command" doc:"the first 200 bytes of the command"`
+	Command  string `json:"command" doc:"the first 200 bytes of the command, with passwords masked"`
 }
 
 // machine locates the tables. Tests use another root.
@@ -90,7 +90,7 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Jobs, er
 	}
 	for _, every := range []string{"hourly", "daily", "weekly", "monthly"} {
 		l.dir("/etc/cron."+every, func(file, _ string) {
-			if err := l.checkScript(file); err != nil {
+			if err := l.checkScript(ctx, file); err != nil {
 				l.problem(file, err)
 			} else {
 				l.add(Job{File: file, User: "root", Schedule: every, Command: file})
@@ -175,7 +175,7 @@ func (l *lister) table(ctx context.Context, file, user string) {
 		l.problem(file, fmt.Errorf("%w; cron ignores this crontab", err))
 		return
 	}
-	text, err := l.read(file)
+	text, err := l.read(ctx, file)
 	if err != nil {
 		l.problem(file, err)
 		return
@@ -204,13 +204,8 @@ func (l *lister) table(ctx context.Context, file, user string) {
 	}
 }
 
-func (l *lister) read(file string) (string, error) {
-	p, err := place.Follow(filepath.Join(l.root, file))
-	if err != nil {
-		return "", err
-	}
-	defer p.Close()
-	f, _, err := p.File(os.O_RDONLY)
+func (l *lister) read(ctx context.Context, file string) (string, error) {
+	f, _, err := place.OpenShown(ctx, filepath.Join(l.root, file))
 	if err != nil {
 		return "", err
 	}

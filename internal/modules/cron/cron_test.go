@@ -1,6 +1,8 @@
 package cron
 
 import (
+	"context"
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"dominion/internal/sys/closedfile"
 )
 
 // TestList works on a tree with the rules of cronie.
@@ -113,4 +117,24 @@ func FuzzLine(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestClosedCrontabMarksTheResultAndShowsNoPassword(t *testing.T) {
+	root := t.TempDir()
+	err := os.MkdirAll(root+"/var/spool/cron", 0o700)
+	if err == nil {
+		err = os.WriteFile(root+"/var/spool/cron/bob", []byte("5 3 * * * mysqldump -uroot -pSECRET shop\n"), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	result, err := closedfile.RunMarked(t.Context(), func(ctx context.Context) ([]byte, error) {
+		jobs, _ := at(root).list(ctx, nil, ListIn{})
+		return json.Marshal(jobs)
+	})
+	isMasked := strings.Contains(string(result), "mysqldump") && !strings.Contains(string(result), "SECRET")
+	if err != nil || !isMasked || !closedfile.Shown.IsIn(result) {
+		t.Errorf("got %s, %v; want the mark, and the command without its password", result, err)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/internal/text/lazyregexp"
+	"dominion/internal/text/mask"
 	"dominion/internal/text/truncate"
 )
 
@@ -64,7 +65,8 @@ func (d dialect) parseLine(line, user string) (j Job, ok bool, err error) {
 		return Job{}, false, err
 	}
 	line = strings.TrimRight(line, " \t")
-	return Job{User: user, Schedule: strings.Join(times, " "), Command: truncate.Bytes(line, maxCommand)}, true, nil
+	command := truncate.Bytes(new(mask.Masker).Shell(line), maxCommand)
+	return Job{User: user, Schedule: strings.Join(times, " "), Command: command}, true, nil
 }
 
 // word cuts the first word from a line.

@@ -106,10 +106,10 @@ func (l *lister) checkTable(ctx context.Context, file, user string) error {
 }
 
 // checkScript returns an error if run-parts(8) skips a file.
-func (l *lister) checkScript(file string) error {
+func (l *lister) checkScript(ctx context.Context, file string) error {
 	dir, name := filepath.Split(file)
 	lists := func(list string) bool {
-		text, _ := l.read(dir + list) // most machines have none
+		text, _ := l.read(ctx, dir+list) // most machines have none
 		return slices.Contains(strings.Split(text, "\n"), name)
 	}
 	debian := l.has("/etc/debian_version") // its run-parts has these rules under cronie too

@@ -3,6 +3,7 @@ package file
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -18,6 +19,7 @@ type blockIn struct {
 	Comment    string `json:"comment" doc:"the text that begins a comment in the file" default:"#" min:"1" max:"16"`
 	CommentEnd string `json:"comment_end" doc:"the text that ends a comment in the file" max:"16"`
 	Absent     bool   `json:"absent" doc:"remove the block and its markers"`
+	Position
 	Access
 	Show
 	Creation
@@ -58,59 +60,68 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	mark, old := cutMark(old)
-	var lines [][]byte
-	if !in.Absent {
-		end := lineEnd(old, []byte(in.Content))
-		lines = [][]byte{[]byte(begins + end), withEnds([]byte(in.Content), end), []byte(ends + end)}
-	}
-	content, err := splice(old, begins, ends, lines)
+	content, err := in.putInto(ctx, e.place.Path(), old)
 	if err != nil {
-		return Result{}, call.Errorf(call.Failed, "%s: %v", e.place.Path(), err)
+		return Result{}, err
 	}
 	if d, err = in.chooseMode(ctx, e, d); err != nil {
 		return Result{}, err
 	}
-	return e.replace(ctx, slices.Concat(mark, content), d, false, in.Show)
+	return e.replace(ctx, content, d, false, in.Show)
 }
 
 func (in blockIn) marker(which string) string {
 	return strings.TrimSpace(strings.Join([]string{in.Comment, which, in.Name, in.CommentEnd}, " "))
 }
 
-type blockError string
+// putInto returns the new content of a file. A block stays in its place, unless that is outside the given part.
+func (in blockIn) putInto(ctx context.Context, path string, old []byte) ([]byte, error) {
+	from, to, err := findBlock(old, in.marker("BEGIN"), in.marker("END"))
+	if err != nil {
+		return nil, call.Errorf(call.Failed, "%s: %v", path, err)
+	}
+	rest := slices.Concat(old[:from], old[to:])
+	if in.Absent {
+		return rest, nil
+	}
+	part, err := in.findPart(path, rest, []byte(in.Content))
+	if err != nil {
+		return nil, err
+	}
 
-func (e blockError) Error() string { return string(e) }
+	_, text := cutMark(old)
+	end := lineEnd(text, []byte(in.Content))
+	lines := slices.Concat([]byte(in.marker("BEGIN")+end), withEnds([]byte(in.Content), end), []byte(in.marker("END")+end))
+	content := slices.Concat(old[:from], lines, old[to:])
+	isInPart := len(part.head) <= from && from <= len(part.head)+len(part.body)
+	if from == to || !isInPart {
+		content = part.insert(lines).join()
+	}
+	return content, part.checkInForce(ctx, content, []byte(in.Content))
+}
 
-// splice replaces a block and its two marker lines with lines, or appends lines if old has no such block.
-// If lines is empty, it removes the block.
-func splice(old []byte, begins, ends string, lines [][]byte) ([]byte, error) {
-	all := slices.Collect(bytes.Lines(old))
-	from, to := -1, -1
-	for i, l := range all {
-		switch strings.TrimSpace(string(l)) {
+// findBlock returns the offsets of a block with its two marker lines. They are equal if the text has none.
+func findBlock(text []byte, begins, ends string) (from, to int, _ error) {
+	mark, text := cutMark(text)
+	from = -1
+	at := len(mark)
+	for line := range bytes.Lines(text) {
+		switch strings.TrimSpace(string(line)) {
 		case begins:
 			if from >= 0 {
-				return nil, blockError("the block's BEGIN marker appears twice")
+				return 0, 0, errors.New("the block's BEGIN marker appears twice")
 			}
-			from = i
+			from = at
 		case ends:
-			if from < 0 || to >= 0 {
-				return nil, blockError("the block's END marker has no matching BEGIN marker")
+			if from < 0 || to > 0 {
+				return 0, 0, errors.New("the block's END marker has no matching BEGIN marker")
 			}
-			to = i + 1
+			to = at + len(line)
 		}
+		at += len(line)
 	}
-	switch {
-	case from >= 0 && to < 0:
-		return nil, blockError("the block's END marker is missing")
-	case from < 0 && len(lines) == 0:
-		return old, nil
-	case from < 0:
-		if n := len(all); n > 0 {
-			all[n-1] = ended(all[n-1], lineEnd(lines...))
-		}
-		from, to = len(all), len(all)
+	if from >= 0 && to == 0 {
+		return 0, 0, errors.New("the block's END marker is missing")
 	}
-	return bytes.Join(slices.Concat(all[:from], lines, all[to:]), nil), nil
+	return max(from, 0), to, nil
 }

@@ -2,7 +2,6 @@ package file
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -11,9 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"dominion/blob"
 	"dominion/call"
@@ -28,13 +25,15 @@ import (
 
 // Result is the answer of methods that change a file's content.
 type Result struct {
-	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
-	Created bool   `json:"created,omitempty" doc:"the file did not exist before"`
-	Size    int64  `json:"size" doc:"the file's new size in bytes"`
-	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; append omits it if the file exceeds 4 MiB, or grew meanwhile"`
-	Diff    string `json:"diff,omitempty" doc:"unified diff of a text file up to 4 MiB; with dry_run or diff only, and not in a private order"`
-	DiffCut uint64 `json:"diff_cut,omitempty" doc:"number of bytes omitted from the diff"`
-	NoDiff  string `json:"no_diff,omitempty" doc:"why a dry run has no diff: some user of the machine cannot read the file"`
+	Changed  bool   `json:"changed" doc:"whether anything was changed, or would be"`
+	Created  bool   `json:"created,omitempty" doc:"the file did not exist before"`
+	RealPath string `json:"real_path,omitempty" doc:"the file that was written, if the path is a symbolic link"`
+	Replaced int    `json:"replaced,omitempty" doc:"for replace: the number of lines that were replaced by other text"`
+	Size     int64  `json:"size" doc:"the file's new size in bytes"`
+	SHA256   string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; append omits it if the file exceeds 4 MiB, or grew meanwhile"`
+	Diff     string `json:"diff,omitempty" doc:"unified diff of a text file up to 4 MiB; with dry_run or diff only, and not in a private order"`
+	DiffCut  uint64 `json:"diff_cut,omitempty" doc:"number of bytes omitted from the diff"`
+	NoDiff   string `json:"no_diff,omitempty" doc:"why a dry run has no diff: some user of the machine cannot read the file"`
 	nextstart.Notice
 	callargs.GuardOut
 }
@@ -78,6 +77,7 @@ type edit struct {
 	info   fs.FileInfo // of old
 	unlock func()
 
+	realPath        string // realPath is empty unless the order names a symbolic link.
 	hasClosedSource bool
 }
 
@@ -97,6 +97,10 @@ func begin(ctx context.Context, path string) (*edit, error) {
 	}
 
 	e := &edit{place: p, unlock: unlock}
+	if e.realPath, err = p.CheckFinalLink(path); err != nil {
+		e.close()
+		return nil, call.Errorf(call.Failed, "%v", err)
+	}
 	e.old, e.info, err = p.File(os.O_RDONLY)
 	if err != nil && !missing(err) {
 		e.close()
@@ -143,7 +147,7 @@ var errLarge = errors.New("the file is too large to edit (the limit is 4 MiB)")
 func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fresh bool, show Show) (Result, error) {
 	nextstart.NoteEdit(ctx, e.place.Path(), d.draftAs(), func([]byte) ([]byte, error) { return content, nil })
 	sum := sha256.Sum256(content)
-	out := Result{Created: e.old == nil, Size: int64(len(content)), SHA256: hex.EncodeToString(sum[:])}
+	out := Result{Created: e.old == nil, RealPath: e.realPath, Size: int64(len(content)), SHA256: hex.EncodeToString(sum[:])}
 	old, err := e.text(ctx)
 	large := errors.Is(err, errLarge)
 	if err != nil && !large {
@@ -301,108 +305,4 @@ func (e *edit) digest(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("read %s: %w", e.place.Path(), err)
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
-}
-
-type appendIn struct {
-	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Content module.Bytes `json:"content" doc:"the content to append. A client gives text a final newline; @FILE, a pipe and base64 stay as they are" required:"true" secret:"true"`
-	Once    bool         `json:"once" doc:"makes the call idempotent: append content as complete lines, unless the file already has these lines in this order. The lines get the file's line endings (LF or CRLF)"`
-	InPlace bool         `json:"in_place" doc:"has no effect: the content is always appended in place"`
-	Exact   bool         `json:"exact" doc:"add no newline, and append even if the file's last line is unfinished"`
-	Show
-	Creation
-	callargs.Guard
-}
-
-func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
-	e, err := begin(ctx, in.Path)
-	if err != nil {
-		return Result{}, err
-	}
-	defer e.close()
-	d, err := in.chooseMode(ctx, e, resolvedAccess{})
-	if err != nil {
-		return Result{}, err
-	}
-
-	old, err := e.text(ctx)
-	skipsOld := errors.Is(err, errLarge) && !in.Once
-	if err != nil && !skipsOld {
-		return Result{}, err
-	}
-	content := slices.Concat(old, in.Content)
-	if in.Once {
-		content = withLines(old, in.Content)
-	}
-	if e.old == nil { // The call fails rather than replace a file that another program creates meanwhile.
-		return e.replace(ctx, content, d, true, in.Show)
-	}
-
-	added := content[len(old):]
-	if !in.Once && !in.Exact && e.wouldJoinLines(added) {
-		return Result{}, call.Errorf(call.Failed, "the last line of %s has no newline, so the content would be joined "+
-			"to it; add once=true to finish that line first, or exact=true to join them", e.place.Path())
-	}
-	nextstart.NoteEdit(ctx, e.place.Path(), place.As{}, func(old []byte) ([]byte, error) {
-		return append(old, added...), nil
-	})
-	out := Result{Changed: len(added) > 0, Size: e.info.Size() + int64(len(added))}
-	isClosed := e.noteClosed(ctx, d)
-	if out.Changed && !skipsOld {
-		e.addDiff(ctx, &out, old, content, in.Show, isClosed)
-	}
-	if err := checkHardLinks(e.place, e.info); err != nil && out.Changed {
-		return Result{}, err
-	}
-	isGuarded := e.plan(ctx, out.Changed, guarded.Entry{Fill: guarded.FillWith(added), IsAppend: true})
-	if out.Changed && !in.DryRun && !isGuarded {
-		if out.Size, err = appendInPlace(e.place, added); err != nil {
-			return Result{}, err
-		}
-	}
-
-	if out.Size == int64(len(content)) { // Otherwise the file has bytes that we have not read.
-		sum := sha256.Sum256(content)
-		out.SHA256 = hex.EncodeToString(sum[:])
-	}
-	return out, nil
-}
-
-// wouldJoinLines reports whether added consists of whole lines, and the file ends in the middle of one.
-func (e *edit) wouldJoinLines(added []byte) bool {
-	isLines := utf8.Valid(added) && bytes.HasSuffix(added, []byte("\n"))
-	finishesLine := bytes.IndexAny(added, "\r\n") == 0
-	var last [1]byte
-	_, err := e.old.ReadAt(last[:], e.info.Size()-1) // An empty file gives an error.
-	isUnfinished := err == nil && last[0] != '\n'
-	return isLines && isUnfinished && !finishesLine
-}
-
-// appendInPlace adds to a file with a single O_APPEND write, so that other writers lose nothing. It returns the
-// file's new size.
-func appendInPlace(p *place.Place, added []byte) (int64, error) {
-	f, before, err := p.File(os.O_WRONLY | os.O_APPEND)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	if err := checkHardLinks(p, before); err != nil {
-		return 0, err
-	}
-
-	n, writeErr := f.Write(added)
-	after, err := f.Stat()
-	if err != nil {
-		return 0, err
-	}
-	// A full disk must not leave half a line, but the bytes of another writer have to stay.
-	isOnlyWriter := after.Size() == before.Size()+int64(n)
-	if writeErr != nil && isOnlyWriter && f.Truncate(before.Size()) == nil {
-		n = 0
-	}
-	syncErr := f.Sync()
-	if err := cmp.Or(writeErr, syncErr); err != nil {
-		return 0, fmt.Errorf("append to %s: %d of %d bytes written: %w", p.Path(), n, len(added), err)
-	}
-	return after.Size(), nil
 }

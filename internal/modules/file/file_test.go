@@ -292,8 +292,11 @@ func FuzzSplice(f *testing.F) {
 	f.Add([]byte("# END x\n"), []byte(""))
 	f.Add([]byte("a line that ends like a marker # BEGIN x"), []byte(""))
 	f.Fuzz(func(t *testing.T, old, content []byte) {
-		lines := [][]byte{[]byte("# BEGIN x\n"), ended(content, "\n"), []byte("# END x\n")}
-		got, err := splice(old, "# BEGIN x", "# END x", lines)
+		splice := func(text []byte, isAbsent bool) ([]byte, error) {
+			in := blockIn{Name: "x", Comment: "#", Content: string(content), Absent: isAbsent}
+			return in.putInto(t.Context(), "/f", text)
+		}
+		got, err := splice(old, false)
 		if err != nil {
 			return
 		}
@@ -302,13 +305,13 @@ func FuzzSplice(f *testing.F) {
 				return
 			}
 		}
-		again, err := splice(got, "# BEGIN x", "# END x", lines)
+		again, err := splice(got, false)
 		if err != nil || string(again) != string(got) {
 			t.Fatalf("splice(%q) = %q, %v; want it unchanged", got, again, err)
 		}
-		gone, err := splice(got, "# BEGIN x", "# END x", nil)
-		rest, _ := splice(old, "# BEGIN x", "# END x", nil)
-		if err != nil || string(ended(gone, "\n")) != string(ended(rest, "\n")) {
+		gone, err := splice(got, true)
+		rest, _ := splice(old, true)
+		if err != nil || string(withEnds(gone, "\n")) != string(withEnds(rest, "\n")) {
 			t.Fatalf("without the block: %q, %v; want %q", gone, err, rest)
 		}
 	})

@@ -46,15 +46,8 @@ func cutMark(text []byte) (mark, rest []byte) {
 	return text[:len(text)-len(rest)], rest
 }
 
-// withLines returns old if it already contains the lines, ignoring line ends. Otherwise it appends them
-// with the line end of old.
-func withLines(old, lines []byte) []byte {
-	mark, text := cutMark(old)
-	_, lines = cutMark(lines)
+// hasLines reports whether a text has some lines in this order, ignoring line ends.
+func hasLines(text, lines []byte) bool {
 	have, want := withEnds(text, "\n"), withEnds(lines, "\n")
-	if bytes.HasPrefix(have, want) || bytes.Contains(have, append([]byte{'\n'}, want...)) {
-		return old
-	}
-	end := lineEnd(text, lines)
-	return slices.Concat(mark, ended(text, end), withEnds(lines, end))
+	return bytes.HasPrefix(have, want) || bytes.Contains(have, append([]byte{'\n'}, want...))
 }

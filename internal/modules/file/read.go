@@ -10,11 +10,9 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"os"
 	"unicode/utf8"
 
 	"dominion/blob"
-	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -33,23 +31,17 @@ type Checksum struct {
 var algorithms = map[string]func() hash.Hash{"sha256": sha256.New, "sha512": sha512.New, "sha1": sha1.New, "md5": md5.New}
 
 func checksum(ctx context.Context, _ *module.Env, in checksumIn) (Checksum, error) {
-	p, err := place.Follow(in.Path)
-	if err != nil {
-		return Checksum{}, err
-	}
-	defer p.Close()
-	f, _, err := p.File(os.O_RDONLY)
+	f, _, err := place.OpenShown(ctx, in.Path)
 	if err != nil {
 		return Checksum{}, err
 	}
 	defer f.Close()
-	closedfile.NoteShown(ctx, p.Path())
 	h := algorithms[in.Algorithm]()
 	r := place.Reading(ctx, f)
 	defer r.Stop()
 	n, err := io.Copy(h, r)
 	if err != nil {
-		return Checksum{}, fmt.Errorf("read %s: %w", p.Path(), err)
+		return Checksum{}, fmt.Errorf("read %s: %w", f.Name(), err)
 	}
 	return Checksum{Digest: hex.EncodeToString(h.Sum(nil)), Size: n}, nil
 }
@@ -70,17 +62,11 @@ type Content struct {
 }
 
 func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
-	p, err := place.Follow(in.Path)
-	if err != nil {
-		return Content{}, err
-	}
-	defer p.Close()
-	f, info, err := p.File(os.O_RDONLY)
+	f, info, err := place.OpenShown(ctx, in.Path)
 	if err != nil {
 		return Content{}, err
 	}
 	defer f.Close()
-	closedfile.NoteShown(ctx, p.Path())
 	out := Content{Offset: in.Offset, Size: info.Size()}
 	reading := place.Reading(ctx, f)
 	defer reading.Stop()
@@ -94,13 +80,13 @@ func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
 		r = io.NewSectionReader(all, out.Offset, out.Size-out.Offset)
 	} else if in.Offset > 0 {
 		if _, err := f.Seek(out.Offset, io.SeekStart); err != nil {
-			return Content{}, fmt.Errorf("read %s: %w", p.Path(), err)
+			return Content{}, fmt.Errorf("read %s: %w", f.Name(), err)
 		}
 	}
 	// One extra byte shows whether anything follows.
 	b, err := io.ReadAll(io.LimitReader(r, int64(in.Limit)+1))
 	if err != nil {
-		return Content{}, fmt.Errorf("read %s: %w", p.Path(), err)
+		return Content{}, fmt.Errorf("read %s: %w", f.Name(), err)
 	}
 	out.Content = fit(b, in.Limit)
 	out.End = len(out.Content) == len(b)

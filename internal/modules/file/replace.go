@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/text/lazyregexp"
 	"dominion/internal/work/callargs"
 	"dominion/module"
 )
@@ -20,7 +22,8 @@ type replaceIn struct {
 	Path    string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Pattern string `json:"pattern" doc:"regular expression (RE2) that is searched for in each line, such as ^#?Port\\s" required:"true" min:"1" max:"1024"`
 	Content string `json:"content" doc:"the whole new line, as literal text" required:"true" min:"1" max:"65536" secret:"true"`
-	Add     bool   `json:"add" doc:"if no line matches, add the new line at the end; a missing file is created"`
+	Add     bool   `json:"add" doc:"if no line matches, add the new line; a missing file is created"`
+	Position
 	Access
 	Show
 	Creation
@@ -52,16 +55,28 @@ func replaceLines(ctx context.Context, env *module.Env, in replaceIn) (Result, e
 	if err != nil {
 		return Result{}, err
 	}
-	content, err := substituteLines(old, pattern, line)
+	part, err := in.findPart(e.place.Path(), old, line)
 	if err != nil {
+		return Result{}, err
+	}
+	var replaced int
+	if part.body, replaced, err = substituteLines(part.body, pattern, line); err != nil {
 		return Result{}, fmt.Errorf("edit %s: %w", e.place.Path(), err)
 	}
-	completed := withLines(content, line)
-	if len(completed) > len(content) && !in.Add {
-		return Result{}, call.Errorf(call.Failed, "no line of %s matches the pattern; correct it, or set add=true to "+
-			"add the line", e.place.Path())
+	if !hasLines(part.body, line) && !in.Add {
+		return Result{}, call.Errorf(call.Failed, "no line of %s matches the pattern%s; correct it, or set add=true to "+
+			"add the line", e.place.Path(), in.describeLimit(part))
 	}
-	return e.replace(ctx, completed, d, false, in.Show)
+
+	content := part.withLines(line).join()
+	if err := part.checkInForce(ctx, content, line); err != nil {
+		return Result{}, err
+	}
+	out, err := e.replace(ctx, content, d, false, in.Show)
+	if err == nil {
+		out.Replaced = replaced
+	}
+	return out, err
 }
 
 // parse returns the pattern, and the new line without a line end. Its errors show no content, which may be a secret.
@@ -78,31 +93,46 @@ func (in replaceIn) parse() (*regexp.Regexp, []byte, error) {
 		return nil, nil, call.Errorf(call.Invalid, "the pattern %.60q matches every line; to replace the whole file, "+
 			"use file.write", in.Pattern)
 	}
-	for group := 1; group <= pattern.NumSubexp(); group++ {
-		for _, form := range []string{`\%d`, `$%d`, `${%d}`} {
-			if bytes.Contains(line, fmt.Appendf(nil, form, group)) {
-				return nil, nil, call.Errorf(call.Invalid, "content is literal text, and cannot refer to a group of "+
-					"the pattern; write out the whole line, or write the groups as (?:...) if the text is meant")
-			}
-		}
+	if refersToMatch(pattern, line) {
+		return nil, nil, call.Errorf(call.Invalid, "content is literal text, and cannot refer to the match or to a group "+
+			"of the pattern; write out the whole line, or write the groups as (?:...) if the text is meant")
 	}
 	return pattern, line, nil
 }
 
-// substituteLines puts line in the place of each line that matches. Line ends and a byte-order mark stay.
-func substituteLines(old []byte, pattern *regexp.Regexp, line []byte) ([]byte, error) {
-	mark, text := cutMark(old)
-	out := slices.Clone(mark)
+var (
+	// wholeMatch matches the ways of sed, Perl, Python and Go to repeat the match, as in order to comment a line out.
+	wholeMatch = lazyregexp.New(`\\g<|^(?:#|;|//)?\s*(?:&|\\0|\$0|\$\{0\}|\$&)(?:\s|$)`)
+	// rsyslogAction matches the usual lines that do begin with an ampersand.
+	rsyslogAction = lazyregexp.New(`^&\s*(?:stop|~|-?/|@)`)
+)
+
+// refersToMatch reports whether a line has what other tools would replace by a part of the old line.
+func refersToMatch(pattern *regexp.Regexp, line []byte) bool {
+	for number, name := range pattern.SubexpNames()[1:] {
+		for _, group := range []string{strconv.Itoa(number + 1), name} {
+			isIn := func(form string) bool { return bytes.Contains(line, fmt.Appendf(nil, form, group)) }
+			if group != "" && slices.ContainsFunc([]string{`\%s`, `$%s`, `${%s}`, `$+{%s}`, `\k<%s>`}, isIn) {
+				return true
+			}
+		}
+	}
+	return wholeMatch().Match(line) && !rsyslogAction().Match(line)
+}
+
+// substituteLines puts line in the place of each line that matches, and counts those that differed. Line ends stay.
+func substituteLines(text []byte, pattern *regexp.Regexp, line []byte) (out []byte, replaced int, _ error) {
 	for whole := range bytes.Lines(text) {
 		body := bytes.TrimRight(whole, "\r\n")
 		end := whole[len(body):]
-		if pattern.Match(body) {
+		if pattern.Match(body) && !bytes.Equal(body, line) {
 			body = line
+			replaced++
 		}
 		out = append(append(out, body...), end...)
 		if len(out) > maxText {
-			return nil, errLarge
+			return nil, 0, errLarge
 		}
 	}
-	return out, nil
+	return out, replaced, nil
 }

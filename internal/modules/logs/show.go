@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"dominion/blob"
-	"dominion/internal/sys/closedfile"
 	"dominion/internal/sys/place"
 	"dominion/module"
 )
@@ -66,12 +65,11 @@ func (t Text) warnOfCut(follow time.Duration) Text {
 const tailTick = 200 * time.Millisecond // poll interval for new lines
 
 func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
-	f, info, err := openLog(in.Path)
+	f, info, err := place.OpenShown(ctx, in.Path)
 	if err != nil {
 		return Text{}, err
 	}
 	defer func() { f.Close() }()
-	closedfile.NoteShown(ctx, in.Path)
 	o := newOutput(env)
 	at, err := copyLast(o, f, info, in.Lines)
 	if err != nil || in.Follow == 0 {
@@ -90,7 +88,7 @@ func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 		if at, err = copyFrom(ctx, o, f, at); err != nil {
 			return o.text(), err
 		}
-		next, fresh, err := openLog(in.Path)
+		next, fresh, err := place.OpenShown(ctx, in.Path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // rotated; the new file does not exist yet
 		case err != nil:
@@ -123,15 +121,6 @@ func copyLast(to io.Writer, f *os.File, info fs.FileInfo, n int) (int64, error) 
 	}
 	copied, err := io.Copy(to, io.NewSectionReader(content, from, content.Size()-from))
 	return from + copied, err
-}
-
-func openLog(path string) (*os.File, fs.FileInfo, error) {
-	p, err := place.Follow(path)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer p.Close()
-	return p.File(os.O_RDONLY)
 }
 
 // lastLines returns the offset of a file's last n lines. It searches only the last maxTail bytes.

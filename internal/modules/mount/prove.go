@@ -225,7 +225,21 @@ func (p *proof) askKernel(ctx context.Context, options []string) error {
 	if acceptsAnyOption(p.Type) {
 		return p.checkKnown(options)
 	}
-	return nil
+	return p.checkKnown(listUnjudged(p.Type, options))
+}
+
+// listUnjudged returns the options whose values a driver judges only when it opens the file system.
+func listUnjudged(kind string, options []string) []string {
+	const (
+		// XFS checks these against each other, and against the file system's geometry.
+		lateInXFS = "allocsize logbsize logbufs logdev noalign norecovery rtdev sunit swidth"
+		usual     = "logbufs=8 logbsize=32k logbsize=256k"
+	)
+	return slices.DeleteFunc(slices.Clone(options), func(option string) bool {
+		name, _, _ := strings.Cut(option, "=")
+		isLate := kind == "xfs" && slices.Contains(strings.Fields(lateInXFS), name)
+		return !isLate || slices.Contains(strings.Fields(usual), option)
+	})
 }
 
 // isSafeToOpen reports whether opening the file system disturbs nobody. Even a read-only mount replays a journal, and

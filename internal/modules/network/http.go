@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -26,11 +27,12 @@ const (
 
 // HTTPIn is the input of http.
 type HTTPIn struct {
-	URL      string  `json:"url" doc:"http or https URL; the machine connects directly, without a proxy" required:"true" pattern:"https?://.+" max:"4095"`
-	Status   int     `json:"status" doc:"the expected status; 0 means any from 200 to 299" default:"0" min:"0" max:"599"`
-	Contains string  `json:"contains" doc:"literal text that the first MiB of the body must contain" max:"4096"`
-	Host     string  `json:"host" doc:"the name for the Host header and the server's certificate, if it is not the URL's" max:"253" pattern:"[A-Za-z0-9_.-]*"`
-	Seconds  float64 `json:"seconds" doc:"how long to wait" default:"10" min:"0.01" max:"50" unit:"seconds"`
+	URL      string       `json:"url" doc:"http or https URL; the machine connects directly, without a proxy" required:"true" pattern:"https?://.+" max:"4095"`
+	Status   int          `json:"status" doc:"the expected status; 0 means any from 200 to 299" default:"0" min:"0" max:"599"`
+	Contains string       `json:"contains" doc:"literal text that the first MiB of the body must contain" max:"4096"`
+	Host     string       `json:"host" doc:"the name for the Host header and the server's certificate, if it is not the URL's" max:"253" pattern:"[A-Za-z0-9_.-]*"`
+	CA       module.Bytes `json:"ca,omitempty" doc:"certificates in PEM that this call trusts in place of the machine's, such as a self-signed one; use ca=@FILE" max:"65536"`
+	Seconds  float64      `json:"seconds" doc:"how long to wait" default:"10" min:"0.01" max:"50" unit:"seconds"`
 }
 
 // Requested is the answer of http. It has no text of the response, because results are stored and widely read.
@@ -49,9 +51,13 @@ func probeHTTP(ctx context.Context, _ *module.Env, in HTTPIn) (Requested, error)
 		return Requested{}, call.Errorf(call.Invalid, "invalid url: expected one such as http://localhost:8080/health")
 	}
 	req.Host = in.Host
+	roots, err := in.chooseRoots()
+	if err != nil {
+		return Requested{}, err
+	}
 
 	began := time.Now()
-	out, err := in.send(req)
+	out, err := in.send(req, roots)
 	if err != nil && contextEnded(ctx) {
 		return Requested{}, context.Cause(ctx)
 	}
@@ -62,9 +68,20 @@ func probeHTTP(ctx context.Context, _ *module.Env, in HTTPIn) (Requested, error)
 	return out, nil
 }
 
+func (in HTTPIn) chooseRoots() (*x509.CertPool, error) {
+	if len(in.CA) == 0 {
+		return systemca.Pool(), nil
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(in.CA) {
+		return nil, call.Errorf(call.Invalid, "ca contains no certificate in PEM; to send a local file, use ca=@FILE")
+	}
+	return roots, nil
+}
+
 // send follows no redirect, so that a policy's condition on the URL holds.
-func (in HTTPIn) send(req *http.Request) (Requested, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: systemca.Pool(), ServerName: in.Host}
+func (in HTTPIn) send(req *http.Request, roots *x509.CertPool) (Requested, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, ServerName: in.Host}
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
@@ -114,6 +131,9 @@ func (in HTTPIn) describeFailure(err error) string {
 	}
 	if e, ok := errors.AsType[*net.OpError](err); ok {
 		return e.Error()
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		return "the server's certificate is signed by an unknown authority; to trust one for this call, add ca=@FILE"
 	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return e.Error()

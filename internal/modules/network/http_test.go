@@ -71,6 +71,12 @@ func TestHTTPProbeTellsWhyAndShowsNoResponse(t *testing.T) {
 
 	roots := t.TempDir() + "/roots.pem"
 	block := &pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}
+	check(HTTPIn{URL: secure.URL, CA: pem.EncodeToMemory(block)}, 200, "")
+	check(HTTPIn{URL: secure.URL, CA: pem.EncodeToMemory(block), Host: "shop"}, 0, "not shop")
+	check(HTTPIn{URL: secure.URL}, 0, "add ca=@FILE")
+	if _, err := probeHTTP(t.Context(), nil, HTTPIn{URL: secure.URL, CA: []byte("/etc/ca.pem")}); err == nil {
+		t.Error("a path passes for a certificate")
+	}
 	if err := os.WriteFile(roots, pem.EncodeToMemory(block), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -106,7 +106,7 @@ func (k key) check() error {
 		whole = onCurve(ecdh.P521(), "nistp521", fields)
 	case "ssh-rsa", "ssh-dss":
 		whole = !slices.ContainsFunc(fields, func(n []byte) bool { return len(n) == 0 || n[0] >= 0x80 }) // positive numbers
-		if bits := new(big.Int).SetBytes(fields[1]).BitLen(); whole && kind == "ssh-rsa" && (bits < 1024 || bits > 16384) {
+		if bits := k.countRSABits(); whole && kind == "ssh-rsa" && (bits < 1024 || bits > 16384) {
 			return fmt.Errorf("the key has %d bits; sshd accepts only RSA keys of 1024 to 16384 bits", bits)
 		}
 	}
@@ -114,6 +114,15 @@ func (k key) check() error {
 		return errCut
 	}
 	return nil
+}
+
+// countRSABits returns 0 for a key of another type.
+func (k key) countRSABits() int {
+	data, _ := base64.StdEncoding.DecodeString(k.blob) // parseBare has decoded it
+	if fields := splitFields(data); len(fields) == 3 && string(fields[0]) == "ssh-rsa" {
+		return new(big.Int).SetBytes(fields[2]).BitLen()
+	}
+	return 0
 }
 
 // splitFields splits data into fields that each begin with their length. It returns nil if anything is

@@ -147,6 +147,9 @@ func (m machine) keyAdd(ctx context.Context, env *module.Env, in KeyIn) (KeyChan
 			return call.Errorf(call.Failed, "sshd refuses the account, because it has UsePAM no and the password is "+
 				"locked or unset; call user.unlock, or run: usermod -p '*' %s", in.Name)
 		}
+		if err := r.sshd.checkAccepted(k); err != nil {
+			return err
+		}
 		return m.checkUsable(ctx, env, r, path)
 	})
 	if err != nil {

@@ -75,7 +75,10 @@ func (k removedKey) matches(other key) bool { return other.fingerprint() == k.pr
 func (m machine) confirmRemoval(
 	ctx context.Context, env *module.Env, r *keyring, k removedKey, allowsUnverified bool,
 ) error {
-	lacksKey := func(file string) bool { return !isRevoked(ctx, env, file, k) }
+	revokesKey := func(file string) bool { return isRevoked(ctx, env, file, k) }
+	lacksKey := func(value string) bool { // The newest OpenSSH prints several files on one line.
+		return !slices.ContainsFunc(append(strings.Fields(value), value), revokesKey)
+	}
 	if len(r.revocations) > 0 && !slices.ContainsFunc(r.revocations, lacksKey) {
 		return nil
 	}

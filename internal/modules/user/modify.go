@@ -264,8 +264,12 @@ func (m machine) isForeign(path string, uid uint32) bool {
 func (m machine) checkMove(ctx context.Context, u account.User, in ModifyIn) error {
 	from, to := filepath.Clean(m.Root+u.Home), filepath.Clean(m.Root+in.Home)
 	isMove := in.MoveHome && in.Home != "" && in.Home != u.Home
-	if _, err := os.Stat(from); err != nil || !isMove {
+	if !isMove {
 		return nil
+	}
+	if _, err := os.Stat(from); err != nil { // usermod would move nothing, and say nothing.
+		return call.Errorf(call.Failed, "cannot move the home directory: %v; to change only the account, omit "+
+			"move_home=true", err)
 	}
 	if _, err := os.Lstat(to); err == nil || strings.HasPrefix(to, from+"/") {
 		return call.Errorf(call.Failed, "cannot move the home directory to %s: that path already exists or is "+

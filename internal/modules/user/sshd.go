@@ -51,6 +51,29 @@ func (s server) ask(ctx context.Context, env *module.Env, u account.User) (sshdS
 	return settings, nil
 }
 
+// checkAccepted returns an error if sshd's cryptographic policy refuses a key, as that of FIPS mode does Ed25519.
+func (s sshdSettings) checkAccepted(k key) error {
+	accepted := cmp.Or(s["pubkeyacceptedalgorithms"], s["pubkeyacceptedkeytypes"]) // OpenSSH 8.5 has renamed it.
+	if k.isAuthority() {
+		accepted = s["casignaturealgorithms"]
+	}
+	signsWith := func(algorithm string) bool {
+		isRSA := algorithm == "rsa-sha2-256" || algorithm == "rsa-sha2-512"
+		return algorithm == k.kind || isRSA && k.kind == "ssh-rsa"
+	}
+	if accepted != "" && !slices.ContainsFunc(strings.Split(accepted, ","), signsWith) {
+		return call.Errorf(call.Failed, "sshd would ignore the key, because it does not accept the type %s; use a key "+
+			"for one of: %.300s", k.kind, accepted)
+	}
+
+	required, _ := strconv.Atoi(s["requiredrsasize"]) // It is new in OpenSSH 9.1.
+	if bits := k.countRSABits(); bits > 0 && bits < required {
+		return call.Errorf(call.Failed, "sshd would ignore the key, because it has %d bits; use one of at least %d",
+			bits, required)
+	}
+	return nil
+}
+
 // checkUsable returns an error if every sshd would ignore a file of keys, and sets the warning if some would. The file
 // and its directory may be missing.
 func (m machine) checkUsable(ctx context.Context, env *module.Env, r *keyring, path string) error {

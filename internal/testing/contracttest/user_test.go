@@ -272,6 +272,13 @@ func userChangeRows() []row {
 			witness: `prints /opt/row/h field passwd ann 6; takes_key ann a`,
 		},
 		{
+			name:  "the old home is missing",
+			given: `rm -r /home/ann`,
+			call:  `user.modify ann home=/opt/row/h move_home=true`,
+			want:  refused,
+			says:  "omit move_home=true",
+		},
+		{
 			name:  "the new home exists",
 			given: `mkdir h`,
 			call:  `user.modify ann home=/opt/row/h move_home=true`,

@@ -52,7 +52,11 @@ type debianFleet struct {
 }
 
 func newDebianFleet(t *testing.T, suite string, n int) *debianFleet {
-	f := &debianFleet{t: t, network: box.NewNetwork(t, suite), upgrades: map[*box.Box]int{}}
+	return startDebianFleet(t, box.NewNetwork(t, suite), n)
+}
+
+func startDebianFleet(t *testing.T, network *box.Network, n int) *debianFleet {
+	f := &debianFleet{t: t, network: network, upgrades: map[*box.Box]int{}}
 	f.server = f.network.Add("server")
 	f.server.Copy(program.Today(t), "dominion")
 	f.startOverlord()

@@ -207,7 +207,7 @@ func TestFleetStatusNamesMachinesThatRefusedTheirFiles(t *testing.T) {
 	mid.write("overlord/minion/policy.yaml", typingSlip)
 	mid.root.ends(1, "reload").tells("the overlord's own agent")
 	s.root.sees("status", "policy file of m01,mid is not in force").exits(0)
-	s.root.sees("status", "configuration file of m01 is not in force")
+	s.root.sees("status", "configuration file of m01 is not fully in force")
 	s.root.do("events").prints("dominion.policy", `key "target" is unknown`)
 
 	mid.removeFile("overlord/minion/policy.yaml")

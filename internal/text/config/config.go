@@ -65,7 +65,7 @@ type File[T any] struct {
 	// Root is nil if the file is empty.
 	Root *yaml.Node
 	// Misread is an *Error if Tree.CheckValues fails, or YAML has joined the lines of a command. The caller must
-	// refuse such a file, unless that would lose a machine or a backup.
+	// refuse such a file, unless that would lose a machine or a backup. Value lacks each such entry of a list of mappings.
 	Misread error
 }
 

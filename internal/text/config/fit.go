@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -101,7 +102,10 @@ func (f *fitter) fitList(n *yaml.Node, entry reflect.Type, key string) error {
 	}
 	*n = yaml.Node{Kind: yaml.SequenceNode, Line: n.Line}
 	for _, e := range entries {
-		e, err := f.fit(e, entry, key, "")
+		e, isMisread, err := f.fitEntry(e, entry, key)
+		if isMisread && entry.Kind() == reflect.Struct { // Such an entry is a rule, which must not run inverted.
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -116,6 +120,16 @@ func (f *fitter) fitList(n *yaml.Node, entry reflect.Type, key string) error {
 		}
 	}
 	return nil
+}
+
+// fitEntry is fit, and also reports whether YAML reads a part of the entry otherwise than it is written.
+func (f *fitter) fitEntry(n *yaml.Node, t reflect.Type, key string) (_ *yaml.Node, isMisread bool, _ error) {
+	earlier := f.misread
+	f.misread = nil
+	out, err := f.fit(n, t, key, "")
+	isMisread = f.misread != nil || earlier != nil && f.tree.CheckValues(n) != nil
+	f.misread = cmp.Or(earlier, f.misread)
+	return out, isMisread, err
 }
 
 // maxMerges limits how deep merge keys ("<<") nest. A mapping may merge itself.

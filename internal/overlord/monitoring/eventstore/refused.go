@@ -30,7 +30,7 @@ func (ek *Keeper) NoticesFromBelow(ctx context.Context) (out []*apipb.Notice) {
 			[]string{minion.EventPolicy, noticePrefix + "policy", noticePrefix + SubjectAgent},
 		},
 		{
-			SubjectConfig, "the configuration file of %s is not in force there",
+			SubjectConfig, "the configuration file of %s is not fully in force there",
 			[]string{minion.EventConfig, noticePrefix + SubjectConfig},
 		},
 		{"rights", "operators of %s have lost rights by the policies above", []string{noticePrefix + "rights"}},
