@@ -9,7 +9,7 @@ type daemon struct {
 	reload string
 	// reloadsByRestart means that only a restart reads the files again.
 	reloadsByRestart bool
-	// idleIn is a part of the kernel function in which the master waits when it has loaded. Such a daemon starts new
+	// idleIn matches the kernel function in which the master waits when it has loaded. Such a daemon starts new
 	// workers with each reload that it accepts.
 	idleIn string
 	// rejection matches the messages by which the daemon reports a file that it does not use, or only in part.
@@ -20,14 +20,20 @@ type daemon struct {
 
 // daemons has the rows by the name of the main process, because the names of units differ between distributions.
 var daemons = map[string]daemon{
-	"chronyd": {reloadsByRestart: true},
-	"dockerd": {rejection: `^time="[^"]+" level=error msg="Error reloading configuration`},
+	"chronyd": {reloadsByRestart: true, rejection: `^Could not open NTP socket on \d`},
+	"dockerd": {
+		rejection: `^time="[^"]+" level=error msg="(Error reloading configuration|Error reconfiguring the daemon|` +
+			`unable to configure the Docker daemon|(merged|file) configuration validation)`,
+	},
 	"firewalld": {
 		check:   "firewall-cmd --check-config",
 		reload:  "firewall-cmd --reload", // The unit only sends a signal.
 		confirm: "firewall-cmd --state",
 	},
-	"haproxy": {idleIn: "ep", rejection: `^\[\w+\] +\(\d+\) : (Loading failure|Failed to load worker)`},
+	"haproxy": {
+		idleIn:    "ep_?poll",
+		rejection: `^\[\w+\] +\(\d+\) : (Loading failure|Failed to load worker)`,
+	},
 	"keepalived": {
 		rejection: `^\([^)]*Line \d+\) (Unknown keyword|Unexpected '|.*doesn't exist)|^There are \d+ missing '`,
 	},

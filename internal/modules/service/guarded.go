@@ -130,7 +130,7 @@ func (r Refresh) act(ctx context.Context) (*plan, error) {
 		return nil, err
 	}
 
-	a := chooseAction(r.IsRestart)
+	a := u.chooseMeans(ctx, chooseAction(r.IsRestart))
 	isStarting := u.text("ActiveState") == "activating"
 	switch {
 	case u.runs() && r.SparesRunning:
@@ -150,7 +150,12 @@ func (r Refresh) act(ctx context.Context) (*plan, error) {
 		_ = u.ask(ctx, u.root, manager+"ResetFailedUnit", nil, u.name) // The start reports what matters.
 	}
 
-	p, err := u.plan(ctx, request{action: a, settle: guardedSettle, isGuarded: true, isUndo: r.IsUndo})
+	ask := request{action: a, settle: guardedSettle, isGuarded: true, isUndo: r.IsUndo}
+	p, err := u.plan(ctx, ask)
+	if err != nil && a == reload && r.Revives { // The unit is active only in name, and the part that works has died.
+		ask.action = start
+		p, err = u.plan(ctx, ask)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func readInstance(pid uint32) instance {
 	}
 	in := instance{daemon: daemons[read("comm")], pid: pid}
 	if in.idleIn != "" {
-		in.isLoading = !strings.Contains(read("wchan"), in.idleIn)
+		in.isLoading = !regexp.MustCompile(in.idleIn).MatchString(read("wchan"))
 		in.workers = strings.Fields(read("children"))
 	}
 	return in

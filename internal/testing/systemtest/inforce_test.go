@@ -22,7 +22,7 @@ import (
 // startDaemonFleet returns a fleet whose machine m1 has many daemons installed, and none running.
 func startDaemonFleet(t *testing.T) *debianFleet {
 	network := box.NewNetwork(t, "bookworm", strings.Fields(`apache2 bind9 bind9-dnsutils chrony docker.io firewalld
-		haproxy iproute2 keepalived libpam-systemd nginx openssh-server postfix postgresql procps prometheus
+		haproxy iproute2 keepalived libpam-systemd nftables nginx openssh-server postfix postgresql procps prometheus
 		rsyslog ufw`)...)
 	for _, name := range strings.Fields(`apache2 chrony containerd docker firewalld haproxy keepalived named nginx postfix
 		postgresql prometheus rsyslog ssh ufw`) {
@@ -37,6 +37,16 @@ func (f *debianFleet) within(t *testing.T) *debianFleet {
 	own := *f
 	own.t = t
 	return &own
+}
+
+// runScript runs a script on m1. Unlike inBox, it fails the subtest of the fleet.
+func (f *debianFleet) runScript(script string) string {
+	f.t.Helper()
+	out, err := f.machines[0].Command(f.t.Context(), "env", "-C/", "sh", "-ec", script).CombinedOutput()
+	if err != nil {
+		f.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
 }
 
 // awaitScript waits until a script succeeds on m1.
@@ -57,8 +67,9 @@ type daemonCase struct {
 	Night               bool
 }
 
-const takePortScript = `systemd-run --unit taken --socket-property ListenStream=127.0.0.1:9999 \
-	--socket-property ListenDatagram=127.0.0.1:9999 sleep infinity`
+// The sockets of systemd would share the port.
+const takePortScript = `systemd-run perl -MIO::Socket::INET -e \
+	'@held = map { IO::Socket::INET->new(LocalAddr => "127.0.0.1:9999", Proto => $_) } "tcp", "udp"; listen $held[0], 1; sleep'`
 
 func TestFleetReloadPutsAGoodFileInForceAndUndoesABadOne(t *testing.T) {
 	t.Parallel()
@@ -76,10 +87,16 @@ func TestFleetReloadPutsAGoodFileInForceAndUndoesABadOne(t *testing.T) {
 				night.Only(t)
 			}
 			c.Unit = cmp.Or(c.Unit, name)
-			inBox(f.machines[0], cmp.Or(c.Start, "systemctl start "+c.Unit))
-			defer inBox(f.machines[0], c.Stop+"\nsystemctl stop "+c.Unit)
+			f := f.within(t)
+			f.runScript(cmp.Or(c.Start, "systemctl start "+c.Unit))
+			defer func() {
+				if t.Failed() {
+					t.Log(f.runScript("journalctl -n 40 -o cat -u '" + c.Unit + "*'"))
+				}
+				f.runScript(c.Stop + "\nsystemctl stop " + c.Unit)
+			}()
 			for i, verb := range []string{"reload", "restart"}[:night.Or(1, 2)] {
-				f.within(t).changeDaemon(c, verb, fmt.Sprint(i+2))
+				f.changeDaemon(c, verb, fmt.Sprint(i+2))
 			}
 		})
 	}
@@ -87,7 +104,7 @@ func TestFleetReloadPutsAGoodFileInForceAndUndoesABadOne(t *testing.T) {
 
 func (f *debianFleet) changeDaemon(c daemonCase, verb, digit string) {
 	change := func(content string) string {
-		inBox(f.machines[0], c.Before+"\n:")
+		f.runScript(c.Before)
 		order := []string{"m1", cmp.Or(c.Method, "file.write"), c.File, "content=" + content + "\n", verb + "=" + c.Unit}
 		return f.start(append(order, c.Arguments...)...)()
 	}
@@ -95,10 +112,10 @@ func (f *debianFleet) changeDaemon(c daemonCase, verb, digit string) {
 
 	f.says(change(strings.ReplaceAll(c.Good, "%d", digit)), "changed: true", "exit status 0")
 	f.awaitScript(witness)
-	good := inBox(f.machines[0], "cat "+c.File)
+	good := f.runScript("cat " + c.File)
 	for _, bad := range c.Bad {
 		f.says(change(bad), "the change was undone", "exit status 3")
-		if now := inBox(f.machines[0], "cat "+c.File); now != good {
+		if now := f.runScript("cat " + c.File); now != good {
 			f.t.Fatalf("after a %s, the file has %q", verb, now)
 		}
 		f.awaitScript(witness)

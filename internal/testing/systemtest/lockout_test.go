@@ -80,9 +80,10 @@ func TestFleetWrongAddressIsUndoneAndARightOneStays(t *testing.T) {
 	for _, suite := range []string{"bookworm", "trixie"} {
 		for name, manager := range networkManagers {
 			t.Run(suite+"/"+name, func(t *testing.T) {
+				t.Parallel()
 				network := box.NewNetwork(t, suite,
 					"ifupdown", "iproute2", "libpam-systemd", "netplan.io", "network-manager", "udev")
-				network.Disabled = []string{"NetworkManager.service", "NetworkManager-wait-online.service", "networking.service"}
+				network.Disabled = []string{"NetworkManager.service", "networking.service"}
 				startDebianFleet(t, network, 10).changeAddresses(manager)
 			})
 		}
@@ -93,7 +94,8 @@ func (f *debianFleet) changeAddresses(manager networkManager) {
 	// A box has no udev, and its eth0 comes after the boot, with an address from the test.
 	const takeOver = `ln -sf /bin/true "$(command -v udevadm)"; umask 077; printf %s "$0" >"$1"
 		case $1 in *.network) chmod 644 "$1";; *.yaml) netplan generate;; esac
-		ip address flush dev eth0; systemctl enable $2; systemctl restart $2`
+		ip address flush dev eth0; systemctl enable $2; systemctl restart $2
+		systemctl mask NetworkManager-wait-online systemd-networkd-wait-online`
 	for i, b := range f.machines {
 		inBox(b, takeOver, fmt.Sprintf(manager.content, fmt.Sprint("192.0.2.", i+2)), manager.file, manager.units)
 	}

@@ -51,12 +51,12 @@ postfix:
   bad: ["127.0.0.1:2525 inet n", "127.0.0.1:9999 inet n - n - - smtpd"]
 named:
   file: /etc/bind/named.conf.options
-  good: 'options { listen-on { 127.0.0.1; }; listen-on-v6 { none; }; recursion no; version "v%d"; };'
+  good: 'options { listen-on { 127.0.0.1; }; listen-on-v6 { none; }; recursion no; dnssec-validation no; version "v%d"; };'
   witness: dig @127.0.0.1 +short +time=1 +tries=1 version.bind txt chaos | grep v%d
   bad:
     - "options { lisen-on { 127.0.0.1; }; };"
-    - "options { listen-on port 9999 { 127.0.0.1; }; listen-on-v6 { none; }; recursion no; };"
-    - 'options { recursion no; }; zone "example.org" { type primary; file "/etc/bind/named.conf"; };'
+    - "options { listen-on port 9999 { 127.0.0.1; }; listen-on-v6 { none; }; recursion no; dnssec-validation no; };"
+    - 'options { recursion no; dnssec-validation no; }; zone "example.org" { type primary; file "/etc/bind/named.conf"; };'
 rsyslog:
   file: /etc/rsyslog.d/site.conf
   good: 'module(load="imtcp") input(type="imtcp" address="127.0.0.1" port="514%d")'
@@ -71,6 +71,7 @@ chrony:
   witness: "chronyc tracking | grep 'Stratum *: %d'"
   bad: [lokal stratum 3, "allow\nbindaddress 127.0.0.1\nport 9999"]
 prometheus:
+  start: systemctl start prometheus; curl -f --retry 30 --retry-delay 1 --retry-all-errors 127.0.0.1:9090/-/ready
   file: /etc/prometheus/prometheus.yml
   good: "global: {scrape_interval: 2%ds}"
   witness: curl -s 127.0.0.1:9090/api/v1/status/config | grep 2%ds
@@ -87,7 +88,10 @@ docker:
     - '{"storage-driver": "vfs", "ip-forward": false,}'
     - '{"storage-driver": "vfs", "ip-forward": false, "default-runtime": "none"}'
 keepalived:
-  start: echo 'global_defs {}' >/etc/keepalived/keepalived.conf; systemctl start keepalived
+  start: |
+    printf 'vrrp_instance site {\ninterface eth0\nvirtual_router_id 7\nvirtual_ipaddress {\n192.0.2.100\n}\n}\n' \
+      >/etc/keepalived/keepalived.conf
+    systemctl start keepalived
   file: /etc/keepalived/keepalived.conf
   good: |
     vrrp_instance site {
