@@ -7,11 +7,12 @@ import (
 	"slices"
 
 	"dominion/call"
+	"dominion/internal/text/lazyregexp"
 )
 
 // Position is the input of methods that edit lines. It limits them to a part of the file.
 type Position struct {
-	After  string `json:"after,omitempty" doc:"regular expression (RE2): edit only below the first line that matches it, which must exist. Without before, new lines come right after that line" max:"1024"`
+	After  string `json:"after,omitempty" doc:"regular expression (RE2): edit only below the first line that matches it, which must exist. Without before, new lines come right after that line, and if that begins a section, as [name] or Match does, the edit stays in it" max:"1024"`
 	Before string `json:"before,omitempty" doc:"regular expression (RE2): edit only above the first line that matches it, and add new lines there; without such a line, at the end. For sshd's files the default is the first Match" max:"1024"`
 }
 
@@ -44,17 +45,32 @@ func (p Position) findPart(path string, text, content []byte) (part, error) {
 		if start == len(found.body) {
 			return part{}, call.Errorf(call.Failed, "no line of %s matches after; correct it", path)
 		}
+		if p.Before == "" {
+			found.addsAtStart = true
+			before = findSectionKind(found.body[start:end])
+		}
 		found.head = slices.Concat(found.head, found.body[:end])
 		found.body = found.body[end:]
-		found.addsAtStart = p.Before == ""
 	}
-	if p.Before != "" {
+	if p != (Position{}) && before != nil {
 		start, _ := findLine(found.body, before)
 		start = leaveOpenBlock(found.body, start)
 		found.tail = found.body[start:]
 		found.body = found.body[:start]
 	}
 	return found, nil
+}
+
+var iniHeading = lazyregexp.New(`^\s*\[.+\]\s*(?:[#;].*)?$`)
+
+// findSectionKind returns the pattern of the lines that begin a section, if line is one. Otherwise it returns nil.
+func findSectionKind(line []byte) *regexp.Regexp {
+	for _, heading := range []*regexp.Regexp{iniHeading(), matchPattern()} {
+		if heading.Match(bytes.TrimSpace(line)) {
+			return heading
+		}
+	}
+	return nil
 }
 
 // findLine returns the offsets of the first line that matches. Without one, both are the end of the text.
@@ -103,14 +119,3 @@ func (p part) insert(lines []byte) part {
 }
 
 func (p part) join() []byte { return slices.Concat(p.head, p.body, p.tail) }
-
-// describeLimit completes a sentence about the lines that were searched.
-func (p Position) describeLimit(searched part) string {
-	switch {
-	case p != Position{}:
-		return " within before and after"
-	case len(searched.tail) > 0:
-		return " above the first Match"
-	}
-	return ""
-}

@@ -27,6 +27,18 @@ func TestEditStaysInItsPartOfTheFile(t *testing.T) {
 			"f", ini, "append", args{"content": "name=x", "once": true, "after": `^\[a`, "before": `^\[`},
 			"[a]\nport=1\nname=x\n[b]\nport=2\nname=x\n[c]\n", "",
 		},
+		"a heading limits the edit": {
+			"f", ini, "replace", args{"pattern": "^name=", "content": "name=y", "add": true, "after": `^\[a`},
+			"[a]\nname=y\nport=1\n[b]\nport=2\nname=x\n[c]\n", "",
+		},
+		"a Match limits the edit": {
+			"sshd_config", "Match User a\n" + match, "append", args{"content": "  X11Forwarding yes", "once": true, "after": "User a"},
+			"Match User a\n  X11Forwarding yes\n" + match, "",
+		},
+		"an indented line does not become global": {
+			"sshd_config", match, "replace", args{"pattern": "X11", "content": "  X11Forwarding no", "add": true},
+			match, "only in a Match block",
+		},
 		"right after a line": {
 			"f", "a\r\nb", "append", args{"content": "c", "once": true, "after": "a"}, "a\r\nc\r\nb", "",
 		},
@@ -41,7 +53,7 @@ func TestEditStaysInItsPartOfTheFile(t *testing.T) {
 		},
 		"sshd's Match is no place for a line": {
 			"sshd_config", match, "replace", args{"pattern": "X11Forwarding", "content": "X11Forwarding no"},
-			match, "above the first Match",
+			match, "only in a Match block",
 		},
 		"sshd's Match on request": {
 			"sshd_config", sshd, "replace", args{"pattern": "X11", "content": "  X11Forwarding no", "after": "^Match"},

@@ -63,9 +63,10 @@ func replaceLines(ctx context.Context, env *module.Env, in replaceIn) (Result, e
 	if part.body, replaced, err = substituteLines(part.body, pattern, line); err != nil {
 		return Result{}, fmt.Errorf("edit %s: %w", e.place.Path(), err)
 	}
-	if !hasLines(part.body, line) && !in.Add {
-		return Result{}, call.Errorf(call.Failed, "no line of %s matches the pattern%s; correct it, or set add=true to "+
-			"add the line", e.place.Path(), in.describeLimit(part))
+	if !hasLines(part.body, line) {
+		if err := in.checkMissing(e.place.Path(), part, pattern); err != nil {
+			return Result{}, err
+		}
 	}
 
 	content := part.withLines(line).join()
@@ -135,4 +136,21 @@ func substituteLines(text []byte, pattern *regexp.Regexp, line []byte) (out []by
 		}
 	}
 	return out, replaced, nil
+}
+
+// checkMissing returns an error unless a line that is not in the part may be added there.
+func (in replaceIn) checkMissing(path string, searched part, pattern *regexp.Regexp) error {
+	start, end := findLine(searched.tail, pattern)
+	isInMatchBlock := searched.sshdFile != "" && start < end
+	isIndented := strings.IndexAny(in.Content, " \t") == 0
+	switch {
+	case isInMatchBlock && (!in.Add || isIndented):
+		return call.Errorf(call.Failed, "the pattern matches only in a Match block of %s; to edit that block, name it "+
+			"with after='^Match …'; to add a line for all users, set add=true and do not indent it", path)
+	case in.Add:
+		return nil
+	case in.Position != Position{}:
+		path = "that part of " + path
+	}
+	return call.Errorf(call.Failed, "no line of %s matches the pattern; correct it, or set add=true to add the line", path)
 }

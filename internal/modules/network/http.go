@@ -2,6 +2,7 @@ package network
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -11,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"dominion/call"
@@ -82,6 +84,12 @@ func (in HTTPIn) chooseRoots() (*x509.CertPool, error) {
 // send follows no redirect, so that a policy's condition on the URL holds.
 func (in HTTPIn) send(req *http.Request, roots *x509.CertPool) (Requested, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, ServerName: in.Host}
+	if len(in.CA) > 0 {
+		config.InsecureSkipVerify = true // VerifyConnection does it.
+		config.VerifyConnection = func(s tls.ConnectionState) error {
+			return verifyOwnCertificate(s.PeerCertificates, roots, cmp.Or(in.Host, req.URL.Hostname()))
+		}
+	}
 	client := http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
@@ -124,6 +132,25 @@ func (in HTTPIn) send(req *http.Request, roots *x509.CertPool) (Requested, error
 	return out, nil
 }
 
+// verifyOwnCertificate also accepts a certificate that has the name only as its common name, as curl does. That is what
+// openssl req makes by default.
+func verifyOwnCertificate(chain []*x509.Certificate, roots *x509.CertPool, name string) error {
+	leaf := chain[0]
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), DNSName: name}
+	for _, c := range chain[1:] {
+		options.Intermediates.AddCert(c)
+	}
+	hasOtherNames := len(leaf.DNSNames)+len(leaf.IPAddresses) > 0
+	if !hasOtherNames && strings.EqualFold(leaf.Subject.CommonName, name) {
+		options.DNSName = ""
+	}
+
+	if _, err := leaf.Verify(options); err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+	}
+	return nil
+}
+
 // describeFailure leaves out the errors of net/http's parser, which quote what the server has sent.
 func (in HTTPIn) describeFailure(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -132,14 +159,23 @@ func (in HTTPIn) describeFailure(err error) string {
 	if e, ok := errors.AsType[*net.OpError](err); ok {
 		return e.Error()
 	}
-	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		return "the server's certificate is signed by an unknown authority; to trust one for this call, add ca=@FILE"
-	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return e.Error()
+		return e.Error() + in.adviseOnCertificate(e)
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok && errors.Is(e.Err, http.ErrSchemeMismatch) {
 		return "the server does not use TLS on this port; use http://"
 	}
 	return "the response is incomplete, or is not valid HTTP"
+}
+
+func (in HTTPIn) adviseOnCertificate(err error) string {
+	switch {
+	case errors.As(err, new(x509.HostnameError)):
+		return "; give the certificate's name with host=NAME"
+	case !errors.As(err, new(x509.UnknownAuthorityError)):
+		return ""
+	case len(in.CA) > 0:
+		return "; ca has neither that certificate nor its issuer"
+	}
+	return "; to trust it for this call, add ca=@FILE"
 }

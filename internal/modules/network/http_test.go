@@ -1,6 +1,10 @@
 package network
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -9,6 +13,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 )
 
 const hidden = "hunter2"
@@ -83,4 +88,23 @@ func TestHTTPProbeTellsWhyAndShowsNoResponse(t *testing.T) {
 	t.Setenv("SSL_CERT_FILE", roots)
 	check(HTTPIn{URL: secure.URL}, 200, "")
 	check(HTTPIn{URL: secure.URL, Host: "shop"}, 0, "not shop")
+}
+
+func TestOwnCertificateMayHaveOnlyACommonName(t *testing.T) {
+	public, private, _ := ed25519.GenerateKey(nil)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "shop"}, NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	chain, _ := x509.ParseCertificates(der)
+	own := x509.NewCertPool()
+	own.AddCert(chain[0])
+
+	if err := verifyOwnCertificate(chain, own, "shop"); err != nil {
+		t.Error(err)
+	}
+	if verifyOwnCertificate(chain, own, "bank") == nil || verifyOwnCertificate(chain, x509.NewCertPool(), "shop") == nil {
+		t.Error("it passes for another name, or without being trusted")
+	}
 }

@@ -31,12 +31,13 @@ var daemons = map[string]daemon{
 		confirm: "firewall-cmd --state",
 	},
 	"haproxy": {
-		idleIn:    "ep_?poll",
+		idleIn:    "epoll|ep_poll",
 		rejection: `^\[\w+\] +\(\d+\) : (Loading failure|Failed to load worker)`,
 	},
 	"keepalived": {
 		rejection: `^\([^)]*Line \d+\) (Unknown keyword|Unexpected '|.*doesn't exist)|^There are \d+ missing '`,
 	},
+	"master": {rejection: `^warning: (service \S+: )?ignoring inet_\w+ (parameter value )?change`}, // This is Postfix.
 	"named": {
 		rejection: `^(reloading configuration failed|zone \S+: not loaded due to errors|` +
 			`creating IPv4 interface \S+ failed)`,
@@ -65,6 +66,9 @@ select concat_ws(': ', sourcefile, sourceline, name,
 	from pg_file_settings where error is not null and coalesce(name, '') <> all (:'waiting')
 union all
 select concat_ws(': ', 'pg_hba.conf', line_number, error) from pg_hba_file_rules where error is not null;
+select concat_ws(': ', sourcefile, sourceline, name, 'the file is missing') from pg_file_settings
+	where applied and name ~ '^ssl_\w+_file$' and setting <> '' and pg_stat_file(setting, true) is null
+	and exists (select from pg_file_settings where applied and name = 'ssl' and setting ~* '^(on|t|y|1)');
 END
 ) || exit 0
 echo "$faults"

@@ -110,7 +110,7 @@ func (r Refresh) Run(ctx context.Context) (log string, _ error) {
 	case p != nil && p.quote != "":
 		return p.quote, err
 	}
-	return shortenQuote(readJournal(ctx, r.Unit, began, 20)), err
+	return quoteEnd(readJournal(ctx, r.Unit, began), 20), err
 }
 
 // act returns a nil plan if it has not come so far.

@@ -9,12 +9,11 @@ import (
 
 	"dominion/internal/sys/process"
 	"dominion/internal/sys/tail"
-	"dominion/internal/text/truncate"
 )
 
 const (
 	maxQuote    = 2000   // maxQuote limits what a failure quotes of a daemon, in bytes.
-	maxMessages = 10_000 // maxMessages limits the lines of the journal that are searched for a rejection.
+	maxMessages = 10_000 // maxMessages limits the lines of the journal that are read after an action.
 )
 
 // An instance is a running daemon. It is zero for a program without a row.
@@ -72,7 +71,7 @@ func (p *plan) confirmFiles(ctx context.Context, m *member) error {
 	row := m.now.instance.daemon
 	if row.rejection != "" {
 		pattern := regexp.MustCompile("(?m)(?:" + row.rejection + ").*")
-		if found := pattern.FindAllString(readJournal(ctx, m.name, p.began, maxMessages), -1); found != nil {
+		if found := pattern.FindAllString(readJournal(ctx, m.name, p.began), -1); found != nil {
 			return p.errorWithQuote(m, "it runs, but has logged that it cannot use its files", strings.Join(found, "\n"))
 		}
 	}
@@ -106,13 +105,16 @@ func (p *plan) runDaemonCommand(ctx context.Context, m *member, line, fault stri
 
 // errorWithQuote keeps a daemon's words out of the error of a guarded change, because they may quote a closed file.
 func (p *plan) errorWithQuote(m *member, fault, words string) error {
-	p.quote = shortenQuote(words)
+	p.quote = quoteEnd(words, 20)
 	if p.isGuarded {
 		return p.errorf(m, "%s", fault)
 	}
 	return p.errorf(m, "%s:\n%s", fault, p.quote)
 }
 
-func shortenQuote(text string) string {
-	return truncate.Marked(strings.ToValidUTF8(strings.TrimSpace(text), "\ufffd"), maxQuote)
+// quoteEnd returns the last lines of a text, since they have the cause. With --since, journalctl would keep the first.
+func quoteEnd(text string, lines int) string {
+	all := strings.Split(strings.TrimSpace(text), "\n")
+	text = strings.Join(all[max(len(all)-lines, 0):], "\n")
+	return strings.ToValidUTF8(text[max(len(text)-maxQuote, 0):], "\ufffd")
 }

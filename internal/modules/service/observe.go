@@ -37,11 +37,15 @@ func (u *unit) observe(ctx context.Context) (snapshot, error) {
 	isTriggered := len(get[[]string](u.props, "TriggeredBy")) > 0
 	isOnDemand := u.text("UnitFileState") == "static" && get[string](p, "Restart") == "no"
 	s.isTask = s.isOneshot || isTriggered || isOnDemand
-	s.instance = readInstance(get[uint32](p, "MainPID"))
 
 	if s.processes, err = u.listProcesses(ctx); err != nil {
 		return s, err
 	}
+	main := get[uint32](p, "MainPID")
+	if main == 0 && len(s.processes) > 0 { // Debian's unit for Postfix names none.
+		main = s.processes[0]
+	}
+	s.instance = readInstance(main)
 	if pid := get[uint32](p, "ExecMainPID"); slices.Contains(s.processes, pid) {
 		s.mainPID = pid
 	}

@@ -149,7 +149,8 @@ func (c course) findFault() string {
 	case c.now.reloadResult != "":
 		return "its reload failed with " + c.now.reloadResult
 	case c.keepsOldWorkers():
-		return "it has started no new worker, so it still uses its old configuration; see its log"
+		return "it has started no new worker, so it still uses its old configuration; its journal or its error log " +
+			"in /var/log says why"
 	}
 	return ""
 }

@@ -105,15 +105,15 @@ func (p *plan) quoteJournal(ctx context.Context, m *member) string {
 	if p.goal != reloaded || p.isGuarded {
 		return ""
 	}
-	lines := shortenQuote(readJournal(ctx, m.name, p.began, 6))
+	lines := quoteEnd(readJournal(ctx, m.name, p.began), 6)
 	if lines == "" {
 		return ""
 	}
 	return "; the last lines of its journal:\n" + lines
 }
 
-// readJournal returns the last lines that a unit has logged since some time. Without a journal it returns "".
-func readJournal(ctx context.Context, unit string, since time.Time, lines int) string {
+// readJournal returns the lines that a unit has logged since some time. Without a journal it returns "".
+func readJournal(ctx context.Context, unit string, since time.Time) string {
 	program, err := process.Find("journalctl")
 	if err != nil {
 		return ""
@@ -123,7 +123,7 @@ func readJournal(ctx context.Context, unit string, since time.Time, lines int) s
 	defer stop()
 	_, _ = process.Output(ctx, nil, program, "--sync")
 	from := fmt.Sprintf("--since=@%d.%06d", since.Unix(), since.Nanosecond()/1000)
-	out, _ := process.Output(ctx, nil, program, "--unit="+unit, from, fmt.Sprintf("--lines=%d", lines), "--output=cat",
-		"--quiet")
+	out, _ := process.Output(ctx, nil, program, "--unit="+unit, from, fmt.Sprint("--lines=", maxMessages),
+		"--output=cat", "--quiet")
 	return string(out)
 }

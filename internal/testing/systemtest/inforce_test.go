@@ -4,12 +4,12 @@ package systemtest_test
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -65,6 +65,7 @@ type daemonCase struct {
 	Good, Witness       string
 	Bad                 []string
 	Night               bool
+	ReloadOnly          bool // ReloadOnly means that a restart can use the bad files.
 }
 
 // The sockets of systemd would share the port.
@@ -95,8 +96,9 @@ func TestFleetReloadPutsAGoodFileInForceAndUndoesABadOne(t *testing.T) {
 				}
 				f.runScript(c.Stop + "\nsystemctl stop " + c.Unit)
 			}()
-			for i, verb := range []string{"reload", "restart"}[:night.Or(1, 2)] {
-				f.changeDaemon(c, verb, fmt.Sprint(i+2))
+			f.changeDaemon(c, "reload", "2")
+			if night.On() && !c.ReloadOnly {
+				f.changeDaemon(c, "restart", "3")
 			}
 		})
 	}
@@ -114,7 +116,11 @@ func (f *debianFleet) changeDaemon(c daemonCase, verb, digit string) {
 	f.awaitScript(witness)
 	good := f.runScript("cat " + c.File)
 	for _, bad := range c.Bad {
+		began := time.Now()
 		f.says(change(bad), "the change was undone", "exit status 3")
+		if took := time.Since(began); verb == "reload" && took > wait.Patience {
+			f.t.Errorf("the verdict took %s", took)
+		}
 		if now := f.runScript("cat " + c.File); now != good {
 			f.t.Fatalf("after a %s, the file has %q", verb, now)
 		}

@@ -83,7 +83,7 @@ func TestFleetWrongAddressIsUndoneAndARightOneStays(t *testing.T) {
 				t.Parallel()
 				network := box.NewNetwork(t, suite,
 					"ifupdown", "iproute2", "libpam-systemd", "netplan.io", "network-manager", "udev")
-				network.Disabled = []string{"NetworkManager.service", "networking.service"}
+				network.Disabled = []string{"NetworkManager.service", "NetworkManager-wait-online.service", "networking.service"}
 				startDebianFleet(t, network, 10).changeAddresses(manager)
 			})
 		}
@@ -120,7 +120,7 @@ func (f *debianFleet) changeAddresses(manager networkManager) {
 	first := f.machines[0]
 	first.Do("systemctl", "--no-block", "reboot")
 	f.bootAgain(first)
-	inBox(first, "ip address flush dev eth0; systemctl restart $0", manager.units)
+	inBox(first, "systemctl stop $0; rm -rf /run/NetworkManager; ip address flush dev eth0; systemctl start $0", manager.units)
 	f.awaitScript("ip -4 -o address show dev eth0 | grep -c inet | grep -x 1; ip address | grep 192.0.2.102/")
 	f.awaitAll()
 }

@@ -41,7 +41,7 @@ postgresql:
   file: /etc/postgresql/15/main/conf.d/site.conf
   good: work_mem = 1%dMB
   witness: runuser -u postgres -- psql -Atc 'show work_mem' | grep 1%dMB
-  bad: [work_mem = much, "listen_addresses = '127.0.0.1'\nport = 9999"]
+  bad: [work_mem = much, "listen_addresses = '127.0.0.1'\nport = 9999", "ssl = on\nssl_cert_file = '/etc/none.pem'"]
 postfix:
   night: true
   method: file.block
@@ -49,14 +49,22 @@ postfix:
   good: 127.0.0.1:2525 inet n - n - - smtpd -o smtpd_banner=v%d
   witness: echo quit | curl -sm 2 telnet://127.0.0.1:2525 | grep v%d
   bad: ["127.0.0.1:2525 inet n", "127.0.0.1:9999 inet n - n - - smtpd"]
+postfix's main file:
+  unit: postfix
+  reloadonly: true
+  method: file.block
+  file: /etc/postfix/main.cf
+  good: smtpd_banner = v%d
+  witness: echo quit | curl -sm 2 telnet://127.0.0.1:25 | grep v%d
+  bad: [smtpd_banner, inet_interfaces = loopback-only]
 named:
   file: /etc/bind/named.conf.options
-  good: 'options { listen-on { 127.0.0.1; }; listen-on-v6 { none; }; recursion no; dnssec-validation no; version "v%d"; };'
+  good: 'options { listen-on { 127.0.0.1; }; listen-on-v6 { none; }; directory "/var/cache/bind"; dnssec-validation no; version "v%d"; };'
   witness: dig @127.0.0.1 +short +time=1 +tries=1 version.bind txt chaos | grep v%d
   bad:
     - "options { lisen-on { 127.0.0.1; }; };"
-    - "options { listen-on port 9999 { 127.0.0.1; }; listen-on-v6 { none; }; recursion no; dnssec-validation no; };"
-    - 'options { recursion no; dnssec-validation no; }; zone "example.org" { type primary; file "/etc/bind/named.conf"; };'
+    - 'options { listen-on port 9999 { 127.0.0.1; }; directory "/var/cache/bind"; dnssec-validation no; };'
+    - 'options { directory "/var/cache/bind"; dnssec-validation no; }; zone "example.org" { type primary; file "/etc/bind/named.conf"; };'
 rsyslog:
   file: /etc/rsyslog.d/site.conf
   good: 'module(load="imtcp") input(type="imtcp" address="127.0.0.1" port="514%d")'
