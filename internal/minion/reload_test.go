@@ -2,6 +2,7 @@ package minion
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"

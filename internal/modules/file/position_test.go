@@ -20,23 +20,28 @@ func TestEditStaysInItsPartOfTheFile(t *testing.T) {
 		want, err         string
 	}{
 		"one section": {
-			"f", ini, "replace", args{"pattern": "^port=", "content": "port=3", "after": `^\[b`, "before": `^\[`},
+			"f", ini, "replace",
+			args{"pattern": "^port=", "content": "port=3", "after": `^\[b`, "before": `^\[`},
 			"[a]\nport=1\n[b]\nport=3\nname=x\n[c]\n", "",
 		},
 		"the end of a section": {
-			"f", ini, "append", args{"content": "name=x", "once": true, "after": `^\[a`, "before": `^\[`},
+			"f", ini, "append",
+			args{"content": "name=x", "once": true, "after": `^\[a`, "before": `^\[`},
 			"[a]\nport=1\nname=x\n[b]\nport=2\nname=x\n[c]\n", "",
 		},
 		"a heading limits the edit": {
-			"f", ini, "replace", args{"pattern": "^name=", "content": "name=y", "add": true, "after": `^\[a`},
+			"f", ini, "replace",
+			args{"pattern": "^name=", "content": "name=y", "add": true, "after": `^\[a`},
 			"[a]\nname=y\nport=1\n[b]\nport=2\nname=x\n[c]\n", "",
 		},
 		"a Match limits the edit": {
-			"sshd_config", "Match User a\n" + match, "append", args{"content": "  X11Forwarding yes", "once": true, "after": "User a"},
+			"sshd_config", "Match User a\n" + match, "append",
+			args{"content": "  X11Forwarding yes", "once": true, "after": "User a"},
 			"Match User a\n  X11Forwarding yes\n" + match, "",
 		},
 		"an indented line does not become global": {
-			"sshd_config", match, "replace", args{"pattern": "X11", "content": "  X11Forwarding no", "add": true},
+			"sshd_config", match, "replace",
+			args{"pattern": "X11", "content": "  X11Forwarding no", "add": true},
 			match, "only in a Match block",
 		},
 		"right after a line": {
@@ -48,15 +53,18 @@ func TestEditStaysInItsPartOfTheFile(t *testing.T) {
 		"a position without once":  {"f", "a\n", "append", args{"content": "x", "before": "a"}, "a\n", "need once=true"},
 
 		"sshd's Match keeps its value": {
-			"sshd_config", sshd, "replace", args{"pattern": "X11Forwarding", "content": "X11Forwarding no"},
+			"sshd_config", sshd, "replace",
+			args{"pattern": "X11Forwarding", "content": "X11Forwarding no"},
 			"X11Forwarding no\n" + match, "",
 		},
 		"sshd's Match is no place for a line": {
-			"sshd_config", match, "replace", args{"pattern": "X11Forwarding", "content": "X11Forwarding no"},
+			"sshd_config", match, "replace",
+			args{"pattern": "X11Forwarding", "content": "X11Forwarding no"},
 			match, "only in a Match block",
 		},
 		"sshd's Match on request": {
-			"sshd_config", sshd, "replace", args{"pattern": "X11", "content": "  X11Forwarding no", "after": "^Match"},
+			"sshd_config", sshd, "replace",
+			args{"pattern": "X11", "content": "  X11Forwarding no", "after": "^Match"},
 			"#X11Forwarding yes\nMatch User backup\n  X11Forwarding no\n", "",
 		},
 		"a line for sshd": {
@@ -65,11 +73,13 @@ func TestEditStaysInItsPartOfTheFile(t *testing.T) {
 		"a plain append for sshd": {"sshd_config", sshd, "append", args{"content": "UseDNS no\n"}, sshd, "once=true"},
 		"a block leaves a Match":  {"sshd_config", match + block, "block", args{"content": "UseDNS no"}, block + match, ""},
 		"a block with a Match": {
-			"sshd_config", sshd, "block", args{"content": "# sftp\nMatch Group sftp"},
+			"sshd_config", sshd, "block",
+			args{"content": "# sftp\nMatch Group sftp"},
 			sshd + "# BEGIN dominion\n# sftp\nMatch Group sftp\n# END dominion\n", "",
 		},
 		"a line stays out of a block": {
-			"sshd_config", "# BEGIN a\n" + match + "# END a\n", "append", args{"content": "UseDNS no", "once": true},
+			"sshd_config", "# BEGIN a\n" + match + "# END a\n", "append",
+			args{"content": "UseDNS no", "once": true},
 			"UseDNS no\n# BEGIN a\n" + match + "# END a\n", "",
 		},
 	} {

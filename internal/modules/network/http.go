@@ -170,6 +170,8 @@ func (in HTTPIn) describeFailure(err error) string {
 
 func (in HTTPIn) adviseOnCertificate(err error) string {
 	switch {
+	case errors.As(err, new(x509.HostnameError)) && len(in.CA) == 0:
+		return "; give the certificate's name with host=NAME, and a certificate of your own with ca=@FILE"
 	case errors.As(err, new(x509.HostnameError)):
 		return "; give the certificate's name with host=NAME"
 	case !errors.As(err, new(x509.UnknownAuthorityError)):

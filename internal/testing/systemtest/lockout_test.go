@@ -68,7 +68,7 @@ var networkManagers = map[string]networkManager{
 	"NetworkManager": {
 		file: "/etc/NetworkManager/system-connections/site.nmconnection",
 		content: "[connection]\nid=site\nuuid=6f1d3c52-5f0b-4c1e-9d57-3b0a7c4e8a11\ntype=ethernet\ninterface-name=eth0\n" +
-			"[ipv4]\nmethod=manual\naddress1=%s/24\n[ipv6]\nmethod=ignore\n",
+			"[ipv4]\nmethod=manual\naddress1=%s/24\ndad-timeout=0\n[ipv6]\nmethod=ignore\n", // Several boxes get one address.
 		units: "NetworkManager", action: "apply=nmcli connection reload && nmcli connection up site",
 		refused: []string{"reload=NetworkManager", "restart=NetworkManager", "apply=nmcli connection reload"},
 	},
