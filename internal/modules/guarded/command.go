@@ -41,15 +41,22 @@ func quotesFile(line string) (found bool) {
 	if err != nil {
 		return true
 	}
-	isAround := func(n syntax.Node) bool { return namesFile(line[n.Pos().Offset():n.End().Offset()]) }
 	syntax.Walk(script, func(n syntax.Node) bool {
+		var quoted syntax.Node
 		switch n := n.(type) {
 		case *syntax.SglQuoted, *syntax.DblQuoted:
-			found = found || isAround(n)
+			quoted = n
 		case *syntax.CmdSubst:
-			found = found || n.Backquotes && isAround(n)
+			if n.Backquotes {
+				quoted = n
+			}
 		case *syntax.Redirect:
-			found = found || n.Hdoc != nil && isAround(n.Hdoc)
+			if n.Hdoc != nil {
+				quoted = n.Hdoc
+			}
+		}
+		if quoted != nil && namesFile(line[quoted.Pos().Offset():quoted.End().Offset()]) {
+			found = true
 		}
 		return true
 	})

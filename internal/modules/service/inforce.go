@@ -85,7 +85,8 @@ func (p *plan) confirmFiles(ctx context.Context, m *member) error {
 func (p *plan) loadsFiles(m *member) bool {
 	isStartedForFiles := p.isGuarded && m.isNamed && m.goal == up
 	isRefreshed := m.goal == reloaded || m.goal == restarted
-	return p.settle > 0 && !p.isUndo && (isRefreshed || isStartedForFiles)
+	isJudged := p.settle > 0 && !p.isUndo
+	return isJudged && (isRefreshed || isStartedForFiles)
 }
 
 // runDaemonCommand runs a line of a member's row. fault says what its failure means.

@@ -58,8 +58,10 @@ func (s sshdSettings) checkAccepted(k key) error {
 		accepted = s["casignaturealgorithms"]
 	}
 	signsWith := func(algorithm string) bool {
-		isRSA := algorithm == "rsa-sha2-256" || algorithm == "rsa-sha2-512"
-		return algorithm == k.kind || isRSA && k.kind == "ssh-rsa"
+		if algorithm == "rsa-sha2-256" || algorithm == "rsa-sha2-512" {
+			return k.kind == "ssh-rsa"
+		}
+		return k.kind == algorithm
 	}
 	if accepted != "" && !slices.ContainsFunc(strings.Split(accepted, ","), signsWith) {
 		return call.Errorf(call.Failed, "sshd would ignore the key, because it does not accept the type %s; use a key "+

@@ -64,6 +64,24 @@ func TestMachineThatIsCutOffUndoesItsChangeAndSaysWhy(t *testing.T) {
 	}
 }
 
+func TestChangeThatCutsOffSecondsAfterItsActionIsUndone(t *testing.T) {
+	simulate(t, func(_ *testing.T, s *site) {
+		s.start(0)
+		m := s.minion("m01")
+		s.Await(1)
+		s.write("conf", "old")
+		apply := s.bubble.NewSlowScript("apply", 5*time.Second)
+		c := s.writeGuarded("m01")(apply.Line)
+		s.Until("apply runs", func() bool { return len(apply.Runs()) == 1 })
+		s.bubble.Pass(5*time.Second + 8*time.Second) // The first part is the action's own time.
+		heal := m.Host.Cut(memnet.Firewall)
+		s.Until("apply runs again", func() bool { return len(apply.Runs()) == 2 })
+		heal()
+		c.wait().exits(3).tells("the change was undone")
+		s.wantFile("conf", "old")
+	})
+}
+
 func TestUndoFailsIfTheMachineStaysCutOff(t *testing.T) {
 	simulate(t, func(_ *testing.T, s *site) {
 		s.start(0)

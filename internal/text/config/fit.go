@@ -127,7 +127,8 @@ func (f *fitter) fitEntry(n *yaml.Node, t reflect.Type, key string) (_ *yaml.Nod
 	earlier := f.misread
 	f.misread = nil
 	out, err := f.fit(n, t, key, "")
-	isMisread = f.misread != nil || earlier != nil && f.tree.CheckValues(n) != nil
+	hasTagOrComment := earlier != nil && f.tree.CheckValues(n) != nil
+	isMisread = f.misread != nil || hasTagOrComment
 	f.misread = cmp.Or(earlier, f.misread)
 	return out, isMisread, err
 }

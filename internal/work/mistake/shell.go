@@ -147,7 +147,8 @@ func findArgumentSyntax(argv []string, programAt, at int) string {
 	}
 	isList := word == "&&" || word == "||"
 	followsFile := at > 1 && strings.HasPrefix(argv[at-1], "/")
-	isBetweenCommands := (isList || word == ">" || word == ">>") && at+1 < len(argv)
+	isRedirection := word == ">" || word == ">>"
+	isBetweenCommands := (isList || isRedirection) && at+1 < len(argv)
 	followsOperands := isBetweenCommands && isAmong(program, "egrep fgrep grep printf") && hasTwoOperands(argv[:at])
 	switch {
 	case isAmong(program, "[ test") && isList:

@@ -132,7 +132,8 @@ func runsTee(s *syntax.Stmt) bool {
 // endsWithFile reports whether the last argument is evidently a file to read, and not the value of an option.
 func endsWithFile(args []string) bool {
 	n := len(args)
-	if n == 0 || n > 1 && args[n-2] == "-o" {
+	isOutput := n > 1 && args[n-2] == "-o"
+	if n == 0 || isOutput {
 		return false
 	}
 	return args[n-1] == "" || pathStart().MatchString(args[n-1]) // A variable is empty here.
@@ -181,7 +182,8 @@ func (s readerSearch) readsInput(argv []string) bool {
 	case s.countsUnknown && isAmong(readWithoutFile+" jq "+readAfterExpression):
 		lacksFile := isAmong("jq "+readAfterExpression) && len(operands) < 2
 		isInterpreter := isAmong("bash perl python python3 sh")
-		return lacksFile || isInterpreter || !endsWithFile(args) || slices.Contains(args, "-")
+		readsOnlyFiles := endsWithFile(args) && !slices.Contains(args, "-")
+		return lacksFile || isInterpreter || !readsOnlyFiles
 	case program == "perl" && hasPrefix("-p", "-n", "-lp", "-ln"):
 		return len(operands) == 1
 	case program == "python3" && hasPrefix("-c"):
