@@ -34,8 +34,8 @@ ssh behind its socket:
   before: systemctl stop ssh.service
   stop: systemctl stop ssh.socket
   file: /etc/ssh/sshd_config
-  good: VersionAddendum v%d
-  witness: systemctl is-active ssh.socket && ssh-keyscan -t ed25519 127.0.0.1 2>&1 | grep ' v%d'
+  good: VersionAddendum socket%d
+  witness: systemctl is-active ssh.socket && ssh-keyscan -t ed25519 127.0.0.1 2>&1 | grep ' socket%d'
   bad: [PermitRootLogn no, HostKey /etc/ssh/none]
 postgresql:
   file: /etc/postgresql/15/main/conf.d/site.conf
